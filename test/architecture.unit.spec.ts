@@ -82,7 +82,8 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
   console: ['jobs/options_check.ts', 'jobs/policy/runbook.ts'],
   // Runs in a browser: of the rest of the house it knows nothing but the admin API's answers.
   'console/app': [],
-  cli: [...WORDS, 'jobs/policy', 'jobs/store', 'jobs/enqueue/enqueue_row.ts', 'schedules'],
+  migrations: [...WORDS, 'jobs/policy', 'jobs/store', 'schedules/schedules.schema.ts'],
+  cli: [...WORDS, 'migrations', 'jobs/policy', 'jobs/store', 'jobs/enqueue/enqueue_row.ts', 'schedules'],
 };
 
 const isIn = (path: string, place: string): boolean => path === `src/${place}` || path.startsWith(`src/${place}/`);

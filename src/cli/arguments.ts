@@ -6,6 +6,8 @@ export const USAGE = `usage: npx sidelane <command> [options]
 
   doctor   looks at the engine in your database, and says what is wrong and what to do. Writes nothing.
            Exit code: 0 all is well, 1 there is something to do, 2 it could not look.
+  migrate  migrates the database to the format of this release (docs/upgrading.md).
+           --dry-run lists the pending steps and writes nothing.
   adopt    takes over the database of the jobs system before Sidelane (docs/moving-in.md).
            Shows what it would change; --write changes it.
 
@@ -13,7 +15,7 @@ export const USAGE = `usage: npx sidelane <command> [options]
            look at them and change them through the admin API of your application, that of the environment's
            SIDELANE_URL, with the token SIDELANE_TOKEN. \`npx sidelane jobs --help\` shows how.
 
-doctor and adopt need no application: the database is that of the environment's MONGO_URI.
+doctor, migrate and adopt need no application: the database is that of the environment's MONGO_URI.
 
   --db <name>       another database of the same server
   --prefix <text>   the engine's collection_prefix, where it has one
@@ -21,12 +23,13 @@ doctor and adopt need no application: the database is that of the environment's 
 `;
 
 export interface Wish {
-  readonly command: 'doctor' | 'adopt';
+  readonly command: 'doctor' | 'migrate' | 'adopt';
   readonly uri: string;
   readonly db?: string;
   readonly prefix: string;
   readonly json: boolean;
   readonly write: boolean;
+  readonly dryRun: boolean;
 }
 
 const OPTIONS = {
@@ -34,6 +37,7 @@ const OPTIONS = {
   prefix: { type: 'string', default: '' },
   json: { type: 'boolean', default: false },
   write: { type: 'boolean', default: false },
+  'dry-run': { type: 'boolean', default: false },
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
@@ -43,17 +47,20 @@ export function parseWish(
 ): Wish | { help: true } | { fault: string } {
   try {
     const { values, positionals } = parseArgs({ args: [...words], options: OPTIONS, allowPositionals: true });
-    const { db, prefix, json, write, help } = values;
+    const { db, prefix, json, write, help, 'dry-run': dryRun } = values;
     if (help || positionals[0] === 'help') return { help: true };
     const [command, ...more] = positionals;
-    if (command !== 'doctor' && command !== 'adopt') {
+    if (command !== 'doctor' && command !== 'migrate' && command !== 'adopt') {
       return { fault: command === undefined ? 'which command?' : `there is no command "${command}"` };
     }
     if (more.length > 0) return { fault: `${command} takes no "${more[0]}"` };
     if (write && command === 'doctor') return { fault: 'doctor writes nothing: --write belongs to adopt' };
+    if (write && command === 'migrate') return { fault: 'migrate has no --write: it writes unless you pass --dry-run' };
+    if (dryRun && command !== 'migrate')
+      return { fault: `${command} has no --dry-run: that option belongs to migrate` };
     const uri = env['MONGO_URI'];
     if (!uri) return { fault: 'set MONGO_URI to the connection string of your database' };
-    return { command, uri, prefix, json, write, ...(db !== undefined && { db }) };
+    return { command, uri, prefix, json, write, dryRun, ...(db !== undefined && { db }) };
   } catch (error) {
     return { fault: errorText(error) };
   }

@@ -1,4 +1,4 @@
-/** One call of `npx sidelane`: connects, looks or adopts, prints, and answers with the exit code. */
+/** One call of `npx sidelane`: connects, runs the command, prints its result and returns the exit code. */
 import { createConnection, type Connection } from 'mongoose';
 import { errorText, fieldOf, SidelaneError } from '../common/errors.js';
 import { adopt } from './adopt/adopt.js';
@@ -6,6 +6,8 @@ import { askApi, isTopic } from './api/api.js';
 import { parseWish, USAGE, type Wish } from './arguments.js';
 import { look } from './doctor/facts.js';
 import { findingsOf } from './doctor/findings.js';
+import { migrate } from './migrate/migrate.js';
+import { migrationReport } from './migrate/report.js';
 import { adoptReport, doctorReport } from './report.js';
 
 export interface Terminal {
@@ -15,6 +17,7 @@ export interface Terminal {
 }
 
 const CONNECT_MS = 10_000;
+const COMMANDS = { doctor: runDoctor, migrate: runMigrate, adopt: runAdopt } as const;
 
 export async function command(words: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
   const [topic, ...rest] = words;
@@ -31,7 +34,7 @@ export async function command(words: readonly string[], terminal: Terminal): Pro
   let connection: Connection | undefined;
   try {
     connection = await connect(wish);
-    return await (wish.command === 'doctor' ? runDoctor : runAdopt)(connection, wish, terminal);
+    return await COMMANDS[wish.command](connection, wish, terminal);
   } catch (error) {
     if (wish.json) {
       const code = error instanceof SidelaneError ? error.code : 'failed';
@@ -58,10 +61,19 @@ async function runDoctor(connection: Connection, { prefix, json }: Wish, { say }
   const findings = findingsOf(facts);
   const well = findings.every(({ level }) => level === 'note');
   const { database, at, server } = facts;
+  const format = facts.engine?.migration.format;
   say(
-    json ? asJson({ status: well ? 'ok' : 'problems', database, at, server, findings }) : doctorReport(facts, findings),
+    json
+      ? asJson({ status: well ? 'ok' : 'problems', database, at, server, format, findings })
+      : doctorReport(facts, findings),
   );
   return well ? 0 : 1;
+}
+
+async function runMigrate(connection: Connection, { prefix, json, dryRun }: Wish, { say }: Terminal): Promise<0> {
+  const result = await migrate(connection, prefix, dryRun);
+  say(json ? asJson({ status: 'ok', ...result }) : migrationReport(result));
+  return 0;
 }
 
 async function runAdopt(connection: Connection, { prefix, json, write }: Wish, { say }: Terminal): Promise<0> {

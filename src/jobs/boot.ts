@@ -1,5 +1,5 @@
 /**
- * Prepares the database before the engine runs: indexes, the partition count, the partition rows, the clock. Every step
+ * Prepares the database before the engine runs: indexes, partitions, migrations, the clock. Every step
  * may be repeated, and may run on several pods at once.
  *
  * Mongoose makes the first connection, and tries for as long as `retryAttempts` and `retryDelay` of `MongooseModule`
@@ -13,6 +13,8 @@ import { commitsWeakly } from '../common/utils/engine_database.js';
 import { ownClient } from '../common/utils/own_client.js';
 import { refuseTaken } from '../common/utils/own_collections.store.js';
 import { watchTransactions } from '../common/utils/host_transactions.js';
+import { openMigrationDatabase } from '../migrations/format.store.js';
+import { Migrator } from '../migrations/migrator.js';
 import type { JobsEvent, JobsEvents } from './jobs.events.js';
 import type { BootConfig, JobsConfig } from './jobs.options.js';
 import { agreeOnPartitions, ensureIndexes, refuseStandalone, seedPartitions } from './store/boot.store.js';
@@ -56,12 +58,19 @@ export async function prepareDatabase(
     const client = connection.getClient();
     watchTransactions(client);
     if (commitsWeakly(client)) events.emit(WEAK_COMMITS);
+    const migrator = new Migrator(await openMigrationDatabase(connection, config));
     const prepare = async (): Promise<void> => {
       await refuseStandalone(collections);
+      await migrator.refuseNewerFormat();
       await refuseTaken(connection, ownCollections(collections));
-      await ensureIndexes(collections, config);
-      await agreeOnPartitions(collections, config.partitions);
-      await seedPartitions(collections, config.partitions);
+      await migrator.migrate({
+        manual: false,
+        worker_ttl_ms: config.lease.worker_ttl_ms,
+        max_wait_ms: config.boot_wait_ms,
+        prepare: () => prepareCollections(collections, config),
+        onWait: (error, left_ms) => events.emit({ type: 'boot_waits', error, left_ms }),
+        onStep: ({ id, format }) => events.emit({ type: 'migration_started', step: id, format }),
+      });
     };
     await waitForDatabase(prepare, new DatabaseClock(collections.databaseTime), config, events);
     return collections;
@@ -69,6 +78,12 @@ export async function prepareDatabase(
     leaveConnection(connection); // otherwise a second try would fail with `two_engines`
     throw error;
   }
+}
+
+async function prepareCollections(collections: HostCollections, config: BootConfig): Promise<void> {
+  await ensureIndexes(collections, config);
+  await agreeOnPartitions(collections, config.partitions);
+  await seedPartitions(collections, config.partitions);
 }
 
 /**

@@ -134,8 +134,10 @@ export type JobsEvent =
   | { type: 'on_end_failed'; row: RowRef; error: unknown }
   | { type: 'round_failed'; target: string; partition: number; error: unknown }
   | { type: 'loop_failed'; loop: string; error: unknown }
-  /** The database went away during the boot, which waits for it, for `left_ms` more at most. */
+  /** The boot waits, for at most `left_ms` more: the database is unavailable, or an older pod blocks a migration. */
   | { type: 'boot_waits'; error: unknown; left_ms: number }
+  /** The boot started a migration step that leads to this format of stored data. */
+  | { type: 'migration_started'; step: string; format: number }
   /** The engine works, but not as well as it could: what is `off`, what that `causes`, and the `cure`. Once per pod. */
   | {
       type: 'setup_warned';

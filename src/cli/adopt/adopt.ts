@@ -12,6 +12,8 @@ import { findStranger } from '../../common/utils/own_collections.store.js';
 import { agreeOnPartitions } from '../../jobs/store/boot.store.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
 import { JOB_INDEXES, PARTITION_INDEXES, WORKER_INDEXES } from '../../jobs/store/jobs.schema.js';
+import { openMigrationDatabase } from '../../migrations/format.store.js';
+import { Migrator } from '../../migrations/migrator.js';
 import { SCHEDULE_INDEXES, type ScheduleDoc } from '../../schedules/schedules.schema.js';
 import { ownCollection, schedulesCollections } from '../../schedules/schedules.store.js';
 import * as store from './adopt.store.js';
@@ -53,6 +55,7 @@ const STATES: Readonly<Record<string, [what: string, does: string]>> = {
 
 export async function adopt(connection: Connection, options: AdoptOptions): Promise<Adopted[]> {
   const config = { command_timeout_ms: ANSWER_MS, collection_prefix: options.prefix };
+  await new Migrator(await openMigrationDatabase(connection, config)).refuseNewerFormat();
   const collections = await openHostCollections(connection, config);
   const schedules = store.asDocuments((await schedulesCollections(connection, config)).schedules);
   const adoption = new Adoption(collections, schedules, options, await collections.databaseTime());

@@ -21,6 +21,8 @@ import {
 } from '../../jobs/store/jobs.schema.js';
 import { namesOnRows } from '../../jobs/store/names.store.js';
 import { listTargets } from '../../jobs/store/target_pause.store.js';
+import { openMigrationDatabase } from '../../migrations/format.store.js';
+import { Migrator, type MigrationStatus } from '../../migrations/migrator.js';
 import { SCHEDULE_INDEXES } from '../../schedules/schedules.schema.js';
 import {
   ownCollection,
@@ -47,6 +49,7 @@ export interface Facts {
 }
 
 export interface EngineFacts {
+  readonly migration: MigrationStatus;
   readonly index_faults: readonly string[];
   readonly pods: readonly Pick<WorkerDoc, 'pod_id' | 'version' | 'quiet'>[];
   readonly partitions: readonly Pick<PartitionDoc, 'partition' | 'owner' | 'lease_until'>[];
@@ -98,18 +101,25 @@ export async function look(connection: Connection, prefix: string): Promise<Fact
   const weak_commits = commitsWeakly(connection.getClient());
   const facts = { database: connection.name, prefix, server, at, ahead_ms, weak_commits, strangers: [] };
   if (!server.replica_set) return facts;
+  const migrator = new Migrator(await openMigrationDatabase(connection, config));
+  await migrator.refuseNewerFormat();
   const own = [...ownCollections(collections), ownCollection(schedules.schedules)];
   const strangers = (await Promise.all(own.map(findStranger))).filter((each) => each !== undefined);
   const partitions = strangers.length > 0 ? [] : await listPartitions(collections);
   if (partitions.length === 0) return { ...facts, strangers };
-  return { ...facts, engine: await lookAtEngine({ collections, schedules, at }, partitions) };
+  return { ...facts, engine: await lookAtEngine({ collections, schedules, at }, partitions, await migrator.status()) };
 }
 
-async function lookAtEngine(place: Place, partitions: PartitionDoc[]): Promise<EngineFacts> {
+async function lookAtEngine(
+  place: Place,
+  partitions: PartitionDoc[],
+  migration: MigrationStatus,
+): Promise<EngineFacts> {
   const { collections, schedules, at } = place;
   const since = new Date(at.getTime() - JOBS_DEFAULTS.lease.worker_ttl_ms);
   const index_faults = await indexFaults(collections, schedules.schedules);
   return {
+    migration,
     index_faults,
     pods: (await listWorkers(collections, MOST_PODS)).filter(({ heartbeat_at }) => heartbeat_at > since),
     partitions,

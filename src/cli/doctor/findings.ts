@@ -92,11 +92,23 @@ function strangers({ strangers: found, engine, database }: Facts): Finding[] {
 }
 
 function engineFindings(
-  { index_faults, pods, partitions, targets, rows }: EngineFacts,
+  { migration, index_faults, pods, partitions, targets, rows }: EngineFacts,
   { at, prefix }: Facts,
 ): Finding[] {
   const findings: Finding[] = [];
-  if (index_faults.length > 0) {
+  const pending = migration.pending.map(({ id }) => id);
+  if (pending.length > 0) {
+    findings.push(
+      problem(
+        'migrations_pending',
+        `The database has format ${migration.format}, and migration steps are pending: ${listed(pending)}`,
+        'An older release wrote this database, or a migration was interrupted.',
+        'Stop all pods of older releases, then run `npx sidelane migrate`. With --dry-run it only lists the steps.',
+      ),
+    );
+  }
+  // A migration creates the missing indexes too.
+  if (pending.length === 0 && index_faults.length > 0) {
     findings.push(
       problem(
         'indexes',

@@ -10,6 +10,8 @@ export interface OwnCollection {
   readonly collection: Pick<mongo.Collection, 'collectionName' | 'find'>;
   /** What each of its documents has, in every state. */
   readonly fields: readonly string[];
+  /** The names that some of `fields` had in an older format. A document may have either name. */
+  readonly former_names?: Readonly<Record<string, string>>;
   /** What ours have besides, and those of the system before Sidelane lack: it used the same names and nearly our fields. */
   readonly ours_alone?: readonly string[];
 }
@@ -53,14 +55,19 @@ async function refuseDocuments(own: OwnCollection): Promise<void> {
 export async function findStranger({
   collection,
   fields,
+  former_names = {},
   ours_alone = [],
 }: OwnCollection): Promise<Stranger | undefined> {
-  const projection = Object.fromEntries([...fields, ...ours_alone].map((field) => [field, 1]));
+  const projection = Object.fromEntries(
+    [...fields, ...Object.values(former_names), ...ours_alone].map((field) => [field, 1]),
+  );
   const read = (order: 1 | -1): Promise<mongo.Document[]> =>
     collection.find({}, { projection, sort: { _id: order }, ...oneBatch(LOOK) }).toArray();
   const found = [...(await read(1)), ...(await read(-1))];
+  const has = (document: mongo.Document, field: string): boolean =>
+    Object.hasOwn(document, field) || Object.hasOwn(document, former_names[field] ?? field);
   const lacking = (names: readonly string[]): string | undefined =>
-    names.find((field) => found.some((document) => !Object.hasOwn(document, field)));
+    names.find((field) => found.some((document) => !has(document, field)));
   const { collectionName: name } = collection;
   const missing = lacking(fields);
   if (missing) return { collection: name, of: 'host', missing };

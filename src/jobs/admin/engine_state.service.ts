@@ -20,7 +20,7 @@ export interface PartitionState {
 }
 
 /** `pod_id` and `version` are the names of old in the database. */
-export type PodState = Omit<WorkerDoc, 'pod_id' | 'version'> & { pod: string; node: string; live: boolean };
+export type PodState = Omit<WorkerDoc, 'pod_id' | 'version' | 'format'> & { pod: string; node: string; live: boolean };
 
 export interface QuietWish {
   readonly pod: string;
@@ -97,7 +97,7 @@ export class EngineState {
   }
 }
 
-const podOf = ({ pod_id, version, ...row }: WorkerDoc, live: boolean): PodState => ({
+const podOf = ({ pod_id, version, format: _, ...row }: WorkerDoc, live: boolean): PodState => ({
   pod: pod_id,
   node: version,
   ...row,

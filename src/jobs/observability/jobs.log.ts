@@ -80,6 +80,8 @@ export function linesOf(event: JobsEvent): LogLine[] {
         at_most_s: Math.ceil(event.left_ms / 1_000),
         error: logText(event.error),
       });
+    case 'migration_started':
+      return log('migration started', pick(event, 'step', 'format'));
     case 'setup_warned':
       return warn(`${event.off}: ${event.causes}. ${event.cure}`, pick(event, 'code'));
     case 'partitions_taken':

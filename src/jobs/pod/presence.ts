@@ -6,6 +6,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { ifAnswered } from '../../common/utils/locks.js';
 import { JobLane } from '../jobs.types.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
+import { DATA_FORMAT } from '../store/jobs.schema.js';
 import { beatHeart, removeWorker, takeNoWork } from '../store/partition_lease.store.js';
 import { POD, type Pod } from './pod.js';
 
@@ -38,6 +39,7 @@ export class Presence {
       host,
       started_at: this.startedAt,
       version: process.version,
+      format: DATA_FORMAT,
       lanes: this.lanes,
       ...(names.length <= MAX_TOLD_TARGETS && { targets: names, long_targets }),
     };

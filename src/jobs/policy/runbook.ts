@@ -9,6 +9,7 @@ export type Trouble =
   | 'collection_taken'
   | 'not_adopted'
   | 'no_engine'
+  | 'migrations_pending'
   | 'indexes'
   | 'lease_in_future'
   | 'unfindable_rows'
@@ -39,6 +40,7 @@ export const SECTIONS: Readonly<Record<Trouble, string>> = {
   collection_taken: 'collections',
   not_adopted: BOOT,
   no_engine: 'first-look',
+  migrations_pending: 'pending-migrations',
   indexes: 'indexes',
   lease_in_future: 'clock-skew',
   unfindable_rows: 'first-look',

@@ -123,6 +123,7 @@ export function ownCollections(collections: JobsCollections): OwnCollection[] {
   return (Object.keys(FIELDS) as (keyof typeof FIELDS)[]).map((name) => ({
     collection: collections[name] as unknown as OwnCollection['collection'],
     fields: FIELDS[name],
+    ...(name === 'rateLimits' && { former_names: { tickets: 'slots' } }),
     // Of all its documents, partitions are adopted last: one that is not stands for the whole database. A row without our
     // fields does not: a pod that was forgotten may have written it since.
     ...(name === 'partitions' && { ours_alone: ['rev'] }),

@@ -4,6 +4,9 @@ import type { IndexSpec } from '../../common/utils/indexes.js';
 import type { DeliveryMode, JobLane, JobPriority, JobStatus, JsonValue } from '../jobs.types.js';
 import type { Death } from '../policy/deaths.js';
 
+/** The format of stored data that this release writes. docs/upgrading.md lists the formats. */
+export const DATA_FORMAT = 3;
+
 export interface HistoryEntry {
   at: Date;
   pod: string;
@@ -157,11 +160,18 @@ export interface WorkerDoc {
   targets?: string[];
   /** Those of `targets` that it runs in the long lane. */
   long_targets?: string[];
+  /** The pod's `DATA_FORMAT`. Missing before format 3. */
+  format?: number;
 }
 
+/** Keep this the only document of its collection: pods of format 2 refuse to boot on one without `partitions`. */
 export interface MetaDoc {
   _id: string;
   partitions: number;
+  /** A pod whose `DATA_FORMAT` is lower refuses to boot. Missing before format 3. */
+  format?: number;
+  /** The ids of the completed migration steps. */
+  migrations?: string[];
 }
 
 /** One row per target that is or was paused. A target without a row is open. */

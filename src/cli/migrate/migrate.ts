@@ -1,0 +1,50 @@
+/** `npx sidelane migrate`: runs every pending migration step, including those that a boot leaves to the operator. */
+import type { Connection } from 'mongoose';
+import { SidelaneError } from '../../common/errors.js';
+import { refuseTaken } from '../../common/utils/own_collections.store.js';
+import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
+import { ensureIndexes } from '../../jobs/store/boot.store.js';
+import { openHostCollections, ownCollections } from '../../jobs/store/collections.js';
+import { DATA_FORMAT } from '../../jobs/store/jobs.schema.js';
+import { openMigrationDatabase, readMeta } from '../../migrations/format.store.js';
+import { Migrator } from '../../migrations/migrator.js';
+
+export interface MigrationResult {
+  readonly database: string;
+  readonly dry_run: boolean;
+  readonly from_format: number;
+  readonly to_format: number;
+  /** `count`: the documents or indexes that the step had to change, up to `MAX_COUNT`. */
+  readonly steps: readonly { readonly id: string; readonly description: string; readonly count: number }[];
+}
+
+/** Dropping an index waits for open transactions, and a step may scan a large collection. */
+const COMMAND_TIMEOUT_MS = 10 * 60_000;
+
+export async function migrate(connection: Connection, prefix: string, dry_run: boolean): Promise<MigrationResult> {
+  const config = { command_timeout_ms: COMMAND_TIMEOUT_MS, collection_prefix: prefix };
+  const collections = await openHostCollections(connection, config);
+  const database = await openMigrationDatabase(connection, config);
+  const migrator = new Migrator(database);
+  await migrator.refuseNewerFormat();
+  if (!(await readMeta(database))) {
+    throw new SidelaneError(
+      'no_engine',
+      `Sidelane has never run in the database ${connection.name}. Name the database with --db, and the collection_prefix with --prefix.`,
+    );
+  }
+  await refuseTaken(connection, ownCollections(collections));
+  const { format, pending } = await migrator.status();
+  const steps = await Promise.all(
+    pending.map(async ({ id, description, count }) => ({ id, description, count: await count(database) })),
+  );
+  if (!dry_run) {
+    await migrator.migrate({
+      manual: true,
+      worker_ttl_ms: JOBS_DEFAULTS.lease.worker_ttl_ms,
+      max_wait_ms: 0,
+      prepare: () => ensureIndexes(collections),
+    });
+  }
+  return { database: connection.name, dry_run, from_format: format, to_format: DATA_FORMAT, steps };
+}

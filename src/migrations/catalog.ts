@@ -1,0 +1,7 @@
+/** Every migration step, in the order in which the steps run. Append new steps at the end. */
+import { DATA_FORMAT } from '../jobs/store/jobs.schema.js';
+import { FORMAT_2_STEPS } from './format_2.store.js';
+import type { MigrationCatalog } from './migration.types.js';
+
+/** Format 3 has no steps: it only adds the format number to `job_meta` and `job_workers`. */
+export const MIGRATIONS: MigrationCatalog = { format: DATA_FORMAT, steps: FORMAT_2_STEPS };

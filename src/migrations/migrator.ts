@@ -1,0 +1,88 @@
+/**
+ * Detects the format of a database and runs its pending migration steps.
+ *
+ * The stored format is the oldest one that a pod must support to use the database. An `online` step does not raise it
+ * while a `manual` step of its format is pending, so older pods can still restart during a rolling deploy.
+ */
+import { BootError } from '../common/errors.js';
+import { MIGRATIONS } from './catalog.js';
+import { hasJobsCollection, readMeta, recordProgress } from './format.store.js';
+import { FORMAT_2_STEPS, hasFormat1Index } from './format_2.store.js';
+import type { MigrationCatalog, MigrationDatabase, MigrationStep } from './migration.types.js';
+import { waitForOlderPods, type OlderPodsWait } from './older_pods.js';
+
+export interface MigrationStatus {
+  readonly format: number;
+  /** In the order in which they run. */
+  readonly pending: readonly MigrationStep[];
+}
+
+export interface MigrateOptions extends OlderPodsWait {
+  /** Whether to run the `manual` steps too. */
+  readonly manual: boolean;
+  /** Creates the engine's indexes and its document in `job_meta`, which the steps rely on. */
+  prepare(): Promise<void>;
+  /** Called before each step. */
+  onStep?(step: MigrationStep): void;
+}
+
+export class Migrator {
+  constructor(
+    private readonly database: MigrationDatabase,
+    private readonly catalog: MigrationCatalog = MIGRATIONS,
+  ) {}
+
+  /** Throws `format_too_new`. Call it before any other check: a newer format may look like foreign data. */
+  async refuseNewerFormat(): Promise<void> {
+    const { format = 0 } = (await readMeta(this.database)) ?? {};
+    if (format <= this.catalog.format) return;
+    throw new BootError(
+      'format_too_new',
+      `the database has format ${format}, but this Sidelane release supports formats up to ${this.catalog.format}. ` +
+        'A newer release has migrated it: upgrade Sidelane (docs/upgrading.md).',
+    );
+  }
+
+  /** Writes nothing. */
+  async status(): Promise<MigrationStatus> {
+    const { database, catalog } = this;
+    const meta = await readMeta(database);
+    if (await hasFormat1Index(database)) return { format: 1, pending: catalog.steps };
+    if (meta?.format !== undefined) {
+      return { format: meta.format, pending: catalog.steps.filter(({ id }) => !meta.migrations?.includes(id)) };
+    }
+    const isNew = !meta && !(await hasJobsCollection(database));
+    const format = isNew ? catalog.format : await this.detectUnrecordedFormat();
+    return { format, pending: catalog.steps.filter((step) => step.format > format) };
+  }
+
+  /** Throws `old_pods_live`, before any write, if a step would break a running pod. */
+  async migrate(options: MigrateOptions): Promise<void> {
+    const { database, catalog } = this;
+    const { format, pending } = await this.status();
+    const due = pending.filter(({ mode }) => options.manual || mode !== 'manual');
+    const required = due.findLast(({ mode }) => mode !== 'online')?.format;
+    if (required !== undefined) await waitForOlderPods(database, required, options);
+    await options.prepare();
+
+    // Raise the format before the first step, so that no older pod boots on a half-migrated database.
+    const complete = catalog.steps.filter((step) => !pending.includes(step)).map(({ id }) => id);
+    await recordProgress(database, required ?? format, complete);
+    // An older pod may have booted while the indexes were being built.
+    if (required !== undefined) await waitForOlderPods(database, required, options);
+    for (const step of due) {
+      options.onStep?.(step);
+      await step.apply(database);
+      await recordProgress(database, format, [step.id]);
+    }
+    const deferred = pending.find((step) => !due.includes(step));
+    const reached = deferred ? deferred.format - 1 : catalog.format;
+    if (reached > format) await recordProgress(database, reached);
+  }
+
+  /** Checks the documents, because a restore or an operator may have removed the indexes of format 1. */
+  private async detectUnrecordedFormat(): Promise<1 | 2> {
+    for (const step of FORMAT_2_STEPS) if ((await step.count(this.database)) > 0) return 1;
+    return 2;
+  }
+}

@@ -1,0 +1,62 @@
+import { afterEach, beforeEach } from '@jest/globals';
+import mongoose, { type Connection } from 'mongoose';
+import { command } from '../../src/cli/command.js';
+import { JOBS_DEFAULTS } from '../../src/index.js';
+import { agreeOnPartitions, ensureIndexes } from '../../src/jobs/store/boot.store.js';
+import { openHostCollections } from '../../src/jobs/store/collections.js';
+import { openMigrationDatabase } from '../../src/migrations/format.store.js';
+import type { MigrationCatalog, MigrationDatabase } from '../../src/migrations/migration.types.js';
+import { Migrator, type MigrateOptions } from '../../src/migrations/migrator.js';
+import { readCollections, restoreDump } from '../compat/support/dumps.js';
+import { TestDatabase } from '../support/pod.js';
+
+/** Gives each test of a file an empty database. */
+export function useDatabase() {
+  let database: TestDatabase;
+  let connection: Connection;
+  beforeEach(async () => {
+    database = new TestDatabase();
+    connection = await mongoose.createConnection(database.uri, { dbName: database.name }).asPromise();
+  });
+  afterEach(async () => {
+    await connection.close();
+    await database.drop();
+  });
+  const of = (name: string) => connection.db!.collection<mongoose.mongo.Document & { _id?: string }>(name);
+  const open = () => openMigrationDatabase(connection, JOBS_DEFAULTS);
+  return {
+    of,
+    open,
+    boot: (...args: Parameters<TestDatabase['pod']>) => database.pod(...args),
+    restore: (format: number, prefix?: string) => restoreDump(connection.db!, format, prefix),
+    snapshot: () => readCollections(connection.db!),
+    storedFormat: async () => (await of('job_meta').findOne())?.['format'],
+    addPod: (fields: object) =>
+      of('job_workers').insertOne({ pod_id: 'old:1', heartbeat_at: new Date(), targets: [], ...fields }),
+    async migrate({
+      catalog,
+      through,
+      ...options
+    }: Partial<MigrateOptions> & { catalog?: MigrationCatalog; through?: MigrationDatabase } = {}) {
+      const collections = await openHostCollections(connection, JOBS_DEFAULTS);
+      const prepare = () => ensureIndexes(collections).then(() => agreeOnPartitions(collections, 4));
+      await new Migrator(through ?? (await open()), catalog).migrate({
+        manual: false,
+        worker_ttl_ms: 30_000,
+        max_wait_ms: 0,
+        prepare,
+        ...options,
+      });
+    },
+    async cli(line: string) {
+      let output = '';
+      const say = (text: string) => void (output += text);
+      const code = await command([...line.split(' '), '--db', database.name], {
+        env: { MONGO_URI: database.uri },
+        say,
+        complain: say,
+      });
+      return { code, output };
+    },
+  };
+}
