@@ -61,3 +61,4 @@ export {
   SharedFailure,
   JobHeldBack,
 } from './jobs/targets/target_errors.js';
+export * from './compat/index.js';

@@ -51,7 +51,7 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
   common: [],
   'jobs/policy': ['jobs/jobs.types.ts'],
   'jobs/store': [...WORDS, 'jobs/policy'],
-  'jobs/targets': [...WORDS, 'jobs/policy'],
+  'jobs/targets': [...WORDS, 'jobs/policy', 'compat/class_target.ts', 'compat/on_dead.ts'],
   'jobs/pod': [...WORDS, 'jobs/policy', 'jobs/store'],
   'jobs/runs': BELOW_RUNS,
   'jobs/gates': [...BELOW_RUNS, 'jobs/runs'],
@@ -62,7 +62,7 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
   'jobs/enqueue': [...BELOW_RUNS, 'jobs/runs', 'jobs/lossy', 'jobs/wake_up'],
   'jobs/admin': [...BELOW_RUNS, 'jobs/runs', 'jobs/gates', 'jobs/wake_up', 'jobs/enqueue/enqueue_row.ts'],
   'jobs/control': [...BELOW_LANES, 'jobs/enqueue/enqueue_row.ts'],
-  'jobs/observability': [...BELOW_LANES, 'jobs/fast_lane', 'jobs/long_lane'],
+  'jobs/observability': [...BELOW_LANES, 'jobs/fast_lane', 'jobs/long_lane', 'compat/metrics.ts'],
   kafka: [...WORDS, 'jobs/targets'],
   schedules: [
     ...WORDS,
@@ -78,6 +78,7 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
     'jobs/jobs.module.ts',
     'jobs/boot.ts',
   ],
+  compat: ['jobs', 'kafka', 'schedules', 'entries/admin.ts'],
   testing: ['jobs', 'schedules'],
   console: ['jobs/options_check.ts', 'jobs/policy/runbook.ts'],
   // Runs in a browser: of the rest of the house it knows nothing but the admin API's answers.
@@ -112,7 +113,7 @@ const IMPORT_RULES: ImportRule[] = [
     of: /^src\/(jobs\/policy\/|schedules\/(cron|schedule_rules)\.ts)/,
     never: /^(@nestjs\/|mongoose$|mongodb$|src\/common\/(ports|utils)\/)/,
   },
-  { name: 'only Kafka knows Kafka', of: /^src\/(?!kafka\/)/, never: /^kafkajs$/ },
+  { name: 'one file imports kafkajs', of: /^src\/(?!kafka\/kafkajs\.ts)/, never: /^kafkajs$/ },
   {
     name: 'only tests know the testing kit',
     of: /^src\/(?!testing\/|entries\/testing\.ts$)/,
@@ -121,7 +122,7 @@ const IMPORT_RULES: ImportRule[] = [
   { name: 'nothing that ships knows tests or scripts', of: /^src\//, never: /^(test|scripts)\// },
   {
     name: 'the entries are for hosts alone',
-    of: /^src\/(?!(entries|examples)\/|(main|app\.module|index)\.ts)/,
+    of: /^src\/(?!(entries|examples|compat)\/|(main|app\.module|index)\.ts)/,
     never: /^src\/(entries\/|index\.ts)/,
   },
   {

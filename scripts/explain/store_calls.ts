@@ -18,8 +18,8 @@ export async function uncalledBy(work: () => Promise<unknown>): Promise<string[]
   const uncalled: string[] = [];
   for (const file of readdirSync(SOURCES, { recursive: true, encoding: 'utf8' })) {
     // The testing kit asks about a test's few rows, the command line is run by hand, and examples are applications.
-    // Migrations run once per database, and their own tests count their commands.
-    if (!file.endsWith('.store.ts') || /^(testing|cli|examples|migrations)/.test(file)) continue;
+    // Migrations run once per database, and their own tests count their commands. `compat` reads by id only.
+    if (!file.endsWith('.store.ts') || /^(testing|cli|examples|migrations|compat)/.test(file)) continue;
     const functions = result.filter(({ url }) => url.endsWith(file)).flatMap((script) => script.functions);
     const called = new Set(functions.filter(({ ranges }) => ranges[0]!.count > 0).map((each) => each.functionName));
     const exported = Object.entries((await import(join(SOURCES, file))) as Record<string, unknown>);

@@ -34,12 +34,18 @@ export class ConsoleModule implements NestModule {
   }
 
   private adminPath(): string {
+    const admin = this.adminConfigs().findLast(({ legacy }) => !legacy);
+    if (admin) return admin.path;
+    const message =
+      'ConsoleModule shows what the admin API answers: import JobsAdminModule.forRoot({ guards }) as well';
+    throw new BootError('module_missing', message, 'JobsAdminModule');
+  }
+
+  private adminConfigs(): AdminHttpConfig[] {
     try {
-      return this.modules.get<AdminHttpConfig>(ADMIN_HTTP, { strict: false }).path;
+      return this.modules.get<AdminHttpConfig>(ADMIN_HTTP, { strict: false, each: true });
     } catch {
-      const message =
-        'ConsoleModule shows what the admin API answers: import JobsAdminModule.forRoot({ guards }) as well';
-      throw new BootError('module_missing', message, 'JobsAdminModule');
+      return []; // no module provides it
     }
   }
 }

@@ -132,6 +132,8 @@ export type JobsEvent =
   | { type: 'cancelled'; row: RowRef; actor?: string }
   /** A target's `on_end` threw, did not come back or aborted its transaction: the row ended without it. */
   | { type: 'on_end_failed'; row: RowRef; error: unknown }
+  /** @deprecated Use `on_end_failed`. Emitted in addition to it for targets that have `on_dead`. */
+  | { type: 'on_dead_failed'; row: RowRef; error: unknown }
   | { type: 'round_failed'; target: string; partition: number; error: unknown }
   | { type: 'loop_failed'; loop: string; error: unknown }
   /** The boot waits, for at most `left_ms` more: the database is unavailable, or an older pod blocks a migration. */

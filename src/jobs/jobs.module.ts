@@ -22,6 +22,8 @@ import { watchTransactions } from '../common/utils/host_transactions.js';
 import { MissingModules } from '../common/utils/missing_modules.js';
 import { refuseModels } from '../common/utils/own_collections.store.js';
 import { within } from '../common/utils/within.js';
+import { ClassTargetsExplorer } from '../compat/class_target.js';
+import { DeprecatedEvents } from '../compat/events.js';
 import { AdminAudit } from './admin/admin_audit.service.js';
 import { leaveConnection, openClient, openClock, prepareDatabase } from './boot.js';
 import { JobsEvents } from './jobs.events.js';
@@ -156,6 +158,8 @@ const PARTS: Provider[] = [
   JobsHealthIndicator,
   JobTargetsRegistry,
   JobTargetsExplorer,
+  ClassTargetsExplorer,
+  DeprecatedEvents,
   MissingModules,
   SideEffectService,
   JobLists,
@@ -194,7 +198,7 @@ const PARTS: Provider[] = [
   RetentionWorker,
 ];
 
-@Module({ imports: [DiscoveryModule, WorkersModule], providers: PARTS, exports: PARTS })
+@Module({ imports: [DiscoveryModule, WorkersModule], providers: PARTS, exports: [...PARTS, JOBS_OPTIONS] })
 export class JobsModule extends ConfigurableModuleClass implements OnModuleInit, OnApplicationShutdown {
   constructor(
     @Inject(JOBS_CONNECTION) private readonly connection: Connection,

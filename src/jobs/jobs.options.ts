@@ -2,6 +2,13 @@
 import { BootError } from '../common/errors.js';
 import type { ContextStore } from '../common/request_context.js';
 import { requestContext } from '../common/request_context.js';
+import {
+  withDeprecatedDefaults,
+  withoutDeprecatedOptions,
+  type DeprecatedAdminOptions,
+  type DeprecatedDefaults,
+  type DeprecatedLongLaneOptions,
+} from '../compat/options.js';
 import { checkOptions, type Rules } from './options_check.js';
 
 /** `on`: loops run. `off`: this pod only enqueues. `manual`: nothing runs until `runOnce()` is called (tests). */
@@ -46,7 +53,7 @@ export interface JobsConfig {
     /** Rows read longer ago than this are read again before they start. */
     readonly page_max_age_ms: number;
   };
-  readonly long_lane: {
+  readonly long_lane: DeprecatedLongLaneOptions & {
     /** Rows this pod runs at once. */
     readonly concurrency: number;
     /** How long a claim holds without a renewal. */
@@ -82,7 +89,7 @@ export interface JobsConfig {
     /** How long an unreachable target rests before it is probed. */
     readonly probe_ms: number;
   };
-  readonly admin: {
+  readonly admin: DeprecatedAdminOptions & {
     /** Most rows one bulk action changes. */
     readonly bulk_limit: number;
     /** Most rows that a count looks at. If there are more, it answers "at least" this many. */
@@ -134,7 +141,7 @@ export interface BootConfig extends JobsConfig {
 
 const MINUTE = 60_000;
 
-export const JOBS_DEFAULTS: JobsConfig = {
+export const JOBS_DEFAULTS: JobsConfig & DeprecatedDefaults = withDeprecatedDefaults<JobsConfig>({
   workers: 'on',
   partitions: 64,
   collection_prefix: '',
@@ -174,7 +181,7 @@ export const JOBS_DEFAULTS: JobsConfig = {
   lossy: { handover_timeout_ms: 200, max_in_flight: 1_000, concurrency: 10 },
   hints: 'on',
   context: requestContext,
-};
+});
 
 const RULES: Rules = {
   workers: { oneOf: ['on', 'off', 'manual'] },
@@ -231,7 +238,8 @@ export function resolveJobsOptions(
   raw: JobsModuleOptions = {},
   env: Readonly<Record<string, string | undefined>> = process.env,
 ): JobsConfig {
-  const { value, errors } = checkOptions<JobsConfig>('jobs', raw, { ...JOBS_DEFAULTS, ...fromEnv(env) }, RULES);
+  const options = withoutDeprecatedOptions(raw, JOBS_DEFAULTS);
+  const { value, errors } = checkOptions<JobsConfig>('jobs', options, { ...JOBS_DEFAULTS, ...fromEnv(env) }, RULES);
   if (errors.length === 0) errors.push(...crossFieldErrors(value));
   if (errors.length > 0) throw new BootError('invalid_options', errors.join('\n'), errors[0]?.split(':')[0]);
   return value;

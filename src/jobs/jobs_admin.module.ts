@@ -2,7 +2,7 @@
  * The admin API over HTTP, of jobs and schedules. Import it where the routes are wanted; it runs without the lanes, so an
  * API-only process works.
  */
-import { Module, type DynamicModule } from '@nestjs/common';
+import { Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { RouterModule } from '@nestjs/core';
 import { AdminEdges } from '../common/http/admin_edges.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from '../common/http/admin_http.js';
@@ -35,6 +35,36 @@ import { resolveAdminOptions, type JobsAdminModuleOptions } from './jobs_admin.o
 import { JOBS_CONFIG, type JobsConfig } from './jobs.options.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from './store/collections.js';
 
+/** Everything that the controllers need, except `ADMIN_HTTP`. */
+export const ADMIN_SERVICES: Provider[] = [
+  AdminEdges,
+  JobsReader,
+  JobsAdminService,
+  JobsBulkService,
+  JobsBulkCancel,
+  BlockedKeys,
+  WaitReasons,
+  DeadGroups,
+  RunningJobs,
+  Search,
+  Recent,
+  TargetStates,
+  TargetDetails,
+  SceneReader,
+  EngineState,
+  Outcomes,
+  Pulse,
+  OverviewReader,
+  {
+    provide: SCHEDULE_FACTS,
+    useFactory:
+      (schedules?: SchedulesAdmin): AskSchedules =>
+      async () =>
+        schedules?.facts() ?? [],
+    inject: [{ token: SchedulesAdmin, optional: true }],
+  },
+];
+
 @Module({
   // Fixed paths before `/jobs/:id`: routes are matched in this order.
   controllers: [
@@ -52,34 +82,7 @@ import { JOBS_COLLECTIONS, type JobsCollections } from './store/collections.js';
     OverviewController,
     EventsController,
   ],
-  providers: [
-    AdminEdges,
-    JobsReader,
-    JobsAdminService,
-    JobsBulkService,
-    JobsBulkCancel,
-    BlockedKeys,
-    WaitReasons,
-    DeadGroups,
-    RunningJobs,
-    Search,
-    Recent,
-    TargetStates,
-    TargetDetails,
-    SceneReader,
-    EngineState,
-    Outcomes,
-    Pulse,
-    OverviewReader,
-    {
-      provide: SCHEDULE_FACTS,
-      useFactory:
-        (schedules?: SchedulesAdmin): AskSchedules =>
-        async () =>
-          schedules?.facts() ?? [],
-      inject: [{ token: SchedulesAdmin, optional: true }],
-    },
-  ],
+  providers: ADMIN_SERVICES,
 })
 export class JobsAdminModule {
   static forRoot(options: JobsAdminModuleOptions = {}): DynamicModule {

@@ -2,7 +2,7 @@
  * How a pod reaches the cluster: addresses, TLS and login. The module's options say it, and the host's settings may say
  * something else while the application runs.
  */
-import type { KafkaConfig as ClientConfig, OauthbearerProviderResponse, SASLOptions } from 'kafkajs';
+import type { ClientConfig, OauthbearerProviderResponse, SASLOptions } from './kafkajs.js';
 import type { ConnectionOptions } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import { withDeadline } from './deadline.js';

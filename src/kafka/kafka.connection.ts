@@ -2,7 +2,7 @@
  * One kafkajs client with its one producer, for one topic, from the first connect to the end. Every call that can hang
  * has a deadline of our own. Never retries, never creates a topic, and never disconnects while a send is under way.
  */
-import { Kafka, logLevel, type Producer, type RecordMetadata } from 'kafkajs';
+import { kafkajs, type Producer, type RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
 import { unlessLate } from '../common/utils/deadline.js';
 import { clientAccess } from './access.js';
@@ -54,6 +54,7 @@ export class KafkaConnection {
     nth = 0,
   ) {
     const { brokers } = config;
+    const { Kafka, logLevel } = kafkajs();
     const kafka = new Kafka({
       clientId: config.client_id,
       brokers: brokers.map((_, index) => brokers[(nth + index) % brokers.length]!),

@@ -3,6 +3,7 @@ import { ConfigurableModuleBuilder, Module } from '@nestjs/common';
 import { KAFKA_CONFIG, resolveKafkaOptions, type KafkaModuleOptions } from './kafka.options.js';
 import { KafkaProducer } from './kafka.producer.js';
 import { KafkaTargets } from './kafka.target.js';
+import { kafkajs } from './kafkajs.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModuleBuilder<KafkaModuleOptions>({
   moduleName: 'Kafka',
@@ -14,7 +15,10 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
   providers: [
     {
       provide: KAFKA_CONFIG,
-      useFactory: (raw: KafkaModuleOptions) => resolveKafkaOptions(raw),
+      useFactory: (raw: KafkaModuleOptions) => {
+        kafkajs(); // a missing package must fail the boot, not the first send
+        return resolveKafkaOptions(raw);
+      },
       inject: [MODULE_OPTIONS_TOKEN],
     },
     KafkaProducer,

@@ -5,7 +5,7 @@
  * fails as "not sent", so that it never makes a row DEAD.
  */
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
-import type { RecordMetadata } from 'kafkajs';
+import type { RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
 import { sameAccess, type KafkaAccess } from './access.js';
 import { withDeadline } from './deadline.js';

@@ -1,5 +1,5 @@
 /** Records that one call of the client sends together, in the client's shapes. Pure. */
-import type { Message, RecordMetadata } from 'kafkajs';
+import type { Message, RecordMetadata } from './kafkajs.js';
 import { KafkaNotCovered, type KafkaSendFailure } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 

@@ -3,7 +3,7 @@
  * of any other. It shows them to its partitioner alone, so we ask by a send whose partitioner notes them and throws,
  * before anything is written.
  */
-import { Partitioners, type ICustomPartitioner, type PartitionMetadata } from 'kafkajs';
+import { kafkajs, type ICustomPartitioner, type PartitionMetadata } from './kafkajs.js';
 import type { KafkaRecord } from './kafka.message.js';
 
 /** Stands for a message. Its send always fails, and leaves the answer in `partitions`. */
@@ -14,7 +14,7 @@ export class PartitionsQuestion {
 
 /** Never change this partitioner: later rows of a key would go to another partition and could overtake earlier ones. */
 export const createPartitioner: ICustomPartitioner = () => {
-  const pinned = Partitioners.DefaultPartitioner();
+  const pinned = kafkajs().Partitioners.DefaultPartitioner();
   return (args) => {
     if (!(args.message instanceof PartitionsQuestion)) return pinned(args);
     args.message.partitions = args.partitionMetadata;
@@ -26,7 +26,7 @@ export type Place = (record: KafkaRecord) => number;
 
 /** Where the records of a topic go. Those without a key are spread by event over the partitions with a leader. */
 export function placeIn(topic: string, partitions: readonly PartitionMetadata[]): Place {
-  const pinned = Partitioners.DefaultPartitioner();
+  const pinned = kafkajs().Partitioners.DefaultPartitioner();
   const led = partitions.filter(({ leader }) => leader >= 0);
   const open = led.length > 0 ? led : partitions;
   const slot = (among: readonly PartitionMetadata[], key: string): number =>

@@ -4,7 +4,7 @@
  * error it asks for metadata and reports what went wrong with that. In doubt a send counts as written: an at-most-once
  * row may end as unknown without need, but is never sent twice.
  */
-import type { ISocketFactory } from 'kafkajs';
+import type { ISocketFactory } from './kafkajs.js';
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
 import { AnswerFrames, correlationOf, mayBeAppended, onlyErrorCode } from './answer_frames.js';

@@ -21,6 +21,8 @@ export interface AdminHttpConfig extends RoleChoice {
   readonly context: ContextStore;
   /** A question that the database answers at once. */
   readonly askDatabase: () => Promise<unknown>;
+  /** Set for the deprecated routes in `src/compat`, which the console cannot use. */
+  readonly legacy?: true;
 }
 
 export const ADMIN_HTTP = Symbol('sidelane.admin_http');

@@ -68,7 +68,7 @@ export async function engineDatabase(
       const options = { readPreference: 'primary', signal: command.signal } as const;
       return answerWithin(timeout_ms, 'hello', db.admin().command({ hello: 1 }, options), command);
     },
-    within: (caller, work) => joinTransaction(caller, work),
+    within: (caller, work) => joinTransaction(connection, caller, work),
     inTransaction: (work, { conflicts_ms } = { conflicts_ms: CONFLICTS_MS }) =>
       inTransaction(connection, conflictsWithin(conflicts_ms, work), { endsWithinMs: timeout_ms }),
   };

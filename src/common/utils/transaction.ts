@@ -43,12 +43,27 @@ export class Tx implements ForeignTx {
   /** @internal The work aborted or committed the session itself. */
   endedByHand = false;
   private readonly begun = systemTime.monotonic();
+  /** Check for existing dedupe keys before inserting. Set after the first attempt, and if the host owns the transaction. */
+  readonly careful: boolean;
+  /** @deprecated Inject the connection instead. */
+  declare readonly connection: Connection;
 
+  constructor(session: ClientSession, careful: boolean, connection?: Connection);
+  /** @deprecated Get a `Tx` from `inTransaction`. */
+  constructor(session: ClientSession, connection: Connection, again?: boolean);
   constructor(
     readonly session: ClientSession,
-    /** Its work may not fail on what a look would have shown: it has done so before, or nobody here can run it again. */
-    readonly careful: boolean,
-  ) {}
+    ...rest: (boolean | Connection | undefined)[]
+  ) {
+    this.careful = rest.includes(true);
+    // Not enumerable: a logged `Tx` should not print the whole connection.
+    Object.defineProperty(this, 'connection', { value: rest.find((argument) => typeof argument === 'object') });
+  }
+
+  /** @deprecated Use `careful`. True if an earlier attempt was aborted, or may have been in a transaction of the host. */
+  get again(): boolean {
+    return this.careful;
+  }
 
   get open(): boolean {
     return !this.ended;
@@ -150,7 +165,7 @@ export async function inTransaction<T>(
       return join(around, work);
     }
     const hosts = around.joined();
-    if (hosts) return joinTransaction(hosts, work);
+    if (hosts) return joinTransaction(connection, hosts, work);
   }
 
   const end = new TransactionEnd(checkedMs(endsWithinMs));
@@ -162,7 +177,7 @@ export async function inTransaction<T>(
         async (session) => {
           end.begin();
           attempt?.end(); // code of an aborted attempt that still runs must not write into this one
-          const tx = (attempt = new Tx(session, attempt !== undefined));
+          const tx = (attempt = new Tx(session, attempt !== undefined, connection));
           return attempted(tx, work, end);
         },
         { readConcern: { level: 'snapshot' }, writeConcern: { w: 'majority' }, readPreference: 'primary', ...options },
@@ -225,8 +240,12 @@ async function join<T>(outer: Tx, work: (tx: Tx) => Promise<T>): Promise<T> {
  * Runs `work` as a part of a transaction that is open already, also of one that somebody else commits. Where `work` fails,
  * so does the transaction, if it is ours; the caller of another one must let the error end it.
  */
-export async function joinTransaction<T>(caller: Tx | ForeignTx, work: (tx: Tx) => Promise<T>): Promise<T> {
-  const tx = caller instanceof Tx ? caller : new Tx(caller.session, true);
+export async function joinTransaction<T>(
+  connection: Connection,
+  caller: Tx | ForeignTx,
+  work: (tx: Tx) => Promise<T>,
+): Promise<T> {
+  const tx = caller instanceof Tx ? caller : new Tx(caller.session, true, connection);
   if (tx !== caller) {
     if ('adopt' in caller) (caller as unknown as HostTx).adopt(tx);
     afterCommit(caller, async () => {

@@ -42,6 +42,8 @@ export function linesOf(event: JobsEvent): LogLine[] {
         error: logText(event.error),
         stack: stackOf(event.error),
       });
+    case 'on_dead_failed':
+      return error('on_dead failed', { ...named(event.row), error: logText(event.error) });
     case 'cancel_requested':
       return log('job cancel requested', pick(event, 'id', 'actor'));
     case 'skipped':

@@ -3,8 +3,8 @@
  * metric.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
+import { registerDeprecatedMetrics } from '../../compat/metrics.js';
 import { JobsEvents, type JobsEvent } from '../jobs.events.js';
 import { PartitionLeaseService } from '../fast_lane/partition_lease.service.js';
 import { TargetPause } from '../gates/target_pause.js';
@@ -13,6 +13,7 @@ import { BacklogReader } from './backlog_reader.js';
 import { EngineHealth, HEALTH_PROBLEMS } from './engine_health.js';
 import { EngineLoops } from '../pod/engine_loops.js';
 import { DURATION_BUCKETS, METRICS, type MetricName, type MetricSpec } from './metric_table.js';
+import { promClient, type Counter, type Gauge, type Histogram, type Registry } from './prom_client.js';
 import { TargetLabels } from './target_labels.js';
 
 export const METRICS_REGISTRY = Symbol('sidelane.metrics.registry');
@@ -65,6 +66,7 @@ export class JobsMetrics {
     @Inject(EngineHealth) private readonly health: EngineHealth,
     @Inject(BacklogReader) private readonly backlog: BacklogReader,
   ) {
+    const { Counter, Gauge, Histogram } = promClient();
     this.labels = new TargetLabels(targets);
     const { duration, ...others } = METRICS;
     this.duration = new Histogram({ ...options(duration), buckets: DURATION_BUCKETS, registers: [registry] });
@@ -74,6 +76,7 @@ export class JobsMetrics {
       else this.gauges.set(key, new Gauge({ ...made, ...this.collecting(key) }));
     }
     events.on((event) => this.count(event));
+    registerDeprecatedMetrics(registry, events, (name) => this.target(name));
   }
 
   text(): Promise<string> {

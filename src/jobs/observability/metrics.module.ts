@@ -6,9 +6,9 @@
  * only, but keep it inside of the network.
  */
 import { Controller, Get, Header, Inject, Module, VERSION_NEUTRAL, type DynamicModule } from '@nestjs/common';
-import { Registry } from 'prom-client';
 import { BacklogReader } from './backlog_reader.js';
 import { JobsMetrics, METRICS_REGISTRY } from './jobs.metrics.js';
+import { promClient, type Registry } from './prom_client.js';
 
 export interface MetricsModuleOptions {
   /** The host's registry, for instance prom-client's default one. Default: one of its own, served at `GET /metrics`. */
@@ -20,7 +20,7 @@ class JobsMetricsController {
   constructor(@Inject(JobsMetrics) private readonly metrics: JobsMetrics) {}
 
   @Get()
-  @Header('Content-Type', Registry.PROMETHEUS_CONTENT_TYPE)
+  @Header('Content-Type', 'text/plain; version=0.0.4; charset=utf-8')
   @Header('Cache-Control', 'no-store')
   scrape(): Promise<string> {
     return this.metrics.text();
@@ -34,7 +34,7 @@ export class MetricsModule {
       module: MetricsModule,
       controllers: registry ? [] : [JobsMetricsController],
       providers: [
-        { provide: METRICS_REGISTRY, useFactory: () => registry ?? new Registry() },
+        { provide: METRICS_REGISTRY, useFactory: () => registry ?? new (promClient().Registry)() },
         BacklogReader,
         JobsMetrics,
       ],

@@ -10,6 +10,7 @@
  * class and method.
  */
 import { leaveOn, leftOn } from '../../common/utils/decorated_methods.js';
+import { alsoOnClass } from '../../compat/class_target.js';
 import type { BatchJobHandler, JobHandler, JsonValue } from '../jobs.types.js';
 import type { DefinedTarget } from './target_ref.js';
 
@@ -27,10 +28,11 @@ type HandlerDecorator<Handler> = <Method extends Handler>(
   descriptor: TypedPropertyDescriptor<Method>,
 ) => void;
 
-/** The method gets one job, and its context. */
+/** The method gets one job and its context. Decorating a class that implements `JobTargetProvider` is deprecated. */
 export const JobTarget = <Received = JsonValue>(
   target: DefinedTarget<unknown, Received>,
-): HandlerDecorator<JobHandler<Received>> => mark('@JobTarget', { target: target as DefinedTarget, takes: 'handler' });
+): ClassDecorator & HandlerDecorator<JobHandler<Received>> =>
+  alsoOnClass(target as DefinedTarget, mark('@JobTarget', { target: target as DefinedTarget, takes: 'handler' }));
 
 /** Fast lane: the method gets a whole batch, with the jobs of each key in order. Answers per job, or throws for all. */
 export const BatchTarget = <Received = JsonValue>(
@@ -42,7 +44,7 @@ function mark(decorator: string, handled: HandledTarget) {
   return (prototype: object, name: string | symbol, descriptor?: PropertyDescriptor): void => {
     const method: unknown = descriptor?.value;
     if (typeof method !== 'function')
-      throw new TypeError(`${decorator}(${handled.target.name}) stands before a method`);
+      throw new TypeError(`${decorator}(${handled.target.name}) can only decorate a method`);
     const others = leftOn<HandledTarget[]>(prototype, name, TARGET_METADATA) ?? [];
     leaveOn(prototype, name, TARGET_METADATA, [handled, ...others]);
   };

@@ -1,6 +1,7 @@
 /** Checks what a target declares, and fills in the defaults. */
 import { BootError, InvalidInputError } from '../../common/errors.js';
 import { didYouMean } from '../../common/utils/closest_names.js';
+import { withOnDead } from '../../compat/on_dead.js';
 import type { JobsConfig } from '../jobs.options.js';
 import { DeliveryMode, JobLane } from '../jobs.types.js';
 import { rateLimitFault } from '../policy/rate_limit.js';
@@ -43,6 +44,7 @@ const KNOWN: Readonly<Record<keyof JobTargetOptions, true>> = {
   keep_done_ms: true,
   keep_dead_ms: true,
   on_end: true,
+  on_dead: true,
   after_dead: true,
   redact: true,
   redact_headers: true,
@@ -73,6 +75,7 @@ const NOT_FOR_LOSSY = [
   'keep_done_ms',
   'keep_dead_ms',
   'on_end',
+  'on_dead',
   'after_dead',
   'rate_limit',
 ] as const;
@@ -95,7 +98,7 @@ export function checkedTarget(options: JobTargetOptions, config: JobsConfig): Re
     throw invalid(name, 'handler', 'expected exactly one of handler and batch_handler');
   }
   if (options.lossy) checkLossy(options, config);
-  const target = withDefaults(options, config);
+  const target = withDefaults(withOnDead(options), config);
   checkRules(target);
   if (target.lane === JobLane.fast) checkFast(target, options, config);
   else checkLong(target, options);

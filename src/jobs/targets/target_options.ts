@@ -73,6 +73,8 @@ export interface JobTargetOptions<Payload = JsonValue> {
    * (`JobControl`), that one fails.
    */
   on_end?(job: Job<Payload>, end: JobEnd, tx: Tx): Promise<unknown>;
+  /** @deprecated Use `on_end`, and check that `end.state` is `'dead'`. */
+  on_dead?(job: Job<Payload>, tx: Tx): Promise<unknown>;
   /**
    * Fast lane: what a job that failed for good means for the later ones of its key. `continue` (the default): they run.
    * `block`: they wait until a person has it retried or skipped.

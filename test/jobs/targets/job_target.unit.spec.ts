@@ -128,9 +128,9 @@ describe('@JobTarget', () => {
     });
   });
 
-  it('before a class, where no compiler refuses it, says where it stands', () => {
-    const decorate = JobTarget(announce) as unknown as (type: Type) => void;
-    expect(() => decorate(Orders)).toThrow('@JobTarget(orders:announce) stands before a method');
+  it('refuses @BatchTarget on a class at run time, for code that is not type-checked', () => {
+    const decorate = BatchTarget(announce) as unknown as (type: Type) => void;
+    expect(() => decorate(Orders)).toThrow('@BatchTarget(orders:announce) can only decorate a method');
   });
 });
 

@@ -1,0 +1,77 @@
+/**
+ * The 22 admin routes of release 3b865df, served by the current controllers. Newer routes are left out: without a path
+ * prefix, `/me` or `/search` would hide the application's own routes.
+ */
+import { Inject, Injectable, Optional, type Provider, type Type } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
+import { ADMIN_HTTP, type AdminHttpConfig } from '../../common/http/admin_http.js';
+import { AuditController, PartitionsController, PodsController } from '../../jobs/admin/engine_state.controller.js';
+import { PartitionDto } from '../../jobs/admin/engine_state.dto.js';
+import { JobsController } from '../../jobs/admin/jobs.controller.js';
+import { JobsBulkController } from '../../jobs/admin/jobs_bulk.controller.js';
+import { JobsOverviewController } from '../../jobs/admin/jobs_overview.controller.js';
+import { TargetsController } from '../../jobs/admin/targets.controller.js';
+import { JOBS_OPTIONS } from '../../jobs/jobs.module.js';
+import { JOBS_CONFIG, type JobsConfig, type JobsModuleOptions } from '../../jobs/jobs.options.js';
+import { ADMIN_SERVICES } from '../../jobs/jobs_admin.module.js';
+import { resolveAdminOptions } from '../../jobs/jobs_admin.options.js';
+import { JOBS_COLLECTIONS, type JobsCollections } from '../../jobs/store/collections.js';
+import { SchedulesController } from '../../schedules/schedules.controller.js';
+import { SchedulesAdmin } from '../../schedules/schedules_admin.service.js';
+import { adaptController, arrayOf } from './adapt_controller.js';
+import { JOB, JOB_DETAIL, JOB_PAGE, SCHEDULE, TARGET, WORKER } from './responses.js';
+
+const LegacySchedulesController = adaptController(SchedulesController, {
+  list: arrayOf(SCHEDULE),
+  enable: SCHEDULE,
+  disable: SCHEDULE,
+  override: SCHEDULE,
+  clearOverride: SCHEDULE,
+  runNow: 'unchanged',
+  preview: 'unchanged',
+});
+
+/** Fixed paths come before `/jobs/:id`, because routes match in this order. */
+export const CONTROLLERS: Type[] = [
+  adaptController(JobsBulkController, { retry: 'unchanged', skip: 'unchanged' }),
+  adaptController(JobsOverviewController, { stats: 'unchanged', blocked: 'unchanged' }),
+  adaptController(JobsController, {
+    list: JOB_PAGE,
+    detail: JOB_DETAIL,
+    retry: JOB,
+    skip: 'unchanged',
+    cancel: 'unchanged',
+  }),
+  adaptController(TargetsController, { list: arrayOf(TARGET), pause: TARGET, resume: TARGET }),
+  adaptController(PartitionsController, { list: arrayOf({ type: PartitionDto, convert: (partition) => partition }) }),
+  adaptController(PodsController, { list: arrayOf(WORKER) }, { name: 'WorkersController', path: 'workers' }),
+  adaptController(AuditController, { list: 'unchanged' }),
+  LegacySchedulesController,
+];
+
+/** An application without `SchedulesModule` never had Sidelane's `/schedules`, and may have its own. */
+@Injectable()
+class OptionalScheduleRoutes {
+  constructor(
+    @Inject(ModulesContainer) modules: ModulesContainer,
+    @Optional() @Inject(SchedulesAdmin) schedules?: SchedulesAdmin,
+  ) {
+    if (schedules) return;
+    for (const { controllers } of modules.values()) controllers.delete(LegacySchedulesController);
+  }
+}
+
+function httpConfig(
+  options: JobsModuleOptions | undefined,
+  { context }: JobsConfig,
+  { databaseTime }: JobsCollections,
+): AdminHttpConfig {
+  const admin = resolveAdminOptions({ path: '', guards: options?.admin?.guards });
+  return { ...admin, context, askDatabase: databaseTime, legacy: true };
+}
+
+export const PROVIDERS: Provider[] = [
+  ...ADMIN_SERVICES,
+  OptionalScheduleRoutes,
+  { provide: ADMIN_HTTP, useFactory: httpConfig, inject: [JOBS_OPTIONS, JOBS_CONFIG, JOBS_COLLECTIONS] },
+];

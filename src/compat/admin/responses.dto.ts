@@ -1,0 +1,46 @@
+/** The OpenAPI schemas of the admin responses that carry the field names of release 3b865df too. */
+import { ApiProperty, ApiPropertyOptional, OmitType } from '@nestjs/swagger';
+import { PodDto } from '../../jobs/admin/engine_state.dto.js';
+import { CancelRequestDto, JobDetailDto, JobPageDto } from '../../jobs/admin/jobs.dto.js';
+import { TargetDto } from '../../jobs/admin/targets.dto.js';
+import { LastRunBody, ScheduleBody } from '../../schedules/schedules.dto.js';
+
+export class WorkerDto extends PodDto {
+  @ApiProperty({ type: String, deprecated: true, description: 'The same as `pod`' })
+  pod_id: string;
+
+  @ApiProperty({ type: String, deprecated: true, description: 'The same as `node`' })
+  version: string;
+}
+
+export class LegacyTargetDto extends TargetDto {
+  @ApiPropertyOptional({ enum: ['engine', 'admin'], deprecated: true, description: 'Who last paused or resumed it' })
+  by?: string;
+}
+
+class LegacyCancelRequestDto extends CancelRequestDto {
+  @ApiProperty({ type: String, deprecated: true, description: 'The same as `actor`' })
+  by: string;
+}
+
+export class LegacyJobDetailDto extends OmitType(JobDetailDto, ['cancel_requested'] as const) {
+  @ApiPropertyOptional({ type: LegacyCancelRequestDto })
+  cancel_requested?: LegacyCancelRequestDto;
+}
+
+export class LegacyJobDto extends OmitType(LegacyJobDetailDto, ['payload', 'history'] as const) {}
+
+export class LegacyJobPageDto extends OmitType(JobPageDto, ['data'] as const) {
+  @ApiProperty({ type: [LegacyJobDto] })
+  data: LegacyJobDto[];
+}
+
+class LegacyLastRunBody extends LastRunBody {
+  @ApiProperty({ type: Date, deprecated: true, description: 'The same as `started_at`' })
+  at: Date;
+}
+
+export class LegacyScheduleBody extends OmitType(ScheduleBody, ['last_run'] as const) {
+  @ApiPropertyOptional({ type: LegacyLastRunBody })
+  last_run?: LegacyLastRunBody;
+}

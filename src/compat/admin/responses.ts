@@ -1,0 +1,66 @@
+/** Adds the fields of release 3b865df to the current admin responses. */
+import type { ModuleRef } from '@nestjs/core';
+import type { PodState } from '../../jobs/admin/engine_state.service.js';
+import type { JobDetail, JobPage } from '../../jobs/admin/jobs_reader.service.js';
+import type { TargetState } from '../../jobs/admin/target_states.service.js';
+import { redactHeaders } from '../../jobs/policy/redact.js';
+import type { ListedJob } from '../../jobs/store/admin.store.js';
+import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collections.js';
+import { JobTargetsRegistry } from '../../jobs/targets/job_targets.registry.js';
+import type { ScheduleView } from '../../schedules/schedules_admin.service.js';
+import type { ResponseAdapter } from './adapt_controller.js';
+import { readHeaders } from './job_headers.store.js';
+import * as dto from './responses.dto.js';
+
+export const WORKER: ResponseAdapter<PodState> = {
+  type: dto.WorkerDto,
+  convert: (pod) => ({ ...pod, pod_id: pod.pod, version: pod.node }),
+};
+
+export const TARGET: ResponseAdapter<TargetState> = {
+  type: dto.LegacyTargetDto,
+  // Unlike `paused_by`, `by` is also set after a resume.
+  convert: (target) => ({
+    ...target,
+    ...(target.since && { by: target.paused_by ?? (target.actor === undefined ? 'engine' : 'admin') }),
+  }),
+};
+
+export const SCHEDULE: ResponseAdapter<ScheduleView> = {
+  type: dto.LegacyScheduleBody,
+  convert: ({ last_run, ...schedule }) => ({
+    ...schedule,
+    ...(last_run && { last_run: { ...last_run, at: last_run.started_at } }),
+  }),
+};
+
+export const JOB_DETAIL: ResponseAdapter<JobDetail> = { type: dto.LegacyJobDetailDto, convert: withCancelledBy };
+
+export const JOB: ResponseAdapter<ListedJob> = {
+  type: dto.LegacyJobDto,
+  convert: async (job, modules) => (await withHeaders([job], modules))[0],
+};
+
+export const JOB_PAGE: ResponseAdapter<JobPage> = {
+  type: dto.LegacyJobPageDto,
+  convert: async (page, modules) => ({ ...page, data: (await withHeaders(page.data, modules)).map(withCancelledBy) }),
+};
+
+function withCancelledBy({ cancel_requested: request, ...job }: ListedJob): object {
+  return { ...job, ...(request && { cancel_requested: { ...request, by: request.actor } }) };
+}
+
+/** Current lists omit headers. They are masked here by the same rule as in `GET /jobs/:id`. */
+async function withHeaders(jobs: readonly ListedJob[], modules: ModuleRef): Promise<ListedJob[]> {
+  const targets = modules.get(JobTargetsRegistry, { strict: false });
+  const collections = modules.get<HostCollections>(HOST_COLLECTIONS, { strict: false });
+  const ids = jobs.map(({ _id }) => _id);
+  const stored = await readHeaders(collections, ids);
+  return jobs.map((job) => {
+    const headers = stored.get(job._id.toHexString());
+    return {
+      ...job,
+      ...(headers && { headers: redactHeaders(headers, targets.get(job.target)?.redact_headers ?? ['*']) }),
+    };
+  });
+}

@@ -1,0 +1,67 @@
+/**
+ * The root exports of release 3b865df that moved or were replaced. None of these files loads an optional peer on import.
+ * They are the same classes as in the other entries, so both imports name the same injection token.
+ */
+export type { JobTargetProvider } from './class_target.js';
+export { JobsAdminModule } from './jobs_admin.module.js';
+export { JobsWorkersModule } from './jobs_workers.module.js';
+export {
+  /** @deprecated Import it from `sidelane/kafka`. */
+  KafkaModule,
+} from '../kafka/kafka.module.js';
+export {
+  /** @deprecated Import it from `sidelane/kafka`. */
+  type KafkaModuleOptions,
+  /** @deprecated Import it from `sidelane/kafka`. */
+  type KafkaSettings,
+  /** @deprecated Import it from `sidelane/kafka`. */
+  type KafkaTopicOptions,
+} from '../kafka/kafka.options.js';
+export {
+  /** @deprecated Import it from `sidelane/kafka`. */
+  KafkaProducer,
+} from '../kafka/kafka.producer.js';
+export {
+  /** @deprecated Import it from `sidelane/kafka`. */
+  kafkaTargetName,
+} from '../kafka/kafka.target.js';
+export {
+  /** @deprecated Import it from `sidelane/metrics`. */
+  JobsMetrics,
+} from '../jobs/observability/jobs.metrics.js';
+export {
+  /** @deprecated Import it from `sidelane/metrics`. */
+  MetricsModule,
+  /** @deprecated Import it from `sidelane/metrics`. */
+  type MetricsModuleOptions,
+} from '../jobs/observability/metrics.module.js';
+export {
+  /** @deprecated Import it from `sidelane/schedules`. */
+  Schedule,
+} from '../schedules/schedule.decorator.js';
+export {
+  /** @deprecated Import it from `sidelane/schedules`. */
+  type ScheduleDeclaration,
+  /** @deprecated Import it from `sidelane/schedules`. */
+  type ScheduleHandler,
+  /** @deprecated Import it from `sidelane/schedules`. */
+  type ScheduleOptions,
+  /** @deprecated Import it from `sidelane/schedules`. */
+  type SlotRun,
+} from '../schedules/schedule_declaration.js';
+export {
+  /** @deprecated Import it from `sidelane/schedules`. */
+  MissedSlotPolicy,
+} from '../schedules/schedule_rules.js';
+export {
+  /** @deprecated Import it from `sidelane/schedules`. */
+  SchedulesModule,
+} from '../schedules/schedules.module.js';
+export {
+  /** @deprecated Import it from `sidelane/schedules`. */
+  type SchedulesModuleOptions,
+} from '../schedules/schedules.options.js';
+export {
+  /** @deprecated Import it from `sidelane/schedules`. */
+  SchedulesService,
+} from '../schedules/schedules.service.js';

@@ -1,0 +1,43 @@
+/**
+ * `JobsAdminModule` as the root entry exports it. The admin code needs optional peers as soon as it is imported, so it
+ * loads only when Nest reads this module's metadata.
+ */
+import { Module, type DynamicModule } from '@nestjs/common';
+import { createRequire } from 'node:module';
+import type * as AdminEntry from '../entries/admin.js';
+import type { JobsAdminModuleOptions } from '../jobs/jobs_admin.options.js';
+import type * as LegacyAdmin from './admin/module_parts.js';
+
+/** Works in the built package only. A bundler would follow a plain `require`, and fail on peers that are not installed. */
+const load = (path: string): unknown => createRequire(__filename)(path);
+
+const loadAdminEntry = (): typeof AdminEntry => load('../entries/admin.js') as typeof AdminEntry;
+
+function loadLegacyAdmin(): typeof LegacyAdmin {
+  loadAdminEntry(); // throws `package_missing` with the install command
+  return load('./admin/module_parts.js') as typeof LegacyAdmin;
+}
+
+function lazyList<Item>(items: () => Item[]): Item[] {
+  return new Proxy([], {
+    get: (_, key): unknown => Reflect.get(items(), key),
+    has: (_, key): boolean => Reflect.has(items(), key),
+  });
+}
+
+/**
+ * Imported without `forRoot()`, it serves the admin routes of release 3b865df, without a path prefix.
+ *
+ * @deprecated Use `JobsAdminModule.forRoot({ guards })` from `sidelane/admin`.
+ */
+// The controllers must belong to this class: applications name it in `RouterModule` and in Swagger's `include`.
+@Module({
+  controllers: lazyList(() => loadLegacyAdmin().CONTROLLERS),
+  providers: lazyList(() => loadLegacyAdmin().PROVIDERS),
+})
+export class JobsAdminModule {
+  /** The same as `JobsAdminModule.forRoot()` from `sidelane/admin`. */
+  static forRoot(options?: JobsAdminModuleOptions): DynamicModule {
+    return loadAdminEntry().JobsAdminModule.forRoot(options);
+  }
+}

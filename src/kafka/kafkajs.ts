@@ -1,0 +1,20 @@
+/**
+ * kafkajs, an optional peer, loaded on first use. The root entry exports the Kafka classes, so their code and their type
+ * declarations must load where the package is not installed.
+ */
+import { loadPackage } from '../common/utils/packages.js';
+/** @ts-ignore Without the package these types become `any`. Only a doc comment is kept in the declaration file. */
+import type * as KafkaJS from 'kafkajs';
+
+export type ClientConfig = KafkaJS.KafkaConfig;
+export type ICustomPartitioner = KafkaJS.ICustomPartitioner;
+export type ISocketFactory = KafkaJS.ISocketFactory;
+export type Message = KafkaJS.Message;
+export type OauthbearerProviderResponse = KafkaJS.OauthbearerProviderResponse;
+export type PartitionMetadata = KafkaJS.PartitionMetadata;
+export type Producer = KafkaJS.Producer;
+export type RecordMetadata = KafkaJS.RecordMetadata;
+export type SASLOptions = KafkaJS.SASLOptions;
+
+/** Throws `package_missing`. */
+export const kafkajs = (): typeof KafkaJS => loadPackage('kafkajs', 'KafkaModule');
