@@ -1,0 +1,13 @@
+// Reports which optional peers an import of the root entry loads, and which of its aliases differ from their entry.
+import { createRequire } from 'node:module';
+import * as root from 'sidelane';
+
+const require = createRequire(import.meta.url);
+const loadedPeers = Object.keys(require('sidelane/package.json').peerDependenciesMeta).filter((name) =>
+  Object.keys(require.cache).some((path) => path.includes(`/node_modules/${name}/`)),
+);
+const differentExports = ['kafka', 'metrics', 'schedules']
+  .flatMap((entry) => Object.entries(require(`sidelane/${entry}`)))
+  .filter(([name, value]) => name in root && Reflect.get(root, name) !== value)
+  .map(([name]) => name);
+console.log(JSON.stringify({ loadedPeers, differentExports }));

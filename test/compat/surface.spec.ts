@@ -1,0 +1,49 @@
+/**
+ * The built package still has every export, option, default, route, response field, event, metric and CLI flag that a
+ * release had. Additions pass. `RECORD_SURFACE=<name>` writes the record of a new release.
+ */
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createApp, removeApps, run } from './support/releases.js';
+
+interface Surface {
+  facts: Record<string, string[]>;
+  /** The required parameters, by route. */
+  demands: Record<string, string[]>;
+}
+
+const FIXTURES = new URL('fixtures/', import.meta.url);
+let app: string;
+let current: Surface;
+
+beforeAll(async () => {
+  app = await createApp('current', 'programs');
+  const json = await run(app, process.execPath, 'surface/main.mjs');
+  current = JSON.parse(json) as Surface;
+  const name = process.env['RECORD_SURFACE'];
+  if (name) writeFileSync(new URL(`surface-${name}.json`, FIXTURES), json, { flag: 'wx' });
+}, 180_000);
+afterAll(removeApps);
+
+describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('surface-')))('%s', (name) => {
+  const released = JSON.parse(readFileSync(new URL(name, FIXTURES), 'utf8')) as Surface;
+
+  it.each(Object.entries(released.facts))('still has all %s', (group, facts) => {
+    expect(facts.filter((fact) => !current.facts[group]?.includes(fact))).toEqual([]);
+  });
+
+  if (Object.keys(released.demands).length === 0) return;
+  it('has no newly required parameter', () => {
+    const added = Object.entries(released.demands).flatMap(([route, before]) =>
+      (current.demands[route] ?? []).filter((each) => !before.includes(each)).map((each) => `${route} ${each}`),
+    );
+    expect(added).toEqual([]);
+  });
+});
+
+it('loads no optional peer with the root entry, whose aliases are the classes of the other entries', async () => {
+  expect(JSON.parse(await run(app, process.execPath, 'root_entry.mjs'))).toEqual({
+    loadedPeers: [],
+    differentExports: [],
+  });
+});
