@@ -17,6 +17,10 @@ export class DevPod {
     private readonly write: (text: string) => void,
   ) {}
 
+  get pid(): number | undefined {
+    return this.child?.pid;
+  }
+
   get url(): string {
     return `http://127.0.0.1:${this.port}`;
   }

@@ -34,7 +34,7 @@ function oneAtATime<T>(work: () => Promise<T>): Promise<T> {
   return result;
 }
 
-export function install(packages: string[], log: Log): Promise<void> {
+function install(packages: string[], log: Log): Promise<void> {
   return oneAtATime(async () => {
     log(`installing ${packages.join(', ')} with apt-get`);
     const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
@@ -50,6 +50,8 @@ export function lacking(program: string, debianPackage = program): string | unde
 }
 
 export async function ensure(program: string, debianPackages: string[], log: Log): Promise<string> {
+  const missing = lacking(program, debianPackages[0]);
+  if (missing !== undefined) throw new Error(missing);
   if (onPath(program) === undefined) await install(debianPackages, log);
   const found = onPath(program);
   if (found === undefined) throw new Error(`${program} is not on the PATH after its installation`);

@@ -38,6 +38,24 @@ export async function up(names: ServiceName[], log: Log, where: Surroundings = h
   return addresses;
 }
 
+/** Like `up`, but logs a service that this machine cannot run and leaves its address out. */
+export async function upIfAvailable(
+  names: ServiceName[],
+  log: Log,
+  where: Surroundings = here(),
+): Promise<ServiceAddresses> {
+  const addresses: ServiceAddresses = {};
+  for (const name of names) {
+    try {
+      Object.assign(addresses, await up([name], log, where));
+    } catch (error) {
+      if (!(error instanceof ServiceMissingError)) throw error;
+      log(error.message);
+    }
+  }
+  return addresses;
+}
+
 /** Fills in the addresses that are known without starting anything; returns the services that are left. */
 async function collect(services: Service[], addresses: ServiceAddresses, where: Surroundings): Promise<Service[]> {
   const left: Service[] = [];

@@ -259,9 +259,8 @@ it('shows a pod that is killed while somebody watches', async () => {
   });
   const { pods } = (await answer.json()) as Overview;
   expect(pods).toHaveLength(4);
-  const pids = pods.map(({ pod }) => Number(pod.split(':')[1]));
   // Not the first one: it serves this page.
-  const pid = pids.find((each) => readFileSync(`/proc/${each}/environ`, 'utf8').split('\0').includes('POD=pod 4'))!;
+  const pid = Number(/pod 4 .*\(pid (\d+)\)/.exec(sample.output())![1]);
   process.kill(pid, 'SIGKILL');
   await page.locator('.pods .gone').getByText(`:${pid}`).waitFor({ timeout: SILENT_MS });
   await page.getByText('The others take over its work.').waitFor();

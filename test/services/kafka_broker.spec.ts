@@ -1,8 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import type { Producer } from 'kafkajs';
+import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { ensure } from '../../scripts/services/debian.packages.js';
 import { startKafka, startKafkaMock } from '../../scripts/services/kafka/kafka.handle.js';
 import { createTopics } from '../../scripts/services/kafka/kafka_topics.js';
 import type { KafkaHandle } from '../../scripts/services/kafka/kafka.types.js';
@@ -92,11 +93,12 @@ describe('an Apache Kafka broker of our own', () => {
     expect(values).toEqual(['1', '2', 'unclear', '3']);
   });
 
-  it('listens on loopback only', () => {
-    const listening = ['tcp', 'tcp6'].flatMap((name) => listeners(broker.pid, name));
-    expect(listening.length).toBeGreaterThan(0);
-    // 127.0.0.1 as the kernel prints it, plain and mapped into IPv6.
-    for (const address of listening) expect(address).toMatch(/^(0000000000000000FFFF0000)?0100007F$/);
+  it('listens on loopback only', async () => {
+    const lsof = await ensure('lsof', ['lsof'], () => undefined);
+    const args = ['-a', '-n', '-P', '-p', String(broker.pid), '-iTCP', '-sTCP:LISTEN', '-Fn'];
+    const listening = execFileSync(lsof, args, { encoding: 'utf8' }).match(/(?<=^n).+/gm);
+    expect(listening).toContain(broker.brokers);
+    for (const address of listening!) expect(address).toMatch(/^127\.0\.0\.1:\d+$/);
   });
 
   it('leaves nothing behind when removed', async () => {
@@ -107,21 +109,6 @@ describe('an Apache Kafka broker of our own', () => {
     expect(await answers(portOf(other.brokers))).toBe(false);
   });
 });
-
-/** Addresses in state LISTEN of the two ports that the process was given. */
-function listeners(pid: number, family: string): string[] {
-  const command = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').filter(Boolean);
-  const properties = readFileSync(command.at(-1) ?? '', 'utf8');
-  const ports = new Set([...properties.matchAll(/127\.0\.0\.1:(\d+)/g)].map(([, port]) => Number(port)));
-  return readFileSync(`/proc/${pid}/net/${family}`, 'utf8')
-    .split('\n')
-    .slice(1)
-    .map((line) => line.trim().split(/\s+/))
-    .filter(([, , , state]) => state === '0A')
-    .map(([, local = '']) => local.split(':'))
-    .filter(([, port = '']) => ports.has(Number.parseInt(port, 16)))
-    .map(([address = '']) => address);
-}
 
 describe("kcat's mock broker", () => {
   let broker: KafkaHandle;

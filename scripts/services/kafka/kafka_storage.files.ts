@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { LOOPBACK } from '../loopback.port.js';
 import { cacheFolder } from '../state.store.js';
-import { brokerVersion, classpath } from './kafka_jars.maven.js';
+import { classpath, KAFKA_VERSION } from './kafka_jars.maven.js';
 
 const run = promisify(execFile);
 
@@ -59,7 +59,7 @@ export async function layOut(place: BrokerPlace, java: string): Promise<void> {
 }
 
 async function formatted(java: string): Promise<string> {
-  const ready = join(cacheFolder(), 'kafka', `formatted-${brokerVersion()}`);
+  const ready = join(cacheFolder(), 'kafka', `formatted-${KAFKA_VERSION}`);
   if (existsSync(ready)) return ready;
   const draft = mkdtempSync(join(cacheFolder(), 'kafka', 'draft-'));
   try {

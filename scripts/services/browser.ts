@@ -1,0 +1,20 @@
+// Finds the browser for the console's tests: `CHROMIUM`, an installed Chromium or Chrome, or Debian's package.
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { ensure, onPath } from './debian.packages.js';
+import type { Log } from './services.types.js';
+import { withLock } from './state.lock.js';
+import { cacheFolder } from './state.store.js';
+
+const PROGRAMS = ['chromium', 'chromium-browser', 'google-chrome'];
+const MACOS_APPS = ['Chromium', 'Google Chrome'].map((name) => `/Applications/${name}.app/Contents/MacOS/${name}`);
+
+/** Returns the path of the executable. Throws if there is none and none can be installed. */
+export async function findBrowser(log: Log): Promise<string> {
+  if (process.env['CHROMIUM']) return process.env['CHROMIUM'];
+  // Another process may be installing the package, whose executable appears before its libraries.
+  return withLock(join(cacheFolder(), 'chromium'), log, async () => {
+    const installed = [...PROGRAMS.map((name) => onPath(name)), ...MACOS_APPS].find((path) => path && existsSync(path));
+    return installed ?? ensure('chromium', ['chromium'], log);
+  });
+}
