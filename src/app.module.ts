@@ -7,8 +7,9 @@ import { KafkaModule } from './entries/kafka.js';
 import { MetricsModule } from './entries/metrics.js';
 import { SchedulesModule } from './entries/schedules.js';
 import { AdminTokensGuard, roleOfToken } from './examples/admin_auth/admin_tokens.guard.js';
-import { DELIVERY_ORDER_TOPICS } from './examples/delivery_order/delivery_order.events.js';
+import { DELIVERY_ORDER_TOPICS, eventsUrl } from './examples/delivery_order/delivery_order.events.js';
 import { DeliveryOrderModule } from './examples/delivery_order/delivery_order.module.js';
+import { HttpEventsModule } from './examples/delivery_order/http_events.module.js';
 import { JOBS_DEFAULTS, JobsHealthModule, JobsModule } from './index.js';
 
 function mongoUri(): string {
@@ -29,7 +30,7 @@ function mongoUri(): string {
     ConsoleModule.forRoot({ environment: process.env['ENVIRONMENT'] || 'sample', zone: '+07:00' }),
     MetricsModule.forRoot(),
     JobsHealthModule,
-    KafkaModule.forRoot({ topics: DELIVERY_ORDER_TOPICS }),
+    eventsUrl() ? HttpEventsModule : KafkaModule.forRoot({ topics: DELIVERY_ORDER_TOPICS }),
     DeliveryOrderModule,
   ],
 })

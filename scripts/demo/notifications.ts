@@ -1,15 +1,12 @@
-// `npm run demo -- notifications`: a thousand notifications over three workers. One is killed, the provider is away for ten
+// `npm run demo -- notifications`: `--count` notifications over three workers. One is killed, the provider is away for ten
 // seconds, one recipient gets more than the limit allows, and clients repeat their requests. Prints what became of them.
-import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as wait } from 'node:timers/promises';
-import mongoose, { type Connection } from 'mongoose';
+import type { Connection } from 'mongoose';
 import type { MockDelivery, MockReceipt } from '../../src/examples/notifications/demo/partners.store.js';
 import { freePort } from '../services/loopback.port.js';
-import { up } from '../services/services.js';
 import { Pod } from './pod.js';
 
-const COUNT = 1_000;
 const CLIENTS = 8;
 const CHANNELS = ['EMAIL', 'SMS', 'PUSH'];
 const LIMIT = 5;
@@ -20,21 +17,17 @@ const DRAIN_MS = 240_000;
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
 /** What the provider makes of a recipient stands in its name (demo/mock.provider.ts). */
-function recipientOf(no: number): string {
-  if (no % 66 === 0) return 'often@example.com';
+function recipientOf(no: number, count: number): string {
+  // At any size, this recipient gets about three windows' worth.
+  if (no % Math.floor(count / (3 * LIMIT)) === 0) return 'often@example.com';
   const script = no % 50 === 1 ? 'refused' : no % 50 === 2 ? 'flaky-2' : no % 100 === 3 ? 'broken' : 'user';
   return script === 'user' ? `user${no}@example.com` : `${script}@${no}.example.com`;
 }
 
-export async function notifications(): Promise<boolean> {
-  say('services and build');
-  const { mongoUri } = await up(['mongo'], say);
-  execFileSync('npm', ['run', '--silent', 'build'], { stdio: ['ignore', 2, 'inherit'] });
-  const uri = new URL(mongoUri!);
-  uri.pathname = `/demo_${randomUUID().slice(0, 8)}`;
+export async function notifications(connection: Connection, mongoUri: string, count: number): Promise<boolean> {
   const port = String(await freePort()); // the workers have to know it before the API listens
   const settings = {
-    MONGO_URI: uri.href,
+    MONGO_URI: mongoUri,
     QUEUE_REDIS_URL: '',
     RECIPIENT_SECRET: randomUUID(),
     WEBHOOK_SECRET: randomUUID(),
@@ -48,32 +41,29 @@ export async function notifications(): Promise<boolean> {
   const start = (more: Record<string, string>): Promise<Pod> =>
     Pod.start({ ...settings, ...more }, 'dist/examples/notifications/main.js');
   const worker = (): Promise<Pod> => start({ APP_ROLE: 'worker' });
-  const connection = await mongoose.createConnection(uri.href).asPromise();
   const pods: Pod[] = [];
   try {
     const api = await start({ APP_ROLE: 'api', PORT: port });
     pods.push(api, await worker(), await worker(), await worker());
     say(`an API at ${api.origin}/docs, and three workers`);
-    await Promise.all([send(api), disturb(connection, pods, worker)]);
-    say(`${COUNT} notifications are in; waiting for the last ones`);
+    await Promise.all([send(api, count), disturb(connection, count, pods, worker)]);
+    say(`${count} notifications are in; waiting for the last ones`);
     await drained(api);
-    return await report(connection, api);
+    return await report(connection, api, count);
   } finally {
     await Promise.all(pods.map((pod) => pod.stop()));
-    await connection.dropDatabase();
-    await connection.close();
   }
 }
 
 /** Each tenth request is made twice, as by a client that got no answer. */
-async function send(api: Pod): Promise<void> {
+async function send(api: Pod, count: number): Promise<void> {
   let next = 0;
   const client = async (): Promise<void> => {
-    while (next < COUNT) {
+    while (next < count) {
       const no = ++next;
       const priority = ['HIGH', 'NORMAL', 'LOW'][no % 3];
       const request = { idempotencyKey: `demo ${no}`, channel: CHANNELS[no % 3], priority, payload: { no } };
-      const body = JSON.stringify({ ...request, recipient: recipientOf(no) });
+      const body = JSON.stringify({ ...request, recipient: recipientOf(no, count) });
       for (let time = 0; time < (no % 10 === 0 ? 2 : 1); time++) {
         const headers = { 'content-type': 'application/json' };
         const answer = await fetch(`${api.origin}/notifications`, { method: 'POST', headers, body });
@@ -84,9 +74,9 @@ async function send(api: Pod): Promise<void> {
   await Promise.all(Array.from({ length: CLIENTS }, client));
 }
 
-async function disturb(connection: Connection, pods: Pod[], worker: () => Promise<Pod>): Promise<void> {
+async function disturb(connection: Connection, count: number, pods: Pod[], worker: () => Promise<Pod>): Promise<void> {
   const deliveries = connection.collection<MockDelivery>('mock_provider_deliveries');
-  while ((await deliveries.countDocuments({})) < COUNT / 5) await wait(20);
+  while ((await deliveries.countDocuments({})) < count / 5) await wait(20);
   say('SIGKILL to one worker');
   pods[1]!.kill();
   const outages = connection.collection<{ _id: string }>('mock_provider_outages');
@@ -117,7 +107,7 @@ async function drained(api: Pod): Promise<void> {
   }
 }
 
-async function report(connection: Connection, api: Pod): Promise<boolean> {
+async function report(connection: Connection, api: Pod, count: number): Promise<boolean> {
   const { notifications: outcomes } = await numbers(api);
   const deliveries = await connection
     .collection<MockDelivery>('mock_provider_deliveries')
@@ -138,8 +128,8 @@ async function report(connection: Connection, api: Pod): Promise<boolean> {
   console.table(result);
   const ended = (outcomes['SENT'] ?? 0) + (outcomes['FAILED'] ?? 0) + (outcomes['DEAD_LETTERED'] ?? 0);
   const held =
-    ended === COUNT &&
-    receipts.length === COUNT &&
+    ended === count &&
+    receipts.length === count &&
     result.duplicates_at_the_provider === 0 &&
     result.fullest_window <= LIMIT;
   say(held ? 'every promise held' : 'A PROMISE BROKE');

@@ -1,53 +1,157 @@
-// The customers: each creates orders and changes their status through whichever pod answers.
-import { setTimeout as wait } from 'node:timers/promises';
-import type { Pod } from './pod.js';
+// The main demo. Two pods change delivery orders in MongoDB transactions while one pod is killed and the receiver
+// freezes. Every event must arrive in order, none may be lost, and no at-most-once event may arrive twice.
+import type { Connection } from 'mongoose';
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { upIfAvailable } from '../services/services.js';
+import type { OrdersOptions } from './arguments.js';
+import { Customers } from './customers.js';
+import { startHttpReceiver } from './http_receiver.js';
+import { consumeTopics, startKafkaReceiver } from './kafka_receiver.js';
+import { scrape } from './metrics.js';
+import { Pod } from './pod.js';
+import type { Arrival, Receiver } from './receiver.js';
+import { countEvents, violations, type Counts, type DemoJob } from './verdict.js';
 
-const STEPS = ['picked', 'shipped', 'delivered'] as const;
+const CUSTOMERS = 8;
+/** Another pod takes over a killed pod's partitions within 40 s, so a longer wait means that the engine hangs. */
+const DRAIN_TIMEOUT_MS = 120_000;
+const POLL_MS = 1_000;
+const FREEZE_MS = 4_000;
 
-export interface Tally {
-  orders: number;
-  changes: number;
-  /** Changes the sample refused in the middle of its transaction. */
-  rolled_back: number;
-}
+const ABOUT_DEAD_JOBS =
+  'A DEAD job is an at-most-once send that was interrupted and may have arrived, so Sidelane keeps it for an operator instead of sending it again.';
 
-export class Customers {
-  readonly tally: Tally = { orders: 0, changes: 0, rolled_back: 0 };
-  private turn = 0;
+export class OrdersDemo {
+  private readonly pods: Pod[] = [];
+  private readonly arrivals: Arrival[] = [];
+  /** Separates this run's orders from other events on a shared broker. */
+  private readonly prefix = `DO-${randomUUID().slice(0, 8)}`;
+  private readonly customers = new Customers(() => this.pods, this.prefix);
 
-  constructor(private readonly pods: () => Pod[]) {}
+  constructor(
+    private readonly connection: Connection,
+    private readonly mongoUri: string,
+    private readonly options: OrdersOptions,
+  ) {}
 
-  /** One order through all its states; every fifth also asks for something its state does not allow. */
-  async order(number: number): Promise<void> {
-    const delivery_no = `DO-${number}`;
-    const channel = number % 2 === 0 ? 'retail' : 'wholesale';
-    const items = [{ sku: 'TEA-250G', quantity: 1 }];
-    await this.send('POST', '', { delivery_no, channel, recipient: 'Ada Brown', items });
-    this.tally.orders++;
-    if (number % 5 === 0) {
-      const answer = await this.send('PATCH', `/${delivery_no}/status`, { status: 'delivered' });
-      if (answer === 409) this.tally.rolled_back++;
-    }
-    for (const status of STEPS) {
-      await this.send('PATCH', `/${delivery_no}/status`, { status });
-      this.tally.changes++;
+  /** Returns whether every invariant held. */
+  async run(): Promise<boolean> {
+    const { hints } = this.options;
+    const { redisUrl = '' } = hints === 'on' ? await upIfAvailable(['redis'], this.log) : {};
+    if (redisUrl === '') this.log("Without Redis, the pods find each other's jobs by polling.");
+    const receiver = await this.openReceiver();
+    const env = { MONGO_URI: this.mongoUri, QUEUE_REDIS_URL: redisUrl, JOBS_HINTS: hints, ...receiver.env };
+    const progress = setInterval(() => this.showProgress(), 10_000);
+    try {
+      await this.startPod(env);
+      await this.startPod(env);
+      const began = performance.now();
+      await Promise.all([this.placeOrders(), this.injectFaults(receiver, env)]);
+      this.log('All orders are placed. Waiting for the last events.');
+      const counts = await this.drain();
+      return await this.report(receiver, counts, Math.round((performance.now() - began) / 100) / 10);
+    } finally {
+      clearInterval(progress);
+      await Promise.all(this.pods.map((pod) => pod.stop()));
+      await receiver.stop();
     }
   }
 
-  /** Asks another pod when one has died. The dead pod may have committed: the repeated request then gets a 409. */
-  private async send(method: string, path: string, body: object): Promise<number> {
-    for (let attempt = 0; attempt < 100; attempt++) {
-      const pods = this.pods().filter((pod) => pod.alive);
-      const pod = pods[this.turn++ % pods.length];
+  private readonly log = (line: string): void => (this.options.json ? console.error : console.log)(line);
+
+  private async openReceiver(): Promise<Receiver> {
+    const record = (arrival: Arrival): void => {
+      if (arrival.delivery_no.startsWith(this.prefix)) this.arrivals.push(arrival);
+    };
+    const { receiver: wanted } = this.options;
+    const brokers = process.env['KAFKA_BROKERS'];
+    if (wanted !== 'http') {
       try {
-        const headers = { 'content-type': 'application/json' };
-        const answer = await fetch(`${pod!.url}${path}`, { method, headers, body: JSON.stringify(body) });
-        if (answer.status < 500) return answer.status;
-      } catch {
-        // the pod is gone; another one answers
+        const kafka = await (brokers ? consumeTopics(brokers, record) : startKafkaReceiver(record, this.log));
+        this.log(`Events go to Kafka at ${kafka.env['KAFKA_BROKERS']}.`);
+        return kafka;
+      } catch (error) {
+        if (brokers || wanted === 'kafka') throw error;
+        this.log((error as Error).message);
       }
-      await wait(100);
     }
-    throw new Error(`no pod answered ${method} ${path}`);
+    const http = await startHttpReceiver(record);
+    this.log(`Events go to a local HTTP receiver at ${http.env['EVENTS_URL']} instead of Kafka.`);
+    return http;
+  }
+
+  private async startPod(env: Record<string, string>): Promise<void> {
+    const pod = await Pod.start(env);
+    this.pods.push(pod);
+    this.log(`Pod ${this.pods.length} is running; metrics at ${pod.metricsUrl}`);
+  }
+
+  private async placeOrders(): Promise<void> {
+    let next = 0;
+    const customer = async (): Promise<void> => {
+      while (next < this.options.orders) await this.customers.order(++next);
+    };
+    await Promise.all(Array.from({ length: CUSTOMERS }, customer));
+  }
+
+  /** Kills the first pod, which is sure to own partitions, after a third of the orders. Freezes after two thirds. */
+  private async injectFaults(receiver: Receiver, env: Record<string, string>): Promise<void> {
+    await this.ordersPlaced(1 / 3);
+    this.log('Killing pod 1 with SIGKILL. Its partitions wait until their 30 s leases expire.');
+    this.log('If it had a transaction open, that order waits until MongoDB aborts the transaction, for up to 90 s.');
+    this.pods[0]!.kill();
+    await Promise.all([this.startPod(env), this.ordersPlaced(2 / 3).then(() => this.freeze(receiver))]);
+  }
+
+  private async freeze(receiver: Receiver): Promise<void> {
+    if (!receiver.freeze) return this.log('The demo does not freeze a broker that KAFKA_BROKERS names.');
+    this.log(`Freezing the receiver for ${FREEZE_MS / 1_000} s.`);
+    await receiver.freeze(FREEZE_MS);
+  }
+
+  private async ordersPlaced(share: number): Promise<void> {
+    while (this.customers.tally.orders < this.options.orders * share) await sleep(20);
+  }
+
+  /** An event counts as lost until the consumer has read it, and a duplicate may still follow the last event. */
+  private async drain(): Promise<Counts> {
+    const deadline = performance.now() + DRAIN_TIMEOUT_MS;
+    for (let settled = false; !settled && performance.now() < deadline; await sleep(POLL_MS)) {
+      const { waiting, lost } = await this.count();
+      settled = waiting + lost === 0;
+    }
+    return this.count();
+  }
+
+  private async count(): Promise<Counts> {
+    const changes = await this.connection.collection<{ event_id: string }>('delivery_activity_logs').find().toArray();
+    const jobs = await this.connection.collection<DemoJob>('jobs').find({ lane: 'fast' }).toArray();
+    return countEvents({ committed: changes.map(({ event_id }) => event_id), arrivals: this.arrivals, jobs });
+  }
+
+  private async report({ kind }: Receiver, counts: Counts, seconds: number): Promise<boolean> {
+    const result = { receiver: kind, hints: this.options.hints, ...this.customers.tally, ...counts, seconds };
+    const metrics = await scrape(this.pods.filter((pod) => pod.alive));
+    const broken = violations(counts);
+    const held = broken.length === 0;
+    if (this.options.json) {
+      console.log(JSON.stringify({ ...result, metrics, held }));
+      return held;
+    }
+    console.table(result);
+    const runs = Object.entries(metrics.ended).map(([outcome, count]) => `${count} ${outcome}`);
+    this.log(
+      `Metrics of the surviving pods: ${metrics.enqueued} enqueued; runs: ${runs.join(', ')}; ${metrics.dead} DEAD`,
+    );
+    this.log(ABOUT_DEAD_JOBS);
+    this.log(held ? 'every invariant held' : `AN INVARIANT BROKE: ${broken.join(', ')}`);
+    return held;
+  }
+
+  private showProgress(): void {
+    this.log(
+      `  ${this.customers.tally.orders} of ${this.options.orders} orders placed, ${this.arrivals.length} events arrived`,
+    );
   }
 }

@@ -1,8 +1,8 @@
 // What the command prints when everything is there. Every `curl` line can be pasted into another terminal as it stands.
 import { styleText } from 'node:util';
+import { TOPICS } from '../demo/receiver.js';
 import type { DevPod } from './pod.process.js';
 import type { Seen } from './sights.js';
-import { TOPICS } from './topics.js';
 
 const NEW_ORDER = `{"delivery_no":"DO-'$RANDOM'","channel":"retail","recipient":"Ada Brown","items":[{"sku":"TEA-250G","quantity":1}]}`;
 
@@ -11,14 +11,17 @@ const command = (text: string): string => `    ${process.stdout.isTTY ? styleTex
 
 export function guide(pods: readonly DevPod[], env: Record<string, string>, seen: readonly Seen[]): string {
   const [first] = pods;
+  const receiver = env['EVENTS_URL']
+    ? `Events   ${env['EVENTS_URL']}, a local HTTP receiver in place of Kafka`
+    : `Kafka    ${env['KAFKA_BROKERS']}, topics ${TOPICS.join(' and ')}`;
   return `
 The sample application is running in ${pods.length} pods. Save a file in src/ and they restart, one after the other.
 
-${pods.map(({ name, url }) => `  ${name}    ${url}/health  ${url}/metrics`).join('\n')}
+${pods.map(({ name, url, pid }) => `  ${name}    ${url}/health  ${url}/metrics  (pid ${pid})`).join('\n')}
   Console  ${first!.url}/api/jobs-console/
   API      ${first!.url}/api/docs
   MongoDB  ${env['MONGO_URI']}
-  Kafka    ${env['KAFKA_BROKERS']}, topics ${TOPICS.join(' and ')}
+  ${receiver}
 
 There are jobs in every state. To look at them, in another terminal:
 

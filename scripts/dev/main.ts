@@ -12,7 +12,6 @@ import { DevPod } from './pod.process.js';
 import { seed } from './seed.js';
 import { lookAround } from './sights.js';
 import { nextChange } from './source.watch.js';
-import { followTopics } from './topics.js';
 
 const SOURCES = (process.env['DEV_SOURCES'] ?? 'src,scripts/dev').split(',').filter(Boolean);
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
@@ -31,14 +30,10 @@ const buildConsole = (): Promise<unknown> =>
 
 async function serve(): Promise<never> {
   say('starting the services and the pods');
-  const env = await devEnvironment(say);
+  const env = await devEnvironment(say, (line) => pass(`${line}\n`));
   const ports = (process.env['DEV_PORTS'] || '3001,3002').split(',').map(Number);
   for (const port of ports) pods.push(new DevPod(`pod ${pods.length + 1}`, await freePort(port), env, pass));
-  const [started] = await Promise.all([
-    Promise.all(pods.map((pod) => pod.start())),
-    followTopics(env['KAFKA_BROKERS']!, (line) => pass(`${line}\n`)),
-    buildConsole(),
-  ]);
+  const [started] = await Promise.all([Promise.all(pods.map((pod) => pod.start())), buildConsole()]);
   if (started.includes(false)) throw new Error('the pods did not start');
   await seed(pods[0]!.url);
   say(guide(pods, env, await lookAround(pods[0]!.url)));

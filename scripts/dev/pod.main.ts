@@ -23,7 +23,8 @@ class PodLogger extends ConsoleLogger {
   }
 }
 
-Object.assign(process.env, await devEnvironment(console.error));
+// `npm run dev` passes the environment, together with an IPC channel. A debugger passes neither.
+if (!process.send) Object.assign(process.env, await devEnvironment(console.error));
 // Only now: the sample reads its environment while it is loaded.
 const { DevModule } = await import('./dev.module.js');
 const logger = new PodLogger({ prefix: process.env['POD'] || 'pod' });

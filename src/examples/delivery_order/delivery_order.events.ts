@@ -37,13 +37,18 @@ export const DELIVERY_ORDER_TOPICS = [
   },
 ];
 
+/** If set, events go to this HTTP endpoint instead of Kafka. */
+export const eventsUrl = (): string => process.env['EVENTS_URL']?.trim() ?? '';
+
+export const targetOf = (topic: string): string => `${eventsUrl() ? 'http' : 'kafka'}:${topic}`;
+
 const [RETAIL, WHOLESALE] = DELIVERY_ORDER_TOPICS;
 
 export function changedEvent(change: DeliveryOrderChange): EnqueueItem {
   const { event, default_topic } = (change.channel === Channel.retail ? RETAIL : WHOLESALE)!;
   const { event_id, delivery_no, version } = change;
   return {
-    target: `kafka:${default_topic}`,
+    target: targetOf(default_topic),
     code: event,
     key: delivery_no,
     version,

@@ -1,0 +1,48 @@
+// Parses the command line of `npm run demo`. Pure.
+import { parseArgs } from 'node:util';
+
+export const USAGE = `usage: npm run demo -- [--orders N] [--receiver auto|kafka|http] [--hints on|off] [--json]
+       npm run demo -- notifications [--count N]`;
+
+export interface OrdersOptions {
+  readonly demo: 'orders';
+  readonly orders: number;
+  /** `auto`: Kafka if it is available, otherwise HTTP. */
+  readonly receiver: 'auto' | 'kafka' | 'http';
+  readonly hints: 'on' | 'off';
+  readonly json: boolean;
+}
+
+export type DemoOptions = OrdersOptions | { readonly demo: 'notifications'; readonly count: number };
+
+/** Throws an error that names the bad argument. */
+export function parseDemoArguments(args: string[]): DemoOptions {
+  if (args[0] === 'notifications') {
+    const { values } = parseArgs({ args: args.slice(1), options: { count: { type: 'string', default: '1000' } } });
+    return { demo: 'notifications', count: wholeNumber('--count', values.count, 100) };
+  }
+  const options = {
+    orders: { type: 'string', default: '200' },
+    receiver: { type: 'string', default: 'auto' },
+    hints: { type: 'string', default: 'on' },
+    json: { type: 'boolean', default: false },
+  } as const;
+  const { values } = parseArgs({ args, options });
+  return {
+    demo: 'orders',
+    orders: wholeNumber('--orders', values.orders, 1),
+    receiver: oneOf('--receiver', values.receiver, ['auto', 'kafka', 'http']),
+    hints: oneOf('--hints', values.hints, ['on', 'off']),
+    json: values.json,
+  };
+}
+
+function wholeNumber(flag: string, text: string, min: number): number {
+  if (Number.isSafeInteger(Number(text)) && Number(text) >= min) return Number(text);
+  throw new Error(`${flag}: expected a whole number from ${min}, got ${JSON.stringify(text)}`);
+}
+
+function oneOf<const Word extends string>(flag: string, text: string, words: readonly Word[]): Word {
+  if (words.includes(text as Word)) return text as Word;
+  throw new Error(`${flag}: expected one of ${words.join(', ')}, got ${JSON.stringify(text)}`);
+}

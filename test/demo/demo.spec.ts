@@ -1,0 +1,18 @@
+/** The README's demo, at a small size. CI also runs it with Kafka (`npm run test:demos`). */
+import { afterAll, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { bareMachine } from '../support/bare_machine.js';
+import { startNode, type Child } from '../support/child.js';
+
+const env = bareMachine();
+let demo: Child | undefined;
+afterAll(() => demo?.end());
+
+it('delivers to a local HTTP receiver without Java and Redis, and says so', async () => {
+  demo = startNode(['--import', 'tsx', 'scripts/demo/main.ts', '--orders', '30', '--json'], env);
+  const [code] = await once(demo.process, 'close');
+  expect(demo.output()).toMatch(/no Java.*\nEvents go to a local HTTP receiver/);
+  expect(demo.output()).toContain('"held":true');
+  expect(JSON.parse(/^\{.*/m.exec(demo.output())![0])).toMatchObject({ receiver: 'http', enqueued: 120, lost: 0 });
+  expect(code).toBe(0);
+}, 300_000);
