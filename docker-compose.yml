@@ -1,6 +1,8 @@
 # For those who have Docker: the three services and two pods of the sample application.
 #   docker compose up --build
 # They answer on localhost:3001 and localhost:3002. The services alone: docker compose up mongo kafka kafka-topics redis
+# The console is at http://localhost:3001/api/jobs-console/. Sign in with the token sidelane-compose-admin, or set your own
+# ADMIN_TOKENS=name:role:token.
 # Every published port is on loopback.
 name: sidelane
 
@@ -18,6 +20,7 @@ x-pod-environment: &pod-environment
   MONGO_URI: mongodb://mongo:27017/sidelane?replicaSet=rs0
   KAFKA_BROKERS: kafka:19092
   QUEUE_REDIS_URL: redis://redis:6379
+  ADMIN_TOKENS: ${ADMIN_TOKENS:-admin:admin:sidelane-compose-admin}
   PORT: '3000'
   # Inside a container loopback would be reachable by nobody; what is published stays on the host's loopback.
   HOST: 0.0.0.0

@@ -1,14 +1,28 @@
 import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { KAFKA_VERSION } from '../../scripts/services/kafka/kafka_jars.maven.js';
+import { AdminTokensGuard } from '../../src/examples/admin_auth/admin_tokens.guard.js';
 import { JOBS_DEFAULTS } from '../../src/index.js';
 
 /** How much later than the grace a pod ends at the latest (`endOnSignals`). */
 const REST_MS = 4_000;
+const compose = readFileSync(fileURLToPath(new URL('../../docker-compose.yml', import.meta.url)), 'utf8');
 
 it('`docker compose stop` waits until a pod has ended: one that is killed in a send leaves DEAD rows', () => {
-  const compose = readFileSync(fileURLToPath(new URL('../../docker-compose.yml', import.meta.url)), 'utf8');
   const pod = compose.slice(compose.indexOf('x-pod:'), compose.indexOf('x-pod-environment:'));
   const [, seconds] = /^ {2}stop_grace_period: (\d+)s$/m.exec(pod) ?? [];
   expect(Number(seconds) * 1_000).toBeGreaterThan(JOBS_DEFAULTS.shutdown_grace_ms + REST_MS);
+});
+
+it("passes the pods a token that the sample's guard accepts", () => {
+  process.env['ADMIN_TOKENS'] = /^ {2}ADMIN_TOKENS: \$\{ADMIN_TOKENS:-(.+)\}$/m.exec(compose)![1];
+  const request = { headers: { authorization: `Bearer ${/with the token ([\w-]+)/.exec(compose)![1]}` } };
+  const context = { switchToHttp: () => ({ getRequest: () => request }) };
+  expect(new AdminTokensGuard().canActivate(context as never)).toBe(true);
+  expect(request).toMatchObject({ user: { role: 'admin' } });
+});
+
+it('runs the Kafka version that the tests run', () => {
+  expect(new Set(compose.match(/(?<=apache\/kafka:)\S+/g))).toEqual(new Set([KAFKA_VERSION]));
 });
