@@ -3,47 +3,37 @@
  * README's first example with their own settings, run it, and run the test of docs/testing.md: one build serves them all.
  *
  * `app/` has what the four share, the folders beside it what `nest new` makes differently for each. Their lockfiles do not
- * name Sidelane: each run installs it anew.
+ * name Sidelane: each run installs it again. tarball.spec.ts covers `nest11-esm`.
  */
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { beforeAll, describe, expect, it } from '@jest/globals';
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { testDatabase, type TestDatabase } from '../../src/testing/index.js';
-import { startNode } from '../support/child.js';
-import { CHECKOUT, packFreshClone } from './fresh_clone.js';
+import { CHECKOUT } from '../support/program.js';
+import { expectHostToWork, INSTALL, scratchFolder } from './host_app.js';
 import { nodeVersion } from './node_versions.js';
 import { npm } from './npm.js';
+import { createRepository, packTarball } from './sources.js';
 
 /** Jest can load NestJS 12 into a CommonJS application from Node 24.9 on. */
 const HOSTS = [
-  { kind: 'nest12-esm', node: 22 },
-  { kind: 'nest12-commonjs', node: 24 },
-  { kind: 'nest11-esm', node: 20 },
-  { kind: 'nest11-commonjs', node: 20 },
+  { kind: 'nest12-esm', node: 22, source: 'a tarball' },
+  { kind: 'nest12-commonjs', node: 24, source: 'a tarball' },
+  { kind: 'nest11-commonjs', node: 20, source: 'git' },
 ];
 const NODES = [20, 22, 24];
-/** A wrong peer dependency is an error, and what npm's cache has is taken from there. */
-const INSTALL = ['install', '--strict-peer-deps', '--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund'];
 /** No package finds what it does not declare. */
-const INSTALL_APART = [...INSTALL, '--install-strategy=linked'];
+const INSTALL_APART = [...INSTALL, '--ignore-scripts', '--install-strategy=linked'];
 const MINUTE = 60_000;
 
-const folder = mkdtempSync(join(tmpdir(), 'sidelane-hosts-'));
-const databases: TestDatabase[] = [];
+const folder = scratchFolder();
 const nodes = new Map<number, string>();
 let tarball: string;
 
 beforeAll(async () => {
-  tarball = await packFreshClone(folder);
+  tarball = await packTarball(folder);
   for (const major of NODES) nodes.set(major, await nodeVersion(major));
 }, 5 * MINUTE);
-
-afterAll(async () => {
-  for (const database of databases) await database.drop();
-  rmSync(folder, { recursive: true, force: true });
-}, MINUTE);
 
 describe('the package', () => {
   it.each([
@@ -80,53 +70,11 @@ describe('the package', () => {
   );
 });
 
-/** What a newcomer writes, by the pages that tell how: the code that stands for a file of our own examples. */
-const BY_THE_BOOK = [
-  { page: 'README.md', file: 'orders.module.ts' },
-  { page: 'docs/testing.md', file: 'orders.spec.ts' },
-  { page: 'docs/testing.md', file: 'database.ts' },
-];
-
-function codeOf({ page, file }: (typeof BY_THE_BOOK)[number]): string {
-  const [, after] = readFileSync(join(CHECKOUT, page), 'utf8').split(`<!-- code of test/examples/orders/${file} -->`);
-  return /```ts\n(.*?)```/s.exec(after!)![1]!;
-}
-
-function createHost(kind: string): string {
-  const home = join(folder, kind);
-  for (const part of [kind, 'app']) cpSync(join(CHECKOUT, 'test/hosts', part), home, { recursive: true });
-  for (const part of BY_THE_BOOK) writeFileSync(join(home, 'src', part.file), codeOf(part));
-  return home;
-}
-
-/** Each process has a database of its own: it need not wait for the partitions of one that has gone. */
-function onOwnDatabase(env: Record<string, string>): Record<string, string> {
-  const database = testDatabase();
-  databases.push(database);
-  return { ...env, MONGO_URI: database.uri, QUEUE_REDIS_URL: '' }; // these hosts have no ioredis
-}
-
-async function deliverOne(home: string, env: Record<string, string>): Promise<void> {
-  const app = startNode(['dist/main.js'], { ...env, PORT: '0' }, { cwd: home, node: 'node' });
-  try {
-    await app.said('answers on ');
-    const url = /answers on (\S+)/.exec(app.output())![1]!;
-    expect((await fetch(`${url}/orders/A1`, { method: 'POST' })).status).toBe(201);
-    await app.said("announced { no: 'A1' }");
-  } finally {
-    await app.end();
-  }
-}
-
 it.each(HOSTS)(
-  'a host as of $kind installs the package, compiles, delivers a job and tests it, on Node $node',
-  async ({ kind, node }) => {
-    const home = createHost(kind);
+  'a $kind application installs the package from $source, compiles, delivers a job and tests it, on Node $node',
+  async ({ kind, node, source }) => {
     const env = { PATH: `${nodes.get(node)}${delimiter}${process.env['PATH']}` };
-    await npm(home, [...INSTALL, tarball], env);
-    await npm(home, ['run', 'build'], env);
-    await deliverOne(home, onOwnDatabase(env));
-    await npm(home, ['test'], onOwnDatabase(env));
+    await expectHostToWork(folder, kind, source === 'git' ? createRepository(folder) : tarball, env);
   },
-  5 * MINUTE,
+  8 * MINUTE,
 );
