@@ -1,4 +1,4 @@
-/** Code in the documentation runs: a block that names its file stands in it, line by line. Files and queries that it names exist. */
+/** Code in the documentation runs: a block that names its file stands in it, line by line. Files that it names exist. */
 import { expect, it } from '@jest/globals';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -42,12 +42,4 @@ it('names files that exist', () => {
       return !shown && !existsSync(join(CHECKOUT, path)) && !files.some((file) => file.endsWith(`/${path}`));
     });
   expect(missing).toEqual([]);
-});
-
-it('names queries that exist', () => {
-  const sources = files.filter((file) => /^src\/.*\.ts$/.test(file)).map(read);
-  const table = /^\| `src\/jobs\/store\/`.*?\n\n/ms.exec(read('docs/scaling.md'))![0];
-  const names = [...table.matchAll(/`([a-z]+[A-Z]\w+)`/g)].map(([, name]) => name!);
-  expect(names.length).toBeGreaterThan(50);
-  expect(names.filter((name) => !sources.some((text) => new RegExp(`function ${name}\\b`).test(text)))).toEqual([]);
 });

@@ -10,6 +10,7 @@ import type { Job } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/pod.js';
+import { sized } from '../support/size.js';
 
 const T = 'model:send';
 const BACKOFF_MS = 5_000;
@@ -17,11 +18,11 @@ const MAX_ATTEMPTS = 2;
 /** Longer than every lease. */
 const LEASE_MS = 31_000;
 const KEYS = ['a', 'b'] as const;
-/** The same stories in every build; `MODEL_RUNS=500` tells others, and more of them. */
-const ASKED = process.env['MODEL_RUNS'];
-const RUNS = Number(ASKED ?? 25);
-/** On a busy machine fewer runs must do. */
-const RUN_MS = 1_600;
+/** `MODEL_RUNS` and `MODEL_SEED` choose more sequences, or other ones. */
+const RUNS = Number(process.env['MODEL_RUNS'] ?? sized(25, 250));
+const SEED = Number(process.env['MODEL_SEED'] ?? 1);
+/** Timeout per sequence. Reaching it fails the test. */
+const RUN_MS = 8_000;
 
 type Step =
   | { do: 'enqueue'; key: string; fails: number }
@@ -244,12 +245,11 @@ it(
       story,
       (after_dead, steps) => tell(db, after_dead, steps),
     );
-    // Bounded in time: a run that is cut short has found nothing.
     await fc.assert(property, {
       numRuns: RUNS,
-      ...(ASKED === undefined && { seed: 1 }),
+      seed: SEED,
       interruptAfterTimeLimit: RUNS * RUN_MS,
-      markInterruptAsFailure: false,
+      markInterruptAsFailure: true,
       verbose: 1,
     });
   },

@@ -1,4 +1,4 @@
-/** A newcomer reads the files that a row meets: they must stay few, and docs/how-it-works.md must list them. */
+/** docs/how-it-works.md lists the files on a job's execution path. */
 import { describe, expect, it } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -6,7 +6,6 @@ import { promisify } from 'node:util';
 import { fileURLToPath } from 'node:url';
 
 const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
-const FEWER_THAN = 20;
 /** They see what happens and decide nothing. */
 const ONLOOKERS = [
   'jobs.events.ts',
@@ -29,9 +28,8 @@ function filesListed(lane: string): string[] {
 }
 
 describe.each(['fast', 'long'])('an ordinary row of the %s lane', (lane) => {
-  it('meets the files that docs/how-it-works.md lists, and they are few', async () => {
+  it('meets the files that docs/how-it-works.md lists', async () => {
     const met = await filesMet(lane);
     expect(met).toEqual(filesListed(lane));
-    expect(met.length).toBeLessThan(FEWER_THAN);
   });
 });

@@ -7,10 +7,9 @@ import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { startKafka } from '../../../scripts/services/kafka/kafka.handle.js';
 import { createTopics } from '../../../scripts/services/kafka/kafka_topics.js';
-import { GIVE_UP_MS, LAST_WORD_MS } from '../../../src/jobs/pod/shutdown.js';
+import { TICK_MS } from '../../../src/schedules/schedule_rules.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 import { Host, type HostEnd, type HostSettings } from '../../support/host/host.js';
-import { openTransactions } from '../../support/left_transactions.js';
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
 
@@ -37,7 +36,6 @@ class Scene {
   readonly db = testDatabase().name;
   readonly host: Host;
   readonly graceMs: number;
-  private answerMs = 0;
   private readonly connection = connection.useDb(this.db, { useCache: true });
 
   constructor({ graceMs, options, ...settings }: Omit<HostSettings, 'db'> & { graceMs: number }) {
@@ -69,24 +67,11 @@ class Scene {
 
   /** Ends the host, and holds its end to what every end must look like, whatever ran. */
   async stop(...more: NodeJS.Signals[]): Promise<HostEnd> {
-    const end = await this.askUntil(this.host.stop(...more));
+    const end = await this.host.stop(...more);
     const { code, signal } = end;
     const said = { unhandled: this.host.said('UNHANDLED'), sockets: this.host.said('sockets') };
     expect({ code, signal, ...said }).toEqual({ code: 0, signal: null, unhandled: [], sockets: ['0 '] });
     expect(end.ms).toBeLessThan(this.graceMs + MARGIN_MS);
-    return end;
-  }
-
-  /** Notes how long the database took to answer meanwhile: the host may have waited as long. */
-  private async askUntil(stopped: Promise<HostEnd>): Promise<HostEnd> {
-    let over = false;
-    const end = stopped.finally(() => (over = true));
-    while (!over) {
-      const began = performance.now();
-      await this.connection.db!.command({ ping: 1 });
-      this.answerMs = Math.max(this.answerMs, performance.now() - began);
-      await Promise.race([end, new Promise((resolve) => setTimeout(resolve, 50))]);
-    }
     return end;
   }
 
@@ -96,15 +81,6 @@ class Scene {
 
   async partitionsOf(filter: object): Promise<number> {
     return this.connection.collection('job_partitions').countDocuments(filter);
-  }
-
-  /** Whether the host stood still, or got no answers for so long that it may have given up, as it should. */
-  async heldUp(lastWordMs: number): Promise<boolean> {
-    const { host } = this;
-    // Cut off within one, the driver has a transaction to abort, and the process ends with code 1.
-    if ((await openTransactions(this.connection.getClient(), this.db)).length > 0) return true;
-    if (Math.max(this.answerMs, Number(host.said('stood_still')[0])) > 500) return true;
-    return host.lastAt('exit') - host.lastAt('called_off') >= lastWordMs;
   }
 
   /** Nobody has to wait for a lease of this host to run out. */
@@ -125,26 +101,6 @@ class Scene {
 }
 
 const open = (settings: Omit<HostSettings, 'db'> & { graceMs: number }): Scene => new Scene(settings);
-
-/**
- * The end is a chain of real deadlines, and a busy machine may stand still for longer than they leave. A scene that failed is
- * played anew where its host was held up, three times at most. `lastWordMs`: from when its handlers were called off.
- */
-function unlessHeldUp<Args extends unknown[]>(
-  play: (...args: Args) => Promise<void>,
-  lastWordMs = Infinity,
-): (...args: Args) => Promise<void> {
-  return async (...args) => {
-    for (let tries = 1; ; tries++) {
-      try {
-        return await play(...args);
-      } catch (error) {
-        const scene = opened.findLast((each) => each instanceof Scene) as Scene | undefined;
-        if (tries === 3 || !(await scene?.heldUp(lastWordMs))) throw error;
-      }
-    }
-  };
-}
 
 beforeAll(async () => {
   connection = await mongoose.createConnection(process.env['MONGO_URI']!).asPromise();
@@ -212,42 +168,32 @@ describe('SIGTERM', () => {
     await scene.expectGivenBack();
   }, 120_000);
 
-  it(
-    'with endless handlers: the end comes with the grace; what may run again is given back, the rest is judged later',
-    unlessHeldUp(async () => {
-      const scene = open({ handler: 'endless', graceMs: 1_500 });
-      await scene.run();
-      await scene.stop();
-      expect(scene.host.said('called_off').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
-      const [fastAgain, fastOnce, longAgain, longOnce] = await scene.jobs();
-      for (const job of [fastAgain, fastOnce])
-        expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
-      // Still marked: whoever takes the partition over judges them.
-      const marked = await scene.partitionsOf({ 'inflight.ids': { $in: [fastAgain!._id, fastOnce!._id] } });
-      expect(marked).toBe(await scene.partitionsOf({ owner: { $ne: null } }));
-      expect([1, 2]).toContain(marked);
-      expect(longAgain).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
-      expect(longAgain).not.toHaveProperty('claim_token');
-      // Nobody knows how far it got: its lease runs out and it goes DEAD.
-      expect(longOnce).toMatchObject({ status: 'RUNNING', claim_token: expect.any(String) });
-    }, GIVE_UP_MS + LAST_WORD_MS),
-    120_000,
-  );
+  it('with endless handlers: the end comes with the grace; what may run again is given back, the rest is judged later', async () => {
+    const scene = open({ handler: 'endless', graceMs: 1_500 });
+    await scene.run();
+    await scene.stop();
+    expect(scene.host.said('called_off').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
+    const [fastAgain, fastOnce, longAgain, longOnce] = await scene.jobs();
+    for (const job of [fastAgain, fastOnce]) expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+    // Still marked: whoever takes the partition over judges them.
+    const marked = await scene.partitionsOf({ 'inflight.ids': { $in: [fastAgain!._id, fastOnce!._id] } });
+    expect(marked).toBe(await scene.partitionsOf({ owner: { $ne: null } }));
+    expect([1, 2]).toContain(marked);
+    expect(longAgain).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+    expect(longAgain).not.toHaveProperty('claim_token');
+    // Nobody knows how far it got: its lease runs out and it goes DEAD.
+    expect(longOnce).toMatchObject({ status: 'RUNNING', claim_token: expect.any(String) });
+  }, 120_000);
 
-  it(
-    'with handlers that obey their signal: at least once is due again at no charge, at most once is DEAD, all is given back',
-    unlessHeldUp(async () => {
-      const scene = open({ handler: 'obedient', graceMs: 1_000 });
-      await scene.run();
-      await scene.stop();
-      const [fastAgain, fastOnce, longAgain, longOnce] = await scene.jobs();
-      for (const job of [fastAgain, longAgain])
-        expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
-      for (const job of [fastOnce, longOnce]) expect(job).toMatchObject({ status: 'DEAD', attempts: 0 });
-      await scene.expectGivenBack();
-    }, LAST_WORD_MS),
-    120_000,
-  );
+  it('with handlers that obey their signal: at least once is due again at no charge, at most once is DEAD, all is given back', async () => {
+    const scene = open({ handler: 'obedient', graceMs: 1_000 });
+    await scene.run();
+    await scene.stop();
+    const [fastAgain, fastOnce, longAgain, longOnce] = await scene.jobs();
+    for (const job of [fastAgain, longAgain]) expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+    for (const job of [fastOnce, longOnce]) expect(job).toMatchObject({ status: 'DEAD', attempts: 0 });
+    await scene.expectGivenBack();
+  }, 120_000);
 
   it('three times in a row, and SIGINT on top: as once', async () => {
     const scene = open({ handler: '1000', graceMs: 8_000 });
@@ -297,81 +243,67 @@ describe('SIGTERM', () => {
 });
 
 describe('SIGTERM while the Kafka broker hangs', () => {
-  it(
-    'in its first answer (a black hole): the end comes in time, the row waits',
-    unlessHeldUp(async () => {
-      const hole = await openProxy();
-      const scene = open({ graceMs: 1_500, env: { KAFKA: `127.0.0.1:${hole.port}` } });
-      expect(await scene.post('kafka:nowhere')).toBe(201);
-      await waitFor('a connection to the broker', () => hole.taken > 0, 30_000);
-      await scene.stop();
-      expect((await scene.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
-    }),
-    120_000,
-  );
+  it('in its first answer (a black hole): the end comes in time, the row waits', async () => {
+    const hole = await openProxy();
+    const scene = open({ graceMs: 1_500, env: { KAFKA: `127.0.0.1:${hole.port}` } });
+    expect(await scene.post('kafka:nowhere')).toBe(201);
+    await waitFor('a connection to the broker', () => hole.taken > 0, 30_000);
+    await scene.stop();
+    expect((await scene.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+  }, 120_000);
 
-  it(
-    'in the middle of a send: the end comes in time, and the row runs again',
-    unlessHeldUp(async () => {
-      const kafka = await startKafka();
-      opened.push({ close: () => kafka.remove() });
-      const { Kafka, logLevel } = await import('kafkajs');
-      const admin = new Kafka({ brokers: [kafka.brokers], logLevel: logLevel.NOTHING }).admin();
-      await admin.connect();
-      await createTopics(admin, [{ topic: 'orders' }]);
-      await admin.disconnect();
-      const scene = open({ graceMs: 1_500, env: { KAFKA: kafka.brokers, TOPIC: 'orders' } });
-      expect(await scene.post('kafka:orders')).toBe(201);
-      await waitFor('a delivery', async () => (await scene.jobs()).length === 0, 30_000);
-      kafka.freeze();
-      expect(await scene.post('kafka:orders')).toBe(201);
-      const [row] = await scene.jobs();
-      await waitFor('a send', async () => (await scene.partitionsOf({ 'inflight.ids': row!['_id'] })) === 1);
-      await scene.stop();
-      kafka.thaw();
-      expect((await scene.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0 });
-    }),
-    120_000,
-  );
+  it('in the middle of a send: the end comes in time, and the row runs again', async () => {
+    const kafka = await startKafka();
+    opened.push({ close: () => kafka.remove() });
+    const { Kafka, logLevel } = await import('kafkajs');
+    const admin = new Kafka({ brokers: [kafka.brokers], logLevel: logLevel.NOTHING }).admin();
+    await admin.connect();
+    await createTopics(admin, [{ topic: 'orders' }]);
+    await admin.disconnect();
+    const scene = open({ graceMs: 1_500, env: { KAFKA: kafka.brokers, TOPIC: 'orders' } });
+    expect(await scene.post('kafka:orders')).toBe(201);
+    await waitFor('a delivery', async () => (await scene.jobs()).length === 0, 30_000);
+    kafka.freeze();
+    expect(await scene.post('kafka:orders')).toBe(201);
+    const [row] = await scene.jobs();
+    await waitFor('a send', async () => (await scene.partitionsOf({ 'inflight.ids': row!['_id'] })) === 1);
+    await scene.stop();
+    kafka.thaw();
+    expect((await scene.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0 });
+  }, 120_000);
 });
 
 describe('SIGTERM while the database', () => {
-  it(
-    'is away (refused): the end comes in time, and the rows are left to the next owner',
-    unlessHeldUp(async () => {
-      const proxy = await openProxy(mongoPort());
-      const scene = open({ handler: '5000', graceMs: 2_000, uri: through(proxy) });
-      await scene.run();
-      proxy.become('refuse');
-      await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length, 30_000);
-      await scene.stop();
-      const jobs = await scene.jobs();
-      expect(jobs.map((job) => job['status'])).toEqual(['PENDING', 'PENDING', 'RUNNING', 'RUNNING']);
-    }),
-    120_000,
-  );
+  it('is away (refused): the end comes in time, and the rows are left to the next owner', async () => {
+    const proxy = await openProxy(mongoPort());
+    const scene = open({ handler: '5000', graceMs: 2_000, uri: through(proxy) });
+    await scene.run();
+    proxy.become('refuse');
+    await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length, 30_000);
+    await scene.stop();
+    const jobs = await scene.jobs();
+    expect(jobs.map((job) => job['status'])).toEqual(['PENDING', 'PENDING', 'RUNNING', 'RUNNING']);
+  }, 120_000);
 
-  it(
-    'is away (refused) while a schedule ticks: its tick, which waits for the database, holds up nothing',
-    unlessHeldUp(async () => {
-      const proxy = await openProxy(mongoPort());
-      const env = { SCHEDULE: '* * * * * *' };
-      const scene = open({ handler: '1500', graceMs: 2_000, uri: through(proxy), env });
-      await scene.run();
-      // At a tick's first look. Later the driver would have a transaction to abort, and the process ends with code 1.
-      await proxy.becomeAt('find\0\x0a\0\0\0schedules\0', 'refuse');
-      await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length);
-      await scene.stop();
-    }),
-    120_000,
-  );
+  it('is away (refused) while a schedule ticks: its tick, which waits for the database, holds up nothing', async () => {
+    const proxy = await openProxy(mongoPort());
+    // Practically never due: a pod that is cut off inside a slot's transaction ends with code 1.
+    const env = { SCHEDULE: '0 0 29 2 *' };
+    const scene = open({ handler: '5000', graceMs: 2_000, uri: through(proxy), env });
+    await scene.host.up();
+    await new Promise((resolve) => setTimeout(resolve, TICK_MS - 3_000)); // the next tick comes while handlers run
+    await scene.run();
+    await proxy.becomeAt('find\0\x0a\0\0\0schedules\0', 'refuse');
+    await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length);
+    await scene.stop();
+  }, 120_000);
 
   it.each([
     ['the engine waits for its own connections no longer than it must', 0],
     ['a request of the host waits for its answer: the end comes in time all the same', 1],
   ])(
     'falls silent (a black hole), and %s',
-    unlessHeldUp(async (_, code) => {
+    async (_, code) => {
       const proxy = await openProxy(mongoPort());
       const scene = open({ handler: '500', graceMs: 2_000, uri: through(proxy) });
       await scene.run();
@@ -381,7 +313,7 @@ describe('SIGTERM while the database', () => {
       const end = await scene.host.stop();
       expect({ code: end.code, unhandled: scene.host.said('UNHANDLED') }).toEqual({ code, unhandled: [] });
       expect(end.ms).toBeLessThan(scene.graceMs + MARGIN_MS + 1_000);
-    }),
+    },
     120_000,
   );
 

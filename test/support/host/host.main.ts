@@ -6,8 +6,7 @@
  * - `KAFKA`: a broker; `TOPIC`: a topic for it
  * - `SCHEDULE`: the cron expression of a schedule that does nothing
  *
- * Every line on stdout is `<ms since SIGTERM, or -> <what> <detail>`. At its exit it names the sockets still open, and for
- * how many ms it stood still at most since SIGTERM.
+ * Every line on stdout is `<ms since SIGTERM, or -> <what> <detail>`. At its exit it names the sockets still open.
  */
 import 'reflect-metadata';
 import {
@@ -44,14 +43,6 @@ function say(what: string, detail: string | number = ''): void {
   process.stdout.write(`${at} ${what} ${detail}\n`);
 }
 
-let turnedAt = performance.now();
-let longestMs = 0;
-function turn(): void {
-  longestMs = Math.max(longestMs, performance.now() - turnedAt);
-  turnedAt = performance.now();
-}
-setInterval(turn, 20).unref();
-
 for (const trouble of ['unhandledRejection', 'uncaughtException'] as const) {
   process.on(trouble, (error: unknown) =>
     say('UNHANDLED', `${trouble} ${(error as Error | null)?.stack ?? String(error)}`),
@@ -59,18 +50,13 @@ for (const trouble of ['unhandledRejection', 'uncaughtException'] as const) {
 }
 // Registered before Nest's own listener: all times are measured from the first signal.
 process.on('SIGTERM', () => {
-  if (signalled === undefined) {
-    signalled = turnedAt = performance.now();
-    longestMs = 0;
-  }
+  signalled ??= performance.now();
   say('signal');
 });
 process.on('exit', (code) => {
   const handles = (process as unknown as { _getActiveHandles(): unknown[] })._getActiveHandles();
   const open = handles.filter((handle) => handle instanceof Socket && !handle.destroyed && handle.remotePort);
   say('sockets', `${open.length} ${open.map((socket) => (socket as Socket).remotePort).join(' ')}`);
-  turn();
-  say('stood_still', Math.round(longestMs));
   say('exit', code);
 });
 

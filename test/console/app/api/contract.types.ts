@@ -2,7 +2,6 @@
  * The page describes the answers of the admin API in types of its own, because it runs elsewhere. Here the compiler compares
  * them with what the services answer: a field that is named otherwise there, or may be missing, fails to compile.
  */
-import { expect, it } from '@jest/globals';
 import type { Types } from 'mongoose';
 import type * as Page from '../../../../src/console/app/api/contract.js';
 import type { AdminList } from '../../../../src/common/http/admin_list.dto.js';
@@ -33,7 +32,8 @@ type Wire<T> = T extends Date | Types.ObjectId
 /** Compiles where the page can read what the API answers. */
 type Fits<Answer extends Wanted, Wanted> = Answer;
 
-type All = [
+/** Checked by `npm run types`. */
+export type All = [
   Fits<Wire<Overview>, Page.Overview>,
   Fits<Wire<JobDto>, Page.Job>,
   Fits<Wire<JobDetailDto>, Page.JobDetail>,
@@ -50,5 +50,3 @@ type All = [
   Fits<Wire<AuditRowDto>, Page.AuditRow>,
   Fits<Wire<BulkCancelAnswerDto>, Page.BulkAnswer>,
 ];
-
-it('fits: this file compiles', () => expect([] as All[]).toEqual([]));
