@@ -1,4 +1,26 @@
-// `npm run check`: the quick gate. One line per step with its seconds; the output of a step only when it failed.
-import { runSteps } from './check.steps.js';
+// `npm run check`: types, lint and formatting, two at a time. Prints one line per step, and the output of a step only if
+// it failed. Each step is a script of package.json.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 
-process.exitCode = (await runSteps()) ? 0 : 1;
+/** The slowest comes first, so that both workers finish at about the same time. */
+const waiting = ['types', 'lint', 'format:check'];
+
+async function runStep(script: string): Promise<void> {
+  const began = performance.now();
+  const child = spawn('npm', ['run', '--silent', script], { stdio: ['ignore', 'pipe', 'pipe'] });
+  const output: Buffer[] = [];
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => output.push(chunk));
+  const [code] = (await once(child, 'close')) as [number | null];
+  const seconds = ((performance.now() - began) / 1000).toFixed(1);
+  console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${script.padEnd(12)} ${seconds.padStart(5)} s`);
+  if (code === 0) return;
+  console.log(Buffer.concat(output).toString().trimEnd());
+  process.exitCode = 1;
+}
+
+async function worker(): Promise<void> {
+  while (waiting.length > 0) await runStep(waiting.shift()!);
+}
+
+await Promise.all([worker(), worker()]);

@@ -1,6 +1,7 @@
 // Reads the command line of the fault bench. Pure.
 export const USAGE =
-  'usage: npm run faults -- <scenario…> | all [--seed N] [--rounds N] [--length N] [--parallel N] [--into FILE] [--markdown | --json]';
+  'usage: npm run faults -- <scenario…> | all [--seed N] [--rounds N] [--length N] [--parallel N] [--into FILE] [--markdown | --json]\n' +
+  '       npm run faults -- large';
 
 export interface Wish {
   names: string[];

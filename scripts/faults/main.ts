@@ -2,11 +2,14 @@
 // gives them wrong answers, and then judges what they did (docs/faults.md). Prints a report as soon as a round is over
 // (with `--json` one JSON object per line), with `--markdown` a table of all at the end. The exit code is 1 when an
 // invariant was broken or a round could not be run.
+// `npm run faults -- large` runs the race and model suites at their large sizes instead.
 import { cpus, totalmem } from 'node:os';
 import { codeUnderTest } from '../../test/support/program.js';
 import { runRound } from '../../test/faults/bench/run_round.js';
 import { SCENARIOS } from '../../test/faults/scenarios/index.js';
 import { asEnvironment, up } from '../services/services.js';
+import { runSuites } from '../test/run.js';
+import { SIZED } from '../test/suites.js';
 import { command } from './command.js';
 
 function machine(): string {
@@ -19,6 +22,11 @@ function machine(): string {
 async function startServices(): Promise<void> {
   const addresses = await up(['mongo'], (line) => void process.stderr.write(`${line}\n`));
   Object.assign(process.env, asEnvironment(addresses));
+}
+
+if (process.argv[2] === 'large') {
+  process.env['TEST_SIZE'] = 'large';
+  process.exit((await runSuites(SIZED, process.argv.slice(3))) ? 0 : 1);
 }
 
 const code = await command(process.argv.slice(2), {

@@ -10,9 +10,10 @@ import { once } from 'node:events';
 import type { ChildOrders, FromChild, LedgerEntry, ToChild } from '../support/schedule_child.js';
 import { TestDatabase } from '../support/pod.js';
 import { CHECKOUT, programOf } from '../support/program.js';
+import { sized } from '../support/size.js';
 
 const CODES = 50;
-const HOURS = 10;
+const HOURS = sized(3, 10);
 const SPEED = 1_200;
 /** Far enough from the first slots that no clock reaches them before the first lap. */
 const ORIGIN = Date.UTC(2030, 0, 1, 0, 58);
@@ -63,11 +64,11 @@ describe('four pods as processes', () => {
   }
 
   it(
-    'run each of 500 slots exactly once',
+    `run each of ${HOURS * CODES} slots exactly once`,
     async () => {
       const hours = Array.from({ length: HOURS }, (_, hour) => hour + 1);
       const wanted = new Set(hours.flatMap((hour) => Array.from({ length: CODES }, (_, code) => slotName(hour, code))));
-      expect(wanted.size).toBe(500);
+      expect(wanted.size).toBe(HOURS * CODES);
 
       const left = new Set<string>();
       const failures: string[] = [];

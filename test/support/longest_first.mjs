@@ -1,12 +1,12 @@
-// Jest begins with the largest files, where it does not know how long each took. The fault bench is a small one that takes
-// a quarter of an hour: begun last, it would run alone.
+// Without timings from an earlier run, Jest starts with the largest files. These suites are small but slow: started last,
+// they would leave the other worker idle.
 import Sequencer from '@jest/test-sequencer';
 
-const LONGEST = /faults\/scenarios\.spec\.ts$/;
+const SLOW = /\/(hosts\/\w+|demo\/demo|console\/views|open_transactions)\.spec\.ts$/;
 
 export default class LongestFirst extends Sequencer {
   sort(tests) {
     const sorted = super.sort(tests);
-    return [...sorted.filter(({ path }) => LONGEST.test(path)), ...sorted.filter(({ path }) => !LONGEST.test(path))];
+    return [...sorted.filter(({ path }) => SLOW.test(path)), ...sorted.filter(({ path }) => !SLOW.test(path))];
   }
 }

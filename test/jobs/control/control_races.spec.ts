@@ -10,10 +10,11 @@ import { startChild, type Child } from '../../support/child.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 import * as race from '../../support/racing_targets.js';
 import { realClock } from '../../support/real_clock.js';
+import { sized } from '../../support/size.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const PATIENCE_MS = 60_000;
-const CANCELS = 500;
+const CANCELS = sized(100, 500);
 const DELAY_MS = 10_000;
 const db = new TestDatabase();
 let children: Child[] = [];
@@ -68,14 +69,14 @@ function mostAtOnce(runs: readonly race.Run[], until: (run: race.Run) => Date = 
 
 /**
  * Ten at a time against starts, so many reads after the enqueue that on this machine about half of them win. Goes on until
- * some have won and some have lost: else nobody raced.
+ * each side has won a twentieth of `count`. If one side never wins, the test times out.
  */
 async function raceStarts(count: number, act: (n: number, reads: number) => Promise<boolean>): Promise<void> {
   let late = 2;
-  const ends = new Set<boolean>();
-  for (let n = 0; n < count || ends.size < 2; n += 10) {
+  let wins = 0;
+  for (let n = 0; n < count || Math.min(wins, n - wins) <= count / 20; n += 10) {
     const won = await Promise.all(numbers(10).map((i) => act(n + i, Math.max(0, late + 2 - ((n + i) % 5)))));
-    for (const each of won) ends.add(each);
+    wins += won.filter(Boolean).length;
     late = Math.max(0, late + Math.sign(won.filter(Boolean).length - 5));
   }
 }
@@ -98,9 +99,6 @@ it(
     const started = new Set((await runsOf(...race.PLAIN)).map(({ dedupe_key }) => dedupe_key));
     const wrong = [...answers].filter(([key, answer]) => started.has(key) === (answer === 'cancelled'));
     expect(wrong).toEqual([]);
-    const cancelled = [...answers.values()].filter((answer) => answer === 'cancelled').length;
-    expect(cancelled).toBeGreaterThan(CANCELS / 20); // else nobody raced
-    expect(cancelled).toBeLessThan(CANCELS - CANCELS / 20);
   },
   4 * PATIENCE_MS,
 );
@@ -121,7 +119,7 @@ it(
       answers.set(dedupe_key, answer);
       return answer === 'rescheduled';
     };
-    await raceStarts(200, putOff);
+    await raceStarts(sized(50, 200), putOff);
     await settled();
     const runs = (await runsOf(...race.PLAIN)).filter(({ dedupe_key }) => answers.has(dedupe_key));
     expect(runs.map(({ dedupe_key }) => dedupe_key).sort()).toEqual([...answers.keys()].sort());

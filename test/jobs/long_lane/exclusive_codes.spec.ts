@@ -3,8 +3,10 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { startChild, type Child } from '../../support/child.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase } from '../../support/pod.js';
+import { sized } from '../../support/size.js';
 
 const T = 'test:exclusive';
+const JOBS = sized(500, 2_000);
 const CODES = ['a', 'b', 'c', 'd', 'e'];
 
 describe('exclusive codes over processes', () => {
@@ -16,17 +18,17 @@ describe('exclusive codes over processes', () => {
   });
   afterAll(() => db.drop());
 
-  it('4 pods and 2,000 rows of 5 codes: never two runs of a code at once, each row once', async () => {
+  it(`4 pods and ${JOBS} jobs of 5 codes: never two runs of a code at once, each job once`, async () => {
     const target = { name: T, lane: 'long', exclusive: true, handler: async () => undefined } as const;
     // Due for the children, whose time is the database's.
     const pod = await db.pod({}, [target], new FakeClock(0));
-    await pod.sideEffect.enqueueMany(
-      Array.from({ length: 2000 }, (_, index) => ({ target: T, payload: index, code: CODES[index % 5]! })),
-    );
     for (let index = 0; index < 4; index++) {
       children.push(startChild('test/support/exclusive_pod.ts', { MONGO_URI: db.uri, DB: db.name }));
     }
     await Promise.all(children.map((child) => child.said('ready')));
+    await pod.sideEffect.enqueueMany(
+      Array.from({ length: JOBS }, (_, index) => ({ target: T, payload: index, code: CODES[index % 5]! })),
+    );
 
     // The rows are processed by other processes: looked at until they are gone, or the time is up.
     const until = Date.now() + 240_000;
@@ -39,8 +41,8 @@ describe('exclusive codes over processes', () => {
     expect(await pod.jobs.countDocuments()).toBe(0);
     const ledger = await pod.connection.collection('ledger').find().toArray();
     expect(ledger.filter((entry) => !entry['alone'])).toEqual([]);
-    expect(new Set(ledger.map((entry) => entry['job'])).size).toBe(2000);
-    expect(ledger).toHaveLength(2000);
+    expect(new Set(ledger.map((entry) => entry['job'])).size).toBe(JOBS);
+    expect(ledger).toHaveLength(JOBS);
     expect(new Set(ledger.map((entry) => entry['pod'])).size).toBeGreaterThan(1);
   }, 270_000);
 });

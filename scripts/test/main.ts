@@ -1,0 +1,28 @@
+// `npm test` runs the quick suites, and `npm run test:rest` all others. Leading arguments select suites of both sets by a
+// part of their path; the remaining ones go to Jest: `npm test -- fast_lane -t 'backs off'`.
+import { ServiceMissingError } from '../services/services.js';
+import { runSuites } from './run.js';
+import { allSuites, fileOf, isQuick } from './suites.js';
+
+const [set, ...args] = process.argv.slice(2);
+const firstFlag = args.findIndex((arg) => arg.startsWith('-'));
+const patterns = firstFlag === -1 ? args : args.slice(0, firstFlag);
+
+function matching(pattern: string): string[] {
+  const suites = allSuites().filter((suite) => `./${fileOf(suite)}`.includes(pattern));
+  if (suites.length > 0) return suites;
+  console.error(`no test file has ${JSON.stringify(pattern)} in its path`);
+  return process.exit(2);
+}
+
+try {
+  const suites =
+    patterns.length > 0
+      ? [...new Set(patterns.flatMap(matching))]
+      : allSuites().filter((suite) => isQuick(suite) === (set === 'quick'));
+  process.exitCode = (await runSuites(suites, args.slice(patterns.length))) ? 0 : 1;
+} catch (error) {
+  console.error(error instanceof ServiceMissingError ? error.message : error);
+  console.log('0 passed, 1 failed');
+  process.exitCode = 1;
+}

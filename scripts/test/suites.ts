@@ -1,0 +1,91 @@
+// Which suites `npm test` runs, which must run alone, and what each needs besides MongoDB. A name is a path under test/
+// without `.spec.ts`. A suite that no list names runs in `npm run test:rest`, next to one other suite.
+import { readdirSync } from 'node:fs';
+import type { Requirement } from './requirements.js';
+
+/** `npm test` runs these and all unit tests: at least one suite of every kind. */
+export const QUICK = [
+  // Engine
+  'common/transaction',
+  'jobs/enqueue/enqueue',
+  'jobs/enqueue/enqueue_ends',
+  'jobs/fast_lane/ownership',
+  'jobs/fast_lane/cell_rounds',
+  'jobs/long_lane/long_lane',
+  'jobs/gates/target_pause',
+  'jobs/runs/completion',
+  'jobs/runs/on_end',
+  // Model, query plans, races between processes, fault injection, signals
+  'jobs/engine_model',
+  'jobs/store/explain',
+  'jobs/long_lane/exclusive_codes',
+  'faults/scenarios_quick',
+  'jobs/pod/stop_on_signals',
+  // Interfaces
+  'jobs/admin/admin_jobs',
+  'jobs/admin/admin_security',
+  'schedules/data_schedules',
+  'schedules/schedules_admin',
+  'cli/doctor',
+  'testing/test_jobs',
+  'examples/delivery_order',
+  // Kafka, Redis, a browser
+  'kafka/kafka_module',
+  'jobs/lossy/lossy',
+  'console/ways',
+  // The package, the demo, upgrades
+  'hosts/tarball',
+  'demo/demo',
+  'compat/api_report',
+  'compat/surface',
+  'compat/stored',
+  'migrations/migrator',
+];
+
+/** These assert real deadlines, so a busy machine would fail them. They run one at a time, after all others. */
+export const ALONE = [
+  'examples/notifications/workers',
+  'faults/scenarios',
+  'faults/scenarios_quick',
+  'faults/scenarios_redis',
+  'jobs/control/control_races',
+  'jobs/late_majority',
+  'jobs/pod/shutdown',
+  'jobs/pod/stop_on_signals',
+];
+
+/** These use `sized`. `npm run faults -- large` runs them at their large size. */
+export const SIZED = [
+  'jobs/control/control_races',
+  'jobs/engine_model',
+  'jobs/long_lane/exclusive_codes',
+  'schedules/schedule_slots',
+];
+
+export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
+  Kafka: ['bench/bench_quick', 'kafka/kafka_by_partition', 'kafka/kafka_module'],
+  'a local Kafka': ['jobs/pod/shutdown', 'kafka/kafka_secured', 'kafka/kafka_target', 'services/kafka_broker'],
+  kcat: ['services/kafka_broker'],
+  Redis: [
+    'bench/bench_quick',
+    'common/redis_link',
+    'faults/scenarios_redis',
+    'jobs/lossy/lossy',
+    'jobs/lossy/lossy_faults',
+    'jobs/wake_up/wake_up',
+    'services/redis_server',
+  ],
+  'a browser': ['changes', 'others', 'real', 'session', 'views', 'watching', 'ways'].map((name) => `console/${name}`),
+  'the git history': ['compat/app_3b865df', 'compat/rolling_deploy'],
+};
+
+export const isUnit = (suite: string): boolean => suite.endsWith('.unit');
+export const isQuick = (suite: string): boolean => isUnit(suite) || QUICK.includes(suite);
+export const fileOf = (suite: string): string => `test/${suite}.spec.ts`;
+
+export function allSuites(): string[] {
+  return readdirSync('test', { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.spec.ts') && !name.includes('node_modules'))
+    .map((name) => name.slice(0, -'.spec.ts'.length))
+    .sort();
+}

@@ -1,0 +1,18 @@
+import { expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { bareMachine } from '../support/bare_machine.js';
+import { startNode } from '../support/child.js';
+
+const env = bareMachine();
+
+it.each([
+  { CI: '', code: 0, failed: 0 },
+  { CI: 'true', code: 1, failed: 2 },
+])('lists the suites that it cannot run, and exits with $code for CI=$CI', async ({ CI, code, failed }) => {
+  const suites = ['common/ids.unit', 'kafka/kafka_module', 'lossy/lossy.spec'];
+  const run = startNode(['--import', 'tsx', 'scripts/test/main.ts', 'quick', ...suites], { ...env, CI });
+  expect(await once(run.process, 'close')).toEqual([code, null]);
+  expect(run.output()).toMatch(/Kafka is missing .*\n +test\/kafka\/kafka_module\.spec\.ts/);
+  expect(run.output()).toMatch(/Redis is missing .*\n +test\/jobs\/lossy\/lossy\.spec\.ts/);
+  expect(run.output()).toMatch(new RegExp(`^[1-9]\\d* passed, ${failed} failed$`, 'm'));
+});
