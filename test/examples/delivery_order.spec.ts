@@ -18,6 +18,7 @@ const TOKEN = 'a-token-for-this-test';
 
 const database = testDatabase();
 process.env['MONGO_URI'] = database.uri;
+process.env['KAFKA_BROKERS'] = '127.0.0.1:1'; // never contacted: the producer is replaced
 process.env['ADMIN_TOKENS'] = `ada:admin:${TOKEN}`;
 
 let jobs: TestJobs<INestApplication<Server>>;

@@ -14,7 +14,7 @@ it('names only suites that exist', () => {
 it('lists every suite that has a large size', () => expect(containing(/\bsized\(/)).toEqual(SIZED));
 
 it.each([
-  ['Kafka', /env\['KAFKA_BROKERS'\]/],
+  ['Kafka', /env\['KAFKA_BROKERS'\](?! =)/],
   ['a local Kafka', /\bstart(Kafka|SecuredBroker)\(/],
   ['Redis', /\bTestRedis\./],
   ['a browser', /\b(startBrowser|stage)\(\)/],
