@@ -14,8 +14,9 @@ import type { Arrival, Receiver } from './receiver.js';
 import { countEvents, violations, type Counts, type DemoJob } from './verdict.js';
 
 const CUSTOMERS = 8;
-/** Another pod takes over a killed pod's partitions within 40 s, so a longer wait means that the engine hangs. */
-const DRAIN_TIMEOUT_MS = 120_000;
+/** Another pod takes over a killed pod's partitions within this time. */
+const TAKEOVER_MS = 40_000;
+const DRAIN_TIMEOUT_MS = 3 * TAKEOVER_MS;
 const POLL_MS = 1_000;
 const FREEZE_MS = 4_000;
 
@@ -106,6 +107,10 @@ export class OrdersDemo {
 
   private async freeze(receiver: Receiver): Promise<void> {
     if (!receiver.freeze) return this.log('The demo does not freeze a broker that KAFKA_BROKERS names.');
+    // The killed pod may have owned every partition. A freeze before the takeover would then interrupt no send.
+    const before = this.arrivals.length;
+    const deadline = performance.now() + TAKEOVER_MS;
+    while (this.arrivals.length === before && performance.now() < deadline) await sleep(5);
     this.log(`Freezing the receiver for ${FREEZE_MS / 1_000} s.`);
     await receiver.freeze(FREEZE_MS);
   }
