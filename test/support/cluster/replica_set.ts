@@ -1,0 +1,113 @@
+/** A replica set for failover tests. The first member is its first primary. */
+import { poll } from './poll.js';
+import { Server } from './server.js';
+import { closeAll, startAll } from './start_all.js';
+
+export interface ReplicaSetOptions {
+  name?: string;
+  /** Number of members, including the arbiter. Default 3. */
+  size?: number;
+  /** The last member is an arbiter. */
+  arbiter?: boolean;
+  /** Round-trip time between members. If it is set, even to 0, every member has a `link`. */
+  delay_ms?: number;
+  /** Election timeout. Default 10,000, as in MongoDB. The heartbeat interval is a fifth of it, at most 2 s. */
+  election_ms?: number;
+  /** Extra arguments for every mongod. */
+  args?: readonly string[];
+}
+
+export class ReplicaSet {
+  constructor(
+    readonly name: string,
+    readonly members: readonly Server[],
+    readonly arbiter: Server | undefined,
+  ) {}
+
+  get hosts(): string {
+    return this.members.map(({ host }) => host).join();
+  }
+
+  uri(db = ''): string {
+    return `mongodb://${this.hosts}/${db}?replicaSet=${this.name}`;
+  }
+
+  /** Waits until a running member accepts writes. */
+  primary(): Promise<Server> {
+    return poll(`a primary of ${this.name}`, async () => {
+      for (const member of this.members) if (member.up && (await isPrimary(member))) return member;
+      return undefined;
+    });
+  }
+
+  others(member: Server): Server[] {
+    return this.members.filter((other) => other !== member);
+  }
+
+  /** Waits until no member is starting or rolling back, and returns the primary. */
+  async healthy(): Promise<Server> {
+    await Promise.all(this.members.map(ready));
+    return this.primary();
+  }
+
+  /** Makes `member` the primary without waiting for the election timeout. */
+  async stepUp(member: Server): Promise<void> {
+    await poll(`the election of ${member.host}`, async () => {
+      await member.command({ replSetStepUp: 1 });
+      return isPrimary(member);
+    });
+  }
+
+  /** Stops or resumes oplog fetching on `members`. They still vote. */
+  async replication(members: readonly Server[], on: boolean): Promise<void> {
+    await Promise.all(members.map((member) => member.failPoint('stopReplProducer', on ? 'off' : 'alwaysOn')));
+  }
+
+  close(): Promise<void> {
+    return closeAll(this.members);
+  }
+}
+
+export async function startReplicaSet(options: ReplicaSetOptions = {}): Promise<ReplicaSet> {
+  const { name = 'rs0', size = 3, arbiter, delay_ms, args = [] } = options;
+  // The delay applies only after the initial sync, which needs many round trips.
+  const open = () => Server.open('mongod', ['--replSet', name, ...args], delay_ms === undefined ? undefined : 0);
+  const members = await startAll(Array.from({ length: size }, open));
+  const set = new ReplicaSet(name, members, arbiter ? members.at(-1) : undefined);
+  try {
+    await initiate(set, options);
+  } catch (error) {
+    await set.close();
+    throw error;
+  }
+  if (delay_ms) for (const { link } of members) link.delay_ms = delay_ms;
+  return set;
+}
+
+async function initiate(set: ReplicaSet, { election_ms = 10_000, args = [] }: ReplicaSetOptions): Promise<void> {
+  const first = set.members[0]!;
+  await first.command({
+    replSetInitiate: {
+      _id: set.name,
+      configsvr: args.includes('--configsvr'),
+      members: set.members.map((member, _id) => ({ _id, host: member.host, arbiterOnly: member === set.arbiter })),
+      settings: {
+        electionTimeoutMillis: election_ms,
+        heartbeatIntervalMillis: Math.min(2_000, Math.round(election_ms / 5)),
+      },
+    },
+  });
+  await Promise.all(set.members.map(ready));
+  await set.stepUp(first);
+  const w = set.members.length - (set.arbiter ? 1 : 0);
+  await first.command({ appendOplogNote: 1, data: { started: true }, writeConcern: { w, wtimeout: 60_000 } });
+}
+
+const isPrimary = async (member: Server): Promise<boolean> =>
+  (await member.command({ hello: 1 }))['isWritablePrimary'] === true;
+
+const ready = (member: Server): Promise<boolean> =>
+  poll(`${member.host} to join its replica set`, async () => {
+    const hello = await member.command({ hello: 1 });
+    return ['isWritablePrimary', 'secondary', 'arbiterOnly'].some((state) => hello[state] === true);
+  });
