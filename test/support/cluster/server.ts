@@ -14,6 +14,7 @@ type Document = mongoose.mongo.Document;
 type Program = 'mongod' | 'mongos';
 
 const START_TIMEOUT_MS = 90_000;
+const CLIENT_OPTIONS = { directConnection: true, serverSelectionTimeoutMS: 3_000 };
 const running = new Set<Server>();
 process.on('exit', () => running.forEach((server) => server.destroy()));
 
@@ -62,7 +63,7 @@ export class Server {
 
   async command(command: Document, db = 'admin'): Promise<Document> {
     if (!this.up) throw new Error(`${this.program} at ${this.host} is stopped or frozen`);
-    this.client ??= new mongoose.mongo.MongoClient(`mongodb://${LOOPBACK}:${this.port}/?directConnection=true`);
+    this.client ??= new mongoose.mongo.MongoClient(`mongodb://${LOOPBACK}:${this.port}`, CLIENT_OPTIONS);
     return this.client.db(db).command(command);
   }
 
@@ -121,7 +122,8 @@ export class Server {
     this.up = false;
     this.client = undefined;
     if (this.process) await end(this.process, name);
-    await client?.close();
+    // Not awaited: the driver tries to end its sessions on the dead server until server selection times out.
+    void client?.close().catch(() => undefined);
   }
 
   private commonArgs(): string[] {
