@@ -53,6 +53,22 @@ export class RowLockedError extends SidelaneError {
   }
 }
 
+export const isLocked = (error: unknown): boolean => error instanceof RowLockedError;
+
+/** The majority did not acknowledge a write in time. The write may or may not take effect. */
+export class UnacknowledgedWriteError extends SidelaneError {
+  constructor(options: ErrorOptions) {
+    super('write_unacknowledged', 'the majority did not acknowledge a write in time', undefined, options);
+  }
+}
+
+/** A transaction failed while the client lost its primary. Nothing was committed. */
+export class TransactionInterruptedError extends SidelaneError {
+  constructor(options: ErrorOptions) {
+    super('transaction_interrupted', 'the primary became unavailable during the transaction', undefined, options);
+  }
+}
+
 /** The transaction met a limit of the database and was aborted: `transaction_too_long`, `transaction_too_large`. */
 export class TransactionLimitError extends SidelaneError {}
 

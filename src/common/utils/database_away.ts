@@ -17,10 +17,12 @@ const AWAY_NAMES = new Set([
   'DatabaseTooSlow',
   'NoAnswerError',
   'CommitUnknownError',
+  'UnacknowledgedWriteError',
+  'TransactionInterruptedError',
 ]);
 
-/** Unreachable, shutting down, stepping down, not the primary (any more). */
-const AWAY_CODES = new Set([6, 7, 89, 91, 189, 9001, 10107, 11600, 11602, 13435, 13436]);
+/** Unreachable, shutting down, stepping down, not the primary (any more), a shard without a primary. */
+const AWAY_CODES = new Set([6, 7, 89, 91, 133, 189, 9001, 10107, 11600, 11602, 13435, 13436]);
 
 /**
  * When a connection breaks while the driver writes a command, it throws the socket's own error. Sockets to other

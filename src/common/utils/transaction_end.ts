@@ -7,6 +7,7 @@
  *
  * deadline.ts does not fit: this deadline stands still while the work runs, and begins anew with each attempt.
  */
+import { markDatabaseFailure } from '../error_origin.js';
 import { CommitUnknownError, TransactionEndedError } from '../errors.js';
 import { answerTimers, type Timer } from '../ports/clock.js';
 import { isDatabaseAway } from './database_away.js';
@@ -52,7 +53,9 @@ export class TransactionEnd {
     try {
       return await Promise.race([call, this.overdue]);
     } catch (error) {
-      throw this.phase === COMMITTING && leavesUnknown(error) ? unknownBy(error) : error;
+      if (typeof this.phase === 'object') throw error;
+      // The work has not failed, so the transaction could not start or could not commit.
+      throw markDatabaseFailure(this.phase === COMMITTING && leavesUnknown(error) ? unknownBy(error) : error);
     } finally {
       this.over = true;
       this.disarm();

@@ -2,6 +2,7 @@
  * Decides what the end of a run means for its row and for its target. Pure: `store/outcome_update.ts` translates the
  * decision, `runs/outcome.service.ts` applies it.
  */
+import { isDatabaseFailure } from '../../common/error_origin.js';
 import { fieldOf } from '../../common/errors.js';
 import { DeliveryMode } from '../jobs.types.js';
 import { isDelay, retryAfter, retryDelayMs, type RetryPolicy } from './retry.js';
@@ -23,8 +24,8 @@ export type RunResult =
   | { readonly kind: 'too_late' }
   /** Of a schedule's slot: nobody needs its run any more. */
   | { readonly kind: 'skipped' }
-  /** The handler asked to be called again later. */
-  | { readonly kind: 'postponed'; readonly delay_ms: number }
+  /** The handler asked to be called again later, or a database failure (`error`) interrupted it. */
+  | { readonly kind: 'postponed'; readonly delay_ms: number; readonly error?: unknown }
   /**
    * The row did not start: a row before it failed, or there was no time left. `until`: when it comes due, because its rate
    * limit is used up, or another suspect runs. `called`: its handler was called all the same, and that counts for nothing.
@@ -93,9 +94,22 @@ export function classifyError(error: unknown, mode: DeliveryMode): RunResult {
   if (fieldOf(error, 'dead_now') === true) return { kind: 'rejected', error };
   const delay_ms = name === 'JobPostponed' ? fieldOf(error, 'delay_ms') : undefined;
   if (isDelay(delay_ms)) return { kind: 'postponed', delay_ms };
+  if (isDatabaseFailure(error)) return afterDatabaseFailure(error, mode);
   if (mode === DeliveryMode.atMostOnce && isBrokenOff(error))
     return { kind: 'unknown', error, target_up: false, broken_off: true };
   return { kind: 'answered', error };
+}
+
+const DATABASE_RETRY_MS = 1_000;
+
+/**
+ * A call of the handler to the engine failed, such as an enqueue. That uses no attempt and does not pause the target. The
+ * handler may already have sent its request, so an at-most-once job must not run again.
+ */
+function afterDatabaseFailure(error: unknown, mode: DeliveryMode): RunResult {
+  return mode === DeliveryMode.atMostOnce
+    ? { kind: 'unknown', error, target_up: true }
+    : { kind: 'postponed', delay_ms: DATABASE_RETRY_MS, error };
 }
 
 /** Of sockets and of what stands on them: fetch (undici), axios, streams. */
@@ -189,7 +203,10 @@ export function decideRow(
       }
       return { do: 'stamp' };
     case 'postponed':
-      return postponedTo(new Date(now.getTime() + result.delay_ms));
+      return {
+        ...postponedTo(new Date(now.getTime() + result.delay_ms)),
+        ...('error' in result && { error: result.error }),
+      };
     case 'not_started':
       return result.until ? { do: 'postpone', next_run_at: result.until } : { do: 'stamp' };
     case 'unreachable':
