@@ -332,6 +332,20 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
   },
 ];
 
+export const SHARD_KEY = { target: 1 } as const;
+
+/**
+ * A unique index of a sharded collection must begin with the shard key. So each unique index gets a copy that does, and the
+ * original stays, without `unique`, for the queries that name no target.
+ */
+export const SHARDED_JOB_INDEXES: readonly IndexSpec[] = [
+  { name: 'target_1', key: SHARD_KEY },
+  ...JOB_INDEXES.flatMap(({ unique, ...index }): IndexSpec[] => {
+    const key = { ...SHARD_KEY, ...(index.key as Record<string, 1 | -1>) };
+    return unique ? [index, { ...index, name: `${index.name}_by_target`, key, unique }] : [index];
+  }),
+];
+
 export const PARTITION_INDEXES: readonly IndexSpec[] = [{ name: 'partition', key: { partition: 1 }, unique: true }];
 const EXPIRY: IndexSpec = { name: 'expiry', key: { expire_at: 1 }, expireAfterSeconds: 0 };
 /** Deletes rate keys that took no ticket lately. */

@@ -1,0 +1,60 @@
+/**
+ * Every write to `jobs` names exactly one target, because `target` is the shard key. `mongos` broadcasts any other
+ * multi-document write without a version check, and such a write can miss a document while its chunk moves.
+ */
+import type { mongo } from 'mongoose';
+import type { JobDoc } from './jobs.schema.js';
+
+/** What a write needs to address a job. */
+export type JobKey = Pick<JobDoc, '_id' | 'target'>;
+
+type Jobs = mongo.Collection<JobDoc>;
+type Filter = mongo.Filter<JobDoc>;
+type Options = Pick<mongo.UpdateOptions, 'session' | 'maxTimeMS'>;
+
+/** Most other indexes begin with `target`, and would be scanned for the whole backlog of that target. */
+export const BY_ID = { hint: '_id_' } as const;
+
+export const keyOf = ({ _id, target }: JobKey): JobKey => ({ _id, target });
+
+export function groupBy<Row>(rows: readonly Row[], nameOf: (row: Row) => string): Row[][] {
+  const groups = new Map<string, Row[]>();
+  for (const row of rows) {
+    const name = nameOf(row);
+    const group = groups.get(name);
+    if (group) group.push(row);
+    else groups.set(name, [row]);
+  }
+  return [...groups.values()];
+}
+
+/** One filter per target. Together they match those of `rows` that meet `fence`. */
+export function filtersByTarget(rows: readonly JobKey[], fence: Filter): Filter[] {
+  return groupBy(rows, ({ target }) => target).map((group) => ({
+    ...fence,
+    _id: { $in: group.map(({ _id }) => _id) },
+    target: group[0]!.target,
+  }));
+}
+
+/** One command. Returns the number of matched jobs. */
+export async function updateJobs(
+  jobs: Jobs,
+  filters: readonly Filter[],
+  update: mongo.UpdateFilter<JobDoc> | mongo.Document[],
+  options: Options,
+): Promise<number> {
+  if (filters.length === 0) return 0;
+  // A bulk write costs the driver twice as much.
+  if (filters.length === 1) return (await jobs.updateMany(filters[0]!, update, { ...BY_ID, ...options })).matchedCount;
+  const statements = filters.map((filter) => ({ updateMany: { filter, update, ...BY_ID } }));
+  return (await jobs.bulkWrite(statements, { ordered: false, ...options })).matchedCount;
+}
+
+/** One command. Returns the number of deleted jobs. */
+export async function deleteJobs(jobs: Jobs, filters: readonly Filter[], options: Options = {}): Promise<number> {
+  if (filters.length === 0) return 0;
+  if (filters.length === 1) return (await jobs.deleteMany(filters[0], { ...BY_ID, ...options })).deletedCount;
+  const statements = filters.map((filter) => ({ deleteMany: { filter, ...BY_ID } }));
+  return (await jobs.bulkWrite(statements, { ordered: false, ...options })).deletedCount;
+}
