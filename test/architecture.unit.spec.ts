@@ -164,9 +164,15 @@ const CODE_RULES: CodeRule[] = [
   {
     name: 'rows are deleted only where a run ended well, an admin acted, or an expiry that was switched on is over',
     allowed:
-      /^src\/(testing|jobs\/store)\/(testing\.store|outcome\.store|outcome_update|admin_(change|bulk)\.store|long_lane\.store|retention\.store)\.ts$/,
-    found: /\bjobs\.(delete|findOneAndDelete|drop)|\bdelete(One|Many): \{/,
+      /^src\/(testing|jobs\/store)\/(testing\.store|outcome\.store|outcome_update|admin_(change|bulk)\.store|long_lane\.store|retention\.store|by_target\.store)\.ts$/,
+    found: /\bjobs\.(delete|findOneAndDelete|drop)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
   },
+  {
+    name: 'only the store writer sets a lock timeout',
+    allowed: /\/(store_writer|majority_check\.store)\.ts$/,
+    found: /\bmaxTimeMS:/,
+  },
+  { name: 'only stores call the store writer', allowed: /(\.store|\/engine_database)\.ts$/, found: /\bwriter\.write/ },
 ];
 
 const forbiddenImports = (files: SourceFile[], { of, never }: ImportRule): string[] =>
@@ -265,6 +271,8 @@ describe('the reader', () => {
     'new Date()',
     'performance.now()',
     'Math.random()',
+    '{ maxTimeMS: 1 }',
+    'this.collections.writer.writeBatch(rows, send)',
     "new Logger('Sidelane')",
     'jobs.deleteMany({ target })',
     'jobs.bulkWrite([{ deleteOne: { filter } }])',

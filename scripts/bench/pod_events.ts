@@ -1,6 +1,6 @@
 // What a bench waits for in the events of its pods. A product that fails measures nothing, and its rows may never end: the
 // first failure ends the bench.
-import { isLocked } from '../../src/common/utils/locks.js';
+import { isLocked } from '../../src/common/errors.js';
 import type { JobsEvent, JobsEvents } from '../../src/jobs/jobs.events.js';
 
 export interface Watched {

@@ -1,7 +1,7 @@
 // An application that does everything the engine can do, so that each of its queries is sent at least once. Whoever adds a
 // query adds here what makes the engine send it.
 import { getConnectionToken } from '@nestjs/mongoose';
-import type { Connection } from 'mongoose';
+import { Types, type Connection } from 'mongoose';
 import { JobsMetrics, MetricsModule } from '../../src/entries/metrics.js';
 import { SchedulesModule, SchedulesService } from '../../src/entries/schedules.js';
 import * as sidelane from '../../src/index.js';
@@ -9,8 +9,14 @@ import { prepareDatabase } from '../../src/jobs/boot.js';
 import { LaneChange } from '../../src/jobs/gates/lane_change.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
 import { RetentionWorker } from '../../src/jobs/pod/retention.worker.js';
-import { backToFastLane, findLocked, readPlaces, toLongLane } from '../../src/jobs/store/lane_change.store.js';
-import { letClaimsEnd } from '../../src/jobs/store/long_lane.store.js';
+import {
+  backToFastLane,
+  bringToFastLane,
+  findLocked,
+  readPlaces,
+  toLongLane,
+} from '../../src/jobs/store/lane_change.store.js';
+import { claimEach, findPlaceHolders, letClaimsEnd } from '../../src/jobs/store/long_lane.store.js';
 import { freeRateTickets } from '../../src/jobs/store/rate_limit.store.js';
 import { trimDead } from '../../src/jobs/store/retention.store.js';
 import { readMarks } from '../../src/jobs/store/pulse.store.js';
@@ -100,9 +106,10 @@ export async function runApplication(database: TestDatabase, aside: Connection, 
   await admin.close();
 }
 
-/** Every lease is over by then: the first heartbeat learns it, the second takes the partitions anew. */
+/** The pod loses its leases. The first heartbeat takes the partitions again, and the second renews them. */
 async function later({ pod, clock }: AdminApp, ms: number): Promise<void> {
   clock.advance(ms);
+  for (const owned of pod.leases.readable()) pod.leases.lose(owned);
   for (let beat = 0; beat < 2; beat++) await pod.leases.heartbeat();
 }
 
@@ -145,8 +152,14 @@ async function longLane(admin: AdminApp): Promise<void> {
   const at = new Date(0);
   const left = { lane: 'long', target: 'reports:build', status: 'RUNNING', claim_token: 't', lease_until: at } as const;
   const gone = await admin.insert({ ...left, target: 'reports:gone', running_code: 'yearly' });
-  await admin.insertMany([left, { ...left, cancel_requested: { at, actor: 'ada', reason: 'no' } }]);
+  await admin.insertMany([
+    left,
+    { ...left, target: 'orders:once', started_at: at },
+    { ...left, cancel_requested: { at, actor: 'ada', reason: 'no' } },
+  ]);
   await letClaimsEnd(admin.pod.collections, [gone], { lease_until: at, interrupted_at: at });
+  await claimEach(admin.pod.collections, [gone], { pod: 'a', token: 'a', now: at, until: at, limited: [] });
+  await findPlaceHolders(admin.pod.collections, ['yearly']);
   await sweeper.sweep();
   await admin.insertMany([{ lane: 'long' }, { target: 'reports:build' }]); // each in the lane that its target has left
   await admin.app.get(LaneChange).follow();
@@ -160,9 +173,10 @@ async function heldWhileTheyMove({ pod }: AdminApp): Promise<void> {
   const rows = await pod.host.inTransaction(async ({ session }) => {
     const moved = await toLongLane(session, pod.host, slice);
     const ids = moved.map(({ _id }) => _id);
-    await backToFastLane(session, pod.host, ids);
+    await backToFastLane(session, pod.host, moved);
     return ids;
   });
+  await bringToFastLane(pod.collections, [{ _id: new Types.ObjectId(), target: slice.target }]);
   await readPlaces(pod.collections, rows);
 }
 

@@ -36,7 +36,7 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
     'aggregate jobs lane lease_until status target',
   ],
   in_turn: ['find jobs lane next_run_at priority status target turn_key'],
-  waiting: ['update jobs lane status waiting_key', 'find jobs status waiting_key'],
+  waiting: ['update jobs lane status target waiting_key', 'find jobs status waiting_key'],
   leases: [
     'find jobs cancel_requested lease_until running_code status target',
     'find jobs lease_until status target',
@@ -46,7 +46,11 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
   dead_by_group: ['find jobs death.group status', 'aggregate jobs death.group status'],
   ended_by_key: ['find jobs closed_at key status'],
   ended_by_trace: ['find jobs closed_at status trace_id'],
-  dedupe: ['find jobs dedupe_key generated_key', 'update jobs dedupe_key generated_key target'],
+  dedupe: [
+    'find jobs dedupe_key generated_key',
+    'find jobs dedupe_key generated_key target',
+    'update jobs dedupe_key generated_key target',
+  ],
   dead_heads: ['find jobs holds_key order_key partition target'],
   expiry: ['find jobs expire_at status', 'find job_history at expire_at step'],
   dead_by_target: [
@@ -63,6 +67,8 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
     'aggregate jobs closed_at status',
     'aggregate jobs _id closed_at status',
     'aggregate jobs closed_at death.class key start_before status',
+    'aggregate jobs _id closed_at death.class key start_before status',
+    'find jobs closed_at status',
   ],
   admin: [
     'aggregate jobs code status',
@@ -94,6 +100,7 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
     'update job_partitions inflight lease_token lease_until owner partition rev target token',
     'update job_partitions lease_token owner partition',
     'update job_partitions lease_until owner partition',
+    'update job_partitions owner partition',
     'update job_partitions partition',
   ],
   pod_id: ['findAndModify job_workers pod_id', 'update job_workers pod_id'],
@@ -145,9 +152,16 @@ export function faultsOf(command: Command, plan: Plan): string[] {
   return [
     ...(plan.indexes.length === 0 || plan.stages.includes('COLLSCAN') ? ['scans the collection'] : []),
     ...strange.map((index) => `reads index ${index}`),
+    ...(lacksShardKey(command) ? ['writes without the shard key'] : []),
     ...(plan.sorts ? ['sorts in memory'] : []),
     ...(Math.max(plan.documents, keys) > most ? [`examines more than ${most}`] : []),
   ];
+}
+
+/** Every write to `jobs` must name exactly one target (src/jobs/store/by_target.store.ts). */
+function lacksShardKey(command: Command): boolean {
+  const writesJobs = ['update', 'delete', 'findAndModify'].some((name) => command[name] === 'jobs');
+  return writesJobs && questionsOf(command).some(({ filter }) => typeof filter['target'] !== 'string');
 }
 
 /** Where this table and what was sent do not agree. */

@@ -9,7 +9,6 @@ import type { Connection, mongo } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { DatabaseClock, type Clock } from '../common/ports/clock.js';
 import { untilThere } from '../common/utils/database_away.js';
-import { commitsWeakly } from '../common/utils/engine_database.js';
 import { ownClient } from '../common/utils/own_client.js';
 import { refuseTaken } from '../common/utils/own_collections.store.js';
 import { watchTransactions } from '../common/utils/host_transactions.js';
@@ -32,13 +31,13 @@ const RETRY_MS = 1_000;
 /** With `lease.margin_ms: 0` no answer would be quick enough to set the clock by. */
 const LEAST_MARGIN_MS = 100;
 
-const WEAK_COMMITS: JobsEvent = {
+const weakCommits = (cause: string): JobsEvent => ({
   type: 'setup_warned',
   code: 'weak_commits',
-  off: 'the connection string asks for w=0 or w=1',
+  off: cause,
   causes: 'a failover can undo what connection.transaction() has committed, jobs included',
-  cure: 'Use w=majority, or inTransaction()',
-};
+  cure: 'Add w=majority to the connection string, or use inTransaction()',
+});
 
 /** Throws a `BootError` that says what to do; then no lane starts. Indexes first: no row is written without them. */
 export async function prepareDatabase(
@@ -55,9 +54,7 @@ export async function prepareDatabase(
   engines.add(connection);
   try {
     const collections = await openHostCollections(connection, config);
-    const client = connection.getClient();
-    watchTransactions(client);
-    if (commitsWeakly(client)) events.emit(WEAK_COMMITS);
+    watchTransactions(connection.getClient());
     const migrator = new Migrator(await openMigrationDatabase(connection, config));
     const prepare = async (): Promise<void> => {
       await refuseStandalone(collections);
@@ -71,6 +68,8 @@ export async function prepareDatabase(
         onWait: (error, left_ms) => events.emit({ type: 'boot_waits', error, left_ms }),
         onStep: ({ id, format }) => events.emit({ type: 'migration_started', step: id, format }),
       });
+      const cause = await collections.findWeakCommits();
+      if (cause) events.emit(weakCommits(cause));
     };
     await waitForDatabase(prepare, new DatabaseClock(collections.databaseTime), config, events);
     return collections;

@@ -45,12 +45,14 @@ import { FastLaneWorker } from './fast_lane/fast_lane.worker.js';
 import { ClaimRenewal } from './long_lane/claim_renewal.js';
 import { ExpiredClaims } from './long_lane/expired_claims.js';
 import { LivePods } from './pod/live_pods.js';
+import { OutageGrace } from './pod/outage_grace.js';
 import { Presence } from './pod/presence.js';
 import { DueRows } from './long_lane/due_rows.js';
 import { Claims } from './long_lane/claims.js';
 import { LongLaneWorker } from './long_lane/long_lane.worker.js';
 import { LongRuns } from './long_lane/long_run.js';
 import { OutcomeBatch } from './long_lane/outcome_batch.js';
+import { SharedCodes } from './long_lane/shared_codes.js';
 import { JobRunner } from './runs/job_runner.js';
 import { JobOutcome } from './runs/outcome.service.js';
 import { HeldLeases } from './fast_lane/held_leases.js';
@@ -168,6 +170,7 @@ const PARTS: Provider[] = [
   TakeoverJudge,
   LivePods,
   Presence,
+  OutageGrace,
   PartitionLeaseService,
   HeldLeases,
   Heartbeat,
@@ -189,6 +192,7 @@ const PARTS: Provider[] = [
   ClaimRenewal,
   ExpiredClaims,
   DueRows,
+  SharedCodes,
   Claims,
   LongRuns,
   LongLaneWorker,

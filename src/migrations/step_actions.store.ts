@@ -10,7 +10,7 @@ export const BATCH_SIZE = 500;
 const INDEX_NOT_FOUND = 27;
 const QUERY_PLAN_KILLED = 175;
 
-type CollectionName = Exclude<keyof MigrationDatabase, 'databaseTime'>;
+type CollectionName = Exclude<keyof MigrationDatabase, 'databaseTime' | 'writer' | 'majority' | 'isBehindRouter'>;
 
 /** Documents in an older format do not match the current types. */
 const untyped = (database: MigrationDatabase, name: CollectionName): mongo.Collection =>
@@ -29,7 +29,10 @@ interface DocumentUpdate<Doc> {
 
 export function updateInBatches<Doc = object>(change: DocumentUpdate<Doc>): StepAction {
   const { filter, index = '_id_', fields = [], update } = change;
-  const projection = Object.fromEntries(['_id', ...fields].map((field) => [field, 1]));
+  const key = change.collection === 'jobs' ? ['_id', 'target'] : ['_id']; // with the shard key
+  const keyOf = (document: mongo.Document): mongo.Document =>
+    Object.fromEntries(key.map((field) => [field, document[field]]));
+  const projection = Object.fromEntries([...key, ...fields].map((field) => [field, 1]));
   const options = { projection, sort: { _id: 1 }, hint: index, ...oneBatch(BATCH_SIZE) } as const;
   return {
     count: (database) => countMatching(untyped(database, change.collection), filter),
@@ -38,7 +41,7 @@ export function updateInBatches<Doc = object>(change: DocumentUpdate<Doc>): Step
       let batch = await collection.find(filter, options).toArray();
       while (batch.length > 0) {
         const updates = batch.map((document) => ({
-          updateOne: { filter: { ...filter, _id: document._id }, update: update(document as Doc) },
+          updateOne: { filter: { ...filter, ...keyOf(document) }, update: update(document as Doc) },
         }));
         await collection.bulkWrite(updates, { ordered: false });
         batch = await collection.find({ ...filter, _id: { $gt: batch.at(-1)!._id } }, options).toArray();

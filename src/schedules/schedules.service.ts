@@ -6,9 +6,8 @@
  * restarts in the middle of a deployment thereby brings its own back. Once it is gone, `correct` mends that.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { InvalidInputError, SidelaneError } from '../common/errors.js';
+import { InvalidInputError, SidelaneError, isLocked } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { isLocked } from '../common/utils/locks.js';
 import { ID_SOURCE, type IdSource } from '../common/ports/ids.js';
 import { knownNames } from '../common/utils/closest_names.js';
 import type { TxArgument } from '../common/utils/callers_transaction.js';

@@ -6,9 +6,9 @@
 import type { ClientSession, Connection, mongo } from 'mongoose';
 import mongoose from 'mongoose';
 import { createIndexes } from '../common/utils/indexes.js';
-import { engineDatabase, type EngineTransaction } from '../common/utils/engine_database.js';
+import { engineDatabase, type EngineDatabase } from '../common/utils/engine_database.js';
+import type { EngineTransaction } from '../common/utils/engine_transaction.js';
 import { refuseTaken, type OwnCollection } from '../common/utils/own_collections.store.js';
-import { BRIEFLY } from '../common/utils/locks.js';
 import { oneBatch } from '../common/utils/one_batch.js';
 import { isDuplicateKey, labelTransient } from '../common/utils/write_errors.js';
 import type { JobsConfig } from '../jobs/jobs.options.js';
@@ -47,6 +47,7 @@ export interface SchedulesCollections {
   readonly jobs: mongo.Collection<SlotRow>;
   readonly targets: mongo.Collection<TargetState>;
   readonly pods: mongo.Collection<PodRow>;
+  readonly writer: EngineDatabase['writer'];
   readonly inTransaction: EngineTransaction;
 }
 
@@ -73,6 +74,7 @@ export async function schedulesCollections(
     jobs: database.collection<SlotRow>('jobs'),
     targets: database.collection<TargetState>('job_targets'),
     pods: database.collection<PodRow>('job_workers'),
+    writer: database.writer,
     inTransaction: database.inTransaction,
   };
 }
@@ -242,14 +244,14 @@ export async function removeSchedule(
 
 /** Brings the row in line with the code of a pod that boots. False: the row changed since it was read. */
 export async function updateDeclared(
-  { schedules }: SchedulesCollections,
+  { schedules, writer }: SchedulesCollections,
   row: ScheduleDoc,
   declared: DeclaredFields,
   next_run_at: Date | undefined,
   now: Date,
 ): Promise<boolean> {
   const set = { ...declared, updated_at: now, ...(next_run_at && { next_run_at }) };
-  const { matchedCount } = await schedules.updateOne(unchanged(row), { $set: set }, BRIEFLY);
+  const { matchedCount } = await writer.write((options) => schedules.updateOne(unchanged(row), { $set: set }, options));
   return matchedCount === 1;
 }
 

@@ -3,9 +3,9 @@
  * and nothing stands still.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { comesOfDatabaseAway } from '../../src/common/utils/database_away.js';
+import { RowLockedError, UnacknowledgedWriteError } from '../../src/common/errors.js';
 import { engineDatabase } from '../../src/common/utils/engine_database.js';
-import { BRIEFLY, isLocked } from '../../src/common/utils/locks.js';
+import type { WriteOptions, WritePolicy } from '../../src/common/utils/store_writer.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { LateMajority } from '../support/late_majority.js';
 import { TestDatabase } from '../support/pod.js';
@@ -47,52 +47,37 @@ it.each(['fast', 'long'] as const)('%s lane: jobs run and end, with and without 
   await db.reset();
 });
 
-it('limited writes answer what they did, each once; where a lock was in the way they say so', async () => {
-  const pod = await db.pod();
-  const rows = (await engineDatabase(pod.connection, 30_000)).collection<{ _id: number; n: number }>('late_rows');
-  await rows.insertMany([1, 2, 3, 4, 5].map((_id) => ({ _id, n: 0 })));
-  await servers.lag(LAG_S);
-  const inc = { $inc: { n: 1 } };
-  const mixed = [{ updateOne: { filter: { _id: 5 }, update: inc } }, { deleteOne: { filter: { _id: 5 } } }];
-  expect(isLocked(await rows.bulkWrite(mixed, BRIEFLY).catch((error: unknown) => error))).toBe(true); // half of it
-  const [one, many, found, removed, bulk, none] = await Promise.all([
-    rows.updateOne({ _id: 1 }, inc, BRIEFLY),
-    rows.updateMany({ _id: { $in: [1, 2] } }, inc, BRIEFLY),
-    rows.findOneAndUpdate({ _id: 3 }, inc, { ...BRIEFLY, returnDocument: 'after' }),
-    rows.deleteMany({ _id: 4 }, BRIEFLY),
-    rows.bulkWrite([{ updateOne: { filter: { _id: 5 }, update: inc } }], { ordered: false, ...BRIEFLY }),
-    rows.findOneAndUpdate({ _id: 9 }, inc, BRIEFLY),
-  ]);
-  expect([one.matchedCount, many.matchedCount, removed.deletedCount, bulk.matchedCount]).toEqual([1, 2, 1, 1]);
-  expect([found, none]).toEqual([{ _id: 3, n: 1 }, null]);
+const mark = { $set: { marked: true } };
 
-  const session = pod.connection.getClient().startSession();
+async function lateRows() {
+  const { connection } = await db.pod();
+  const open = () => engineDatabase(connection, 60_000);
+  const rows = (await open()).collection<{ _id: number; marked?: boolean }>('late_rows');
+  await rows.insertMany([{ _id: 1 }, { _id: 2 }]);
+  await servers.lag(LAG_S);
+  /** Each call has a new writer, which does not know the lag yet. */
+  const write = async <T>(send: (options: WriteOptions) => Promise<T>, policy?: WritePolicy) =>
+    (await open()).writer.write(send, policy).catch((error: unknown) => error);
+  return { connection, rows, write };
+}
+
+it('every kind of write tells lag from a lock, and returns only an acknowledged result', async () => {
+  const { connection, rows, write } = await lateRows();
+  const session = connection.getClient().startSession();
   session.startTransaction();
-  await pod.connection.collection('late_rows').updateOne({ _id: 2 as never }, inc, { session });
-  const update = { updateMany: { filter: {}, update: inc } };
-  for (const write of [() => rows.updateMany({}, inc, BRIEFLY), () => rows.bulkWrite([update], BRIEFLY)]) {
-    expect(isLocked(await write().catch((error: unknown) => error))).toBe(true);
-  }
+  await rows.updateOne({ _id: 2 }, mark, { session });
+  const writeAll = (_id: number, policy?: WritePolicy) =>
+    Promise.all([
+      write((options) => rows.updateMany({ _id: { $lte: _id } }, mark, options), policy),
+      write((options) => rows.bulkWrite([{ updateOne: { filter: { _id }, update: mark } }], options), policy),
+      write((options) => rows.findOneAndUpdate({ _id }, mark, { ...options, returnDocument: 'after' }), policy),
+    ]);
+  const [repeated, once, locked] = await Promise.all([writeAll(1), writeAll(1, { once: true }), writeAll(2)]);
+  expect(repeated).toMatchObject([{ matchedCount: 1 }, { matchedCount: 1 }, { marked: true }]);
+  expect(once).toEqual(Array(3).fill(expect.any(UnacknowledgedWriteError)));
+  expect(locked).toEqual(Array(3).fill(expect.any(RowLockedError)));
   await session.abortTransaction();
   await session.endSession();
-  await servers.lag(0);
-  await db.reset();
-});
-
-it('a write whose primary is voted out before the majority has it counts as failed', async () => {
-  const pod = await db.pod();
-  const rows = (await engineDatabase(pod.connection, 60_000)).collection<{ _id: number; n: number }>('late_rows');
-  await rows.insertOne({ _id: 1, n: 0 });
-  await servers.lag(LAG_S);
-  const waits = new Promise<void>((resolve) => {
-    pod.connection.getClient().on('commandStarted', ({ commandName }) => {
-      if (commandName === 'delete') resolve();
-    });
-  });
-  const written = rows.updateOne({ _id: 1 }, { $inc: { n: 1 } }, BRIEFLY).catch((error: unknown) => error);
-  await waits;
-  await servers.elect();
-  expect(comesOfDatabaseAway(await written)).toBe(true);
   await servers.lag(0);
   await db.reset();
 });

@@ -4,7 +4,7 @@
  * stands still.
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { isLocked } from '../../src/common/utils/locks.js';
+import { isLocked } from '../../src/common/errors.js';
 import { LockedRows } from '../../src/jobs/fast_lane/locked_rows.js';
 import { LaneChange } from '../../src/jobs/gates/lane_change.js';
 import type { Job, JobLane } from '../../src/jobs/jobs.types.js';

@@ -1122,8 +1122,8 @@ describe('schedules', () => {
       expect((await all.row('five')).last_skipped_at).toBeUndefined();
     });
 
-    const retryOne = ({ pod }: SchedulePod, { _id }: JobDoc) =>
-      inTransaction(pod.connection, ({ session }) => reviveDead(session, pod.host, _id, clock.now()));
+    const retryOne = ({ pod }: SchedulePod, row: JobDoc) =>
+      inTransaction(pod.connection, ({ session }) => reviveDead(session, pod.host, row, clock.now()));
     const retryMany = ({ pod }: SchedulePod, row: JobDoc) =>
       inTransaction(pod.connection, ({ session }) => reviveSlice(session, pod.host, [row], clock.now()));
 

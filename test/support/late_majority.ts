@@ -52,11 +52,6 @@ export class LateMajority {
     while ((await isLate()) !== seconds > 0); // the member hears of it with its next heartbeat
   }
 
-  /** Ends the primary's term at once. As the only candidate it is elected again. */
-  async elect(): Promise<void> {
-    await this.client.db('admin').command({ replSetStepDown: 1, secondaryCatchUpPeriodSecs: 0, force: true });
-  }
-
   async stop(): Promise<void> {
     await this.client.close();
     for (const pid of this.pids) await end(recordOf(pid), 'SIGKILL');

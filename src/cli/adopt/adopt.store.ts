@@ -47,12 +47,12 @@ export async function* slicesOf<T extends { _id: unknown }>(
 /** In order: what is left after a kill is the end, which a boot looks at. Answers how many documents matched. */
 export async function change(
   collection: Documents,
-  changes: readonly { _id: unknown; change: Change }[],
+  changes: readonly { _id: unknown; target?: unknown; change: Change }[],
   fence: mongo.Filter<mongo.Document> = {},
 ): Promise<number> {
-  const updates = changes.map(({ _id, change: { set, unset } }) => ({
+  const updates = changes.map(({ _id, target, change: { set, unset } }) => ({
     updateOne: {
-      filter: { ...fence, _id } as mongo.Filter<mongo.Document>,
+      filter: { ...fence, _id, ...(target !== undefined && { target }) } as mongo.Filter<mongo.Document>,
       update: {
         ...(Object.keys(set).length > 0 && { $set: set }),
         ...(unset.length > 0 && { $unset: Object.fromEntries(unset.map((name) => [name, ''])) }),

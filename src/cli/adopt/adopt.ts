@@ -132,7 +132,7 @@ class Adoption {
       const changes = slice.flatMap(({ row, bytes }) => {
         const change = changeOfJob(row, bytes, this.now);
         if (change) this.count(...(STATES[row.status!] ?? [`jobs in state ${row.status}`, 'stay as they are']));
-        return change ? [{ _id: row._id, change }] : [];
+        return change ? [{ _id: row._id, target: row.target, change }] : [];
       });
       await this.write('jobs', changes.length, () => store.change(jobs, changes));
     }

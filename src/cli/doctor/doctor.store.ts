@@ -11,12 +11,19 @@ export interface Server {
   readonly members: number;
 }
 
+/** `doctor` also has to work while there is no primary. */
+export const ANY_MEMBER = { readPreference: 'primaryPreferred' } as const;
+
 export async function readServer(connection: Connection): Promise<Server> {
   const admin = connection.db!.admin();
-  const { version } = (await admin.command({ buildInfo: 1 })) as { version: string };
-  const hello = (await admin.command({ hello: 1 })) as { setName?: string; msg?: string; hosts?: string[] };
+  const { version } = (await admin.command({ buildInfo: 1 }, ANY_MEMBER)) as { version: string };
+  const hello = (await admin.command({ hello: 1 }, ANY_MEMBER)) as { setName?: string; msg?: string; hosts?: string[] };
   const replica_set = hello.setName ?? (hello.msg === 'isdbgrid' ? 'a sharded cluster' : undefined);
   return { version, members: hello.hosts?.length ?? 0, ...(replica_set && { replica_set }) };
+}
+
+export async function readTimeOfAnyMember(connection: Connection): Promise<Date> {
+  return (await connection.db!.admin().command({ hello: 1 }, ANY_MEMBER))['localTime'] as Date;
 }
 
 const SAMPLED = {

@@ -1,6 +1,5 @@
 /** What `npx sidelane doctor` looks at. Every look is bounded, however large the database is, and nothing is written. */
 import type { Connection } from 'mongoose';
-import { commitsWeakly } from '../../common/utils/engine_database.js';
 import { findIndexFaults, type IndexSpec } from '../../common/utils/indexes.js';
 import { findStranger, type Stranger } from '../../common/utils/own_collections.store.js';
 import { systemTime } from '../../common/ports/clock.js';
@@ -11,7 +10,6 @@ import { openHostCollections, ownCollections, type HostCollections } from '../..
 import { listPartitions, listWorkers } from '../../jobs/store/engine_state.store.js';
 import { countStates, knownTargets, oldestDue, ownerlessPartitions } from '../../jobs/store/health.store.js';
 import {
-  JOB_INDEXES,
   PARTITION_INDEXES,
   RATE_LIMIT_INDEXES,
   WORKER_INDEXES,
@@ -20,6 +18,7 @@ import {
   type WorkerDoc,
 } from '../../jobs/store/jobs.schema.js';
 import { namesOnRows } from '../../jobs/store/names.store.js';
+import { jobIndexesFor } from '../../jobs/store/sharding.store.js';
 import { listTargets } from '../../jobs/store/target_pause.store.js';
 import { openMigrationDatabase } from '../../migrations/format.store.js';
 import { Migrator, type MigrationStatus } from '../../migrations/migrator.js';
@@ -30,7 +29,7 @@ import {
   schedulesCollections,
   type SchedulesCollections,
 } from '../../schedules/schedules.store.js';
-import { readServer, sampleRows, type Server } from './doctor.store.js';
+import { readServer, readTimeOfAnyMember, sampleRows, type Server } from './doctor.store.js';
 import { faultOf } from './unfindable.js';
 
 export interface Facts {
@@ -42,7 +41,10 @@ export interface Facts {
   readonly at: Date;
   /** How far this machine's clock is ahead of it, in ms. */
   readonly ahead_ms: number;
-  readonly weak_commits: boolean;
+  /** Why the host's commits do not wait for a majority, if they do not. */
+  readonly weak_commits: string | undefined;
+  /** Then nothing else was read: reads would show an old state, in which no pod has a recent heartbeat. */
+  readonly no_majority?: boolean;
   readonly strangers: readonly Stranger[];
   /** Missing: no engine has run here. */
   readonly engine?: EngineFacts;
@@ -95,12 +97,13 @@ export async function look(connection: Connection, prefix: string): Promise<Fact
   const config = { command_timeout_ms: ANSWER_MS, collection_prefix: prefix };
   const collections = await openHostCollections(connection, config);
   const schedules = await schedulesCollections(connection, config);
+  const no_majority = server.replica_set !== undefined && !(await collections.majority.isAvailable());
   const asked = systemTime.wall();
-  const at = await collections.databaseTime();
+  const at = await (no_majority ? readTimeOfAnyMember(connection) : collections.databaseTime());
   const ahead_ms = Math.round((asked + systemTime.wall()) / 2 - at.getTime());
-  const weak_commits = commitsWeakly(connection.getClient());
-  const facts = { database: connection.name, prefix, server, at, ahead_ms, weak_commits, strangers: [] };
-  if (!server.replica_set) return facts;
+  const weak_commits = await collections.findWeakCommits();
+  const facts = { database: connection.name, prefix, server, at, ahead_ms, weak_commits, no_majority, strangers: [] };
+  if (!server.replica_set || no_majority) return facts;
   const migrator = new Migrator(await openMigrationDatabase(connection, config));
   await migrator.refuseNewerFormat();
   const own = [...ownCollections(collections), ownCollection(schedules.schedules)];
@@ -152,7 +155,7 @@ type Listed = Parameters<typeof findIndexFaults>[0] & { readonly collectionName:
 async function indexFaults(collections: HostCollections, schedules: Listed): Promise<string[]> {
   const { jobs, partitions, workers, rateLimits } = collections;
   const wanted: [Listed, readonly IndexSpec[]][] = [
-    [jobs, JOB_INDEXES],
+    [jobs, await jobIndexesFor(collections)],
     [partitions, PARTITION_INDEXES],
     [workers, WORKER_INDEXES],
     [rateLimits, RATE_LIMIT_INDEXES],

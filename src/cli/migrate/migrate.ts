@@ -3,7 +3,7 @@ import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
 import { refuseTaken } from '../../common/utils/own_collections.store.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
-import { ensureIndexes } from '../../jobs/store/boot.store.js';
+import { ensureIndexes, refuseStandalone } from '../../jobs/store/boot.store.js';
 import { openHostCollections, ownCollections } from '../../jobs/store/collections.js';
 import { DATA_FORMAT } from '../../jobs/store/jobs.schema.js';
 import { openMigrationDatabase, readMeta } from '../../migrations/format.store.js';
@@ -24,6 +24,7 @@ const COMMAND_TIMEOUT_MS = 10 * 60_000;
 export async function migrate(connection: Connection, prefix: string, dry_run: boolean): Promise<MigrationResult> {
   const config = { command_timeout_ms: COMMAND_TIMEOUT_MS, collection_prefix: prefix };
   const collections = await openHostCollections(connection, config);
+  await refuseStandalone(collections);
   const database = await openMigrationDatabase(connection, config);
   const migrator = new Migrator(database);
   await migrator.refuseNewerFormat();

@@ -51,12 +51,12 @@ export class JobsAdminService {
   /** Makes a DEAD row wait again, with all its attempts. 404 `not_found`, 409 `invalid_status`, `died_again`, `too_late`. */
   async retry({ id, actor, reason, closed_at }: DeadWish): Promise<ListedJob> {
     const row = await this.look(id);
-    const { _id, status } = row;
+    const { status } = row;
     expectDeath(row, closed_at);
     if (row.start_before && row.start_before <= this.clock.now()) throw tooLate(row.start_before);
     return this.ended.inTransaction(async (tx, hearing) => {
       const heard = await hearing.read([row]);
-      const revived = await change.reviveDead(tx.session, this.collections, _id, this.clock.now(), row.closed_at);
+      const revived = await change.reviveDead(tx.session, this.collections, row, this.clock.now(), row.closed_at);
       if (!revived) throw lost();
       await this.changes.announce(tx, [{ ...row, lane: revived.lane }]);
       await hearing.tell(heard, RETRIED);
@@ -80,7 +80,7 @@ export class JobsAdminService {
       if (!row) throw lost();
       const keyed = row.lane === JobLane.fast && row.key !== undefined;
       if (keyed && !(await change.isHead(tx.session, this.collections, row, _id))) throw behindKey();
-      const due = await change.makeDue(tx.session, this.collections, _id, now);
+      const due = await change.makeDue(tx.session, this.collections, row, now);
       if (!due) throw lost();
       if (keyed) await this.changes.announce(tx, [row]); // its followers wait for the time that it had
       await this.audit.record(tx, { actor, action: 'job.run_now', subject: id, reason, jobs: [row] });
@@ -96,7 +96,7 @@ export class JobsAdminService {
     expectDeath(row, closed_at);
     return this.ended.inTransaction(async (tx, hearing) => {
       const heard = await hearing.read([{ _id, target }]);
-      const removed = await change.removeIn(tx.session, this.collections, _id, 'DEAD', row.closed_at);
+      const removed = await change.removeIn(tx.session, this.collections, row, 'DEAD', row.closed_at);
       if (!removed) throw lost();
       if (removed.holds_key) await this.changes.announce(tx, [removed]);
       await hearing.tell(heard, SKIPPED);
@@ -130,7 +130,7 @@ export class JobsAdminService {
     const answer: Cancelled = { _id, cancelled: true, state: 'cancel_requested' };
     if (cancel_requested) return answer; // the first request stands
     const request = { at: this.clock.now(), actor, reason };
-    if ((await change.requestCancel(tx.session, this.collections, _id, request)) === 'lost') throw lost();
+    if ((await change.requestCancel(tx.session, this.collections, row, request)) === 'lost') throw lost();
     const id = _id.toHexString();
     await this.audit.record(tx, { actor, action: 'job.cancel', subject: id, reason, jobs: [row] });
     tx.afterCommit(() => {
@@ -147,7 +147,7 @@ export class JobsAdminService {
     { actor, reason }: { actor: string; reason: string },
   ): Promise<Cancelled> {
     const heard = await hearing.read([row]);
-    const removed = await change.removeIn(tx.session, this.collections, row._id, 'PENDING');
+    const removed = await change.removeIn(tx.session, this.collections, row, 'PENDING');
     if (!removed) throw lost();
     await hearing.tell(heard, CANCELLED);
     await this.audit.record(tx, {

@@ -8,9 +8,9 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
+import { isLocked } from '../../common/errors.js';
 import { adminError } from '../../common/http/admin_error.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { isLocked } from '../../common/utils/locks.js';
 import type { Tx } from '../../common/utils/transaction.js';
 import { AdminAudit } from './admin_audit.service.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';

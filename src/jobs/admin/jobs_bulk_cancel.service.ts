@@ -5,9 +5,9 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
+import { isLocked } from '../../common/errors.js';
 import { adminError } from '../../common/http/admin_error.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { isLocked } from '../../common/utils/locks.js';
 import { RowChanges } from '../gates/row_changes.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';

@@ -91,7 +91,7 @@ export class JobControl {
     return this.change(target, dedupe_key, tx, async (open, row, tell) => {
       const state = await this.take(open, row);
       if (state !== 'taken') return state;
-      await inSession(open, () => removeIn(open.session, this.collections, row._id, JobStatus.pending));
+      await inSession(open, () => removeIn(open.session, this.collections, row, JobStatus.pending));
       if (row.retried_at) await this.tellWhoRetried(open, row);
       await tell([row], CANCELLED);
       afterCommit(open, () => this.events.emit({ type: 'cancelled', row: rowRef(row), actor }));
@@ -117,7 +117,7 @@ export class JobControl {
       if (row.status === JobStatus.pending && row.start_before && row.start_before <= run_at) return 'too_late';
       const state = await this.take(open, row);
       if (state !== 'taken') return state;
-      await inSession(open, () => store.moveWaiting(open.session, this.collections, row._id, { run_at, now }));
+      await inSession(open, () => store.moveWaiting(open.session, this.collections, row, { run_at, now }));
       this.hint(open, row);
       return 'rescheduled';
     });
@@ -140,7 +140,7 @@ export class JobControl {
       const now = this.clock.now();
       if (row.start_before && row.start_before <= now) return 'too_late';
       await inSession(open, async () => {
-        await reviveDead(open.session, this.collections, row._id, now);
+        await reviveDead(open.session, this.collections, row, now);
         await this.changes.announce(open, [row]);
       });
       await tell([row], RETRIED);

@@ -26,7 +26,7 @@ export class OwnedPartition {
   /**
    * Per target, the tokens of all marks of this term that may stand in the database: the last confirmed one, and those
    * sent after it, which may still be written late. They stay few: a database that confirms no marks renews no leases,
-   * and the term ends.
+   * and no mark is sent without a lease.
    */
   readonly marks = new Map<string, readonly string[]>();
   /** Those of them that another pod wrote. */

@@ -6,12 +6,11 @@
  * page begins behind the last key of the page before, even if that key has more rows: no key gets more than one page.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { HARDLY, writeApart, type Patience } from '../../common/utils/locks.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { nextLook, planPage, withHolders, type HeldKey } from '../policy/ordering.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { findDeadHeads, findDueKeys, readOrdered, type ReadRange } from '../store/fast_lane.store.js';
-import { deferFollowers, goneHeads, releaseFollowers } from '../store/followers.store.js';
+import { deferBehind } from '../store/followers.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell } from './cell.js';
 
@@ -153,20 +152,9 @@ export class CellReader {
       .filter(({ head, may_have_due_followers }) => may_have_due_followers && cell.mayDefer(head.order_key, now))
       .map(({ head }) => head);
     if (heads.length === 0) return false;
-    const defer = (some: readonly JobDoc[], patience?: Patience): Promise<number> =>
-      this.deferBehind(some, now, patience);
-    const { matched, locked } = await writeApart(heads, defer, HARDLY);
+    const { matched, locked } = await deferBehind(this.collections, heads, now);
     for (const head of locked) cell.cannotDefer(head.order_key, now);
     return matched > 0;
-  }
-
-  /** Answers how much there is to look at anew. */
-  private async deferBehind(heads: readonly JobDoc[], now: Date, patience?: Patience): Promise<number> {
-    const deferred = await deferFollowers(this.collections, heads, now, patience);
-    // An admin may have cancelled a head since the page was read: its followers would wait for a row that is gone.
-    const gone = await goneHeads(this.collections, heads, patience);
-    if (gone.length > 0) await releaseFollowers(this.collections, gone, now, patience);
-    return deferred + gone.length;
   }
 
   /** Limits a page to the bytes of two batches, so that large payloads do not fill the memory. */

@@ -8,9 +8,9 @@
  * - the lease is checked again right before every start, because the mark may have taken long.
  */
 import { Inject, Injectable } from '@nestjs/common';
+import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import { HARDLY, isLocked } from '../../common/utils/locks.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
 import { RateLimiter, unstarted, type Admission, type Cut, type RateKeys } from '../gates/rate_limiter.js';
 import { JobsEvents } from '../jobs.events.js';
@@ -134,7 +134,7 @@ export class CellRound {
       await this.outcome.write(outcome);
     } catch (error) {
       if (!isLocked(error)) throw error;
-      await this.outcome.write(outcome, HARDLY); // the first write was shared: the locked row may be another cell's
+      await this.outcome.write(outcome, 'fail_fast'); // the first write was shared: the locked row may be another cell's
     }
   }
 
@@ -294,7 +294,7 @@ export class CellRound {
           target: cell.target.name,
           order_key: row.order_key,
           mark: mark && { ...mark, ids: [row._id] },
-          write: (patience) => this.outcome.write(outcome, patience),
+          write: (wait) => this.outcome.write(outcome, wait),
         };
       });
     cell.kept = { outcome: prepare(results), apart };

@@ -37,6 +37,7 @@ export class Heartbeat {
   }
 
   private async beat(): Promise<number> {
+    const started = this.clock.monotonic();
     try {
       await this.leases.heartbeat();
     } catch (error) {
@@ -50,7 +51,8 @@ export class Heartbeat {
     const { heartbeat_ms } = this.config.lease;
     if (!(await within(this.clock, heartbeat_ms, this.pause.refresh())))
       throw new Error(`no answer about paused targets within ${heartbeat_ms} ms`);
-    return heartbeat_ms;
+    // The lease counts from the start of the heartbeat, which may have waited for an election.
+    return Math.max(0, started + heartbeat_ms - this.clock.monotonic());
   }
 
   /**

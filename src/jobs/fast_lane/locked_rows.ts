@@ -6,8 +6,10 @@
  *   them.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { HARDLY, eachAtOnce, isLocked, PATIENTLY, type Patience } from '../../common/utils/locks.js';
+import { isLocked } from '../../common/errors.js';
+import { eachAtOnce } from '../../common/utils/few_at_a_time.js';
 import { Signal } from '../../common/utils/signal.js';
+import type { LockWait } from '../../common/utils/store_writer.js';
 import { JobsEvents } from '../jobs.events.js';
 import type { CellId } from '../store/fast_lane.store.js';
 import type { InflightMark } from '../store/jobs.schema.js';
@@ -19,7 +21,7 @@ export interface LockedRow {
   /** The mark that it ran under, with this row alone. Missing where no mark names it. */
   readonly mark: InflightMark | undefined;
   /** May be called again after an error. */
-  write(patience: Patience): Promise<void>;
+  write(wait: LockWait): Promise<void>;
 }
 
 @Injectable()
@@ -37,32 +39,32 @@ export class LockedRows {
       this.rows.set(row, owned);
       owned.locked.add(row);
     }
-    await eachAtOnce(rows, (row) => this.write(row, HARDLY));
+    await eachAtOnce(rows, (row) => this.write(row, 'fail_fast'));
     return rows.filter((row) => this.rows.has(row));
   }
 
   /** Tries those that are left, beside whatever runs, and waits for those that are being tried. Never rejects. */
   async again(): Promise<void> {
-    await eachAtOnce([...this.rows.keys()], (row) => this.write(row, PATIENTLY));
+    await eachAtOnce([...this.rows.keys()], (row) => this.write(row, 'background'));
   }
 
-  private write(row: LockedRow, patience: Patience): Promise<void> {
-    const writing = this.writing.get(row) ?? this.tryOnce(row, patience).finally(() => this.writing.delete(row));
+  private write(row: LockedRow, wait: LockWait): Promise<void> {
+    const writing = this.writing.get(row) ?? this.tryOnce(row, wait).finally(() => this.writing.delete(row));
     this.writing.set(row, writing);
     return writing;
   }
 
-  private async tryOnce(row: LockedRow, patience: Patience): Promise<void> {
+  private async tryOnce(row: LockedRow, wait: LockWait): Promise<void> {
     const owned = this.rows.get(row);
     if (!owned) return;
     const cell = { target: row.target, partition: owned.partition };
     try {
-      await row.write(patience);
+      await row.write(wait);
       this.rows.delete(row);
       owned.locked.delete(row);
       this.freed.send(cell);
     } catch (error) {
-      if (patience === HARDLY) this.events.emit({ type: 'outcome_kept', ...cell, error });
+      if (wait === 'fail_fast') this.events.emit({ type: 'outcome_kept', ...cell, error });
       else if (!isLocked(error)) this.events.emit({ type: 'round_failed', ...cell, error });
     }
   }

@@ -3,7 +3,8 @@
  * until it has ended. The partition may be given back meanwhile: the changes stand on its row.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { BRIEFLY, eachAtOnce, ifAnswered, isLocked } from '../../common/utils/locks.js';
+import { isLocked } from '../../common/errors.js';
+import { eachAtOnce } from '../../common/utils/few_at_a_time.js';
 import { JobsEvents } from '../jobs.events.js';
 import { RowChanges } from '../gates/row_changes.js';
 import type { RowChange } from '../store/jobs.schema.js';
@@ -37,7 +38,7 @@ export class OpenChanges {
   /** For tests: how many of them have ended by now. Waits a second for those that have not. */
   async ended(partitions: readonly OwnedPartition[]): Promise<number> {
     const all = partitions.flatMap((owned) => [...owned.changes].map((change) => ({ change, owned })));
-    await eachAtOnce(all, ({ change, owned }) => ifAnswered(this.settle(change, owned)));
+    await eachAtOnce(all, ({ change, owned }) => this.settle(change, owned));
     return all.filter(({ change, owned }) => !owned.changes.has(change)).length;
   }
 
@@ -63,7 +64,7 @@ export class OpenChanges {
     if (owned.lost) return;
     const { partition } = owned;
     try {
-      await this.changes.settle([{ ...change, partition }], BRIEFLY);
+      await this.changes.settle([{ ...change, partition }]);
     } catch (error) {
       this.open.set(change, owned);
       if (isLocked(error)) return;

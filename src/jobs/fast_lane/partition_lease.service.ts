@@ -14,6 +14,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
+import { isDatabaseAway } from '../../common/utils/database_away.js';
 import { Signal } from '../../common/utils/signal.js';
 import { within } from '../../common/utils/within.js';
 import { JobsEvents } from '../jobs.events.js';
@@ -27,6 +28,7 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { LivePods } from '../pod/live_pods.js';
 import { OwnedPartition } from './cell.js';
 import { OpenChanges } from './open_changes.js';
+import { OutageGrace } from '../pod/outage_grace.js';
 import { POD, type Pod } from '../pod/pod.js';
 import { Presence } from '../pod/presence.js';
 import { TakeoverJudge } from './takeover_judge.js';
@@ -71,6 +73,7 @@ export class PartitionLeaseService {
     @Inject(OpenChanges) private readonly changes: OpenChanges,
     @Inject(LivePods) private readonly livePods: LivePods,
     @Inject(Presence) private readonly presence: Presence,
+    @Inject(OutageGrace) private readonly outage: OutageGrace,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
@@ -116,9 +119,13 @@ export class PartitionLeaseService {
   async heartbeat(): Promise<void> {
     const beat = ++this.beats;
     const ms = Math.ceil(this.config.lease.ttl_ms / 3);
+    const started = this.clock.monotonic();
+    let timedOut = false;
     try {
-      if (!(await within(this.clock, ms, this.beat(beat)))) throw new Error(`no answer to a heartbeat within ${ms} ms`);
+      timedOut = !(await within(this.clock, ms, this.beat(beat)));
+      if (timedOut) throw new Error(`no answer to a heartbeat within ${ms} ms`);
     } catch (error) {
+      if (timedOut || isDatabaseAway(error)) this.outage.failed('heartbeat', started);
       this.beatsUntilSync = 0; // whoever answers next may be another server, with another clock
       throw error;
     }
@@ -147,6 +154,7 @@ export class PartitionLeaseService {
     this.toldBeat = beat;
     this.unanswered = await this.reconcile(terms, owned, { deadline: asked + ttl_ms, until });
     this.livePods.quiet = await this.presence.tell(this.targets.all(), now);
+    this.outage.succeeded('heartbeat');
     const since = new Date(now.getTime() - worker_ttl_ms);
     const pods = await store.livePods(this.collections, JobLane.fast, since);
     this.livePods.tell(pods, this.pod.id);
@@ -286,7 +294,7 @@ export class PartitionLeaseService {
     }
     const missing = share - staying.length;
     if (missing <= 0) return missing < 0;
-    const free = await store.readFree(this.collections, this.clock.now());
+    const free = await store.readFree(this.collections, this.outage.takeoverCutoff());
     if (free.length > 0) await this.take(this.pick(free, missing));
     return free.length > 0;
   }

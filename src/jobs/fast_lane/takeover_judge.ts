@@ -13,9 +13,9 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
+import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
-import { BRIEFLY, isLocked } from '../../common/utils/locks.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { judgeTakeover } from '../policy/crashes.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
@@ -63,7 +63,7 @@ export class TakeoverJudge {
     }
     // Rows of one batch that were locked one by one have marks of their own, with the token of the batch.
     const done = [...judged].filter((token) => !left.has(token));
-    if (done.length > 0 && (await pullMarks(this.collections, owned.term, done, BRIEFLY)) === 'lost') return 'lost';
+    if (done.length > 0 && (await pullMarks(this.collections, owned.term, done)) === 'lost') return 'lost';
     owned.foreign = foreign;
     owned.unjudged = [];
     owned.earlier = undefined;
@@ -82,7 +82,7 @@ export class TakeoverJudge {
     const own = owned.earlier?.wrote(mark);
     const now = this.clock.now(); // for a second try as well: this time tells which rows the first one ended
     const write = async (some: JobDoc[]): Promise<void> => {
-      if (own) await writeOutcomes(this.collections, stampOperations(some, mark.token), BRIEFLY);
+      if (own) await writeOutcomes(this.collections, stampOperations(some, mark.token));
       else await this.judgeRows(owned, { mark, target, now }, some);
     };
     try {
@@ -137,7 +137,7 @@ export class TakeoverJudge {
       if (verdict.do !== 'dead') continue;
       deaths.push({ row, at: now, event: { type: 'dead', row: rowRef(row), reason: verdict.reason } });
     }
-    if (deaths.length > 0) await releaseFollowers(this.collections, deaths.map(({ row }) => row), now, BRIEFLY); // prettier-ignore
+    if (deaths.length > 0) await releaseFollowers(this.collections, deaths.map(({ row }) => row), now); // prettier-ignore
     const told = await deathsToTell(this.collections, deaths, matched === judged.length);
     for (const event of told) this.events.emit(event);
     const counts = { dead: told.length, counted: judged.length - deaths.length };

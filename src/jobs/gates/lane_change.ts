@@ -9,10 +9,9 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
-import { RowLockedError } from '../../common/errors.js';
+import { RowLockedError, isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/run_loop.js';
-import { isLocked } from '../../common/utils/locks.js';
 import { within } from '../../common/utils/within.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -188,14 +187,13 @@ export class LaneChange {
    * their outcome or a takeover has ended the mark.
    */
   private takeOut(slice: store.Slice): Promise<{ found: number; moved: number }> {
-    const { target, partition } = slice;
     return this.host.inTransaction(async (tx) => {
       const rows = await store.toLongLane(tx.session, this.host, slice);
       if (rows.length === 0) return { found: 0, moved: 0 };
-      await this.changes.announceLeaving(tx, { target, partition, ...rows[0]! });
+      await this.changes.announceLeaving(tx, { partition: slice.partition, ...rows[0]! });
       // Marked after the first look: from the announcement on, none can be.
       const marked = await this.marked(slice);
-      const late = rows.filter(({ _id }) => marked.some((id) => id.equals(_id))).map(({ _id }) => _id);
+      const late = rows.filter(({ _id }) => marked.some((id) => id.equals(_id)));
       if (late.length > 0) await store.backToFastLane(tx.session, this.host, late);
       return { found: rows.length, moved: rows.length - late.length };
     }, CONFLICTS);

@@ -10,9 +10,9 @@
  *    (fast_lane/open_changes.ts).
  */
 import { Inject, Injectable } from '@nestjs/common';
+import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import { BRIEFLY, isLocked, type Patience } from '../../common/utils/locks.js';
 import { afterCommit, type ForeignTx, type Tx } from '../../common/utils/transaction.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
@@ -89,21 +89,21 @@ export class RowChanges {
   }
 
   /** For changes whose transaction has ended; throws `isLocked` errors for others. May be repeated. */
-  async settle(changes: readonly store.PlacedChange[], patience: Patience): Promise<void> {
-    await store.waitForRows(this.collections, changes.map(({ _id }) => _id), patience); // prettier-ignore
-    const coming = changes.filter(({ comes }) => comes).map(({ _id }) => _id);
-    if (coming.length > 0) await bringToFastLane(this.collections, coming, patience);
+  async settle(changes: readonly store.PlacedChange[]): Promise<void> {
+    await store.waitForRows(this.collections, changes);
+    const coming = changes.filter(({ comes }) => comes);
+    if (coming.length > 0) await bringToFastLane(this.collections, coming);
     for (const { next_run_at, ...change } of changes) {
       if (next_run_at) {
-        await store.releaseBehind(this.collections, { ...change, next_run_at }, this.clock.now(), patience);
+        await store.releaseBehind(this.collections, { ...change, next_run_at }, this.clock.now());
       }
     }
-    await store.forgetChanges(this.collections, changes, patience);
+    await store.forgetChanges(this.collections, changes);
   }
 
   private async settleNow(changes: readonly store.PlacedChange[]): Promise<void> {
     try {
-      await this.settle(changes, BRIEFLY);
+      await this.settle(changes);
     } catch (error) {
       if (!isLocked(error)) throw error; // else by somebody else by now: left to the partition's owner
     }

@@ -13,7 +13,6 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/run_loop.js';
-import { writeApart } from '../../common/utils/locks.js';
 import { within } from '../../common/utils/within.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -97,9 +96,7 @@ export class ClaimRenewal {
     const asked = this.clock.monotonic();
     const until = new Date(this.clock.now().getTime() + lease_ms);
     const docs = rows.map(({ row }) => row);
-    const { matched, locked } = await writeApart(docs, (some, patience) =>
-      renewClaims(this.collections, some, until, patience),
-    );
+    const { matched, locked } = await renewClaims(this.collections, docs, until);
     const owned = matched === rows.length ? undefined : await findOwned(this.collections, docs);
     // Only now: after an error the next look renews again. So it does where a transaction holds a row.
     if (locked.length === 0) this.renewAt = asked + renew_ms;
@@ -125,7 +122,7 @@ export class ClaimRenewal {
       return report ? [{ row: running.row, progress: { ...report, at } }] : [];
     });
     if (reports.length === 0) return;
-    await writeApart(reports, (some, patience) => writeProgress(this.collections, some, patience));
+    await writeProgress(this.collections, reports);
   }
 
   /** Gives up rows whose claim was not renewed in time: another pod may have reclaimed them. */

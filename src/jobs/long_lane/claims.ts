@@ -1,9 +1,9 @@
 /** Claims rows for the long lane. long_lane.worker.ts says what happens when a reply is lost or the pod stalls. */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
+import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
-import { eachApart, isLocked, writeApart, type Patience } from '../../common/utils/locks.js';
 import { Signal } from '../../common/utils/signal.js';
 import { within } from '../../common/utils/within.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
@@ -19,6 +19,8 @@ import { DueRows, type OpenTarget } from './due_rows.js';
 import { RunningRow } from './long_run.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
+import { SharedCodes } from './shared_codes.js';
+import { LOOK_MS, UnansweredClaims, type OpenClaim } from './unanswered_claims.js';
 
 /** Most rows that are claimed beyond the free places. */
 const MOST_BEYOND = 100;
@@ -50,6 +52,7 @@ export class Claims {
     @Inject(TargetPause) private readonly pause: TargetPause,
     @Inject(DueRows) private readonly due: DueRows,
     @Inject(RateLimiter) private readonly limiter: RateLimiter,
+    @Inject(SharedCodes) private readonly sharedCodes: SharedCodes,
   ) {}
 
   begin(): void {
@@ -78,15 +81,19 @@ export class Claims {
   private async adoptFrom(due: readonly OpenClaim[]): Promise<RunningRow[]> {
     if (due.length === 0) return [];
     const now = this.clock.monotonic();
+    // A claim that the primary has applied stays invisible for as long as the majority is unavailable.
+    if (due.some(({ lookUntil }) => lookUntil <= now)) await this.collections.majority.wait();
     const ids = due.flatMap((claim) => claim.ids);
     const found = await store.readClaimed(this.collections, ids, ...due.map(({ token }) => token));
     // A row that one claim won, and that was started, may stand in the list of another one as well.
     const open = new Set(due.flatMap(({ ids, token }) => ids.map((_id) => store.claimId({ _id, claim_token: token }))));
     const rows = found.filter((row) => open.has(store.claimId(row)));
-    this.unanswered.looked(due, now);
-    this.unanswered.handOver(rows, now);
     const claims = new Map(due.map((claim) => [claim.token, claim]));
-    return rows.flatMap((row) => this.toRunning([row], claims.get(row.claim_token!)!));
+    const adopted = rows.flatMap((row) => this.toRunning([row], claims.get(row.claim_token!)!));
+    await this.sharedCodes.refuseConflicts(adopted);
+    this.unanswered.looked(due, now);
+    this.unanswered.handOver(rows);
+    return adopted;
   }
 
   /** Claims the most urgent rows of these targets. Calls `stillHot` for targets that may have more. */
@@ -166,9 +173,10 @@ export class Claims {
     }
     const won = claimed.length;
     claimed.push(...(await this.claimBatch(beyond, new Map(), true)));
+    await this.sharedCodes.refuseConflicts(claimed);
     // Not before all claims are made: if one throws, this round starts nothing, and the next round must still find the
     // rows that the other claims won.
-    this.unanswered.handOver(claimed.map(({ row }) => row), this.clock.monotonic()); // prettier-ignore
+    this.unanswered.handOver(claimed.map(({ row }) => row));
     const conflicts = chosen.length - won;
     this.progressed = won > 0 || conflicts > busy;
     if (chosen.length > 0) this.events.emit({ type: 'claimed', rows: won, conflicts });
@@ -182,10 +190,14 @@ export class Claims {
   ): Promise<RunningRow[]> {
     if (rows.length === 0) return [];
     const { claim, open } = this.newClaim(rows, beyond);
-    const write = (ids: readonly Types.ObjectId[], patience?: Patience): Promise<number> =>
-      store.claimRows(this.collections, ids, claim, patience);
+    const again = async (): Promise<Types.ObjectId[]> =>
+      (await store.claimEach(this.collections, rows, claim)).locked.map(({ _id }) => _id);
     crashPoint('before_claim');
-    const matched = await this.unlessHeld(open, write(open.ids, this.due.patience), () => eachApart(open.ids, write));
+    const matched = await this.unlessHeld(
+      open,
+      store.claimRows(this.collections, rows, claim, this.due.lockWait),
+      again,
+    );
     crashPoint('after_claim');
     const won = await store.readClaimed(this.collections, open.ids, open.token);
     open.answered = matched !== 'late' && won.length >= matched; // otherwise search again for the missing rows
@@ -194,12 +206,12 @@ export class Claims {
 
   /**
    * Where somebody else's transaction holds a row of the claim, the lane does not wait for it: `again` goes on beside it,
-   * and what that wins is adopted by its token.
+   * and what that wins is adopted by its token. `again` returns the ids of the rows that are still locked, or throws if all are.
    */
   private async unlessHeld<Won>(
     open: OpenClaim,
     won: Promise<Won>,
-    again: () => Promise<{ locked: readonly Types.ObjectId[] }>,
+    again: () => Promise<readonly Types.ObjectId[]>,
   ): Promise<Won | 'late'> {
     try {
       return await won;
@@ -209,8 +221,9 @@ export class Claims {
     const { ids } = open;
     this.due.leaveOut(ids);
     const beside = again().then(
-      ({ locked }) => this.due.leaveOut(locked, ids),
-      () => this.due.leaveOut([], ids), // an error of the database: the claim is looked for like any other
+      (locked) => this.due.leaveOut(locked, ids),
+      // After any other error the claim is looked for like one whose reply was lost.
+      (error: unknown) => this.due.leaveOut(isLocked(error) ? ids : [], ids),
     );
     this.beside.add(beside);
     void beside.then(() => this.beside.delete(beside));
@@ -232,10 +245,8 @@ export class Claims {
     for (const place of freePlaces(groupOf(row), most, taken)) {
       const { claim, open } = this.newClaim([row]);
       crashPoint('before_claim');
-      const write = (patience?: Patience): ReturnType<typeof store.claimExclusive> =>
-        store.claimExclusive(this.collections, row, place, claim, patience);
-      const again = async (_: unknown, patience?: Patience): Promise<number> => (await write(patience), 1);
-      const won = await this.unlessHeld(open, write(this.due.patience), () => eachApart([row._id], again));
+      const write = store.claimExclusive.bind(undefined, this.collections, row, place, claim);
+      const won = await this.unlessHeld(open, write(this.due.lockWait), () => write('single').then(() => []));
       crashPoint('after_claim');
       if (won === 'late') return [];
       open.answered = true;
@@ -264,9 +275,7 @@ export class Claims {
     if (running.length === 0) return;
     const rows = running.map(({ row }) => row);
     const now = this.clock.now();
-    const { matched, locked } = await writeApart(rows, (some, patience) =>
-      store.startClaimed(this.collections, some, now, patience),
-    );
+    const { matched, locked } = await store.startClaimed(this.collections, rows, now);
     if (matched === rows.length) return;
     const owned = await store.findStarted(this.collections, rows);
     for (const one of running) {
@@ -290,67 +299,4 @@ function countByGroup(places: readonly string[]): Map<string, number> {
   const counts = new Map<string, number>();
   for (const group of places.map(groupOfPlace)) counts.set(group, (counts.get(group) ?? 0) + 1);
   return counts;
-}
-
-export interface OpenClaim {
-  /** Rows that it may still win. */
-  ids: readonly Types.ObjectId[];
-  readonly token: string;
-  /** Monotonic time until which this pod trusts the claim. */
-  readonly deadline: number;
-  /** Its rows have no place to start (`beyond`). */
-  readonly beyond?: boolean;
-  /** The database has said which rows the claim won: no more can turn up. */
-  answered: boolean;
-  /** Monotonic time of the next search for its rows. */
-  lookAt: number;
-  /** Monotonic time of the last search; set by the first one. */
-  lookUntil: number;
-}
-
-/** How long after the first search the database may still carry out a claim, in ms. */
-const LATE_MS = 30_000;
-
-/** Wait between two searches, in ms: a busy lane has many rounds a second. */
-const LOOK_MS = 1_000;
-
-/**
- * Claims that may have won rows which this pod has not started, because the reply was lost or the round failed. The
- * rows are searched for by the claim's token, and more than once: the database may carry out a claim after the first
- * search. This class sends no commands itself.
- */
-export class UnansweredClaims {
-  private claims: OpenClaim[] = [];
-
-  add(claim: Pick<OpenClaim, 'ids' | 'token' | 'deadline' | 'beyond'>): OpenClaim {
-    const open = { ...claim, answered: false, lookAt: 0, lookUntil: Infinity };
-    this.claims.push(open);
-    return open;
-  }
-
-  get isEmpty(): boolean {
-    return this.claims.length === 0;
-  }
-
-  /** The claims whose rows are to be searched for now. */
-  due(now: number): OpenClaim[] {
-    return this.claims.filter(({ lookAt }) => lookAt <= now);
-  }
-
-  /** The rows of these claims were searched for. */
-  looked(claims: readonly OpenClaim[], now: number): void {
-    for (const claim of claims) {
-      claim.lookAt = now + LOOK_MS;
-      claim.lookUntil = Math.min(claim.lookUntil, now + LATE_MS);
-    }
-  }
-
-  /** A round has taken over these rows: no search must find them again. Forgets claims that can win no more. */
-  handOver(rows: readonly Pick<JobDoc, '_id' | 'claim_token'>[], now: number): void {
-    const handed = new Set(rows.map(store.claimId));
-    this.claims = this.claims.filter((claim) => {
-      claim.ids = claim.ids.filter((_id) => !handed.has(store.claimId({ _id, claim_token: claim.token })));
-      return claim.ids.length > 0 && !claim.answered && now < claim.lookUntil;
-    });
-  }
 }

@@ -5,7 +5,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { BRIEFLY, HARDLY, type Patience } from '../../common/utils/locks.js';
+import type { LockWait } from '../../common/utils/store_writer.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
 import { groupIn, groupOf, inTurn, keysOf, ownShare } from '../policy/claim_plan.js';
 import { LivePods } from '../pod/live_pods.js';
@@ -71,8 +71,8 @@ export class DueRows {
   }
 
   /** How long the lane may wait for a claim. */
-  get patience(): Patience {
-    return this.clock.monotonic() < this.locksAboutUntil ? HARDLY : BRIEFLY;
+  get lockWait(): LockWait {
+    return this.clock.monotonic() < this.locksAboutUntil ? 'fail_fast' : 'normal';
   }
 
   /**

@@ -10,10 +10,10 @@
  * RUNNING until a pod that knows it sweeps, or an admin cancels it. But it no longer holds a place of its code.
  */
 import { Inject, Injectable } from '@nestjs/common';
+import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import type { RunLoop } from '../../common/run_loop.js';
-import { isLocked } from '../../common/utils/locks.js';
 import { comesOfDatabaseAway } from '../../common/utils/database_away.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -34,6 +34,7 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { ClaimRenewal } from './claim_renewal.js';
 import { EndedRows } from '../runs/ended_rows.js';
 import { EngineLoops } from '../pod/engine_loops.js';
+import { OutageGrace } from '../pod/outage_grace.js';
 import { JobOutcome } from '../runs/outcome.service.js';
 
 /** Most rows of one sweep. After a sweep that changed any, the next one follows at once. */
@@ -53,6 +54,7 @@ export class ExpiredClaims {
     @Inject(EndedRows) private readonly ended: EndedRows,
     @Inject(ClaimRenewal) private readonly keeper: ClaimRenewal,
     @Inject(JobsEvents) private readonly events: JobsEvents,
+    @Inject(OutageGrace) private readonly outage: OutageGrace,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
     const { sweep_ms, error_poll_ms } = config.long_lane;
@@ -62,9 +64,7 @@ export class ExpiredClaims {
   /** One sweep; a single query when nothing has expired. Returns how many rows it changed. */
   async sweep(): Promise<number> {
     const now = this.clock.now();
-    // In any lane: a target may have left the long lane while a row of it was running.
-    const names = this.targets.all().map((target) => target.name);
-    const found = await findExpired(this.collections, names, now, SWEEP_LIMIT);
+    const found = await this.findExpired(now);
     // Rows that run on this pod are only late with their renewal: the claim keeper renews them or gives them up.
     const expired = found.filter((row) => !this.keeper.has(row._id.toHexString()));
     const known = (row: JobDoc): boolean => this.targets.get(row.target) !== undefined;
@@ -82,6 +82,21 @@ export class ExpiredClaims {
       now,
     );
     return again + dead + cancelled + freed;
+  }
+
+  private async findExpired(now: Date): Promise<JobDoc[]> {
+    // In any lane: a target may have left the long lane while a row of it was running.
+    const names = this.targets.all().map((target) => target.name);
+    const started = this.clock.monotonic();
+    try {
+      const found = await findExpired(this.collections, names, now, SWEEP_LIMIT);
+      this.outage.succeeded('sweep');
+      const cutoff = this.outage.takeoverCutoff();
+      return found.filter(({ lease_until }) => lease_until! <= cutoff);
+    } catch (error) {
+      if (comesOfDatabaseAway(error)) this.outage.failed('sweep', started);
+      throw error;
+    }
   }
 
   private async freePlaces(rows: readonly JobDoc[], now: Date): Promise<number> {

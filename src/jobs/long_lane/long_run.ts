@@ -2,7 +2,6 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { writeApart, type Patience } from '../../common/utils/locks.js';
 import { within } from '../../common/utils/within.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
 import { TargetPause, type Passed } from '../gates/target_pause.js';
@@ -165,10 +164,8 @@ export class LongRuns {
     if (rows.length === 0) return;
     const interrupted_at = this.clock.now();
     const lease_until = new Date(interrupted_at.getTime() + SHUTDOWN_MARGIN_MS);
-    const write = (some: readonly JobDoc[], patience?: Patience): Promise<number> =>
-      letClaimsEnd(this.collections, some, { lease_until, interrupted_at }, patience);
     // If the database is away, the claims run out later, and count as a crash.
-    await writeApart(rows, write).catch((error: unknown) =>
+    await letClaimsEnd(this.collections, rows, { lease_until, interrupted_at }).catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }),
     );
   }

@@ -5,8 +5,8 @@
  * because the run does not end before `submit` resolves.
  */
 import { Inject, Injectable } from '@nestjs/common';
+import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { isLocked } from '../../common/utils/locks.js';
 import { GroupCommit } from '../../common/utils/group_commit.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';

@@ -3,7 +3,6 @@
  * once before it moves rows from one lane to the other: two pods that disagree about a lane then know of each other.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { ifAnswered } from '../../common/utils/locks.js';
 import { JobLane } from '../jobs.types.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { DATA_FORMAT } from '../store/jobs.schema.js';
@@ -44,14 +43,14 @@ export class Presence {
       ...(names.length <= MAX_TOLD_TARGETS && { targets: names, long_targets }),
     };
     // An admin's pod may be changing `quiet`, or have died over it: leases must not wait for that.
-    this.quiet = (await ifAnswered(beatHeart(this.collections, facts, now))) ?? this.quiet;
+    this.quiet = (await beatHeart(this.collections, facts, now)) ?? this.quiet;
     return this.quiet;
   }
 
   /** The pod begins to stop: it takes no new work, but who cancels a job has to know that it may still send. */
   async stepBack(): Promise<void> {
     this.lanes = [];
-    await ifAnswered(takeNoWork(this.collections, this.pod.id));
+    await takeNoWork(this.collections, this.pod.id);
   }
 
   /** Takes this pod off the list, and pods that died long ago. */

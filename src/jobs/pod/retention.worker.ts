@@ -3,11 +3,11 @@
  * makes one pass a minute, in small slices that do not hold up the lanes. Rows without `expire_at` never expire.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import type { Types } from 'mongoose';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
 import type { RunLoop } from '../../common/run_loop.js';
 import { JobsEvents } from '../jobs.events.js';
+import type { JobKey } from '../store/by_target.store.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { deleteExpired, findExpired, trimDead } from '../store/retention.store.js';
 import { EngineLoops } from './engine_loops.js';
@@ -49,9 +49,9 @@ export class RetentionWorker {
     let deleted = 0;
     while (!this.stopping) {
       const now = this.clock.now();
-      const ids = await findExpired(this.collections, now, RETENTION_SLICE);
-      if (ids.length > 0) deleted += await this.delete(ids, now);
-      if (ids.length < RETENTION_SLICE) break;
+      const expired = await findExpired(this.collections, now, RETENTION_SLICE);
+      if (expired.length > 0) deleted += await this.delete(expired, now);
+      if (expired.length < RETENTION_SLICE) break;
     }
     return deleted;
   }
@@ -62,8 +62,8 @@ export class RetentionWorker {
     if (rows > 0) this.events.emit({ type: 'expired', rows });
   }
 
-  private async delete(ids: readonly Types.ObjectId[], now: Date): Promise<number> {
-    const rows = await deleteExpired(this.collections, ids, now);
+  private async delete(expired: readonly JobKey[], now: Date): Promise<number> {
+    const rows = await deleteExpired(this.collections, expired, now);
     if (rows > 0) this.events.emit({ type: 'expired', rows });
     return rows;
   }

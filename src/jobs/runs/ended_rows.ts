@@ -10,9 +10,9 @@
  * otherwise one row would kill pod after pod.
  */
 import { Inject, Injectable } from '@nestjs/common';
+import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import { BRIEFLY, isLocked } from '../../common/utils/locks.js';
 import type { ForeignTx, Tx } from '../../common/utils/transaction.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -26,7 +26,7 @@ import {
   type JobsCollections,
 } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
-import { readWhole, writeOutcomeIn, writeOutcomes } from '../store/outcome.store.js';
+import { readWhole, writeOneOutcome, writeOutcomeIn, writeOutcomes } from '../store/outcome.store.js';
 import { onEndTryOperation, onEndTryTakenBack, type DeleteOne, type UpdateOne } from '../store/outcome_update.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { EndHooks } from './end_hooks.js';
@@ -82,24 +82,23 @@ export class EndedRows {
   async writeJudged(judged: readonly JudgedRow[]): Promise<number> {
     const hooked = judged.filter(({ row, verdict }) => verdict.do === 'dead' && this.isHeard(row));
     const rest = judged.filter((each) => !hooked.includes(each)).map(({ row, operation }) => operation(row));
-    let matched = rest.length === 0 ? 0 : await writeOutcomes(this.collections, rest, BRIEFLY);
+    let matched = rest.length === 0 ? 0 : await writeOutcomes(this.collections, rest);
     for (const { verdict, ...each } of hooked) if (await this.endLeft({ ...each, crashes: verdict.crashes })) matched++;
     return matched;
   }
 
   /** False when somebody else had ended the row. */
   async endLeft({ row, crashes, operation, ended }: LeftRow): Promise<boolean> {
-    if (!this.isHeard(row)) return (await writeOutcomes(this.collections, [operation(row)], BRIEFLY)) === 1;
+    if (!this.isHeard(row)) return (await writeOutcomes(this.collections, [operation(row)])) === 1;
     const id = row._id.toHexString();
     const tries = row.on_end_tries ?? 0;
     if (tries >= MOST_ON_END_TRIES && !this.tried.has(id)) {
       const error = new Error(`${tries} pods died while they called on_end for this row`);
       this.events.emit({ type: 'on_end_failed', row: rowRef(row), error });
-      return (await writeOutcomes(this.collections, [operation(row)], BRIEFLY)) === 1;
+      return (await writeOutcomes(this.collections, [operation(row)])) === 1;
     }
     const counted = this.tried.has(id); // what stands on the row is this pod's own already
-    const written = writeOutcomeIn(
-      BRIEFLY,
+    const written = writeOneOutcome(
       this.collections,
       onEndTryOperation(row, {
         crashes,
@@ -123,9 +122,7 @@ export class EndedRows {
       return isEnded;
     } catch (error) {
       // The database's fault, and this pod lives: counted by several pods, it would look as if the hook had killed them.
-      const takenBack = await writeOutcomes(this.collections, [onEndTryTakenBack(found, tries)], BRIEFLY).catch(
-        () => 0,
-      );
+      const takenBack = await writeOutcomes(this.collections, [onEndTryTakenBack(found, tries)]).catch(() => 0);
       if (takenBack === 1 && !counted) this.tried.delete(id);
       throw error;
     }
@@ -136,7 +133,7 @@ export class EndedRows {
    * else had ended the row.
    */
   async end(row: JobDoc, operation: UpdateOne | DeleteOne, ended?: Ended): Promise<boolean> {
-    if (!this.isHeard(row)) return (await writeOutcomes(this.collections, [operation], BRIEFLY)) === 1;
+    if (!this.isHeard(row)) return (await writeOutcomes(this.collections, [operation])) === 1;
     return this.inTransaction(async (tx, { tell }) => {
       const found = await writeOutcomeIn({ session: tx.session }, this.host, operation);
       if (found) await tell([found], ended ?? deathOf(found));
@@ -149,7 +146,7 @@ export class EndedRows {
     work: (tx: Tx, hearing: Hearing) => Promise<T>,
     options?: { readonly conflicts_ms: number },
   ): Promise<T> {
-    const hooks = new EndHooks(this.clock, this.targets);
+    const hooks = new EndHooks(this.clock, this.targets, this.host.isBehindRouter());
     for (;;) {
       try {
         const result = await this.host.inTransaction((tx) => {

@@ -8,12 +8,12 @@
  * - The pod stalls and writes late: the fences match nothing, which is counted (`outcome_lost`, `claim_lost`).
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { errorText } from '../../common/errors.js';
+import { errorText, UnacknowledgedWriteError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
-import { BRIEFLY, PATIENTLY, type Patience } from '../../common/utils/locks.js';
 import { GroupCommit } from '../../common/utils/group_commit.js';
+import type { LockWait } from '../../common/utils/store_writer.js';
 import { JobsEvents, rowRef, type JobsEvent } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
@@ -174,11 +174,21 @@ export class JobOutcome {
 
   /**
    * One delete for rows that succeeded, one bulk write for the rest. After an error, call it again. Where somebody else's
-   * transaction holds a row for longer than `patience`, the error says so (`isLocked`).
+   * transaction holds a row for longer than `wait`, the error says so (`isLocked`).
    */
-  async write(prepared: PreparedOutcome, patience?: Patience): Promise<void> {
+  async write(prepared: PreparedOutcome, wait?: LockWait): Promise<void> {
+    try {
+      await this.writeParts(prepared, wait);
+    } catch (error) {
+      // The store cannot repeat these writes itself: their counts would make the rows look lost.
+      if (!(error instanceof UnacknowledgedWriteError)) throw error;
+      await this.writeParts(prepared, wait);
+    }
+  }
+
+  private async writeParts(prepared: PreparedOutcome, wait: LockWait | undefined): Promise<void> {
     const again = prepared.repeated;
-    const waits = patience ?? (again ? PATIENTLY : BRIEFLY);
+    const waits = wait ?? (again ? 'background' : 'normal');
     prepared.repeated = true;
     crashPoint('before_outcome');
     let all = !again;
@@ -234,14 +244,14 @@ export class JobOutcome {
   }
 
   /** Rows whose success found them no more: another pod may have judged them DEAD, because it did not know. */
-  private async correct({ delivered, release }: PreparedOutcome, patience: Patience): Promise<void> {
+  private async correct({ delivered, release }: PreparedOutcome, wait: LockWait): Promise<void> {
     if (delivered.length === 0) return;
     const ends = await findEnds(this.collections, delivered.map(({ row }) => row)); // prettier-ignore
     for (const { row, token, keep_done_ms } of delivered) {
       if (ends.get(row._id.toHexString())?.status !== JobStatus.dead) continue;
       // One by one: an admin may bring them back meanwhile, and the event must be true.
       const keep = keep_done_ms === undefined ? undefined : { now: this.clock.now(), keep_done_ms };
-      const corrected = await writeOutcomes(this.collections, [correctionOperation(row, token, keep)], patience);
+      const corrected = await writeOutcomes(this.collections, [correctionOperation(row, token, keep)], wait);
       if (corrected === 0) continue;
       if (row.lane === JobLane.fast) release.push(row); // it may have held its key
       this.events.emit({ type: 'delivered_after_all', row: rowRef(row) });
@@ -305,13 +315,13 @@ export class JobOutcome {
   private async deleteCompleted(
     { scope, completed }: PreparedOutcome,
     again: boolean,
-    patience: Patience,
+    wait: LockWait,
   ): Promise<boolean> {
     const { target, partition } = scope;
     // A repeated delete finds fewer rows than it names. In a shared command, other cells would seem to have lost them:
     // send it alone. The outcomes of the long lane are batched already.
     if (again || partition === undefined) {
-      const deleted = await deleteFinished(this.collections, completed, patience);
+      const deleted = await deleteFinished(this.collections, completed, wait);
       if (!again) this.countLost(scope, completed, deleted);
       return deleted === completed.length;
     }
@@ -330,7 +340,7 @@ export class JobOutcome {
       patience: { clock: this.clock, ms: DELETE_PATIENCE_MS },
       write: async (batches) => {
         const rows = batches.flat();
-        const lost = rows.length - (await deleteFinished(this.collections, rows, BRIEFLY));
+        const lost = rows.length - (await deleteFinished(this.collections, rows));
         const shared = batches.length > 1;
         return batches.map((_, index) => ({ lost, shared, first: index === 0 }));
       },

@@ -7,6 +7,7 @@ import { oneBatch } from '../../common/utils/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import { revival } from './admin_change.store.js';
 import { countWithin, findWithin, type Found, type Look, type Place } from './bounded_look.store.js';
+import { BY_ID, deleteJobs, filtersByTarget, updateJobs } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import { conditionsOf, within, type JobConditions } from './job_filter.store.js';
 import type { JobDoc } from './jobs.schema.js';
@@ -38,7 +39,7 @@ const SLICE = {
 } as const;
 export type SliceRow = Pick<JobDoc, keyof typeof SLICE>;
 /** A row by the death that was read. */
-type DeadRow = Pick<JobDoc, '_id' | 'closed_at'>;
+type DeadRow = Pick<JobDoc, '_id' | 'target' | 'closed_at'>;
 
 /**
  * The next rows behind `after`, in the order of their death. Conditions that no index covers are checked on `look` rows
@@ -93,7 +94,7 @@ export async function reviveSlice(
     together.set(at, [...(together.get(at) ?? []), row]);
   });
   for (const [at, some] of together) {
-    await collections.jobs.updateMany(deadOf(some), revival(now, new Date(at)), { session, hint: BY_ID });
+    await updateJobs(collections.jobs, filtersByTarget(some, deadOf(some)), revival(now, new Date(at)), { session });
   }
   return rows;
 }
@@ -105,7 +106,7 @@ export async function removeSlice(
   seen: readonly DeadRow[],
 ): Promise<SliceRow[]> {
   const rows = await stillDead(session, collections, seen);
-  await collections.jobs.deleteMany(deadOf(seen), { session, hint: BY_ID });
+  await deleteJobs(collections.jobs, filtersByTarget(seen, deadOf(seen)), { session });
   return rows;
 }
 
@@ -124,12 +125,9 @@ export async function removeWaiting(
 ): Promise<WaitingRow[]> {
   const waiting = { _id: { $in: [...ids] }, status: 'PENDING' } as const;
   const rows = await jobs.find(waiting, { session, projection: WAITING, sort: { _id: 1 } }).toArray();
-  await jobs.deleteMany(waiting, { session });
+  await deleteJobs(jobs, filtersByTarget(rows, { status: 'PENDING' }), { session });
   return rows;
 }
-
-/** Many may have died at one time. */
-const BY_ID = '_id_';
 
 /** One that was retried since and died again may have arrived: whoever wants it retried has to see that first. */
 const deadOf = (seen: readonly DeadRow[]) =>
@@ -141,7 +139,7 @@ const deadOf = (seen: readonly DeadRow[]) =>
 
 /** The write that follows changes exactly these rows: one that changed since conflicts, and the transaction runs again. */
 function stillDead(session: ClientSession, { jobs }: HostCollections, seen: readonly DeadRow[]): Promise<SliceRow[]> {
-  return jobs.find(deadOf(seen), { session, projection: SLICE, sort: { _id: 1 }, hint: BY_ID }).toArray();
+  return jobs.find(deadOf(seen), { session, projection: SLICE, sort: { _id: 1 }, ...BY_ID }).toArray();
 }
 
 /** Splits a filter: the index `hint` covers `range` in the order of death, `others` is the rest. */

@@ -9,6 +9,7 @@
  * happened. If the commit's reply is lost, the driver asks again; an admin who repeats the request gets a 409.
  */
 import type { ClientSession, Types } from 'mongoose';
+import { keyOf, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import { LISTED, type ListedJob } from './admin.store.js';
 import { inTime } from './job_filter.store.js';
@@ -62,11 +63,11 @@ const ofDeath = (closed_at: Date | undefined) => ({ ...(closed_at && { closed_at
 export async function reviveDead(
   session: ClientSession,
   { jobs }: HostCollections,
-  _id: Types.ObjectId,
+  job: JobKey,
   now: Date,
   closed_at?: Date,
 ): Promise<ListedJob | undefined> {
-  const dead = { _id, status: 'DEAD', ...ofDeath(closed_at), ...inTime(now) } as const;
+  const dead = { ...keyOf(job), status: 'DEAD', ...ofDeath(closed_at), ...inTime(now) } as const;
   const row = await jobs.findOneAndUpdate(dead, revival(now), {
     session,
     returnDocument: 'after',
@@ -79,11 +80,14 @@ export async function reviveDead(
 export async function removeIn(
   session: ClientSession,
   { jobs }: HostCollections,
-  _id: Types.ObjectId,
+  job: JobKey,
   status: 'DEAD' | 'PENDING',
   closed_at?: Date,
 ): Promise<ReadJob | undefined> {
-  const row = await jobs.findOneAndDelete({ _id, status, ...ofDeath(closed_at) }, { session, projection: WHOLE });
+  const row = await jobs.findOneAndDelete(
+    { ...keyOf(job), status, ...ofDeath(closed_at) },
+    { session, projection: WHOLE },
+  );
   return (row as ReadJob | null) ?? undefined;
 }
 
@@ -91,11 +95,11 @@ export async function removeIn(
 export async function makeDue(
   session: ClientSession,
   { jobs }: HostCollections,
-  _id: Types.ObjectId,
+  job: JobKey,
   now: Date,
 ): Promise<ListedJob | undefined> {
   const row = await jobs.findOneAndUpdate(
-    { _id, status: 'PENDING' },
+    { ...keyOf(job), status: 'PENDING' },
     { $min: { run_at: now, next_run_at: now }, $set: { updated_at: now } },
     { session, returnDocument: 'after', projection: LISTED },
   );
@@ -106,11 +110,11 @@ export async function makeDue(
 export async function requestCancel(
   session: ClientSession,
   { jobs }: HostCollections,
-  _id: Types.ObjectId,
+  job: JobKey,
   cancel_requested: CancelRequest,
 ): Promise<'requested' | 'lost'> {
   const result = await jobs.updateOne(
-    { _id, status: 'RUNNING', cancel_requested: { $exists: false } },
+    { ...keyOf(job), status: 'RUNNING', cancel_requested: { $exists: false } },
     { $set: { cancel_requested, updated_at: cancel_requested.at } },
     { session },
   );

@@ -2,10 +2,9 @@
  * Prepares the database at boot: indexes, partition rows, the partition count. Safe to run from any number of pods at
  * once.
  */
-import { BootError } from '../../common/errors.js';
+import { BootError, isLocked } from '../../common/errors.js';
 import { isDatabaseAway } from '../../common/utils/database_away.js';
 import { createIndexes, findIndexFaults, type IndexedCollection, type IndexSpec } from '../../common/utils/indexes.js';
-import { isLocked } from '../../common/utils/locks.js';
 import { isDuplicateKey } from '../../common/utils/write_errors.js';
 import type { BootConfig } from '../jobs.options.js';
 import type { HostCollections, JobsCollections } from './collections.js';
@@ -13,11 +12,11 @@ import {
   AUDIT_INDEXES,
   DEBOUNCE_INDEXES,
   HISTORY_INDEXES,
-  JOB_INDEXES,
   PARTITION_INDEXES,
   RATE_LIMIT_INDEXES,
   WORKER_INDEXES,
 } from './jobs.schema.js';
+import { jobIndexesFor } from './sharding.store.js';
 
 const INITIATE = "mongosh --eval \"rs.initiate({ _id: 'rs0', members: [{ _id: 0, host: 'localhost:27017' }] })\"";
 
@@ -41,7 +40,7 @@ const PUT_OFF_S = 40 * 365 * 24 * 3_600;
 export async function ensureIndexes(collections: HostCollections, config: Expiry = {}): Promise<void> {
   const create = (collection: IndexedCollection, specs: readonly IndexSpec[]): Promise<void> =>
     createExpiring(collections, config, collection, specs);
-  await create(collections.jobs, JOB_INDEXES);
+  await create(collections.jobs, await jobIndexesFor(collections));
   await createIndexes(collections.partitions, PARTITION_INDEXES);
   await createIndexes(collections.workers, WORKER_INDEXES);
   await create(collections.rateLimits, RATE_LIMIT_INDEXES);

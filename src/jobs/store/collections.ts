@@ -1,6 +1,7 @@
 /** The engine's collections: through a client of its own, and through the host's. */
 import type { Connection, mongo } from 'mongoose';
-import { engineDatabase, type EngineDatabase, type EngineTransaction } from '../../common/utils/engine_database.js';
+import { engineDatabase, type EngineDatabase } from '../../common/utils/engine_database.js';
+import type { EngineTransaction } from '../../common/utils/engine_transaction.js';
 import type { OwnCollection } from '../../common/utils/own_collections.store.js';
 import type { JobsConfig } from '../jobs.options.js';
 import type {
@@ -17,7 +18,7 @@ import type {
 } from './jobs.schema.js';
 
 /** For the engine's loops: what keeps leases and writes outcomes never waits behind the host's commands. */
-export interface JobsCollections {
+export interface JobsCollections extends Pick<EngineDatabase, 'writer' | 'majority' | 'isBehindRouter'> {
   readonly jobs: mongo.Collection<JobDoc>;
   readonly partitions: mongo.Collection<PartitionDoc>;
   readonly workers: mongo.Collection<WorkerDoc>;
@@ -41,6 +42,8 @@ export interface HostCollections extends JobsCollections {
   readonly within: EngineDatabase['within'];
   /** False of a server that is neither in a replica set nor the router of a sharded cluster. */
   hasTransactions(): Promise<boolean>;
+  readonly findWeakCommits: EngineDatabase['findWeakCommits'];
+  readonly shardCatalog: EngineDatabase['shardCatalog'];
   readonly expireAtOnce: EngineDatabase['expireAtOnce'];
   /** Creates the collections that are first written in a transaction: two that create one conflict. */
   createBare(): Promise<void>;
@@ -62,6 +65,8 @@ export async function openHostCollections(connection: Connection, config: Names)
       const { setName, msg } = await database.hello();
       return typeof setName === 'string' || msg === 'isdbgrid';
     },
+    findWeakCommits: database.findWeakCommits,
+    shardCatalog: database.shardCatalog,
     expireAtOnce: database.expireAtOnce,
     createBare: async () => {
       for (const name of ['job_counters', 'job_targets', 'job_audit']) {
@@ -96,6 +101,9 @@ function collectionsOf(database: EngineDatabase): JobsCollections {
     audit: database.collection<AuditDoc>('job_audit'),
     rateLimits: database.collection<RateLimitDoc>('job_rate_limits'),
     history: database.collection<HistoryDoc>('job_history'),
+    writer: database.writer,
+    majority: database.majority,
+    isBehindRouter: database.isBehindRouter,
     databaseTime: async () => {
       const { localTime } = await database.hello();
       if (!(localTime instanceof Date)) throw new Error('the database did not tell its time');

@@ -88,7 +88,10 @@ async function insertUnknown(
   const attempt = attemptOf(session);
   // A transaction of the host's own reads by its connection string, and no transaction may read from a secondary.
   const options = { session, readPreference: 'primary', projection: { _id: 0, dedupe_key: 1, target: 1 } } as const;
-  const found = await jobs.find({ dedupe_key: { $in: [...givenKeys] }, ...GIVEN }, options).toArray();
+  // Without the shard key, every shard would join the caller's transaction.
+  const target = { $in: [...new Set(rows.map((row) => row.target))] };
+  const filter = { dedupe_key: { $in: [...givenKeys] }, target, ...GIVEN };
+  const found = await jobs.find(filter, { ...options, hint: 'dedupe' }).toArray();
   const known = new Set(found.map(placeOfKey));
   // The caller may have ended its own transaction during the read: the insert would then stand outside of it.
   if (!attempt || attemptOf(session) !== attempt) throw new TransactionEndedError();
@@ -144,8 +147,8 @@ export async function insertOrTakeOver(
     run_at: { $max: ['$run_at', due] },
     next_run_at: { $max: ['$next_run_at', due] },
   };
-  const waiting = { waiting_key: row.waiting_key!, status: 'PENDING', lane: 'long' } as const;
-  const { matchedCount } = await collections.jobs.updateOne(waiting, [{ $set: update }], { session });
+  const waiting = { waiting_key: row.waiting_key!, target: row.target, status: 'PENDING', lane: 'long' } as const;
+  const { matchedCount } = await collections.jobs.updateOne(waiting, [{ $set: update }], { session, hint: 'waiting' });
   if (matchedCount === 1) return false;
   await insert(collections.jobs, [row], { session });
   return true;

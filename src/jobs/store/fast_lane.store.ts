@@ -2,7 +2,6 @@
  * The reads and marks of the fast lane. Reads of a cell's rows have a limit, follow an index, and name `status` and
  * `lane`: without them the partial indexes do not apply.
  */
-import { BRIEFLY, isLocked, type Patience } from '../../common/utils/locks.js';
 import { oneBatch } from '../../common/utils/one_batch.js';
 import type { mongo, Types } from 'mongoose';
 import type { JobsCollections } from './collections.js';
@@ -190,24 +189,19 @@ export async function markInflight(
   requests: readonly MarkRequest[],
   now: Date,
 ): Promise<Marked[]> {
-  const { partitions } = collections;
-  const updates = requests.map((request) => markUpdate(request, now));
-  const [only] = updates;
-  let matchedCount: number;
-  try {
-    ({ matchedCount } =
-      updates.length === 1
-        ? await partitions.updateOne(only!.filter, only!.update, BRIEFLY)
-        : await partitions.bulkWrite(
-            updates.map((updateOne) => ({ updateOne })),
-            { ordered: false, ...BRIEFLY },
-          ));
-  } catch (error) {
-    if (!isLocked(error)) throw error;
-    if (requests.length === 1) return [{ result: 'locked' }];
-    return (await Promise.all(requests.map((each) => markInflight(collections, [each], now)))).flat();
-  }
-  if (matchedCount === requests.length) return requests.map(() => ({ result: 'marked' }));
+  const { partitions, writer } = collections;
+  const { matched, locked } = await writer.writeBatch(
+    requests,
+    async (some, options) => {
+      const updates = some.map((request) => markUpdate(request, now));
+      const [only] = updates;
+      if (updates.length === 1) return (await partitions.updateOne(only!.filter, only!.update, options)).matchedCount;
+      const statements = updates.map((updateOne) => ({ updateOne }));
+      return (await partitions.bulkWrite(statements, { ordered: false, ...options })).matchedCount;
+    },
+    'normal',
+  );
+  if (matched === requests.length) return requests.map(() => ({ result: 'marked' }));
   const rows = await partitions
     .find(
       { partition: { $in: requests.map(({ term }) => term.partition) } },
@@ -215,6 +209,7 @@ export async function markInflight(
     )
     .toArray();
   return requests.map((request) => {
+    if (locked.includes(request)) return { result: 'locked' };
     const row = rows.find(({ partition }) => partition === request.term.partition);
     return asMarked(request, row, now);
   });
@@ -246,12 +241,11 @@ function asMarked({ term, mark, replaces }: MarkRequest, row: PartitionDoc | und
 
 /** Removes the marks of earlier terms after they were judged. */
 export async function pullMarks(
-  { partitions }: JobsCollections,
+  { partitions, writer }: JobsCollections,
   term: Term,
   tokens: string[],
-  patience?: Patience,
 ): Promise<'pulled' | 'lost'> {
   const pull = { $pull: { inflight: { token: { $in: tokens } } } };
-  const result = await partitions.updateOne({ ...term }, pull, patience);
+  const result = await writer.write((options) => partitions.updateOne({ ...term }, pull, options));
   return result.matchedCount === 1 ? 'pulled' : 'lost';
 }

@@ -2,8 +2,9 @@
  * Defers and releases followers. If followers that may not run yet stayed due, every search for due keys would find
  * them again.
  */
-import type { ClientSession, mongo, Types } from 'mongoose';
-import type { Patience } from '../../common/utils/locks.js';
+import type { mongo, Types } from 'mongoose';
+import type { BatchResult, LockWait, WriteOptions } from '../../common/utils/store_writer.js';
+import { filtersByTarget, updateJobs } from './by_target.store.js';
 import type { JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';
 import type { JobDoc } from './jobs.schema.js';
@@ -17,16 +18,29 @@ export interface Head extends CellId {
   readonly next_run_at: Date;
 }
 
+type Jobs = JobsCollections['jobs'];
+
+/** Defers the due followers of these heads. `matched` is 0 if the next read would find the same keys. */
+export function deferBehind<H extends Head>(
+  { jobs, writer }: JobsCollections,
+  heads: readonly H[],
+  now: Date,
+): Promise<BatchResult<H>> {
+  const defer = async (some: readonly H[], options: WriteOptions): Promise<number> => {
+    const deferred = await deferFollowers(jobs, some, now, options);
+    // An admin may have cancelled a head since the page was read: its followers would wait for a job that is gone.
+    const gone = await goneHeads(jobs, some, options);
+    if (gone.length > 0) await release(jobs, gone, now, options);
+    return deferred + gone.length;
+  };
+  return writer.writeBatch(heads, defer, 'fail_fast');
+}
+
 /**
  * Defers the due followers of these heads, and answers how many there were. Only the cell's owner does so. If it dies half
  * way, the next owner defers the rest.
  */
-export async function deferFollowers(
-  { jobs }: JobsCollections,
-  heads: readonly Head[],
-  now: Date,
-  patience?: Patience,
-): Promise<number> {
+async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, options: WriteOptions): Promise<number> {
   const { matchedCount } = await jobs.bulkWrite(
     heads.map(({ _id, target, partition, order_key, version, next_run_at }) => ({
       updateMany: {
@@ -44,7 +58,7 @@ export async function deferFollowers(
         hint: 'in_order',
       },
     })),
-    { ordered: false, ...patience },
+    { ordered: false, ...options },
   );
   return matchedCount;
 }
@@ -56,11 +70,7 @@ export async function deferFollowers(
  * that came first shows as a missing head. By `$inc`, because MongoDB does not write an update that changes nothing,
  * and what is not written conflicts with nothing.
  */
-export async function goneHeads<H extends Pick<Head, '_id' | 'next_run_at'>>(
-  { jobs }: JobsCollections,
-  heads: readonly H[],
-  patience?: Patience,
-): Promise<H[]> {
+async function goneHeads<H extends Head>(jobs: Jobs, heads: readonly H[], options: WriteOptions): Promise<H[]> {
   // One that comes due at another time by now holds nobody until the old one.
   const waiting: mongo.Filter<JobDoc> = {
     _id: { $in: heads.map(({ _id }) => _id) },
@@ -69,8 +79,8 @@ export async function goneHeads<H extends Pick<Head, '_id' | 'next_run_at'>>(
       { _id, lane: 'fast', holds_key: true },
     ]),
   };
-  const { matchedCount } = await jobs.updateMany(waiting, { $inc: { deferrals: 1 } }, patience);
-  if (matchedCount === heads.length) return [];
+  const matched = await updateJobs(jobs, filtersByTarget(heads, waiting), { $inc: { deferrals: 1 } }, options);
+  if (matched === heads.length) return [];
   const there = await jobs.find(waiting, { projection: { _id: 1 } }).toArray();
   return heads.filter(({ _id }) => !there.some((row) => row._id.equals(_id)));
 }
@@ -82,12 +92,16 @@ export interface KeyRef extends CellId {
 }
 
 /** Makes the followers of heads that are gone due again, never before the time their callers asked for. */
-export async function releaseFollowers(
-  { jobs }: JobsCollections,
+export function releaseFollowers(
+  { jobs, writer }: JobsCollections,
   keys: readonly KeyRef[],
   now: Date,
-  how?: { readonly session: ClientSession } | Patience,
+  wait?: LockWait,
 ): Promise<void> {
+  return writer.write((options) => release(jobs, keys, now, options), { wait });
+}
+
+async function release(jobs: Jobs, keys: readonly KeyRef[], now: Date, options: WriteOptions): Promise<void> {
   await jobs.bulkWrite(
     keys.map(({ target, partition, order_key, next_run_at }) => ({
       updateMany: {
@@ -105,6 +119,6 @@ export async function releaseFollowers(
         hint: 'in_order',
       },
     })),
-    { ordered: false, ...how },
+    { ordered: false, ...options },
   );
 }

@@ -2,6 +2,7 @@
 import { oneBatch } from '../../common/utils/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import { JobStatus, type JobLane } from '../jobs.types.js';
+import { keyOf, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { InflightMark, JobDoc } from './jobs.schema.js';
 
@@ -36,12 +37,12 @@ const within = (session: ClientSession | undefined) =>
 export async function moveWaiting(
   session: ClientSession,
   { jobs }: HostCollections,
-  _id: Types.ObjectId,
+  row: JobKey,
   { run_at, now }: { run_at: Date; now: Date },
 ): Promise<boolean> {
   const next_run_at = run_at > now ? run_at : now;
   const update = { $set: { run_at, next_run_at, updated_at: now } };
-  return (await jobs.updateOne({ _id, status: 'PENDING' }, update, { session })).matchedCount === 1;
+  return (await jobs.updateOne({ ...keyOf(row), status: 'PENDING' }, update, { session })).matchedCount === 1;
 }
 
 const SHOWN = { payload: 0, headers: 0, history: 0, first_failure: 0 } as const;

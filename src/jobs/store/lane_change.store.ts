@@ -2,14 +2,14 @@
  * Brings waiting rows into the lane that their target has now. Each write names the lane that the row leaves: a row that
  * was claimed meanwhile stays, and two pods may move the same rows. If a reply is lost, the next call finds what is left.
  */
-import { eachApart, HARDLY, writeApart, type Patience } from '../../common/utils/locks.js';
 import { oneBatch } from '../../common/utils/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { JobLane } from '../jobs.types.js';
+import { filtersByTarget, updateJobs, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';
 import type { JobDoc } from './jobs.schema.js';
-import { waitForRows, type PlacedChange } from './row_change.store.js';
+import { findLockedAmong, type PlacedChange } from './row_change.store.js';
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;
@@ -45,24 +45,25 @@ export async function toFastLane(
   target: string,
   { limit, except }: Pick<Slice, 'limit' | 'except'>,
 ): Promise<{ found: number; locked: readonly Types.ObjectId[] }> {
-  const options = { projection: { _id: 1 }, sort: { priority: -1, next_run_at: 1, _id: 1 }, hint: 'due_long' } as const;
+  const options = {
+    projection: { target: 1 },
+    sort: { priority: -1, next_run_at: 1, _id: 1 },
+    hint: 'due_long',
+  } as const;
   const others = except.length > 0 && { _id: { $nin: [...except] } };
   const waiting = { ...PENDING_LONG, target, ...others };
   const rows = await collections.jobs.find(waiting, { ...options, ...oneBatch(limit) }).toArray();
   if (rows.length === 0) return { found: 0, locked: [] };
-  const ids = rows.map(({ _id }) => _id);
-  const { locked } = await writeApart(ids, (some, patience) => bringToFastLane(collections, some, patience));
-  return { found: rows.length, locked };
+  const { locked } = await collections.writer.writeBatch(rows, (some, timeout) => setFast(collections, some, timeout));
+  return { found: rows.length, locked: locked.map(({ _id }) => _id) };
 }
 
-export async function bringToFastLane(
-  { jobs }: JobsCollections,
-  ids: readonly Types.ObjectId[],
-  patience?: Patience,
-): Promise<number> {
-  const waiting = { _id: { $in: [...ids] }, ...PENDING_LONG };
-  return (await jobs.updateMany(waiting, { $set: { lane: 'fast' } }, patience)).matchedCount;
+export async function bringToFastLane(collections: JobsCollections, rows: readonly JobKey[]): Promise<void> {
+  await collections.writer.write((options) => setFast(collections, rows, options));
 }
+
+const setFast = ({ jobs }: JobsCollections, rows: readonly JobKey[], options: mongo.UpdateOptions): Promise<number> =>
+  updateJobs(jobs, filtersByTarget(rows, PENDING_LONG), { $set: { lane: 'fast' } }, options);
 
 export async function readPlaces(
   { jobs }: JobsCollections,
@@ -91,14 +92,14 @@ export interface Slice extends CellId {
   readonly except: readonly Types.ObjectId[];
 }
 
-type LeavingRow = Pick<JobDoc, '_id' | 'order_key' | 'version'>;
+type LeavingRow = Pick<JobDoc, '_id' | 'target' | 'order_key' | 'version'>;
 
 async function readSlice(
   { jobs }: JobsCollections,
   { target, partition, limit, except }: Slice,
   options: { readonly session?: ClientSession } = {},
 ): Promise<LeavingRow[]> {
-  const projection = { order_key: 1, version: 1 } as const;
+  const projection = { target: 1, order_key: 1, version: 1 } as const;
   return jobs
     .find(
       { ...PENDING_FAST, target, partition, _id: { $nin: [...except] } },
@@ -114,26 +115,21 @@ export async function toLongLane(
   slice: Slice,
 ): Promise<LeavingRow[]> {
   const rows = await readSlice(collections, slice, { session });
-  const moved = { _id: { $in: rows.map(({ _id }) => _id) }, ...PENDING_FAST };
-  if (rows.length > 0) await collections.jobs.updateMany(moved, { $set: { lane: 'long' } }, { session });
+  await updateJobs(collections.jobs, filtersByTarget(rows, PENDING_FAST), { $set: { lane: 'long' } }, { session });
   return rows;
 }
 
 /** Those of the slice that somebody else's transaction holds: only a write tells. */
 export async function findLocked(collections: JobsCollections, slice: Slice): Promise<readonly Types.ObjectId[]> {
-  const ids = (await readSlice(collections, slice)).map(({ _id }) => _id);
-  const touch = async (some: readonly Types.ObjectId[], patience: Patience = HARDLY): Promise<number> => {
-    await waitForRows(collections, some, patience);
-    return some.length;
-  };
-  return (await eachApart(ids, touch, HARDLY)).locked;
+  const locked = await findLockedAmong(collections, await readSlice(collections, slice));
+  return locked.map(({ _id }) => _id);
 }
 
 /** For rows that the same transaction has moved, and that may be on their way. */
 export async function backToFastLane(
   session: ClientSession,
-  { jobs }: HostCollections,
-  ids: readonly Types.ObjectId[],
+  collections: HostCollections,
+  rows: readonly JobKey[],
 ): Promise<void> {
-  await jobs.updateMany({ _id: { $in: [...ids] }, ...PENDING_LONG }, { $set: { lane: 'fast' } }, { session });
+  await setFast(collections, rows, { session });
 }

@@ -5,11 +5,12 @@
  * If a write matches nothing, somebody else was first: a normal result. Every read names what its partial index asks
  * for (`status`, `lane`), or the index does not apply.
  */
-import { BRIEFLY, type Patience } from '../../common/utils/locks.js';
 import { oneBatch } from '../../common/utils/one_batch.js';
+import type { BatchResult, LockWait, WriteOptions } from '../../common/utils/store_writer.js';
 import { isDuplicateKey } from '../../common/utils/write_errors.js';
 import type { mongo, Types } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
+import { filtersByTarget, updateJobs, type JobKey } from './by_target.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 import { fenceOf } from './outcome_update.js';
@@ -123,6 +124,14 @@ export async function findTakenPlaces({ jobs }: JobsCollections): Promise<string
   return rows.flatMap(({ running_code }) => running_code ?? []);
 }
 
+export function findPlaceHolders(
+  { jobs }: JobsCollections,
+  places: readonly string[],
+): Promise<Pick<JobDoc, 'target' | 'running_code'>[]> {
+  const options = { projection: { _id: 0, target: 1, running_code: 1 }, hint: 'running' } as const;
+  return jobs.find({ status: 'RUNNING', running_code: { $in: [...places] } }, options).toArray();
+}
+
 export interface Claim {
   readonly pod: string;
   /** New for every claim; every later write names it. */
@@ -140,19 +149,36 @@ export interface Claim {
  * Claims those of the rows that are still free; answers how many. If two pods try the same row, only one of them gets
  * it. If the reply is lost, `readClaimed` tells what was won; if we die before that, the lease runs out.
  */
-export async function claimRows(
-  { jobs }: JobsCollections,
-  ids: readonly Types.ObjectId[],
+export function claimRows(
+  { jobs, writer }: JobsCollections,
+  rows: readonly JobKey[],
   claim: Claim,
-  patience?: Patience,
+  wait?: LockWait,
 ): Promise<number> {
-  const result = await jobs.updateMany(
-    { _id: { $in: [...ids] }, ...PENDING_LONG, next_run_at: { $lte: claim.now } },
-    claimUpdate(claim),
-    patience,
-  );
-  return result.matchedCount;
+  return writer.write((options) => sendClaim(jobs, rows, claim, options), { wait });
 }
+
+/** Like `claimRows`, one job at a time. For a claim that has met a lock. */
+export function claimEach(
+  { jobs, writer }: JobsCollections,
+  rows: readonly JobKey[],
+  claim: Claim,
+): Promise<BatchResult<JobKey>> {
+  return writer.writeEach(rows, (some, options) => sendClaim(jobs, some, claim, options));
+}
+
+const sendClaim = (
+  jobs: JobsCollections['jobs'],
+  rows: readonly JobKey[],
+  claim: Claim,
+  options: WriteOptions,
+): Promise<number> =>
+  updateJobs(
+    jobs,
+    filtersByTarget(rows, { ...PENDING_LONG, next_run_at: { $lte: claim.now } }),
+    claimUpdate(claim),
+    options,
+  );
 
 export async function readClaimed(
   { jobs }: JobsCollections,
@@ -183,19 +209,20 @@ const RUN_FIELDS = {
  * another code or key.
  */
 export async function claimExclusive(
-  { jobs }: JobsCollections,
-  { _id, code, key, group }: DueRow,
+  { jobs, writer }: JobsCollections,
+  { _id, target, code, key, group }: DueRow,
   running_code: string,
   claim: Claim,
-  patience: Patience = BRIEFLY,
+  wait?: LockWait,
 ): Promise<JobDoc | 'busy' | 'taken'> {
   const counted = group === undefined ? { code } : { key: key ?? { $exists: false } };
-  const filter = { _id, ...PENDING_LONG, ...counted, next_run_at: { $lte: claim.now } };
+  const filter = { _id, target, ...PENDING_LONG, ...counted, next_run_at: { $lte: claim.now } };
   try {
-    const row = await jobs.findOneAndUpdate(filter, claimUpdate(claim, running_code), {
-      ...patience,
-      returnDocument: 'after',
-    });
+    const row = await writer.write(
+      (options) =>
+        jobs.findOneAndUpdate(filter, claimUpdate(claim, running_code), { ...options, returnDocument: 'after' }),
+      { wait, once: true },
+    );
     return row ?? 'taken';
   } catch (error) {
     if (isDuplicateKey(error)) return 'busy';
@@ -220,43 +247,48 @@ function claimUpdate(
 }
 
 /** These rows start now. Answers how many are still ours, and not cancelled. */
-export async function startClaimed(
-  { jobs }: JobsCollections,
+export function startClaimed(
+  collections: JobsCollections,
   rows: readonly ClaimedRow[],
   started_at: Date,
-  patience?: Patience,
-): Promise<number> {
-  const result = await jobs.updateMany({ ...stillOurs(rows), ...NOT_CANCELLED }, { $set: { started_at } }, patience);
-  return result.matchedCount;
+): Promise<BatchResult<ClaimedRow>> {
+  return updateClaimed(collections, rows, { $set: { started_at } }, NOT_CANCELLED);
 }
 
-export type ClaimedRow = Pick<JobDoc, '_id' | 'lane' | 'attempts' | 'claim_token'>;
+function updateClaimed(
+  { jobs, writer }: JobsCollections,
+  rows: readonly ClaimedRow[],
+  update: mongo.UpdateFilter<JobDoc>,
+  fence: mongo.Filter<JobDoc> = {},
+): Promise<BatchResult<ClaimedRow>> {
+  return writer.writeBatch(rows, (some, options) =>
+    updateJobs(jobs, filtersByTarget(some, { ...stillOurs(some), ...fence }), update, options),
+  );
+}
+
+export type ClaimedRow = Pick<JobDoc, '_id' | 'target' | 'lane' | 'attempts' | 'claim_token'>;
 
 /**
  * Extends the leases of running rows; answers how many are still ours. A renewal may be carried out late, after a newer
  * one: `$max` keeps it from making a lease shorter.
  */
-export async function renewClaims(
-  { jobs }: JobsCollections,
+export function renewClaims(
+  collections: JobsCollections,
   rows: readonly ClaimedRow[],
   until: Date,
-  patience?: Patience,
-): Promise<number> {
-  const result = await jobs.updateMany(stillOurs(rows), { $max: { lease_until: until } }, patience);
-  return result.matchedCount;
+): Promise<BatchResult<ClaimedRow>> {
+  return updateClaimed(collections, rows, { $max: { lease_until: until } });
 }
 
 const NOT_CANCELLED = { cancel_requested: { $exists: false } } as const;
 
 /** The claims end at this time, and their rows stay RUNNING until then. `interrupted_at`: their pod stops. */
 export async function letClaimsEnd(
-  { jobs }: JobsCollections,
+  collections: JobsCollections,
   rows: readonly ClaimedRow[],
   { lease_until, interrupted_at }: { readonly lease_until: Date; readonly interrupted_at: Date },
-  patience?: Patience,
-): Promise<number> {
-  const update = { $set: { lease_until, interrupted_at } };
-  return (await jobs.updateMany(stillOurs(rows), update, patience)).matchedCount;
+): Promise<void> {
+  await updateClaimed(collections, rows, { $set: { lease_until, interrupted_at } });
 }
 
 /** Which of these rows did `startClaimed` reach? */
@@ -296,15 +328,15 @@ export async function findCancelRequests({ jobs }: JobsCollections, rows: readon
 }
 
 export async function writeProgress(
-  { jobs }: JobsCollections,
+  { jobs, writer }: JobsCollections,
   reports: readonly { row: ClaimedRow; progress: NonNullable<JobDoc['progress']> }[],
-  patience?: Patience,
-): Promise<number> {
-  const result = await jobs.bulkWrite(
-    reports.map(({ row, progress }) => ({ updateOne: { filter: fenceOf(row), update: { $set: { progress } } } })),
-    { ordered: false, ...patience },
-  );
-  return result.matchedCount;
+): Promise<void> {
+  await writer.writeBatch(reports, async (some, options) => {
+    const updates = some.map(({ row, progress }) => ({
+      updateOne: { filter: fenceOf(row), update: { $set: { progress } } },
+    }));
+    return (await jobs.bulkWrite(updates, { ordered: false, ...options })).matchedCount;
+  });
 }
 
 /**
@@ -339,14 +371,16 @@ export async function findExpired(
  * late, and would otherwise go on running beside the next row of the code.
  */
 export async function freePlace(
-  { jobs }: JobsCollections,
+  { jobs, writer }: JobsCollections,
   row: ClaimedRow,
   { token, now }: { token: string; now: Date },
 ): Promise<boolean> {
-  const result = await jobs.updateOne(
-    { ...fenceOf(row), lease_until: { $lte: now } },
-    { $set: { claim_token: token }, $unset: { running_code: '' } },
-    BRIEFLY,
+  const result = await writer.write((options) =>
+    jobs.updateOne(
+      { ...fenceOf(row), lease_until: { $lte: now } },
+      { $set: { claim_token: token }, $unset: { running_code: '' } },
+      options,
+    ),
   );
   return result.matchedCount === 1;
 }

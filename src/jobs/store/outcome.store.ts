@@ -1,6 +1,7 @@
 /** Sends the writes that end runs. Each is fenced (outcome_update.ts) and may be repeated after a lost reply. */
 import type { ClientSession, mongo, Types } from 'mongoose';
-import type { Patience } from '../../common/utils/locks.js';
+import type { LockWait, WriteOptions } from '../../common/utils/store_writer.js';
+import { deleteJobs, filtersByTarget, groupBy } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
@@ -16,47 +17,46 @@ import {
 
 /** Deletes finished rows; answers how many. Fewer than `rows`: somebody else had ended the others. */
 export async function deleteFinished(
-  { jobs }: JobsCollections,
+  { jobs, writer }: JobsCollections,
   rows: readonly ReadRow[],
-  patience?: Patience,
+  wait?: LockWait,
 ): Promise<number> {
-  const operations = deleteOperations(rows);
-  // Nearly always one statement, and a plain delete costs the driver half as much as a bulk write.
-  const [only] = operations;
-  const result =
-    operations.length === 1 && only && 'deleteMany' in only
-      ? await jobs.deleteMany(only.deleteMany.filter, patience)
-      : await jobs.bulkWrite(operations, { ordered: false, ...patience });
-  return result.deletedCount;
+  const filters = finishedFilters(rows);
+  return writer.write((options) => deleteJobs(jobs, filters, options), { wait, once: true });
 }
 
 /**
  * One delete for all fast-lane rows that are still PENDING, and one per claim token for the long lane: a row that was
  * claimed again meanwhile must not match.
  */
-function deleteOperations(rows: readonly ReadRow[]): Operation[] {
-  const fast = rows.filter((row) => row.lane !== JobLane.long).map((row) => row._id);
-  const byClaim = new Map<string, ReadRow['_id'][]>();
-  for (const row of rows) {
-    if (row.lane !== JobLane.long) continue;
-    const token = row.claim_token ?? NO_CLAIM;
-    byClaim.set(token, [...(byClaim.get(token) ?? []), row._id]);
-  }
-  const operations: Operation[] = [...byClaim].map(([claim_token, ids]) => ({
-    deleteMany: { filter: { _id: { $in: ids }, status: JobStatus.running, claim_token } },
-  }));
-  if (fast.length > 0) operations.push({ deleteMany: { filter: { _id: { $in: fast }, status: JobStatus.pending } } });
-  return operations;
+function finishedFilters(rows: readonly ReadRow[]): mongo.Filter<JobDoc>[] {
+  const fast = rows.filter(({ lane }) => lane !== JobLane.long);
+  const long = rows.filter(({ lane }) => lane === JobLane.long);
+  const tokenOf = (row: ReadRow): string => row.claim_token ?? NO_CLAIM;
+  return [
+    ...groupBy(long, tokenOf).flatMap((claim) =>
+      filtersByTarget(claim, { status: JobStatus.running, claim_token: tokenOf(claim[0]!) }),
+    ),
+    ...filtersByTarget(fast, { status: JobStatus.pending }),
+  ];
 }
 
 /** Writes failures, stamps and judgements in one command. Answers how many rows matched their fence. */
 export async function writeOutcomes(
-  { jobs }: JobsCollections,
+  { jobs, writer }: JobsCollections,
   operations: readonly Operation[],
-  patience?: Patience,
+  wait?: LockWait,
 ): Promise<number> {
-  const result = await jobs.bulkWrite([...operations], { ordered: false, ...patience });
+  const result = await writer.write((options) => jobs.bulkWrite([...operations], { ordered: false, ...options }), {
+    wait,
+    once: true,
+  });
   return result.matchedCount + result.deletedCount;
+}
+
+/** Like `writeOutcomeIn`, outside of a transaction. */
+export function writeOneOutcome(collections: JobsCollections, operation: UpdateOne): Promise<JobDoc | undefined> {
+  return collections.writer.write((options) => writeOutcomeIn(options, collections, operation), { once: true });
 }
 
 /** By id; rows that are gone are missing. */
@@ -75,7 +75,7 @@ export async function findEnds(
  * it was removed; `undefined`: somebody else had ended it.
  */
 export async function writeOutcomeIn(
-  how: { readonly session: ClientSession } | Patience,
+  how: { readonly session: ClientSession } | WriteOptions,
   { jobs }: JobsCollections,
   operation: UpdateOne | DeleteOne,
 ): Promise<JobDoc | undefined> {

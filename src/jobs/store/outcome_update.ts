@@ -16,6 +16,7 @@ import { JobLane, JobStatus } from '../jobs.types.js';
 import { deathOf, JUDGED } from '../policy/deaths.js';
 import { historyErrorText, lastErrorText } from '../policy/failure_text.js';
 import type { RowDecision } from '../policy/outcome.js';
+import { BY_ID, groupBy, keyOf } from './by_target.store.js';
 import type { HistoryEntry, JobDoc } from './jobs.schema.js';
 
 export interface RunRecord {
@@ -36,9 +37,12 @@ export type UpdateOne = Extract<Operation, { updateOne: unknown }>;
 export type DeleteOne = Extract<Operation, { deleteOne: unknown }>;
 
 /** The fields that the fence needs, and the ticket that the row ran with. */
-export type ReadRow = Pick<JobDoc, '_id' | 'lane' | 'attempts' | 'outcome_token' | 'claim_token' | 'ticket_at'>;
+export type ReadRow = Pick<
+  JobDoc,
+  '_id' | 'target' | 'lane' | 'attempts' | 'outcome_token' | 'claim_token' | 'ticket_at'
+>;
 /** A row that may go DEAD. */
-type Mortal = ReadRow & Pick<JobDoc, 'target' | 'code'>;
+type Mortal = ReadRow & Pick<JobDoc, 'code'>;
 
 /** The fields of a claim, removed when it ends. */
 export const CLAIM_FIELDS = {
@@ -52,10 +56,10 @@ export const CLAIM_FIELDS = {
 
 export function fenceOf(row: ReadRow): mongo.Filter<JobDoc> {
   if (row.lane === JobLane.long) {
-    return { _id: row._id, status: JobStatus.running, claim_token: row.claim_token ?? NO_CLAIM };
+    return { ...keyOf(row), status: JobStatus.running, claim_token: row.claim_token ?? NO_CLAIM };
   }
   const outcome_token = tokenAsRead(row.outcome_token);
-  return { _id: row._id, status: JobStatus.pending, attempts: row.attempts, outcome_token };
+  return { ...keyOf(row), status: JobStatus.pending, attempts: row.attempts, outcome_token };
 }
 
 /** A long-lane row without a token was never claimed: its fence must match nothing, not every row without one. */
@@ -151,7 +155,7 @@ export function postponeOperation(
 /** Keeps a finished row as DONE, so that its `dedupe_key` goes on rejecting replays. */
 export function doneOperation(row: ReadRow, now: Date, keep_done_ms: number): Operation {
   // What was sent needs no second run: a success ends any waiting row of the fast lane, as a delete does.
-  const filter = row.lane === JobLane.long ? fenceOf(row) : { _id: row._id, status: JobStatus.pending };
+  const filter = row.lane === JobLane.long ? fenceOf(row) : { ...keyOf(row), status: JobStatus.pending };
   return { updateOne: { filter, update: doneUpdate(now, keep_done_ms) } };
 }
 
@@ -180,10 +184,12 @@ export function stampOperations(rows: readonly ReadRow[], token: string, interru
       updateMany: {
         filter: {
           _id: { $in: group.map((row) => row._id) },
+          target: group[0]!.target,
           status: JobStatus.pending,
           outcome_token: tokenAsRead(group[0]!.outcome_token),
         },
         update: { $set: { outcome_token: token, ...ticketOf(group[0]!) } },
+        ...BY_ID,
       },
     })),
     ...long.map((row) => unlessCancelled(row, { $set: { ...givenBack, ...ticketOf(row) }, $unset: CLAIM_FIELDS })),
@@ -192,12 +198,7 @@ export function stampOperations(rows: readonly ReadRow[], token: string, interru
 
 /** Rows that one update can stamp. */
 function groupAlike(rows: readonly ReadRow[]): ReadRow[][] {
-  const groups = new Map<string, ReadRow[]>();
-  for (const row of rows) {
-    const alike = `${row.outcome_token} ${row.ticket_at?.getTime()}`;
-    groups.set(alike, [...(groups.get(alike) ?? []), row]);
-  }
-  return [...groups.values()];
+  return groupBy(rows, (row) => `${row.target} ${row.outcome_token} ${row.ticket_at?.getTime()}`);
 }
 
 const ticketOf = ({ ticket_at }: ReadRow): Pick<ReadRow, 'ticket_at'> => (ticket_at ? { ticket_at } : {});
@@ -225,11 +226,11 @@ export function takeoverOperation(
  * because nobody knew how its run under this mark or claim had ended.
  */
 export function correctionOperation(
-  { _id }: ReadRow,
+  row: ReadRow,
   token: string,
   keep?: { now: Date; keep_done_ms: number },
 ): Operation {
-  const filter = { _id, status: JobStatus.dead, outcome_token: token, 'death.class': { $in: [...JUDGED] } };
+  const filter = { ...keyOf(row), status: JobStatus.dead, outcome_token: token, 'death.class': { $in: [...JUDGED] } };
   if (!keep) return { deleteOne: { filter } };
   const { $set, $unset } = doneUpdate(keep.now, keep.keep_done_ms);
   return { updateOne: { filter, update: { $set: $set!, $unset: { ...$unset, death: '', holds_key: '' } } } };

@@ -6,7 +6,6 @@
  */
 import type { mongo } from 'mongoose';
 import { crashPoint } from '../../common/ports/crash_points.js';
-import { BRIEFLY, writeApart } from '../../common/utils/locks.js';
 import type { JobLane } from '../jobs.types.js';
 import type { JobsCollections } from './collections.js';
 import type { PartitionDoc, WorkerDoc } from './jobs.schema.js';
@@ -25,13 +24,17 @@ export interface Mine {
 }
 
 /**
- * Extends this pod's leases that have not run out. A renewal may be carried out late, after a newer one: `$max` keeps
+ * Extends this pod's leases, including expired ones that no other pod has taken: a takeover changes `owner`. So the pod
+ * keeps its partitions through a database outage.
+ *
+ * A renewal may be carried out late, after a newer one: `$max` keeps
  * it from making a lease shorter. A partition that a transaction holds costs no other its lease.
  */
-export async function renewLeases({ partitions }: JobsCollections, mine: Mine, until: Date): Promise<void> {
-  await writeApart(mine.partitions, async (some, patience) => {
+export async function renewLeases({ partitions, writer }: JobsCollections, mine: Mine, until: Date): Promise<void> {
+  await writer.writeBatch(mine.partitions, async (some, options) => {
     const renewal = { $max: { lease_until: until } };
-    return (await partitions.updateMany(stillMine({ ...mine, partitions: some }), renewal, patience)).matchedCount;
+    return (await partitions.updateMany({ partition: { $in: [...some] }, owner: mine.owner }, renewal, options))
+      .matchedCount;
   });
 }
 
@@ -62,11 +65,11 @@ export async function takePartitions(
   take: { partitions: number[]; owner: string; lease_token: string; now: Date; until: Date },
 ): Promise<PartitionDoc[]> {
   const { owner, lease_token, now, until } = take;
-  await writeApart(take.partitions, async (some, patience) => {
+  await collections.writer.writeBatch(take.partitions, async (some, options) => {
     const { matchedCount } = await collections.partitions.updateMany(
       { partition: { $in: [...some] }, $or: [{ owner: null }, { lease_until: { $lte: now } }] },
       { $set: { owner, lease_token, lease_until: until } },
-      patience,
+      options,
     );
     return matchedCount;
   });
@@ -78,7 +81,7 @@ export async function takePartitions(
  * tokens of marks that the next owner has to judge; these stay.
  */
 export async function releasePartition(
-  { partitions }: JobsCollections,
+  { partitions, writer }: JobsCollections,
   term: Term,
   unjudged: readonly string[],
 ): Promise<boolean> {
@@ -88,21 +91,27 @@ export async function releasePartition(
     $pull: { inflight: { token: { $nin: [...unjudged] } } },
   };
   crashPoint('before_release');
-  const result = await partitions.updateOne({ ...term }, update, BRIEFLY);
+  const result = await writer.write((options) => partitions.updateOne({ ...term }, update, options));
   crashPoint('after_release');
   return result.matchedCount === 1;
 }
 
-/** Answers whether an admin has asked this pod to take no new work. */
+/** Returns whether an admin has asked this pod to take no new work, or `undefined` if its document is locked. */
 export async function beatHeart(
-  { workers }: JobsCollections,
+  { workers, writer }: JobsCollections,
   worker: Omit<WorkerDoc, 'heartbeat_at' | 'quiet'>,
   now: Date,
-): Promise<boolean> {
+): Promise<boolean | undefined> {
   const { pod_id, ...facts } = worker;
-  const options = { ...BRIEFLY, upsert: true, returnDocument: 'after', projection: { quiet: 1 } } as const;
-  const row = await workers.findOneAndUpdate({ pod_id }, { $set: { ...facts, heartbeat_at: now } }, options);
-  return row?.quiet !== undefined;
+  const upsert = { upsert: true, returnDocument: 'after', projection: { quiet: 1 } } as const;
+  return writer.writeUnlessLocked(async (options) => {
+    const row = await workers.findOneAndUpdate(
+      { pod_id },
+      { $set: { ...facts, heartbeat_at: now } },
+      { ...upsert, ...options },
+    );
+    return row?.quiet !== undefined;
+  });
 }
 
 /** Those that take new work. */
@@ -117,8 +126,8 @@ export async function livePods({ workers }: JobsCollections, lane: JobLane, sinc
 }
 
 /** The pod stays listed, and `livePods` leaves it out. */
-export async function takeNoWork({ workers }: JobsCollections, pod_id: string): Promise<void> {
-  await workers.updateOne({ pod_id }, { $set: { lanes: [] } }, BRIEFLY);
+export async function takeNoWork({ workers, writer }: JobsCollections, pod_id: string): Promise<void> {
+  await writer.writeUnlessLocked((options) => workers.updateOne({ pod_id }, { $set: { lanes: [] } }, options));
 }
 
 /** Removes this pod, and pods that died long ago. */

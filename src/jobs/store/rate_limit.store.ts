@@ -5,7 +5,6 @@
  * Tickets of rows that did not start are freed again. If we die before that, or a reply is lost, they are spent: fewer rows
  * run in this window, never too many. The TTL index deletes documents that nobody asks for any more.
  */
-import { BRIEFLY } from '../../common/utils/locks.js';
 import { isDuplicateKey } from '../../common/utils/write_errors.js';
 import { takeTickets, type RateWindow, type TakenTickets } from '../policy/rate_limit.js';
 import type { JobsCollections } from './collections.js';
@@ -43,11 +42,13 @@ export async function takeRateTickets(
  * fails, or its reply is lost, it must not be sent again: it could free the tickets of others.
  */
 export async function freeRateTickets(
-  { rateLimits }: JobsCollections,
+  { rateLimits, writer }: JobsCollections,
   { at, n, ...whose }: { target: string; key: string } & TakenTickets,
 ): Promise<void> {
   const filter = { _id: idOf(whose), tickets: { $elemMatch: { at, n: { $gte: n } } } };
-  await rateLimits.updateOne(filter, { $inc: { 'tickets.$.n': -n } }, BRIEFLY);
+  await writer.write((options) => rateLimits.updateOne(filter, { $inc: { 'tickets.$.n': -n } }, options), {
+    once: true,
+  });
 }
 
 const keptUntil = (now: Date, { window_ms }: RateWindow): Date => new Date(now.getTime() + window_ms + KEEP_LONGER_MS);

@@ -2,8 +2,9 @@
  * Changes of rows that the fast lane may be about to send, in a transaction that may stay open for a minute. It locks the
  * rows and nothing else, so the partition's owner has to be told (gates/row_changes.ts).
  */
-import { BRIEFLY, type Patience } from '../../common/utils/locks.js';
-import type { ClientSession, mongo, Types } from 'mongoose';
+import type { ClientSession, mongo } from 'mongoose';
+import type { WriteOptions } from '../../common/utils/store_writer.js';
+import { filtersByTarget, keyOf, updateJobs, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import { releaseFollowers } from './followers.store.js';
 import type { InflightMark, JobDoc, PartitionDoc, RowChange } from './jobs.schema.js';
@@ -13,13 +14,9 @@ const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 export type PlacedChange = RowChange & Pick<JobDoc, 'partition'>;
 
 /** Locks a waiting row until the transaction ends. False: it has changed since it was read. */
-export async function lockWaiting(
-  session: ClientSession,
-  { jobs }: HostCollections,
-  { _id }: Pick<JobDoc, '_id'>,
-): Promise<boolean> {
+export async function lockWaiting(session: ClientSession, { jobs }: HostCollections, row: JobKey): Promise<boolean> {
   // By `$inc`: MongoDB does not write, nor lock, where an update changes nothing.
-  const locked = await jobs.updateOne({ _id, ...PENDING_FAST }, { $inc: { deferrals: 1 } }, { session });
+  const locked = await jobs.updateOne({ ...keyOf(row), ...PENDING_FAST }, { $inc: { deferrals: 1 } }, { session });
   return locked.matchedCount === 1;
 }
 
@@ -32,7 +29,7 @@ export async function readMarks({ partitions }: JobsCollections, numbers: readon
 
 /** From now on no page that was read before can be marked. If the reply is lost, the owner finds no lock, and goes on. */
 export async function announceChanges(
-  { partitions }: JobsCollections,
+  { partitions, writer }: JobsCollections,
   changes: readonly PlacedChange[],
 ): Promise<void> {
   const byPartition = new Map<number, RowChange[]>();
@@ -42,25 +39,31 @@ export async function announceChanges(
   const updates = [...byPartition].map(([partition, $each]): mongo.AnyBulkWriteOperation<PartitionDoc> => ({
     updateOne: { filter: { partition }, update: { $push: { changes: { $each } }, $inc: { rev: 1 } } },
   }));
-  await partitions.bulkWrite(updates, { ordered: false, ...BRIEFLY });
+  // A repeated entry has the same token, and is removed together with the first.
+  await writer.write((options) => partitions.bulkWrite(updates, { ordered: false, ...options }));
 }
 
 /** Comes back once no open transaction has written any of these rows. */
-export async function waitForRows(
-  { jobs }: JobsCollections,
-  ids: readonly Types.ObjectId[],
-  patience: Patience,
-): Promise<void> {
-  const touch = ids.map((_id) => ({ updateOne: { filter: { _id }, update: { $inc: { deferrals: 1 } } } }));
-  await jobs.bulkWrite(touch, { ordered: false, ...patience });
+export async function waitForRows({ jobs, writer }: JobsCollections, rows: readonly JobKey[]): Promise<void> {
+  await writer.write((options) => touch(jobs, rows, options));
 }
+
+/** Returns those of the jobs that an open transaction holds. Only a write can find out. */
+export async function findLockedAmong(
+  { jobs, writer }: JobsCollections,
+  rows: readonly JobKey[],
+): Promise<readonly JobKey[]> {
+  return (await writer.writeEach(rows, (some, options) => touch(jobs, some, options), 'fail_fast')).locked;
+}
+
+const touch = (jobs: JobsCollections['jobs'], rows: readonly JobKey[], options: WriteOptions): Promise<number> =>
+  updateJobs(jobs, filtersByTarget(rows, {}), { $inc: { deferrals: 1 } }, options);
 
 /** Makes the followers due that waited for the row as it was. Where they have to wait for another one, they are deferred anew. */
 export async function releaseBehind(
   collections: JobsCollections,
   { _id, target, partition, order_key, version, next_run_at }: PlacedChange & { readonly next_run_at: Date },
   now: Date,
-  patience: Patience,
 ): Promise<void> {
   const head = await collections.jobs.findOne(
     { ...PENDING_FAST, target, partition, order_key },
@@ -70,16 +73,15 @@ export async function releaseBehind(
   const isNotBehind =
     head.version < version || (head.version === version && head._id.toHexString() <= _id.toHexString());
   if (isNotBehind && head.next_run_at.getTime() === next_run_at.getTime()) return; // it holds them until then
-  await releaseFollowers(collections, [{ target, partition, order_key, next_run_at }], now, patience);
+  await releaseFollowers(collections, [{ target, partition, order_key, next_run_at }], now);
 }
 
 export async function forgetChanges(
-  { partitions }: JobsCollections,
+  { partitions, writer }: JobsCollections,
   changes: readonly PlacedChange[],
-  patience: Patience,
 ): Promise<void> {
   const numbers = [...new Set(changes.map(({ partition }) => partition))];
   const tokens = [...new Set(changes.map(({ token }) => token))];
   const pull = { $pull: { changes: { token: { $in: tokens } } } };
-  await partitions.updateMany({ partition: { $in: numbers } }, pull, patience);
+  await writer.write((options) => partitions.updateMany({ partition: { $in: numbers } }, pull, options));
 }

@@ -11,7 +11,6 @@
  * A write that matches nothing is normal: the pod reads the row and follows it.
  */
 import type { ClientSession, mongo } from 'mongoose';
-import { BRIEFLY } from '../../common/utils/locks.js';
 import { isDuplicateKey, labelTransient } from '../../common/utils/write_errors.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { TargetDoc } from './jobs.schema.js';
@@ -161,20 +160,21 @@ export async function openAfterProbe(
  * before `until`.
  */
 export async function takeProbe(
-  { targets }: JobsCollections,
+  { targets, writer }: JobsCollections,
   target: string,
   { pod, now, until }: { pod: string; now: Date; until: Date },
 ): Promise<TargetDoc | undefined> {
-  const row = await targets.findOneAndUpdate(
-    {
-      _id: target,
-      state: 'paused',
-      by: 'engine',
-      probe_at: { $lte: now },
-      $or: [{ probe_until: { $exists: false } }, { probe_until: { $lte: now } }],
-    },
-    { $set: { probe_by: pod, probe_until: until } },
-    { ...BRIEFLY, returnDocument: 'after' },
+  const permit = { probe_by: pod, probe_until: until };
+  const filter: mongo.Filter<TargetDoc> = {
+    _id: target,
+    state: 'paused',
+    by: 'engine',
+    probe_at: { $lte: now },
+    $or: [{ probe_until: { $exists: false } }, { probe_until: { $lte: now } }],
+  };
+  const row = await writer.write(
+    (options) => targets.findOneAndUpdate(filter, { $set: permit }, { ...options, returnDocument: 'after' }),
+    { once: true },
   );
   return row ?? undefined;
 }

@@ -17,8 +17,10 @@ import { KafkaModule } from '../../../src/entries/kafka.js';
 import { LossyModule } from '../../../src/entries/lossy.js';
 import { SchedulesModule, SchedulesService } from '../../../src/entries/schedules.js';
 import { errorText } from '../../../src/common/errors.js';
-import { answeredWithin } from '../../../src/common/utils/answers.js';
-import { Elections } from '../../../src/common/utils/elections.js';
+import { CausalClock } from '../../../src/common/utils/causal_clock.js';
+import { CommandRunner } from '../../../src/common/utils/command_runner.js';
+import { engineCollection } from '../../../src/common/utils/engine_collection.js';
+import { PrimaryWatch } from '../../../src/common/utils/primary_watch.js';
 import { JobsAdminService } from '../../../src/jobs/admin/jobs_admin.service.js';
 import { TargetStates } from '../../../src/jobs/admin/target_states.service.js';
 import { ClaimRenewal } from '../../../src/jobs/long_lane/claim_renewal.js';
@@ -58,8 +60,13 @@ class Business implements OnModuleInit, OnModuleDestroy {
     @Inject(SchedulesService) private readonly schedules: SchedulesService,
     @Inject(JobsEvents) events: JobsEvents,
   ) {
-    const collection = (name: string): mongo.Collection =>
-      answeredWithin(commandMs(settings), connection.db!.collection(name), Elections.of(connection.getClient()));
+    const client = connection.getClient();
+    const context = {
+      client,
+      runner: new CommandRunner(commandMs(settings), PrimaryWatch.of(client)),
+      clock: new CausalClock(),
+    };
+    const collection = (name: string): mongo.Collection => engineCollection(connection.db!.collection(name), context);
     this.pod = { settings, ledger, connection, collection, sideEffect, leases, keeper };
     this.producer = new BenchProducer(this.pod);
     events.on((event) => {

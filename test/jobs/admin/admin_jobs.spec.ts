@@ -422,8 +422,8 @@ describe('POST /jobs/:id/retry', () => {
     const { connection, host } = admin.pod;
     const seen = new Date(row.closed_at!.getTime() - 1);
     await inTransaction(connection, async ({ session }) => {
-      expect(await reviveDead(session, host, row._id, admin.clock.now(), seen)).toBeUndefined();
-      expect(await removeIn(session, host, row._id, 'DEAD', seen)).toBeUndefined();
+      expect(await reviveDead(session, host, row, admin.clock.now(), seen)).toBeUndefined();
+      expect(await removeIn(session, host, row, 'DEAD', seen)).toBeUndefined();
     });
     expect(await admin.find(row)).toEqual(row);
   });

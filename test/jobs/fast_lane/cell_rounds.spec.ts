@@ -175,7 +175,7 @@ describe('followers of a head that an admin cancels', () => {
       const seen = (await pod.host.jobs.findOne({ _id: head._id }, { session: tx.session }))!;
       await once?.().finally(() => (once = undefined));
       expect(await pod.module.get(RowChanges).take(tx, seen)).toBe('taken');
-      await removeIn(tx.session, pod.host, head._id, 'PENDING');
+      await removeIn(tx.session, pod.host, head, 'PENDING');
     });
   }
 

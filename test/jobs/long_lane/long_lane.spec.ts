@@ -262,8 +262,8 @@ describe('long lane', () => {
         until: new Date(now.getTime() + MINUTE),
         limited: [],
       });
-      await claimRows(pod.collections, ids, claim('first'));
-      await claimRows(pod.collections, ids, claim('second'));
+      await claimRows(pod.collections, await pod.jobs.find().toArray(), claim('first'));
+      await claimRows(pod.collections, await pod.jobs.find().toArray(), claim('second'));
       expect(await readClaimed(pod.collections, ids, 'first')).toHaveLength(1);
       expect(await readClaimed(pod.collections, ids, 'second')).toHaveLength(0);
     });

@@ -129,7 +129,7 @@ describe('retention', () => {
     await pod.drain();
     const [one, other] = await pod.jobs.find().toArray();
     await pod.connection.transaction(async (session) => {
-      await reviveDead(session, pod.host, one!._id, clock.now());
+      await reviveDead(session, pod.host, one!, clock.now());
       await reviveSlice(session, pod.host, [other!], clock.now());
     });
     for (const row of await pod.jobs.find().toArray()) {
@@ -147,11 +147,11 @@ describe('retention', () => {
     await pod.leases.heartbeat();
     await pod.drain();
     clock.advance(2 * DAY);
-    const ids = await store.findExpired(pod.collections, clock.now(), RETENTION_SLICE);
-    expect(ids).toHaveLength(2);
-    await pod.connection.transaction((session) => reviveDead(session, pod.host, ids[0]!, clock.now()));
-    expect(await store.deleteExpired(pod.collections, ids, clock.now())).toBe(1);
-    expect(await pod.jobs.find().toArray()).toMatchObject([{ _id: ids[0], status: 'PENDING' }]);
+    const expired = await store.findExpired(pod.collections, clock.now(), RETENTION_SLICE);
+    expect(expired).toHaveLength(2);
+    await pod.connection.transaction((session) => reviveDead(session, pod.host, expired[0]!, clock.now()));
+    expect(await store.deleteExpired(pod.collections, expired, clock.now())).toBe(1);
+    expect(await pod.jobs.find().toArray()).toMatchObject([{ ...expired[0], status: 'PENDING' }]);
   });
 
   it('never deletes what died again meanwhile, with a new end, nor a waiting row that carries an end by mistake', async () => {
@@ -161,10 +161,10 @@ describe('retention', () => {
     const row = finished(1, past, 'DEAD');
     const waiting = { ...finished(2, past), status: 'PENDING' as const };
     await pod.jobs.insertMany([row, waiting]);
-    const ids = await store.findExpired(pod.collections, clock.now(), RETENTION_SLICE);
-    expect(ids).toEqual([row._id]);
+    const expired = await store.findExpired(pod.collections, clock.now(), RETENTION_SLICE);
+    expect(expired).toEqual([{ _id: row._id, target: row.target }]);
     await pod.jobs.updateOne({ _id: row._id }, { $set: { expire_at: new Date(clock.now().getTime() + DAY) } });
-    expect(await store.deleteExpired(pod.collections, [row._id, waiting._id], clock.now())).toBe(0);
+    expect(await store.deleteExpired(pod.collections, [row, waiting], clock.now())).toBe(0);
     expect(await pod.jobs.countDocuments()).toBe(2);
   });
 

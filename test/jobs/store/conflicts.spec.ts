@@ -7,7 +7,7 @@ import type { ClientSession } from 'mongoose';
 import { inTransaction } from '../../../src/common/utils/transaction.js';
 import { lockWaiting } from '../../../src/jobs/store/row_change.store.js';
 import { bumpCounter } from '../../../src/jobs/store/enqueue.store.js';
-import { goneHeads } from '../../../src/jobs/store/followers.store.js';
+import { deferBehind } from '../../../src/jobs/store/followers.store.js';
 import type { HostCollections } from '../../../src/jobs/store/collections.js';
 import { TestDatabase } from '../../support/pod.js';
 
@@ -21,7 +21,7 @@ it.each<[string, keyof HostCollections & ('jobs' | 'counters'), Write]>([
   [
     'the look at heads whose followers were deferred',
     'jobs',
-    async (collections) => goneHeads(collections, await collections.jobs.find({}).toArray()),
+    async (collections) => deferBehind(collections, await collections.jobs.find({}).toArray(), new Date(0)),
   ],
   [
     'whoever is about to cancel a row',

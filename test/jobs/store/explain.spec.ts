@@ -40,6 +40,14 @@ describe('finds fault with', () => {
   ])('%s', async (_, asked, fault) => {
     expect((await judge(connection, { find: 'jobs', ...asked })).faults).toContain(fault);
   });
+
+  it.each([
+    { update: 'jobs', updates: [{ q: { _id: 1 }, u: { $set: { a: 1 } } }] },
+    { delete: 'jobs', deletes: [{ q: { _id: 1, target: { $in: ['a', 'b'] } }, limit: 0 }] },
+    { findAndModify: 'jobs', query: { _id: 1 }, remove: true },
+  ])('a write without the shard key: %j', async (command) => {
+    expect((await judge(connection, command)).faults).toContain('writes without the shard key');
+  });
 });
 
 it('misses the budget of a query, and the query of a budget', () => {

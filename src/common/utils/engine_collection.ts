@@ -1,0 +1,113 @@
+/**
+ * Wraps a driver collection so that every command has a timeout (command_runner.ts) and is causally consistent
+ * (causal_clock.ts). Read a cursor with `toArray` or `next`: iterating over it has no timeout.
+ */
+import type { ClientSession, mongo } from 'mongoose';
+import type { CausalClock } from './causal_clock.js';
+import type { Command, CommandRunner } from './command_runner.js';
+import { isDuplicateKey } from './write_errors.js';
+
+export interface CommandContext {
+  readonly client: mongo.MongoClient;
+  readonly runner: CommandRunner;
+  readonly clock: CausalClock;
+}
+
+/** Building an index may take long, and only a boot waits for it. */
+const WITHOUT_TIMEOUT: ReadonlySet<PropertyKey> = new Set(['createIndex', 'createIndexes']);
+
+/** What each method does, and which of its arguments holds the options. */
+const METHODS = new Map<PropertyKey, readonly [kind: 'read' | 'write' | 'insert', optionsAt: number]>([
+  ['aggregate', ['read', 1]],
+  ['countDocuments', ['read', 1]],
+  ['distinct', ['read', 2]],
+  ['find', ['read', 1]],
+  ['findOne', ['read', 1]],
+  ['bulkWrite', ['write', 1]],
+  ['deleteMany', ['write', 1]],
+  ['deleteOne', ['write', 1]],
+  ['findOneAndDelete', ['write', 1]],
+  ['findOneAndUpdate', ['write', 2]],
+  ['updateMany', ['write', 2]],
+  ['updateOne', ['write', 2]],
+  ['insertMany', ['insert', 1]],
+  ['insertOne', ['insert', 1]],
+]);
+
+type Call = (args: unknown[]) => unknown;
+
+export function engineCollection<Doc extends mongo.Document>(
+  collection: mongo.Collection<Doc>,
+  context: CommandContext,
+): mongo.Collection<Doc> {
+  const { runner } = context;
+  return intercept(collection, (method, args, call) => {
+    if (WITHOUT_TIMEOUT.has(method)) return call(args);
+    const name = `${collection.collectionName}.${String(method)}`;
+    const known = METHODS.get(method);
+    if (!known) return withTimeout(runner, { name }, call(args));
+    const [kind, optionsAt] = known;
+    const options = args[optionsAt] as { session?: ClientSession } | undefined;
+    const abort = new AbortController();
+    const send = (session: ClientSession): unknown => {
+      args[optionsAt] = { ...options, session, signal: abort.signal };
+      return call(args);
+    };
+    const session = options?.session;
+    const result = session ? send(session) : inCausalSession(context, kind === 'read', send);
+    return withTimeout(runner, { name, abort, session, leaveToDriver: kind === 'insert' && !session }, result);
+  });
+}
+
+function inCausalSession(
+  { client, clock }: CommandContext,
+  reads: boolean,
+  send: (session: ClientSession) => unknown,
+): unknown {
+  const session = client.startSession({ causalConsistency: true });
+  if (reads) clock.beforeRead(session);
+  else clock.beforeWrite(session);
+  // Reads do not advance the clock: each one would make the next wait for a no-op write on every other shard.
+  const end = (acknowledged: boolean): void => {
+    if (acknowledged) clock.observe(session);
+    void session.endSession().catch(() => undefined);
+  };
+  const result = send(session);
+  if (isCursor(result)) return result.once('close', () => end(false));
+  // The server reports a duplicate key only after the majority has the existing document.
+  void (result as Promise<unknown>).then(
+    () => end(!reads),
+    (error: unknown) => end(isDuplicateKey(error)),
+  );
+  return result;
+}
+
+/** Applies the timeout to a promise, or to every method of a cursor. */
+function withTimeout(runner: CommandRunner, command: Command, result: unknown): unknown {
+  if (result instanceof Promise) return runner.wait(command, result);
+  if (!isCursor(result)) return result;
+  return intercept(result, (method, args, call) => {
+    const value = call(args);
+    return value instanceof Promise
+      ? runner.wait({ ...command, name: `${command.name}.${String(method)}` }, value)
+      : value;
+  });
+}
+
+function intercept<T extends object>(of: T, around: (method: PropertyKey, args: unknown[], call: Call) => unknown): T {
+  const proxy: T = new Proxy(of, {
+    get(target, key) {
+      const value: unknown = Reflect.get(target, key, target);
+      if (typeof value !== 'function') return value;
+      return (...args: unknown[]): unknown => {
+        const result = around(key, args, (given) => value.apply(target, given));
+        return result === target ? proxy : result; // `sort`, `limit` and the like return the cursor
+      };
+    },
+  });
+  return proxy;
+}
+
+function isCursor(value: unknown): value is mongo.AbstractCursor {
+  return typeof value === 'object' && value !== null && 'toArray' in value;
+}

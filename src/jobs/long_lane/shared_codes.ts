@@ -1,0 +1,37 @@
+/**
+ * Keeps `max_running` on a sharded cluster when two targets use the same code. There the unique index covers one target only.
+ *
+ * So a pod reads after its claim whether another job holds the same place, and if so returns its own job without a run. Of two
+ * concurrent claims the later one always sees the earlier one, because the read is causally consistent on every shard. If
+ * both see each other, both retry after a random delay.
+ */
+import { Inject, Injectable } from '@nestjs/common';
+import { CLOCK, type Clock } from '../../common/ports/clock.js';
+import { RANDOM, type Random } from '../../common/ports/random.js';
+import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
+import { findPlaceHolders } from '../store/long_lane.store.js';
+import type { RunningRow } from './long_run.js';
+
+const MAX_BACKOFF_MS = 500;
+
+@Injectable()
+export class SharedCodes {
+  constructor(
+    @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
+    @Inject(CLOCK) private readonly clock: Clock,
+    @Inject(RANDOM) private readonly random: Random,
+  ) {}
+
+  /** Sets `refusal` on each claimed job that must not start. Sends no command to a replica set. */
+  async refuseConflicts(claimed: readonly RunningRow[]): Promise<void> {
+    const places = claimed.flatMap(({ row }) => row.running_code ?? []);
+    if (places.length === 0 || !this.collections.isBehindRouter()) return;
+    const holders = await findPlaceHolders(this.collections, places);
+    for (const running of claimed) {
+      const { running_code, target } = running.row;
+      if (!holders.some((other) => other.running_code === running_code && other.target !== target)) continue;
+      const until = new Date(this.clock.now().getTime() + this.random() * MAX_BACKOFF_MS);
+      running.refusal = { kind: 'not_started', until };
+    }
+  }
+}

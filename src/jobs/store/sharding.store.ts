@@ -1,0 +1,67 @@
+/** Reads whether the engine's collections are sharded. Only `jobs` may be, and only by `{ target: 1 }`. */
+import type { mongo } from 'mongoose';
+import { BootError, fieldOf } from '../../common/errors.js';
+import { readIndexes, type IndexSpec } from '../../common/utils/indexes.js';
+import { ownCollections, type HostCollections } from './collections.js';
+import { JOB_INDEXES, SHARD_KEY, SHARDED_JOB_INDEXES } from './jobs.schema.js';
+
+const UNAUTHORIZED = 13;
+
+const sameKey = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
+
+/** Throws `unsupported_shard_key` if a collection of the engine is sharded in any other way. */
+export async function isJobsSharded(collections: HostCollections): Promise<boolean> {
+  if (!collections.isBehindRouter()) return false;
+  let sharded = false;
+  for (const own of ownCollections(collections)) {
+    const collection = own.collection as mongo.Collection;
+    const key = await readShardKey(collections, collection);
+    if (!key) continue;
+    const { collectionName: name } = collection;
+    if (name !== collections.jobs.collectionName || !sameKey(key, SHARD_KEY)) throw unsupportedKey(name, key);
+    sharded = true;
+  }
+  return sharded;
+}
+
+export async function jobIndexesFor(collections: HostCollections): Promise<readonly IndexSpec[]> {
+  return (await isJobsSharded(collections)) ? SHARDED_JOB_INDEXES : JOB_INDEXES;
+}
+
+type ShardKey = mongo.Document | 'unknown';
+
+async function readShardKey(
+  { shardCatalog }: HostCollections,
+  collection: mongo.Collection,
+): Promise<ShardKey | undefined> {
+  try {
+    const entry = await shardCatalog.findOne({ _id: collection.namespace });
+    // `moveCollection` registers a collection without sharding it.
+    return entry && !entry.unsplittable ? entry.key : undefined;
+  } catch (error) {
+    if (fieldOf(error, 'code') !== UNAUTHORIZED) throw error;
+    return inferShardKey(collection);
+  }
+}
+
+/**
+ * For a user with only `readWrite`, who may not read the catalog. The shard key is a prefix of every unique index, and ours
+ * have only `target` in common.
+ */
+async function inferShardKey(collection: mongo.Collection): Promise<ShardKey | undefined> {
+  const indexes = await readIndexes(collection);
+  if (indexes.length === 0) return undefined;
+  const plan = await collection.find({}).explain('queryPlanner');
+  if (!JSON.stringify(plan['queryPlanner']).includes('"SHARDING_FILTER"')) return undefined;
+  const has = ({ key }: IndexSpec): boolean => indexes.some((index) => index['unique'] && sameKey(index['key'], key));
+  return SHARDED_JOB_INDEXES.filter(({ unique }) => unique).every(has) ? SHARD_KEY : 'unknown';
+}
+
+function unsupportedKey(collection: string, key: ShardKey): BootError {
+  const how = key === 'unknown' ? ', but not by `npx sidelane shard`' : ` by ${JSON.stringify(key)}`;
+  return new BootError(
+    'unsupported_shard_key',
+    `The collection ${collection} is sharded${how}. Sidelane supports only the shard key {"target":1}, and only on jobs: ` +
+      'with any other, jobs can be duplicated. Unshard the collection, then run `npx sidelane shard` (docs/scaling.md).',
+  );
+}
