@@ -2,11 +2,12 @@
  * `ctx.complete`: ends the row in the transaction in which its handler writes its results. If a takeover, a reclaim or
  * an admin has ended the row before, the fence matches nothing and none of the results are kept.
  *
- * While the database is away, the transaction is tried again until the run is over: the handler has done its work, and
+ * After a database failure (error_origin.ts) the transaction is retried until the run is over: the handler has done its work, and
  * only our write is missing. If a commit's reply was lost and the row is gone after that, the handler gets the error of
  * that commit: nobody knows who ended the row.
  */
 import { Inject, Injectable } from '@nestjs/common';
+import { isDatabaseFailure } from '../../common/error_origin.js';
 import { ClaimLostError, CommitUnknownError, SidelaneError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { comesOfDatabaseAway } from '../../common/utils/database_away.js';
@@ -62,26 +63,25 @@ export class Completion {
     work: (tx: Tx) => Promise<unknown>,
     run: CompletingRun,
   ): Promise<void> {
-    let working = false;
-    const follow = (works: boolean): void => run.onWork((working = works));
     const both = async (tx: Tx): Promise<void> => {
-      follow(false);
+      run.onWork(false);
       await finish(tx);
-      follow(true);
+      run.onWork(true);
       await work(tx);
-      follow(false);
+      run.onWork(false);
     };
     let unknownCommit: CommitUnknownError | undefined;
-    follow(false); // there may not even be a free connection
+    run.onWork(false); // there may not even be a free connection
     for (let faultsOfWork = 0; ;) {
       try {
         return await outsideTransaction(() => this.collections.inTransaction(both, { conflicts_ms: Infinity }));
       } catch (error) {
         if (error instanceof ClaimLostError && unknownCommit) throw unknownCommit;
         if (error instanceof CommitUnknownError) unknownCommit = error;
-        if (working) faultsOfWork++;
-        if (!comesOfDatabaseAway(error) || faultsOfWork >= MOST_FAULTS_OF_WORK) throw error;
-        follow(false);
+        const retries =
+          isDatabaseFailure(error) || (comesOfDatabaseAway(error) && ++faultsOfWork < MOST_FAULTS_OF_WORK);
+        if (!retries) throw error;
+        run.onWork(false);
         if (!run.isOver()) await new Promise<void>((resolve) => void this.clock.after(AGAIN_MS, resolve));
         if (run.isOver()) throw error;
       }
