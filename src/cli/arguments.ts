@@ -8,6 +8,7 @@ export const USAGE = `usage: npx sidelane <command> [options]
            Exit code: 0 all is well, 1 there is something to do, 2 it could not look.
   migrate  migrates the database to the format of this release (docs/upgrading.md).
            --dry-run lists the pending steps and writes nothing.
+  shard    shards the jobs collection by target (docs/scaling.md). Stop all pods first.
   adopt    takes over the database of the jobs system before Sidelane (docs/moving-in.md).
            Shows what it would change; --write changes it.
 
@@ -15,7 +16,7 @@ export const USAGE = `usage: npx sidelane <command> [options]
            look at them and change them through the admin API of your application, that of the environment's
            SIDELANE_URL, with the token SIDELANE_TOKEN. \`npx sidelane jobs --help\` shows how.
 
-doctor, migrate and adopt need no application: the database is that of the environment's MONGO_URI.
+doctor, migrate, shard and adopt need no application: the database is that of the environment's MONGO_URI.
 
   --db <name>       another database of the same server
   --prefix <text>   the engine's collection_prefix, where it has one
@@ -23,7 +24,7 @@ doctor, migrate and adopt need no application: the database is that of the envir
 `;
 
 export interface Wish {
-  readonly command: 'doctor' | 'migrate' | 'adopt';
+  readonly command: 'doctor' | 'migrate' | 'shard' | 'adopt';
   readonly uri: string;
   readonly db?: string;
   readonly prefix: string;
@@ -50,12 +51,13 @@ export function parseWish(
     const { db, prefix, json, write, help, 'dry-run': dryRun } = values;
     if (help || positionals[0] === 'help') return { help: true };
     const [command, ...more] = positionals;
-    if (command !== 'doctor' && command !== 'migrate' && command !== 'adopt') {
+    if (command !== 'doctor' && command !== 'migrate' && command !== 'shard' && command !== 'adopt') {
       return { fault: command === undefined ? 'which command?' : `there is no command "${command}"` };
     }
     if (more.length > 0) return { fault: `${command} takes no "${more[0]}"` };
     if (write && command === 'doctor') return { fault: 'doctor writes nothing: --write belongs to adopt' };
     if (write && command === 'migrate') return { fault: 'migrate has no --write: it writes unless you pass --dry-run' };
+    if (write && command === 'shard') return { fault: 'shard has no --write: it always writes' };
     if (dryRun && command !== 'migrate')
       return { fault: `${command} has no --dry-run: that option belongs to migrate` };
     const uri = env['MONGO_URI'];

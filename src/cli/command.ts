@@ -4,11 +4,13 @@ import { errorText, fieldOf, SidelaneError } from '../common/errors.js';
 import { adopt } from './adopt/adopt.js';
 import { askApi, isTopic } from './api/api.js';
 import { parseWish, USAGE, type Wish } from './arguments.js';
+import { ANY_MEMBER } from './doctor/doctor.store.js';
 import { look } from './doctor/facts.js';
 import { findingsOf } from './doctor/findings.js';
 import { migrate } from './migrate/migrate.js';
 import { migrationReport } from './migrate/report.js';
 import { adoptReport, doctorReport } from './report.js';
+import { shard, shardReport } from './shard/shard.js';
 
 export interface Terminal {
   readonly env: Readonly<Record<string, string | undefined>>;
@@ -17,7 +19,7 @@ export interface Terminal {
 }
 
 const CONNECT_MS = 10_000;
-const COMMANDS = { doctor: runDoctor, migrate: runMigrate, adopt: runAdopt } as const;
+const COMMANDS = { doctor: runDoctor, migrate: runMigrate, shard: runShard, adopt: runAdopt } as const;
 
 export async function command(words: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
   const [topic, ...rest] = words;
@@ -49,7 +51,7 @@ export async function command(words: readonly string[], terminal: Terminal): Pro
 async function connect({ uri, db }: Wish): Promise<Connection> {
   const patience = /serverSelectionTimeoutMS=/i.test(uri) ? {} : { serverSelectionTimeoutMS: CONNECT_MS };
   try {
-    return await createConnection(uri, { ...patience, ...(db && { dbName: db }) }).asPromise();
+    return await createConnection(uri, { ...patience, ...ANY_MEMBER, ...(db && { dbName: db }) }).asPromise();
   } catch (error) {
     // Not its cause: Mongoose puts there all that the driver knows of each server.
     throw new SidelaneError('no_connection', `cannot connect to MONGO_URI: ${errorText(fieldOf(error, 'message'))}`);
@@ -73,6 +75,12 @@ async function runDoctor(connection: Connection, { prefix, json }: Wish, { say }
 async function runMigrate(connection: Connection, { prefix, json, dryRun }: Wish, { say }: Terminal): Promise<0> {
   const result = await migrate(connection, prefix, dryRun);
   say(json ? asJson({ status: 'ok', ...result }) : migrationReport(result));
+  return 0;
+}
+
+async function runShard(connection: Connection, { prefix, json }: Wish, { say }: Terminal): Promise<0> {
+  const result = await shard(connection, prefix);
+  say(json ? asJson({ status: 'ok', ...result }) : shardReport(result));
   return 0;
 }
 
