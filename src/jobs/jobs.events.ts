@@ -58,10 +58,10 @@ export type LossyDropReason =
 /**
  * `no_owner`: due rows of a partition that no live pod owns. `unknown_target`: rows of a target or schedule that no
  * live pod knows. `loop_stalled`: a background loop only fails, or hangs. `event_loop_blocked`: the process could do
- * nothing for too long.
+ * nothing for too long. `no_majority`: a MongoDB member answers, but no majority acknowledges writes.
  */
 export type HealthProblem =
-  'no_owner' | 'unknown_target' | 'loop_stalled' | 'event_loop_blocked' | 'database_unreachable';
+  'no_owner' | 'unknown_target' | 'loop_stalled' | 'event_loop_blocked' | 'database_unreachable' | 'no_majority';
 
 export type JobsEvent =
   /** Callers' rows were committed. */

@@ -32,6 +32,13 @@ const problem = (code: Trouble, title: string, means: string, todo: string): Fin
 });
 const note = (...words: Parameters<typeof problem>): Finding => ({ ...problem(...words), level: 'note' });
 
+const NO_MAJORITY = problem(
+  'no_majority',
+  'No majority of MongoDB members acknowledges writes',
+  'Members are down, cut off or lagging, or an election is in progress. Jobs wait until the majority is back. Pods and jobs were not checked.',
+  'Run rs.status(), on a sharded cluster for each shard, and bring the missing members back. Do not restart the pods.',
+);
+
 export function findingsOf(facts: Facts): Finding[] {
   const { server, engine } = facts;
   if (!server.replica_set) {
@@ -44,6 +51,7 @@ export function findingsOf(facts: Facts): Finding[] {
       ),
     ];
   }
+  if (facts.no_majority) return [NO_MAJORITY, ...settings(facts)];
   return [
     ...strangers(facts),
     ...(engine
@@ -280,9 +288,9 @@ function settings({ weak_commits, ahead_ms }: Facts): Finding[] {
     findings.push(
       problem(
         'weak_commits',
-        'MONGO_URI asks for w=0 or w=1',
+        `Commits do not wait for a majority: ${weak_commits}`,
         'A failover can undo what connection.transaction() has committed, jobs included.',
-        'Use w=majority, or inTransaction().',
+        'Add w=majority to the connection string, or use inTransaction().',
       ),
     );
   }

@@ -12,6 +12,8 @@ import { JobsEvents, type HealthProblem } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { logText } from '../policy/log_text.js';
 import { EngineLoops } from '../pod/engine_loops.js';
+import { OutageGrace } from '../pod/outage_grace.js';
+import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
 import { OwnershipCheck } from './ownership_check.js';
 
 export interface HealthReport {
@@ -44,6 +46,7 @@ export const HEALTH_PROBLEMS: readonly HealthProblem[] = [
   'loop_stalled',
   'event_loop_blocked',
   'database_unreachable',
+  'no_majority',
 ];
 
 /** How often the loops and the event loop are checked, which costs no command. */
@@ -53,6 +56,10 @@ const WINDOW_MS = 30_000;
 const SOON_MS = 20_000;
 const ANSWER_MS = 10_000;
 const SHOWN = 5;
+const NO_MAJORITY: Finding = {
+  count: 1,
+  detail: 'no majority of MongoDB members acknowledges writes: members are down, cut off or lagging',
+};
 
 @Injectable()
 export class EngineHealth {
@@ -70,6 +77,9 @@ export class EngineHealth {
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(EngineLoops) private readonly loops: EngineLoops,
     @Inject(OwnershipCheck) private readonly ownership: OwnershipCheck,
+    @Inject(OutageGrace) private readonly outage: OutageGrace,
+    // The connections of the engine's own client may all be waiting for the majority.
+    @Inject(HOST_COLLECTIONS) private readonly host: HostCollections,
   ) {
     this.loop = loops.open('health', TICK_MS, () => this.runOnce());
   }
@@ -112,8 +122,21 @@ export class EngineHealth {
       this.turnAt = now + WINDOW_MS;
       this.eventLoop.turn();
     }
-    if (now >= this.lookAt) await this.askDatabase();
+    const due = now >= this.lookAt;
+    if (this.doubtsMajority(due)) await this.checkMajority();
+    if (due && !this.stopping) await this.askDatabase();
     return TICK_MS;
+  }
+
+  /** Heartbeats and sweeps fail without a majority, so a healthy worker needs no extra command. */
+  private doubtsMajority(due: boolean): boolean {
+    return this.outage.isFailing || this.problems.has('no_majority') || (due && this.config.workers === 'off');
+  }
+
+  private async checkMajority(): Promise<void> {
+    // If no member answers, the problem is `database_unreachable`.
+    const available = await this.withinTime(this.host.majority.isAvailable()).catch(() => true);
+    if (!this.stopping) this.tell('no_majority', available ? undefined : NO_MAJORITY);
   }
 
   private async askDatabase(): Promise<void> {
@@ -124,6 +147,7 @@ export class EngineHealth {
       const { ownerless, unknown, unsure } = await this.withinTime(this.ownership.look());
       this.lookAt = this.clock.monotonic() + (unsure ? Math.min(SOON_MS, check_ms) : check_ms);
       this.tell('database_unreachable', undefined);
+      if (this.problems.has('no_majority')) return; // reads show old heartbeats and leases
       this.tell('no_owner', listed('partitions with due rows and no live owner', ownerless));
       this.tell('unknown_target', listed('rows name targets that no live pod knows', unknown));
     } catch (error) {

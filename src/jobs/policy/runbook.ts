@@ -16,6 +16,7 @@ export type Trouble =
   | 'unknown_targets'
   | 'orphaned_schedules'
   | 'no_owner'
+  | 'no_majority'
   | 'weak_commits'
   | 'clock';
 
@@ -47,6 +48,7 @@ export const SECTIONS: Readonly<Record<Trouble, string>> = {
   unknown_targets: DEPLOY,
   orphaned_schedules: 'schedule-that-does-not-run',
   no_owner: 'lost-pod',
+  no_majority: 'no-majority',
   weak_commits: BOOT,
   clock: 'clock-skew',
 };

@@ -1,0 +1,65 @@
+/** Elections on three members that are 40 ms apart. No pod dies. */
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { inTransaction } from '../../src/common/utils/transaction.js';
+import type { Job, JobContext } from '../../src/jobs/jobs.types.js';
+import { doctorFindings } from '../support/cli.js';
+import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set.js';
+import { TestDatabase, type TestPod } from '../support/pod.js';
+
+const sent: unknown[] = [];
+let set: ReplicaSet;
+let db: TestDatabase;
+let pod: TestPod;
+
+beforeAll(async () => {
+  set = await startReplicaSet({ delay_ms: 0, election_ms: 2_000 });
+  db = new TestDatabase(set.uri());
+  const handler = async ({ payload }: Job, ctx: JobContext): Promise<void> => {
+    sent.push(payload);
+    if (payload === 'ctx.complete') await ctx.complete(async () => undefined);
+  };
+  pod = await db.pod({ partitions: 1 }, [{ name: 'cards:charge', handler }]);
+  await pod.leases.heartbeat();
+  for (const { link } of set.members) link.delay_ms = 40;
+});
+afterAll(() => set?.close());
+
+it.each(['the engine', 'ctx.complete'])('a job that %s deleted right before the failover is sent once', async (by) => {
+  const primary = await set.healthy();
+  await pod.sideEffect.enqueue('cards:charge', by, { key: 'card' });
+  await pod.lane.runOnce();
+  primary.link.cut = true;
+  await primary.kill();
+  // The read waits for the new primary, and is among the first that it answers.
+  await pod.drain();
+  await primary.start();
+  expect(sent.filter((payload) => payload === by)).toHaveLength(1);
+});
+
+it('commands that wait for a frozen primary end soon after the election, and transactions run again', async () => {
+  const primary = await set.healthy();
+  await pod.leases.heartbeat();
+  primary.freeze();
+  const later = { delay_ms: 60_000 };
+  const pending = Promise.allSettled([
+    pod.lane.runOnce(),
+    pod.leases.heartbeat(),
+    inTransaction(pod.connection, () => pod.sideEffect.enqueue('cards:charge', 'later', later)),
+  ]);
+  await set.primary();
+  const elected = performance.now();
+  const [, , enqueue] = await pending;
+  const waited = performance.now() - elected;
+  primary.thaw();
+  expect(waited).toBeLessThan(10_000); // the driver alone takes 30 to 40 s
+  expect(enqueue.status).toBe('fulfilled');
+  expect(await pod.jobs.countDocuments({ payload: 'later' })).toBe(1);
+});
+
+it('doctor has no warning about commits, and names the missing majority when one member is left', async () => {
+  const primary = await set.healthy();
+  await pod.close();
+  expect(await doctorFindings(set.uri(), db.name)).not.toContain('weak_commits');
+  await Promise.all([primary.kill(), set.others(primary)[0]!.kill()]);
+  expect(await doctorFindings(set.uri(), db.name)).toEqual(['no_majority']);
+});
