@@ -11,8 +11,10 @@ export interface ReplicaSetOptions {
   arbiter?: boolean;
   /** Round-trip time between members. If it is set, even to 0, every member has a `link`. */
   delay_ms?: number;
-  /** Election timeout. Default 10,000, as in MongoDB. The heartbeat interval is a fifth of it, at most 2 s. */
+  /** Election timeout. Default 10,000, as in MongoDB. */
   election_ms?: number;
+  /** Default: a fifth of the election timeout, at most 2,000. */
+  heartbeat_ms?: number;
   /** Extra arguments for every mongod. */
   args?: readonly string[];
 }
@@ -44,17 +46,24 @@ export class ReplicaSet {
     return this.members.filter((other) => other !== member);
   }
 
+  /** The other members that store data. */
+  secondaries(primary: Server): Server[] {
+    return this.others(primary).filter((member) => member !== this.arbiter);
+  }
+
   /** Waits until no member is starting or rolling back, and returns the primary. */
   async healthy(): Promise<Server> {
     await Promise.all(this.members.map(ready));
     return this.primary();
   }
 
-  /** Makes `member` the primary without waiting for the election timeout. */
-  async stepUp(member: Server): Promise<void> {
-    await poll(`the election of ${member.host}`, async () => {
-      await member.command({ replSetStepUp: 1 });
-      return isPrimary(member);
+  /** Makes one of the candidates the primary without waiting for the election timeout. */
+  async stepUp(...candidates: Server[]): Promise<void> {
+    let attempts = 0;
+    await poll(`an election in ${this.name}`, async () => {
+      for (const member of candidates) if (await isElected(member)) return isPrimary(member);
+      await candidates[attempts++ % candidates.length]!.command({ replSetStepUp: 1 });
+      return false;
     });
   }
 
@@ -84,7 +93,10 @@ export async function startReplicaSet(options: ReplicaSetOptions = {}): Promise<
   return set;
 }
 
-async function initiate(set: ReplicaSet, { election_ms = 10_000, args = [] }: ReplicaSetOptions): Promise<void> {
+async function initiate(
+  set: ReplicaSet,
+  { election_ms = 10_000, heartbeat_ms, args = [] }: ReplicaSetOptions,
+): Promise<void> {
   const first = set.members[0]!;
   await first.command({
     replSetInitiate: {
@@ -93,7 +105,7 @@ async function initiate(set: ReplicaSet, { election_ms = 10_000, args = [] }: Re
       members: set.members.map((member, _id) => ({ _id, host: member.host, arbiterOnly: member === set.arbiter })),
       settings: {
         electionTimeoutMillis: election_ms,
-        heartbeatIntervalMillis: Math.min(2_000, Math.round(election_ms / 5)),
+        heartbeatIntervalMillis: heartbeat_ms ?? Math.min(2_000, Math.round(election_ms / 5)),
       },
     },
   });
@@ -105,6 +117,10 @@ async function initiate(set: ReplicaSet, { election_ms = 10_000, args = [] }: Re
 
 const isPrimary = async (member: Server): Promise<boolean> =>
   (await member.command({ hello: 1 }))['isWritablePrimary'] === true;
+
+/** An elected member accepts writes only after it has caught up. */
+const isElected = async (member: Server): Promise<boolean> =>
+  (await member.command({ replSetGetStatus: 1 }))['myState'] === 1;
 
 const ready = (member: Server): Promise<boolean> =>
   poll(`${member.host} to join its replica set`, async () => {
