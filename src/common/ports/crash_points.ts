@@ -32,7 +32,14 @@ export type CrashPoint = (typeof CRASH_POINTS)[number];
 
 const [armed, nth = '1'] = (process.env['SIDELANE_CRASH_POINT'] ?? '').split(':');
 let left = Number(nth);
+let observer: ((name: CrashPoint) => void) | undefined;
+
+/** Lets a fault test pause the process at a point instead of killing it. */
+export function observeCrashPoints(listener: (name: CrashPoint) => void): void {
+  observer = listener;
+}
 
 export function crashPoint(name: CrashPoint): void {
+  observer?.(name);
   if (name === armed && --left === 0) process.kill(process.pid, 'SIGKILL');
 }

@@ -25,6 +25,9 @@ import { JobsAdminService } from '../../../src/jobs/admin/jobs_admin.service.js'
 import { TargetStates } from '../../../src/jobs/admin/target_states.service.js';
 import { ClaimRenewal } from '../../../src/jobs/long_lane/claim_renewal.js';
 import { PartitionLeaseService } from '../../../src/jobs/fast_lane/partition_lease.service.js';
+import { observeCrashPoints } from '../../../src/common/ports/crash_points.js';
+import { SchedulesTick } from '../../../src/schedules/schedules_tick.js';
+import { pauseIfArmed } from './breakpoint.js';
 import { Ledger } from './ledger.js';
 import { commandMs, engineOptions, type FromPod, type PodSettings, type ToPod } from './pod_settings.js';
 import { BenchProducer } from './pod_producer.js';
@@ -134,6 +137,7 @@ export async function runPod(settings: PodSettings): Promise<void> {
     });
   }
   process.on('disconnect', () => process.exit(7)); // the bench is gone
+  if (settings.breakpoints) observeCrashPoints((point) => pauseIfArmed(settings.folder, point));
   const app = await NestFactory.createApplicationContext(host(settings, ledger), {
     logger: ['warn', 'error'],
     abortOnError: false,
@@ -150,9 +154,11 @@ export async function runPod(settings: PodSettings): Promise<void> {
     if (message.do === 'produce') producer.set(message.per_s);
     if (message.do === 'block') block(message.ms);
     if (message.do === 'update_locked') producer.updateLocked(message.times);
-    if (message.do !== 'admin' && message.do !== 'enqueue') return;
+    if (message.do === 'read_schedules') app.get(SchedulesTick).wake();
+    if (!('call' in message)) return;
     try {
-      await (message.do === 'enqueue' ? producer.enqueue(message.items) : administer(message));
+      if (message.do === 'stop_producing') await producer.stop();
+      else await (message.do === 'enqueue' ? producer.enqueue(message.items) : administer(message));
       send({ is: 'done', call: message.call });
     } catch (error) {
       send({ is: 'done', call: message.call, error: (error as Error).message });

@@ -99,7 +99,7 @@ export class BenchProducer {
   /** One business transaction. */
   async enqueue(rows: readonly PlannedRow[], abort = false): Promise<void> {
     const { connection, collection, sideEffect, ledger, settings } = this.pod;
-    const names = rows.map(({ n }) => n);
+    const names = rows.flatMap(({ n, duplicate_of }) => (duplicate_of ? [] : n));
     const began = machineMs();
     const told = (error?: string): void =>
       ledger.write({ what: 'business', ms: Math.round(machineMs() - began), ...(error && { error }) });
@@ -109,10 +109,10 @@ export class BenchProducer {
         const docs = [];
         for (const { key, ...row } of rows) {
           const version = key === undefined ? 0 : await sideEffect.nextVersion(key, tx);
-          const { n, target, code, delay_ms, behaviour } = row;
-          docs.push({ n, target, key, version, behaviour });
+          const { n, target, code, delay_ms, behaviour, duplicate_of } = row;
+          if (!duplicate_of) docs.push({ n, target, key, version, behaviour });
           const options = {
-            dedupe_key: n,
+            dedupe_key: duplicate_of ?? n,
             version,
             ...(key && { key }),
             ...(code && { code }),

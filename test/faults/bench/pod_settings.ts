@@ -39,13 +39,18 @@ export interface PodSettings {
   /** Longest run on the long lane. Default 2 s, less than a lease: no undisturbed run needs its claim renewed. */
   long_timeout_ms?: number;
   /** Longer leases, for partitions and for claims of the long lane. */
-  leases?: { partition_ms: number; claim_ms: number; renew_ms?: number };
+  leases?: { partition_ms: number; claim_ms: number; renew_ms?: number; worker_ms?: number };
   /** Adds a target with two places per code, and one with a rate limit. */
   limits?: boolean;
+  /** The pod pauses at an armed crash point (breakpoint.ts). */
+  breakpoints?: boolean;
 }
 
 export type ToPod =
   | { do: 'produce'; per_s: number }
+  /** Replies when the producer's last transaction has ended. */
+  | { do: 'stop_producing'; call: number }
+  | { do: 'read_schedules' }
   | { do: 'block'; ms: number }
   | { do: 'clock'; offset_ms: number }
   /** So many updates of the host at once, all of the document `LOCKED`: whoever holds its lock makes them wait. */
@@ -82,6 +87,8 @@ export interface PlannedRow {
   key?: string;
   code?: string;
   delay_ms?: number;
+  /** Uses the dedupe key of this pending job. The engine must drop it, so it is not recorded as produced. */
+  duplicate_of?: string;
   behaviour: Behaviour;
 }
 
@@ -135,7 +142,7 @@ export function engineOptions({
       ttl_ms: termMs({ kafka, leases }),
       heartbeat_ms: 500,
       margin_ms: 200,
-      worker_ttl_ms: leases?.partition_ms ?? LEASE_MS,
+      worker_ttl_ms: leases?.worker_ms ?? leases?.partition_ms ?? LEASE_MS,
     },
     retry: { delays_ms: [100, 200, 400], jitter: 0.1 },
     pause: { probe_ms: PROBE_MS },
