@@ -1,9 +1,10 @@
 // Carries out `npm run faults`: chooses the rounds, reports them and decides on the exit code. The caller passes in
 // what runs a round, starts services and prints, so that tests need none of that.
 import type { RoundReport, Scenario } from '../../test/faults/bench/scenario.types.js';
+import { topologiesOf, type Topology } from '../../test/faults/bench/topology.js';
 import { parseArguments, USAGE, type Wish } from './arguments.js';
 import { asTable, asText } from './report.js';
-import { RoundsFile } from './rounds_file.js';
+import { RoundsFile, type RoundKey } from './rounds_file.js';
 
 export interface Surroundings {
   readonly scenarios: readonly Scenario[];
@@ -11,7 +12,7 @@ export interface Surroundings {
   readonly code: string;
   /** Called before the first round. */
   prepare(): Promise<unknown>;
-  run(scenario: Scenario, seed: string, length: number): Promise<RoundReport>;
+  run(scenario: Scenario, seed: string, length: number, topology: Topology): Promise<RoundReport>;
   say(text: string): void;
   complain(text: string): void;
   /** The machine that the rounds ran on, in one line. */
@@ -21,7 +22,7 @@ export interface Surroundings {
 /** The exit code. 0: every round ran, no invariant broke. 1: one broke, or a round could not run. 2: wrong usage. */
 export async function command(words: readonly string[], around: Surroundings): Promise<0 | 1 | 2> {
   const known = around.scenarios.map(({ name }) => name);
-  const wish = parseArguments(words, known);
+  const wish = parseArguments(words, around.scenarios);
   if ('fault' in wish) {
     const list = around.scenarios.map(({ name, about }) => `  ${name.padEnd(24)} ${about}`);
     around.complain(`${wish.fault}\n${USAGE}\n${list.join('\n')}`);
@@ -42,18 +43,19 @@ interface Round {
   scenario: Scenario;
   seed: string;
   length: number;
+  topology: Topology;
 }
 
-const nameOf = ({ scenario, ...round }: Round): { scenario: string; seed: string; length: number } => ({
+const nameOf = ({ scenario, ...round }: Round): RoundKey => ({
   scenario: scenario.name,
   ...round,
 });
 
 /** Seed by seed, so that an interrupted run has tried a little of everything. */
-function roundsOf({ names, seed, rounds, length }: Wish, { scenarios }: Surroundings): Round[] {
+function roundsOf({ names, seed, rounds, length, topology }: Wish, { scenarios }: Surroundings): Round[] {
   const wanted = scenarios.filter(({ name }) => names.includes(name));
   return Array.from({ length: rounds }, (_, round) => String(seed + round)).flatMap((each) =>
-    wanted.map((scenario) => ({ scenario, seed: each, length })),
+    wanted.map((scenario) => ({ scenario, seed: each, length, topology: topology ?? topologiesOf(scenario)[0]! })),
   );
 }
 
@@ -67,7 +69,7 @@ async function runAll(
   const line = async (): Promise<void> => {
     for (let next = left.shift(); next; next = left.shift()) {
       try {
-        const report = await around.run(next.scenario, next.seed, next.length);
+        const report = await around.run(next.scenario, next.seed, next.length, next.topology);
         file.add(report);
         around.say(wish.json ? JSON.stringify(report) : asText(report));
       } catch (error) {

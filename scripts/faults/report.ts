@@ -24,6 +24,7 @@ const COLUMNS: readonly (readonly [string, (reports: readonly RoundReport[]) => 
   ['lost', (reports) => sum(reports, ({ lost }) => lost)],
   ['doubled', (reports) => sum(reports, ({ doubled }) => doubled)],
   ['out of order', (reports) => sum(reports, ({ out_of_order }) => out_of_order)],
+  ['dead unsent', (reports) => sum(reports, ({ dead_unsent }) => dead_unsent)],
   ['ran again', (reports) => sum(reports, ({ repeated }) => repeated)],
   ['drained', (reports) => longest(reports, ({ drained_ms }) => drained_ms)],
   ['longest stall', (reports) => longest(reports, ({ longest_stall_ms }) => longest_stall_ms)],

@@ -3,6 +3,8 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { RoundReport } from '../../test/faults/bench/scenario.types.js';
 
+export type RoundKey = Pick<RoundReport, 'scenario' | 'seed' | 'length' | 'topology'>;
+
 export class RoundsFile {
   /** Reports of the code under test. */
   readonly reports: RoundReport[] = [];
@@ -25,8 +27,11 @@ export class RoundsFile {
     this.ofOtherCode = all.length - this.reports.length;
   }
 
-  find({ scenario, seed, length }: Pick<RoundReport, 'scenario' | 'seed' | 'length'>): RoundReport | undefined {
-    return this.reports.find((each) => each.scenario === scenario && each.seed === seed && each.length === length);
+  find({ scenario, seed, length, topology }: RoundKey): RoundReport | undefined {
+    return this.reports.find(
+      (each) =>
+        each.scenario === scenario && each.seed === seed && each.length === length && each.topology === topology,
+    );
   }
 
   add(report: RoundReport): void {

@@ -14,6 +14,7 @@ const report = (change: Partial<RoundReport> = {}): RoundReport => ({
   scenario: 'poison',
   seed: '1',
   length: 1,
+  topology: 'single',
   code: 'c1',
   rows: 10,
   runs: 12,
@@ -23,6 +24,7 @@ const report = (change: Partial<RoundReport> = {}): RoundReport => ({
   doubled: 0,
   out_of_order: 0,
   dead: 1,
+  dead_unsent: 1,
   repeated: 0,
   drained_ms: 400,
   longest_stall_ms: 1_250,
@@ -33,9 +35,15 @@ const report = (change: Partial<RoundReport> = {}): RoundReport => ({
 });
 
 describe('the arguments of npm run faults', () => {
+  const known = [
+    { name: 'poison' },
+    { name: 'clocks' },
+    { name: 'rollback', topologies: ['three', 'arbiter'] as const },
+  ];
+
   it('are scenarios and how to run them', () => {
     const words = 'poison --seed 3 --rounds 20 --length 2 --parallel 2 --into a.jsonl --markdown'.split(' ');
-    expect(parseArguments(words, ['poison', 'clocks'])).toEqual({
+    expect(parseArguments(words, known)).toEqual({
       names: ['poison'],
       seed: 3,
       rounds: 20,
@@ -48,8 +56,14 @@ describe('the arguments of npm run faults', () => {
   });
 
   it('name each scenario once', () => {
-    const wish = parseArguments(['all', 'clocks'], ['poison', 'clocks']);
-    expect(wish).toMatchObject({ names: ['poison', 'clocks'] });
+    const wish = parseArguments(['all', 'clocks'], known);
+    expect(wish).toMatchObject({ names: ['poison', 'clocks', 'rollback'] });
+  });
+
+  it('limit "all" to the scenarios that support the topology', () => {
+    const parse = (topology: string) => parseArguments(['all', '--topology', topology], known);
+    expect(parse('single')).toMatchObject({ topology: 'single', names: ['poison', 'clocks'] });
+    expect(parse('three')).toMatchObject({ topology: 'three', names: ['poison', 'clocks', 'rollback'] });
   });
 
   it.each([
@@ -58,11 +72,13 @@ describe('the arguments of npm run faults', () => {
     ['all --parallel x', '--parallel: expected a whole number from 1'],
     ['all --into', '--into: expected the name of a file'],
     ['all --into --json', '--into: expected the name of a file'],
+    ['all --topology five', '--topology: expected one of single, three, arbiter, sharded'],
+    ['rollback --topology single', 'rollback does not support --topology single: use three or arbiter'],
     ['nothing', 'there is no scenario "nothing"'],
     ['all --markdown --json', '--json and --markdown: one of them'],
     ['all --json --markdown', '--json and --markdown: one of them'],
   ])('"%s" is refused', (words, fault) => {
-    expect(parseArguments(words.split(' ').filter(Boolean), ['poison'])).toEqual({ fault });
+    expect(parseArguments(words.split(' ').filter(Boolean), known)).toEqual({ fault });
   });
 });
 
@@ -79,11 +95,11 @@ describe('the report of rounds', () => {
       report({ scenario: 'clocks', rows: 5 }),
     ];
     expect(asTable(reports, ['clocks', 'poison', 'unused']).split('\n')).toEqual([
-      '| scenario | rounds | rows | runs | faults | lost | doubled | out of order | ran again | drained | longest stall | broken |',
-      '| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |',
-      '| `clocks` | 1 | 5 | 12 | 2 | 0 | 0 | 0 | 0 | 0.4 s | 1.3 s | 0 |',
-      '| `poison` | 2 | 20 | 24 | 4 | 1 | 0 | 0 | 0 | 12.3 s | 1.3 s | 1 |',
-      '| all | 3 | 25 | 36 | 6 | 1 | 0 | 0 | 0 | 12.3 s | 1.3 s | 1 |',
+      '| scenario | rounds | rows | runs | faults | lost | doubled | out of order | dead unsent | ran again | drained | longest stall | broken |',
+      '| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |',
+      '| `clocks` | 1 | 5 | 12 | 2 | 0 | 0 | 0 | 1 | 0 | 0.4 s | 1.3 s | 0 |',
+      '| `poison` | 2 | 20 | 24 | 4 | 1 | 0 | 0 | 2 | 0 | 12.3 s | 1.3 s | 1 |',
+      '| all | 3 | 25 | 36 | 6 | 1 | 0 | 0 | 3 | 0 | 12.3 s | 1.3 s | 1 |',
     ]);
   });
 
@@ -112,6 +128,7 @@ describe('the file of rounds', () => {
       false,
       false,
     ]);
+    expect(has({ topology: 'three' })).toBe(false);
     again.add(report({ seed: '2' }));
     expect(new RoundsFile(path, 'c1').find(report({ seed: '2' }))).toBeDefined();
   });
@@ -162,11 +179,13 @@ describe('npm run faults', () => {
       scenarios: [poison],
       code: change.code ?? 'c1',
       prepare: () => Promise.resolve(),
-      run: ({ name }, seed, length) => {
+      run: ({ name }, seed, length, topology) => {
         ran!.push(`${name} ${seed}`);
         if (change.fails) return Promise.reject(new Error('no database'));
         const code = change.code ?? 'c1';
-        return Promise.resolve(report({ scenario: name, seed, length, code, violations: change.violations ?? [] }));
+        return Promise.resolve(
+          report({ scenario: name, seed, length, topology, code, violations: change.violations ?? [] }),
+        );
       },
       say: (text) => void said!.push(text),
       complain: (text) => void complaints!.push(text),
@@ -179,12 +198,18 @@ describe('npm run faults', () => {
   it.each([
     ['poison', {}, 0],
     ['poison', { violations: broken }, 1],
+    ['poison --topology three', { violations: broken }, 1],
     ['poison', { fails: true }, 1],
     ['all', {}, 0],
     ['nothing', {}, 2],
     ['', {}, 2],
   ])('"%s" with %j ends with %s', async (words, change, exit) => {
     expect((await outcome(words, change)).exit).toBe(exit);
+  });
+
+  it('runs on the requested topology, and on a single member by default', async () => {
+    expect((await outcome('poison --topology arbiter')).said).toContain('topology arbiter');
+    expect((await outcome('poison')).said).toContain('topology single');
   });
 
   it('ends a table with the machine', async () => {

@@ -78,7 +78,7 @@ export interface Drained {
   stallMs: number;
 }
 
-const WAITING = { status: { $in: ['PENDING', 'RUNNING'] }, target: { $not: /^schedule:/ } } as const;
+export const WAITING = { status: { $in: ['PENDING', 'RUNNING'] }, target: { $not: /^schedule:/ } } as const;
 
 /** Waits until no row waits or runs any more, and a new slot has run. Reports the rows that stay. */
 export async function drain(world: World, length: number): Promise<Drained> {

@@ -3,6 +3,8 @@
  * round, but does not end it: a rare fault must be reported with its evidence.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { startCluster, type Cluster } from './cluster.js';
+import { deadUnsent } from './dead_unsent.js';
 import { drain, settle, type Drained } from './drain.js';
 import { DurableDatabase } from './durable_database.js';
 import { gather, withoutCollections } from './gather.js';
@@ -13,6 +15,7 @@ import { codeUnderTest } from '../../support/program.js';
 import { Sampler } from './sampler.js';
 import type { RoundReport, Scenario } from './scenario.types.js';
 import { until } from './takeover.js';
+import { topologiesOf, type Topology } from './topology.js';
 import { World } from './world.js';
 
 const STOP_MS = 20_000;
@@ -23,12 +26,35 @@ const LEAST_ROWS = 20;
 /** A round at which the sampler hardly looked proves nothing either. */
 const LEAST_LOOKS_PER_S = 1;
 
+interface Round {
+  scenario: Scenario;
+  seed: string;
+  length: number;
+  topology: Topology;
+}
+
 /** Throws only when the database, or what the scenario needs besides, cannot be set up. */
-export async function runRound(scenario: Scenario, seed: string, length = 1): Promise<RoundReport> {
+export async function runRound(
+  scenario: Scenario,
+  seed: string,
+  length = 1,
+  topology = topologiesOf(scenario)[0]!,
+): Promise<RoundReport> {
+  const cluster = topology === 'single' ? undefined : await startCluster(topology, scenario.failovers ?? false);
+  try {
+    return await runOn(cluster, { scenario, seed, length, topology });
+  } finally {
+    await cluster?.close();
+  }
+}
+
+async function runOn(cluster: Cluster | undefined, round: Round): Promise<RoundReport> {
+  const { scenario, seed, length } = round;
   const began = machineMs();
   const world = await World.open(
     `${scenario.name} ${seed}`,
     scenario.ownServer ? await DurableDatabase.open() : undefined,
+    cluster,
   );
   const sampler = new Sampler(world.connection, world.locks);
   try {
@@ -40,7 +66,7 @@ export async function runRound(scenario: Scenario, seed: string, length = 1): Pr
     const evidence = await judged(world, sampler, scenario, began);
     const violations = world.violations;
     if (violations.length > 0) world.keep(violations, evidence);
-    return report({ scenario, seed, length, world, evidence, drained, looks: sampler.looks, began });
+    return report({ ...round, world, evidence, drained, looks: sampler.looks, began });
   } finally {
     await scenario.release?.(world);
     await sampler.stop().catch(() => undefined);
@@ -141,17 +167,16 @@ async function stopAll(world: World): Promise<void> {
   }
 }
 
-function report(found: {
-  scenario: Scenario;
-  seed: string;
-  length: number;
-  world: World;
-  evidence: Evidence;
-  drained: Drained | undefined;
-  looks: number;
-  began: number;
-}): RoundReport {
-  const { scenario, seed, length, world, evidence, drained, looks, began } = found;
+function report(
+  found: Round & {
+    world: World;
+    evidence: Evidence;
+    drained: Drained | undefined;
+    looks: number;
+    began: number;
+  },
+): RoundReport {
+  const { scenario, seed, length, topology, world, evidence, drained, looks, began } = found;
   const { violations } = world;
   const runs = runsOf(evidence.lines).filter(({ slot }) => slot === undefined);
   const good = runs.filter(({ ended }) => ended?.result === 'ok').map(({ n }) => n);
@@ -161,6 +186,7 @@ function report(found: {
     scenario: scenario.name,
     seed,
     length,
+    topology,
     code: codeUnderTest(),
     rows: evidence.produced.length,
     runs: runs.length,
@@ -170,6 +196,7 @@ function report(found: {
     doubled: count('doubled'),
     out_of_order: count('order'),
     dead: evidence.left.filter(({ status }) => status === 'DEAD').length,
+    dead_unsent: deadUnsent(evidence.left, evidence.lines).length,
     repeated: good.length - new Set(good).size,
     drained_ms: Math.round(drained?.ms ?? 0),
     longest_stall_ms: Math.round(drained?.stallMs ?? 0),

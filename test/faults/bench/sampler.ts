@@ -15,6 +15,8 @@ const EVERY_MS = 100;
 /** After a slow look it rests this many times as long: with a large backlog it would be a load of its own. */
 const REST_PER_LOOK = 3;
 const MOST_ROWS = 5_000;
+/** A term or a slot that is rolled back later must not be remembered. */
+const COMMITTED = { readConcern: { level: 'majority' } } as const;
 
 type SeenRow = Omit<JobDoc, 'payload'>;
 
@@ -167,12 +169,15 @@ export class Sampler {
     const rows = await this.rows();
     for (const row of rows) this.note(impossibleRow(row as SeenRow), row);
     for (const fault of doubledCodes(rows as SeenRow[])) this.note(fault, {});
-    const partitions = await this.connection.collection<PartitionDoc>('job_partitions').find().toArray();
+    const partitions = await this.connection.collection<PartitionDoc>('job_partitions').find({}, COMMITTED).toArray();
     this.seenTerms.see(partitions, machineMs());
     for (const partition of partitions) this.note(impossiblePartition(partition, this.locks), partition);
     const projection = { code: 1, last_slot_at: 1, last_skipped_at: 1, next_run_at: 1 } as const;
     this.seenSchedules.see(
-      await this.connection.collection<ScheduleDoc>('schedules').find({}, { projection }).toArray(),
+      await this.connection
+        .collection<ScheduleDoc>('schedules')
+        .find({}, { projection, ...COMMITTED })
+        .toArray(),
     );
     this.looks++;
   }

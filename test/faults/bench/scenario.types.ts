@@ -1,6 +1,7 @@
 import type { Violation } from './invariants.js';
 import type { Kind } from './kinds.js';
 import type { LedgerLine } from './ledger.js';
+import type { Topology } from './topology.js';
 import type { World } from './world.js';
 
 export interface Scenario {
@@ -15,6 +16,10 @@ export interface Scenario {
   readonly kinds?: readonly Kind[];
   /** Runs on a server of its own, which it may kill: `world.server`. */
   readonly ownServer?: boolean;
+  /** The topologies that it supports, its default first. Default: all, `single` first. */
+  readonly topologies?: readonly Topology[];
+  /** Its cluster has a delay between the members, and every shard has three members. */
+  readonly failovers?: boolean;
   /** Called before the first pod starts. */
   prepare?(world: World): Promise<void> | void;
   /** Does the harm; then the bench heals, drains and judges. `length`: 1 for a short round, more for longer ones. */
@@ -30,6 +35,7 @@ export interface RoundReport {
   scenario: string;
   seed: string;
   length: number;
+  topology: Topology;
   /** Hash of the sources that were run: those of the engine and of the bench. */
   code: string;
   /** Rows whose transaction committed. */
@@ -41,6 +47,8 @@ export interface RoundReport {
   doubled: number;
   out_of_order: number;
   dead: number;
+  /** DEAD jobs that never reached their target. */
+  dead_unsent: number;
   /** Rows that succeeded more than once, as at-least-once rows may. */
   repeated: number;
   /** After the healing: how long it took to drain, and the longest time without any progress, in ms. */

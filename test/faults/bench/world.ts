@@ -5,9 +5,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { portOf } from '../../../scripts/services/loopback.port.js';
 import type { CrashPoint } from '../../../src/common/ports/crash_points.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { abortLeft } from '../../support/left_transactions.js';
+import type { Cluster } from './cluster.js';
 import type { DurableDatabase } from './durable_database.js';
 import { TransactionLimit, type Locks } from './left_transactions.js';
 import { MongoProxy } from './mongo_proxy.js';
@@ -23,6 +25,8 @@ export type Wishes = Partial<Omit<PodSettings, 'name' | 'uri' | 'db' | 'folder'>
 
 /** A server that went away is found again soon after it is back. */
 const PATIENCE = { heartbeatFrequencyMS: 500 };
+/** With an arbiter the default is w:1. The connect timeout also limits how long a frozen member goes unnoticed. */
+const ON_CLUSTER = { w: 'majority', connectTimeoutMS: 3_000 } as const;
 
 export class World {
   readonly random: SeededRandom;
@@ -47,6 +51,9 @@ export class World {
   /** As `Scenario.calm`. */
   calm = false;
 
+  /** False: pods bypass their proxies, which lead to one member only, and can follow a failover. */
+  proxied = true;
+
   private kept = false;
   private readonly limit: TransactionLimit;
 
@@ -57,19 +64,23 @@ export class World {
     readonly db: string,
     /** The scenario's own server, where it has one. */
     readonly server: DurableDatabase | undefined,
+    /** Undefined on the `single` topology. */
+    readonly cluster: Cluster | undefined,
   ) {
     this.random = new SeededRandom(seed);
     this.limit = new TransactionLimit(connection, this.podNames, this.locks);
   }
 
-  static async open(seed: string, server?: DurableDatabase): Promise<World> {
-    const uri = server?.uri ?? process.env['MONGO_URI'];
+  static async open(seed: string, server?: DurableDatabase, cluster?: Cluster): Promise<World> {
+    const uri = cluster?.uri ?? server?.uri ?? process.env['MONGO_URI'];
     if (!uri) throw new Error('MONGO_URI is not set: start the services first');
-    const db = `faults_${randomUUID().slice(0, 8)}`;
-    const connection = await mongoose.createConnection(uri, { dbName: db, ...PATIENCE }).asPromise();
+    const db = cluster?.db ?? `faults_${randomUUID().slice(0, 8)}`;
+    const connection = await mongoose
+      .createConnection(uri, { dbName: db, ...PATIENCE, ...(cluster && ON_CLUSTER) })
+      .asPromise();
     // Two transactions that create a collection conflict.
     for (const name of ['produced', 'mourned']) await connection.createCollection(name);
-    return new World(seed, connection, uri, db, server);
+    return new World(seed, connection, uri, db, server, cluster);
   }
 
   /** `appName` of every pod. */
@@ -78,7 +89,7 @@ export class World {
   }
 
   get databasePort(): number {
-    return Number(new URL(this.uri).port || '27017');
+    return this.cluster ? portOf(this.cluster.host) : Number(new URL(this.uri).port || '27017');
   }
 
   get jobs(): mongoose.mongo.Collection<JobDoc> {
@@ -97,7 +108,7 @@ export class World {
     const settings: PodSettings = {
       name,
       seed: this.seed,
-      uri: `${proxy.uri}&appName=${this.db}.${name}`,
+      uri: `${this.proxied ? proxy.uri : this.uri}&appName=${this.db}.${name}`,
       db: this.db,
       folder: this.folder,
       version: 1,
@@ -180,8 +191,10 @@ export class World {
   async close(): Promise<void> {
     await Promise.all(this.pods.map((pod) => pod.dispose()));
     await this.limit.stop();
-    await abortLeft(this.podNames, this.uri);
-    await this.connection.dropDatabase();
+    if (!this.cluster) {
+      await abortLeft(this.podNames, this.uri);
+      await this.connection.dropDatabase();
+    }
     await this.connection.close(true);
     await this.server?.close();
     if (!this.kept) rmSync(this.folder, { recursive: true, force: true });

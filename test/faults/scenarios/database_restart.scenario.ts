@@ -20,6 +20,7 @@ async function missing(world: World, names: readonly string[]): Promise<string[]
 export const databaseRestart: Scenario = {
   name: 'database_restart',
   about: 'the database server is killed under load, is away for longer than a lease, and starts again on its disk',
+  topologies: ['single'],
   ownServer: true,
   prepare(world) {
     world.defaults = { produce_per_s: 10 };
