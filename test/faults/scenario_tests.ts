@@ -1,15 +1,26 @@
-/** A short round of each fault scenario. More seeds and longer rounds: `npm run faults` (docs/faults.md). */
+/** A short round of each single-member scenario and of two cluster scenarios. For more: `npm run faults` (docs/faults.md). */
 import { expect, it } from '@jest/globals';
 import { runRound } from './bench/run_round.js';
+import type { Scenario } from './bench/scenario.types.js';
+import { topologiesOf } from './bench/topology.js';
 import { SCENARIOS } from './scenarios/index.js';
 
-type Group = 'quick' | 'redis' | 'rest';
+type Group = 'quick' | 'redis' | 'cluster' | 'rest';
 
 const SEED = process.env['FAULTS_SEED'] ?? '1';
-const GROUPS: Record<string, Group> = { crash_points_run: 'quick', frozen_pod: 'quick', redis_trouble: 'redis' };
+const GROUPS: Record<string, Group> = {
+  crash_points_run: 'quick',
+  frozen_pod: 'quick',
+  redis_trouble: 'redis',
+  primary_kill: 'cluster',
+  shard_election: 'cluster',
+};
+
+const groupOf = (scenario: Scenario): Group | undefined =>
+  GROUPS[scenario.name] ?? (topologiesOf(scenario)[0] === 'single' ? 'rest' : undefined);
 
 export function testScenarios(group: Group): void {
-  it.each(SCENARIOS.filter(({ name }) => (GROUPS[name] ?? 'rest') === group))(
+  it.each(SCENARIOS.filter((scenario) => groupOf(scenario) === group))(
     'the guarantees hold through $name: $about',
     async (scenario) => {
       const { violations } = await runRound(scenario, SEED);

@@ -1,10 +1,12 @@
 /** Every scenario of the bench, in the order they are run. */
 import type { Scenario } from '../bench/scenario.types.js';
 import { badTopic } from './bad_topic.scenario.js';
+import { chunkMoves } from './chunk_moves.scenario.js';
 import { clocks } from './clocks.scenario.js';
 import { crashPoints } from './crash_points.scenario.js';
 import { databaseRestart } from './database_restart.scenario.js';
 import { daylightSaving } from './daylight_saving.scenario.js';
+import { failovers } from './failovers.scenario.js';
 import { targetFlood } from './flood.scenario.js';
 import { fullPool } from './full_pool.scenario.js';
 import { kafkaTrouble } from './kafka.scenario.js';
@@ -45,4 +47,6 @@ export const SCENARIOS: readonly Scenario[] = [
   kafkaPods,
   badTopic,
   redisTrouble,
+  ...failovers,
+  chunkMoves,
 ];

@@ -99,7 +99,7 @@ function judgeHung(world: World, runs: readonly Run[], dead: ReadonlySet<string>
 }
 
 /** Two places per code over all pods, and both are used. */
-function judgePlaces(world: World, lines: readonly LedgerLine[]): void {
+export function judgePlaces(world: World, lines: readonly LedgerLine[]): void {
   const of = new Set<string>();
   let most = 0;
   for (const line of lines) {

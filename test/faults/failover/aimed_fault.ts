@@ -1,0 +1,71 @@
+/** Injects one replica set fault while a pod is paused at a crash point. */
+import type { ReplicaSet } from '../../support/cluster/replica_set.js';
+import type { Server } from '../../support/cluster/server.js';
+import { Breakpoint } from '../bench/breakpoint.js';
+import { machineMs, readLedgers } from '../bench/ledger.js';
+import type { World } from '../bench/world.js';
+import { isHit, stepOf, type Aim } from './aims.js';
+import { reachPoint } from './reach_point.js';
+import { quiesce, startTraffic } from './traffic.js';
+
+export interface FaultContext {
+  readonly world: World;
+  readonly set: ReplicaSet;
+  /** The primary before the fault. */
+  readonly primary: Server;
+}
+
+export interface Fault {
+  readonly name: string;
+  /** Runs before the breakpoint is armed. Must leave no job due. */
+  prepare?(context: FaultContext): Promise<void>;
+  /** Runs while the pod is paused. */
+  begin(context: FaultContext): Promise<unknown> | void;
+  /** Runs under traffic, after the pod has resumed. Restores all members. Throws if the fault had no effect. */
+  finish(context: FaultContext): Promise<unknown>;
+}
+
+const MAX_ATTEMPTS = 3;
+
+/** Counts the fault only if it began at its aim and took effect. Retries if an unrelated job reached the point first. */
+export async function injectAt(world: World, fault: Fault, aim: Aim): Promise<void> {
+  const text = `${fault.name} on ${setFor(world, aim).name} at ${aim.point} of ${aim.target}`;
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++)
+    if (isHit(aim, await inject(world, fault, aim))) return world.fault(text);
+  throw new Error(`${text}: another job reached the point first in ${MAX_ATTEMPTS} attempts`);
+}
+
+/** Returns the targets of the runs that started between arming the breakpoint and the pause. */
+async function inject(world: World, fault: Fault, aim: Aim): Promise<string[]> {
+  await quiesce(world);
+  const set = setFor(world, aim);
+  const context = { world, set, primary: await set.healthy() };
+  await fault.prepare?.(context);
+
+  const breakpoint = new Breakpoint(world.folder, aim.point);
+  const armedAt = machineMs();
+  let pausedAt: number;
+  let cleanUp: () => Promise<unknown>;
+  try {
+    cleanUp = await reachPoint(world, aim, breakpoint);
+    pausedAt = machineMs();
+    if ((await set.primary()) !== context.primary) throw new Error(`unplanned election before ${aim.point}`);
+    await fault.begin(context);
+  } finally {
+    breakpoint.release();
+  }
+
+  startTraffic(world);
+  await fault.finish(context);
+  await set.healthy();
+  await cleanUp();
+  return readLedgers(world.folder).flatMap((line) =>
+    line.what === 'start' && line.at > armedAt && line.at < pausedAt ? line.target : [],
+  );
+}
+
+/** The replica set that stores what the step writes: the partition, or else the job. */
+function setFor({ cluster }: World, { point, target }: Aim): ReplicaSet {
+  const { sets, chunks } = cluster!;
+  return sets[chunks && !['mark', 'release'].includes(stepOf(point)) ? chunks.shardOf(target) : 0]!;
+}

@@ -1,0 +1,58 @@
+/** Faults that leave commands unanswered for a long time. Jobs of both lanes become due meanwhile. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { machineMs, readLedgers } from '../bench/ledger.js';
+import { until } from '../bench/takeover.js';
+import type { World } from '../bench/world.js';
+import type { Fault, FaultContext } from './aimed_fault.js';
+import { enqueue, jobsOf } from './traffic.js';
+
+const LANES = ['fast', 'long'];
+const DUE_IN_MS = 3_000;
+const MAX_RESUME_MS = 5_000;
+/** Longer than the command timeout plus a partition lease. */
+const NO_MAJORITY_MS = 110_000;
+
+const enqueueDelayed = ({ world }: FaultContext): Promise<void> =>
+  enqueue(
+    world,
+    LANES.flatMap((lane) => jobsOf(`${lane}:at_most_once`, 20, { delay_ms: DUE_IN_MS })).map(
+      ({ key: _, ...job }) => job,
+    ),
+  );
+
+/** The primary's sockets stay open. The other members elect a successor after the election timeout. */
+export const freeze: Fault = {
+  name: 'primary freeze',
+  prepare: enqueueDelayed,
+  begin: ({ primary }) => primary.freeze(),
+  async finish({ world, set, primary }) {
+    try {
+      await set.primary();
+      await Promise.all(LANES.map((lane) => expectResumed(world, lane)));
+    } finally {
+      primary.thaw();
+    }
+    await until(async () => (await set.primary()) !== primary);
+  },
+};
+
+async function expectResumed(world: World, lane: string): Promise<void> {
+  const elected = machineMs();
+  const started = (): boolean =>
+    readLedgers(world.folder).some(
+      (line) => line.what === 'start' && line.at > elected && line.target.startsWith(`${lane}:`),
+    );
+  if (!(await until(started, MAX_RESUME_MS)))
+    world.violated('drain', `no job started on the ${lane} lane within ${MAX_RESUME_MS} ms of the election`);
+}
+
+/** With an arbiter the primary stays, and applies writes that it cannot acknowledge. Without one it steps down. */
+export const loseMajority: Fault = {
+  name: 'lost majority',
+  prepare: enqueueDelayed,
+  begin: ({ set, primary }) => Promise.all(set.secondaries(primary).map((member) => member.kill())),
+  async finish({ set, primary }) {
+    await sleep(NO_MAJORITY_MS);
+    await Promise.all(set.secondaries(primary).map((member) => member.start()));
+  },
+};

@@ -1,0 +1,59 @@
+import { CHUNK_TARGETS } from '../bench/job_chunks.js';
+import { PAIR_TARGET, type PlannedRow } from '../bench/pod_settings.js';
+import type { Scenario } from '../bench/scenario.types.js';
+import { until } from '../bench/takeover.js';
+import type { World } from '../bench/world.js';
+import { enqueue, jobsOf } from '../failover/traffic.js';
+import { judgePlaces } from './limits.scenario.js';
+
+const DAY_MS = 86_400_000;
+const MOVE_TIMEOUT_MS = 120_000;
+
+/** A job that holds its dedupe key until all moves are over. */
+const originalOf = (target: string): PlannedRow => ({
+  n: `original ${target}`,
+  target,
+  behaviour: 'ok',
+  delay_ms: DAY_MS,
+  ...(target === PAIR_TARGET && { code: 'pair' }),
+});
+
+export const chunkMoves: Scenario = {
+  name: 'chunk_moves',
+  about: 'busy targets move between two shards; dedupe keys and max_running must hold',
+  topologies: ['sharded'],
+  calm: true,
+  prepare(world) {
+    world.defaults = { limits: true };
+  },
+  async run(world, length) {
+    const originals = CHUNK_TARGETS.map(originalOf);
+    await enqueue(world, originals);
+    for (let round = 0; round < length; round++)
+      for (const target of world.random.shuffle(CHUNK_TARGETS)) await moveUnderTraffic(world, target);
+    for (const { n, target } of originals)
+      await world.jobs.updateOne({ target, dedupe_key: n }, { $set: { next_run_at: new Date() } });
+  },
+  judge: judgePlaces,
+};
+
+async function moveUnderTraffic(world: World, target: string): Promise<void> {
+  const chunks = world.cluster!.chunks!;
+  const before = await chunks.committedMoves();
+  await enqueueBurst(world, target);
+  let over = false;
+  await Promise.all([
+    chunks.move(target).finally(() => (over = true)),
+    until(() => enqueueBurst(world, target).then(() => over), MOVE_TIMEOUT_MS),
+  ]);
+  await enqueueBurst(world, target);
+  if ((await chunks.committedMoves()) === before) throw new Error(`the chunk of ${target} did not move`);
+  world.fault(`${target} moves to shard${chunks.shardOf(target)}`);
+}
+
+/** Includes a duplicate of the original. If the engine stores it, the `phantom` invariant fails. */
+function enqueueBurst(world: World, target: string): Promise<void> {
+  const jobs = jobsOf(target, 4, target === PAIR_TARGET ? { code: 'pair', behaviour: 'slow' } : {});
+  const duplicate = { ...jobs[0]!, n: `duplicate ${jobs[0]!.n}`, duplicate_of: originalOf(target).n };
+  return enqueue(world, [...jobs, duplicate]);
+}

@@ -1,0 +1,3 @@
+import { testScenarios } from './scenario_tests.js';
+
+testScenarios('cluster');
