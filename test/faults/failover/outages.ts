@@ -7,6 +7,7 @@ import type { Fault, FaultContext } from './aimed_fault.js';
 import { enqueue, jobsOf } from './traffic.js';
 
 const LANES = ['fast', 'long'];
+const MAJORITY = { w: 'majority', wtimeout: 30_000 };
 const DUE_IN_MS = 3_000;
 const MAX_RESUME_MS = 5_000;
 /** Longer than the command timeout plus a partition lease. */
@@ -27,8 +28,11 @@ export const freeze: Fault = {
   begin: ({ primary }) => primary.freeze(),
   async finish({ world, set, primary }) {
     try {
-      await set.primary();
-      await Promise.all(LANES.map((lane) => expectResumed(world, lane)));
+      const successor = await set.primary();
+      const elected = machineMs();
+      // The other secondary may sync from the frozen member for 7 s more. No client can commit a write until then.
+      await successor.command({ appendOplogNote: 1, data: { elected: true }, writeConcern: MAJORITY });
+      await Promise.all(LANES.map((lane) => expectResumed(world, lane, elected)));
     } finally {
       primary.thaw();
     }
@@ -36,14 +40,16 @@ export const freeze: Fault = {
   },
 };
 
-async function expectResumed(world: World, lane: string): Promise<void> {
-  const elected = machineMs();
+async function expectResumed(world: World, lane: string, elected: number): Promise<void> {
   const started = (): boolean =>
     readLedgers(world.folder).some(
       (line) => line.what === 'start' && line.at > elected && line.target.startsWith(`${lane}:`),
     );
   if (!(await until(started, MAX_RESUME_MS)))
-    world.violated('drain', `no job started on the ${lane} lane within ${MAX_RESUME_MS} ms of the election`);
+    world.violated(
+      'drain',
+      `no job started on the ${lane} lane within ${MAX_RESUME_MS} ms of the first majority write`,
+    );
 }
 
 /** With an arbiter the primary stays, and applies writes that it cannot acknowledge. Without one it steps down. */

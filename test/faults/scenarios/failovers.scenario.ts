@@ -64,7 +64,7 @@ export const failovers: readonly Scenario[] = [
   }),
   failoverScenario({
     name: 'primary_freeze',
-    about: 'the primary freezes at a crash point; both lanes must resume within 5 s of the election',
+    about: 'the primary freezes at a crash point; both lanes must resume within 5 s of the next majority write',
     // An arbiter leaves no write majority, and behind mongos the engine does not choose the member.
     topologies: ['three'],
     plan: repeat(freeze, 1),
