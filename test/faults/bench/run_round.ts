@@ -22,7 +22,7 @@ const STOP_MS = 20_000;
 /** How long to wait for rows of each kind, which usually come within a second or two. */
 const LOAD_MS = 10_000;
 /** A round with fewer rows proves nothing. */
-const LEAST_ROWS = 20;
+export const LEAST_ROWS = 20;
 /** A round at which the sampler hardly looked proves nothing either. */
 const LEAST_LOOKS_PER_S = 1;
 

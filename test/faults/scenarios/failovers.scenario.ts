@@ -1,6 +1,7 @@
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
 import { deadUnsent } from '../bench/dead_unsent.js';
 import { Deck, type SeededRandom } from '../bench/random.js';
+import { LEAST_ROWS } from '../bench/run_round.js';
 import type { Scenario } from '../bench/scenario.types.js';
 import { injectAt, type Fault } from '../failover/aimed_fault.js';
 import { AFTER_DELETE, allAims, BEFORE_DELETE, planAims, type Aim } from '../failover/aims.js';
@@ -26,6 +27,7 @@ function failoverScenario({ plan, ...scenario }: Omit<Scenario, 'run'> & { plan:
       world.defaults = { patient: true, breakpoints: true, leases: LEASES };
     },
     async run(world, length) {
+      await world.business(LEAST_ROWS); // few transactions commit during a failover
       try {
         for (const [fault, aim] of plan(world.random, length)) await injectAt(world, fault, aim);
         await quiesce(world);
