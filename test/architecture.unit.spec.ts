@@ -165,7 +165,7 @@ const CODE_RULES: CodeRule[] = [
     name: 'rows are deleted only where a run ended well, an admin acted, or an expiry that was switched on is over',
     allowed:
       /^src\/(testing|jobs\/store)\/(testing\.store|outcome\.store|outcome_update|admin_(change|bulk)\.store|long_lane\.store|retention\.store|by_target\.store)\.ts$/,
-    found: /\bjobs\.(delete|findOneAndDelete|drop)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
+    found: /\bjobs\.(delete|findOneAndDelete|drop\b)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
   },
   {
     name: 'only the store writer sets a lock timeout',

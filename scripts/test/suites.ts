@@ -46,6 +46,7 @@ export const QUICK = [
 export const ALONE = [
   'examples/notifications/workers',
   'faults/scenarios',
+  'faults/scenarios_cluster',
   'faults/scenarios_quick',
   'faults/scenarios_redis',
   'jobs/control/control_races',

@@ -86,7 +86,8 @@ it('the boot and doctor warn while the default write concern is w:1', async () =
     const events = new JobsEvents();
     let warned = false;
     events.on((event) => (warned ||= event.type === 'setup_warned' && event.code === 'weak_commits'));
-    await prepareDatabase(connection, resolveJobsOptions({ partitions: 1 }), events).finally(() => connection.close());
+    await prepareDatabase(connection, resolveJobsOptions({ partitions: 1 }), events);
+    await connection.close();
     return [warned, (await doctorFindings(set.uri() + query, db.name)).includes('weak_commits')];
   }
   const setDefault = (w: 1 | 'majority') =>

@@ -97,7 +97,8 @@ it('serves every query of the engine and the admin API with targets on both shar
   await shardAt('p');
   const connection = await createConnection(uri).asPromise();
   const sent: Command[] = [];
-  await runApplication(db, connection, sent).finally(() => connection.close());
+  await runApplication(db, connection, sent);
+  await connection.close();
   expect(sent.length).toBeGreaterThan(500);
 });
 

@@ -4,7 +4,7 @@
  * stands still.
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { isLocked } from '../../src/common/errors.js';
+import { fieldOf } from '../../src/common/errors.js';
 import { LockedRows } from '../../src/jobs/fast_lane/locked_rows.js';
 import { LaneChange } from '../../src/jobs/gates/lane_change.js';
 import type { Job, JobLane } from '../../src/jobs/jobs.types.js';
@@ -49,7 +49,7 @@ function waitedForLocks(pod: TestPod): () => number {
       try {
         return await real(...args);
       } catch (error) {
-        if (isLocked(error)) ms += (args.at(-1) as { maxTimeMS: number }).maxTimeMS;
+        if (fieldOf(error, 'code') === 50) ms += (args.at(-1) as { maxTimeMS: number }).maxTimeMS;
         throw error;
       }
     };

@@ -12,6 +12,7 @@ import { TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targe
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 import { waitFor } from '../../support/wait_for.js';
+import { stubCursor } from '../../support/driver_stubs.js';
 
 const T = 'test:send';
 const db = new TestDatabase();
@@ -95,7 +96,7 @@ describe('a pod that stops with kept outcomes', () => {
     const silent = (...sent: unknown[]): unknown => {
       Object.assign(pod.jobs, { [name]: command });
       meet();
-      if (name === 'find') return { toArray: () => answered.then(() => []) };
+      if (name === 'find') return stubCursor(() => answered.then(() => []));
       return answered.then(() => command(...sent));
     };
     Object.assign(pod.jobs, { [name]: silent });

@@ -3,6 +3,7 @@ import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { stubCursor } from '../../support/driver_stubs.js';
 
 const T = 'test:send';
 
@@ -264,7 +265,7 @@ describe('ownership of partitions', () => {
       const find = stalled.jobs.find.bind(stalled.jobs);
       const late = (...sent: Parameters<typeof find>): object => {
         Object.assign(stalled.jobs, { find });
-        return { toArray: () => stall.pass().then(() => find(...sent).toArray()) };
+        return stubCursor(() => stall.pass().then(() => find(...sent).toArray()));
       };
       Object.assign(stalled.jobs, { find: late });
       clock.advance(30_001);
@@ -352,8 +353,21 @@ describe('ownership of partitions', () => {
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  describe('a pod that takes its own partition again, because no renewal came through for a lease', () => {
-    /** The answer of the next command of this kind is an error; `sent`: it is carried out all the same. */
+  it('a pod keeps an expired lease that no other pod has taken', async () => {
+    const clock = new FakeClock();
+    const pod = await db.pod({ partitions: 1 }, [counting([])], clock);
+    await pod.leases.heartbeat();
+    const term = pod.leases.get(0)!;
+    clock.advance(110_000);
+    expect(pod.leases.mayStart(term, 1)).toBe(false);
+    await pod.leases.heartbeat();
+    expect(pod.leases.mayStart(term, 15_000)).toBe(true);
+    expect(pod.eventsOf('partitions_lost')).toEqual([]);
+  });
+
+  describe('a pod that takes its own partition again, after its term has ended', () => {
+    const endTerm = ({ leases }: TestPod): void => leases.lose(leases.get(0)!);
+
     it('writes the outcome that it kept, before it judges what it sent', async () => {
       const clock = new FakeClock();
       const starts: unknown[] = [];
@@ -363,6 +377,7 @@ describe('ownership of partitions', () => {
       failNext(pod.jobs, 'deleteMany', false);
       await pod.lane.runOnce();
       clock.advance(30_001);
+      endTerm(pod);
       await pod.leases.heartbeat();
       expect(await pod.jobs.find({}).toArray()).toMatchObject([{ status: 'PENDING' }]);
       await pod.sideEffect.enqueue(T, 'next');
@@ -383,6 +398,7 @@ describe('ownership of partitions', () => {
       await gate.inside;
       // The process stood still: its timers have not fired yet, but its lease is over.
       await pod.collections.partitions.updateMany({}, { $set: { lease_until: new Date(clock.now().getTime() - 1) } });
+      endTerm(pod);
       await pod.leases.heartbeat();
       await pod.leases.heartbeat();
       expect(owned(pod)).toBe(0);
@@ -405,6 +421,7 @@ describe('ownership of partitions', () => {
       await pod.lane.runOnce();
       expect(starts).toEqual([]);
       clock.advance(30_001);
+      endTerm(pod);
       await pod.leases.heartbeat();
       await pod.drain();
       await pod.leases.heartbeat();
@@ -421,6 +438,7 @@ describe('ownership of partitions', () => {
       failNext(pod.jobs, 'deleteMany', false);
       await pod.lane.runOnce();
       clock.advance(30_001);
+      endTerm(pod);
       await pod.leases.heartbeat();
       await pod.leases.leave(); // the stop begins: idle partitions go at once
       expect(await pod.collections.partitions.countDocuments({ owner: null })).toBe(0);

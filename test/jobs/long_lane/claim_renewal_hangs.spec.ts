@@ -6,6 +6,7 @@ import type { JobContext } from '../../../src/jobs/jobs.types.js';
 import { renewClaims } from '../../../src/jobs/store/long_lane.store.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { stubCursor } from '../../support/driver_stubs.js';
 
 const MINUTE = 60_000;
 const T = 'test:work';
@@ -67,7 +68,7 @@ describe('claims while a command hangs', () => {
             done(await (method === 'find' ? (real(...args) as mongo.FindCursor).toArray() : real(...args)));
         });
         resolve();
-        return method === 'find' ? { toArray: () => hung } : hung;
+        return method === 'find' ? stubCursor(() => hung) : hung;
       };
     });
     const late = async (): Promise<void> => {
@@ -208,7 +209,10 @@ describe('claims while a command hangs', () => {
     const run = await running();
     const row = (await run.pod.jobs.findOne())!;
     const far = new Date(run.clock.now().getTime() + 60 * MINUTE);
-    expect(await renewClaims(run.pod.collections, [{ ...row, claim_token: 'another' }], far)).toBe(0);
+    expect(await renewClaims(run.pod.collections, [{ ...row, claim_token: 'another' }], far)).toEqual({
+      matched: 0,
+      locked: [],
+    });
     expect((await run.pod.jobs.findOne())!.lease_until).toEqual(row.lease_until);
     await end(run);
   });

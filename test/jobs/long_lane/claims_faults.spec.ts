@@ -6,6 +6,7 @@ import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { stubCursor, withoutSession } from '../../support/driver_stubs.js';
 
 const T = 'test:work';
 const ALONE = 'test:alone';
@@ -81,7 +82,7 @@ describe('claims of the long lane', () => {
     let carryOut = (): Promise<unknown> => Promise.resolve();
     a.jobs.updateMany = (...args) => {
       a.jobs.updateMany = updateMany;
-      carryOut = () => updateMany(...args);
+      carryOut = () => updateMany(...withoutSession(args));
       return Promise.reject(new Error('lost'));
     };
     return () => carryOut();
@@ -135,7 +136,7 @@ describe('claims of the long lane', () => {
     expect(await looks()).toBe(idle + 1);
     expect(await looks()).toBe(idle);
     clock.advance(29_000);
-    expect(await looks()).toBe(idle + 1); // the last
+    expect(await looks()).toBe(idle + 5); // the last, after four reads that wait for the majority
     clock.advance(1_000);
     expect(await looks()).toBe(idle);
   });
@@ -230,7 +231,7 @@ describe('claims of the long lane', () => {
         jobs[method] = real;
         if (method === 'find') {
           resolve();
-          return { toArray: () => new Promise(() => undefined) };
+          return stubCursor(() => new Promise(() => undefined));
         }
         return Promise.resolve(real(...args)).then(() => {
           resolve();

@@ -12,6 +12,7 @@ import { namesOnRows } from '../../../src/jobs/store/names.store.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { stubCursor } from '../../support/driver_stubs.js';
 
 const db = new TestDatabase();
 let clock: FakeClock;
@@ -314,7 +315,7 @@ describe('a database that is away', () => {
 
   it('is noticed when it never answers, and does not hold up the shutdown', async () => {
     const pod = await podOf();
-    pod.collections.jobs.aggregate = (() => ({ toArray: () => new Promise(() => undefined) })) as never;
+    pod.collections.jobs.aggregate = (() => stubCursor(() => new Promise(() => undefined))) as never;
     const round = healthOf(pod).runOnce();
     await clock.armed(TICK);
     clock.advance(TICK);

@@ -38,6 +38,7 @@ import { toRecord } from '../../../src/kafka/kafka.message.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { WakeUp } from '../../../src/jobs/wake_up/wake_up.service.js';
 import { TestDatabase, TestPod } from '../../support/pod.js';
+import { stubCursor } from '../../support/driver_stubs.js';
 
 const db = new TestDatabase();
 let clock: FakeClock;
@@ -340,7 +341,7 @@ describe('the metrics page', () => {
     expect(text).toContain('sidelane_backlog_read_age_seconds 60');
     expect(text).toContain('sidelane_backlog{state="DEAD"} 0');
     let asked = 0;
-    jobs.aggregate = (() => ({ toArray: () => new Promise(() => void asked++) })) as never;
+    jobs.aggregate = (() => stubCursor(() => new Promise(() => void asked++))) as never;
     clock.advance(60_000);
     const hanging = scrape();
     await clock.armed(2_000);

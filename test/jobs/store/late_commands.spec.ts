@@ -8,6 +8,7 @@ import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.regist
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { withoutSession } from '../../support/driver_stubs.js';
 
 const database = new TestDatabase();
 afterEach(() => database.reset());
@@ -189,7 +190,7 @@ describe('a mark of the fast lane', () => {
     const sent = new Promise<void>((resolve) => {
       partitions.updateOne = async (...args: Parameters<JobsCollections['partitions']['updateOne']>) => {
         partitions.updateOne = updateOne;
-        late = () => updateOne(...args);
+        late = () => updateOne(...withoutSession(args));
         if (fate === 'written') await late();
         resolve();
         throw new Error('the connection is gone');
