@@ -261,6 +261,7 @@ describe('ownership of partitions', () => {
       await first.drain();
       const stalled = whose === 'another pod' ? await owner() : first;
       if (stalled !== first) await first.die();
+      else first.leases.lose(first.leases.get(0)!);
       const stall = new Gate();
       const find = stalled.jobs.find.bind(stalled.jobs);
       const late = (...sent: Parameters<typeof find>): object => {

@@ -1,5 +1,6 @@
 /** `ctx.complete` while the database is away: the handler has done its work, and only the engine's write is missing. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
+import { markDatabaseFailure } from '../../../src/common/error_origin.js';
 import { CommitUnknownError } from '../../../src/common/errors.js';
 import type { Job, JobContext } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
@@ -24,9 +25,9 @@ function breakTransactions(
   const own = collections.inTransaction;
   const broken: InTransaction = async (work) => {
     const meets = fault();
-    if (meets && !meets.after) throw meets.error;
+    if (meets && !meets.after) throw markDatabaseFailure(meets.error);
     const result = await own(work);
-    if (meets) throw meets.error;
+    if (meets) throw markDatabaseFailure(meets.error);
     return result;
   };
   Object.assign(collections, { inTransaction: broken });
