@@ -169,7 +169,7 @@ const CODE_RULES: CodeRule[] = [
   },
   {
     name: 'only the store writer sets a lock timeout',
-    allowed: /\/(store_writer|majority_check\.store)\.ts$/,
+    allowed: /\/(store_writer|read_retry|majority_check\.store)\.ts$/,
     found: /\bmaxTimeMS:/,
   },
   { name: 'only stores call the store writer', allowed: /(\.store|\/engine_database)\.ts$/, found: /\bwriter\.write/ },

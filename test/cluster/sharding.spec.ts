@@ -120,6 +120,14 @@ it('runs one job at a time of an exclusive code that targets on two shards share
   expect(seen).toEqual({ running: 0, most: 1, runs: 10 });
 });
 
+it('resends a read that a shard does not answer, as after a frozen primary was replaced', async () => {
+  const pod = await boot();
+  const hang = { failCommands: ['find'], namespace: `${db.name}.jobs`, failInternalCommands: true };
+  const { members } = cluster.shards[0]!;
+  await members[0]!.failPoint('failCommand', { times: 1 }, { ...hang, blockConnection: true, blockTimeMS: 20_000 });
+  expect(await pod.commandsOf(() => pod.jobs.find({}).toArray())).toEqual(['find', 'find']);
+});
+
 it('runs both lanes while the majority of a shard lags', async () => {
   await shardAt('a');
   const sent: string[] = [];

@@ -16,6 +16,10 @@ export class CausalClock {
   private clusterTime: mongo.ClusterTime | undefined;
   private operationTime: mongo.Timestamp | undefined;
 
+  copy(): CausalClock {
+    return Object.assign(new CausalClock(), this);
+  }
+
   /** Orders the session's writes and snapshots after everything observed, also on another shard or router. */
   beforeWrite(session: ClientSession): void {
     if (this.clusterTime) session.advanceClusterTime(this.clusterTime);

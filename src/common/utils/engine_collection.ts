@@ -5,12 +5,15 @@
 import type { ClientSession, mongo } from 'mongoose';
 import type { CausalClock } from './causal_clock.js';
 import type { Command, CommandRunner } from './command_runner.js';
+import { retryRead } from './read_retry.js';
 import { isDuplicateKey } from './write_errors.js';
 
 export interface CommandContext {
   readonly client: mongo.MongoClient;
   readonly runner: CommandRunner;
   readonly clock: CausalClock;
+  /** See read_retry.ts. The cursors of such a collection offer only `toArray`. */
+  retriesReads?(): boolean;
 }
 
 /** Building an index may take long, and only a boot waits for it. */
@@ -49,14 +52,32 @@ export function engineCollection<Doc extends mongo.Document>(
     const [kind, optionsAt] = known;
     const options = args[optionsAt] as { session?: ClientSession } | undefined;
     const abort = new AbortController();
-    const send = (session: ClientSession): unknown => {
-      args[optionsAt] = { ...options, session, signal: abort.signal };
+    const send = (session: ClientSession, more?: object): unknown => {
+      args[optionsAt] = { ...options, ...more, session, signal: abort.signal };
       return call(args);
     };
     const session = options?.session;
-    const result = session ? send(session) : inCausalSession(context, kind === 'read', send);
+    let result: unknown;
+    if (session) result = send(session);
+    else if (kind === 'read' && context.retriesReads?.()) result = readWithRetry(context, method, send);
+    else result = inCausalSession(context, kind === 'read', send);
     return withTimeout(runner, { name, abort, session, leaveToDriver: kind === 'insert' && !session }, result);
   });
+}
+
+function readWithRetry(
+  context: CommandContext,
+  method: PropertyKey,
+  send: (session: ClientSession, more?: object) => unknown,
+): unknown {
+  // Every attempt waits for the same time. A lagging majority would never catch up with a time that moves.
+  const fixed = { ...context, clock: context.clock.copy() };
+  const read = (): Promise<unknown> =>
+    retryRead(async (timeout) => {
+      const result = inCausalSession(fixed, true, (session) => send(session, timeout));
+      return isCursor(result) ? result.toArray() : result;
+    });
+  return method === 'find' || method === 'aggregate' ? { toArray: read } : read();
 }
 
 function inCausalSession(

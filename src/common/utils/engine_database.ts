@@ -67,7 +67,9 @@ export async function engineDatabase(
   const client = ownClient ?? hostClient;
   const db = ownClient?.db(hostDb.databaseName) ?? hostDb;
   const runner = new CommandRunner(timeout_ms, PrimaryWatch.of(client));
-  const context = { client, runner, clock: deployment.clock };
+  // Only the lanes' reads: they are all short, while an admin query may be slow.
+  const retriesReads = (): boolean => ownClient !== undefined && deployment.behindRouter;
+  const context = { client, runner, clock: deployment.clock, retriesReads };
   const collection = <Doc extends mongo.Document>(name: string): mongo.Collection<Doc> =>
     engineCollection(db.collection<Doc>(prefix + name, MAJORITY), context);
   const isBehindRouter = (): boolean => deployment.behindRouter;

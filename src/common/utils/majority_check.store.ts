@@ -6,6 +6,7 @@ import mongoose, { type ClientSession, type mongo } from 'mongoose';
 import { answerTimers } from '../ports/clock.js';
 import { LATE, unlessLate } from './deadline.js';
 import type { CommandContext } from './engine_collection.js';
+import { retryRead } from './read_retry.js';
 
 export const MAJORITY_TIMEOUT_MS = 5_000;
 
@@ -40,7 +41,7 @@ export class MajorityCheck {
     return Promise.all(
       this.collections.map((collection) =>
         this.context.client.withSession({ causalConsistency: true }, async (session) => {
-          await readNothing(collection, { session, ...LATEST });
+          await retryRead((timeout) => readNothing(collection, { session, ...LATEST, ...timeout }));
           return work(collection, session);
         }),
       ),
