@@ -4,6 +4,8 @@ import { answerTimers } from '../ports/clock.js';
 
 /** A primary that stepped down in order answers its pending commands within this time. */
 const STEP_DOWN_MS = 500;
+/** If the driver noticed the loss of the primary, it retries commands on the new one within this time. */
+const DRIVER_RETRY_MS = 3_000;
 
 const watches = new WeakMap<mongo.MongoClient, PrimaryWatch>();
 
@@ -11,17 +13,24 @@ export class PrimaryWatch {
   /** How often the client has lost a primary or a router. */
   interruptions = 0;
   /**
-   * One callback per pending command, called if another member takes over while the client still believes in the old
-   * primary. The old one is then frozen or cut off, and the driver would wait for it for 30 to 40 seconds.
+   * One callback per pending command, called if the command is still pending after another member has replaced its primary.
+   * The driver waits 30 to 40 seconds for a frozen primary, and can lose a command for good when a primary crashes.
    */
   readonly onReplaced = new Set<() => void>();
+  private lost: { readonly address: string; readonly pending: readonly (() => void)[] } | undefined;
 
   private constructor(client: mongo.MongoClient) {
     client.on('topologyDescriptionChanged', ({ previousDescription, newDescription }) => {
       const writable = writableServers(newDescription);
-      if (writableServers(previousDescription).every((address) => writable.includes(address))) return;
-      this.interruptions++;
-      if (newDescription.type === 'ReplicaSetWithPrimary') this.replaced();
+      const address = writableServers(previousDescription).find((before) => !writable.includes(before));
+      if (address) {
+        this.interruptions++;
+        this.lost = { address, pending: [...this.onReplaced] };
+      }
+      if (!this.lost || newDescription.type !== 'ReplicaSetWithPrimary') return;
+      if (!writable.includes(this.lost.address))
+        this.abandon(this.lost.pending, address ? STEP_DOWN_MS : DRIVER_RETRY_MS);
+      this.lost = undefined;
     });
   }
 
@@ -32,9 +41,8 @@ export class PrimaryWatch {
     return watch;
   }
 
-  private replaced(): void {
-    const pending = [...this.onReplaced];
-    answerTimers.after(STEP_DOWN_MS, () => {
+  private abandon(pending: readonly (() => void)[], after_ms: number): void {
+    answerTimers.after(after_ms, () => {
       for (const callback of pending) if (this.onReplaced.has(callback)) callback();
     });
   }
