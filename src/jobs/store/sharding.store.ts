@@ -51,7 +51,8 @@ async function readShardKey(
 async function inferShardKey(collection: mongo.Collection): Promise<ShardKey | undefined> {
   const indexes = await readIndexes(collection);
   if (indexes.length === 0) return undefined;
-  const plan = await collection.find({}).explain('queryPlanner');
+  // MongoDB 6.0 cannot explain a majority read.
+  const plan = await collection.find({}, { readConcern: { level: 'local' } }).explain('queryPlanner');
   if (!JSON.stringify(plan['queryPlanner']).includes('"SHARDING_FILTER"')) return undefined;
   const has = ({ key }: IndexSpec): boolean => indexes.some((index) => index['unique'] && sameKey(index['key'], key));
   return SHARDED_JOB_INDEXES.filter(({ unique }) => unique).every(has) ? SHARD_KEY : 'unknown';
