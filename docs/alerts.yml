@@ -118,6 +118,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot ask the database'
 
+      - alert: SidelaneNoMajority
+        expr: max(sidelane_health_problems{problem="no_majority"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'No majority of MongoDB members acknowledges writes'
+
       - alert: SidelaneOutcomesKept
         expr: sum by (target) (increase(sidelane_outcomes_kept_total[10m])) > 0
         for: 5m
