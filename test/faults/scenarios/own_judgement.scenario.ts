@@ -5,7 +5,7 @@ import type { MongoNetwork } from '../bench/mongo_proxy.js';
 import type { PodProcess } from '../bench/pod_process.js';
 import { FAST_TARGETS, isAtMostOnce, LEASE_MS, LONG_TARGETS } from '../bench/pod_settings.js';
 import type { Scenario } from '../bench/scenario.types.js';
-import { expectTakeover, termsOf, until } from '../bench/takeover.js';
+import { termsOf, until } from '../bench/takeover.js';
 import type { World } from '../bench/world.js';
 
 const ONCE = FAST_TARGETS.filter(isAtMostOnce);
@@ -37,12 +37,12 @@ async function cut(world: World, pod: PodProcess): Promise<string[]> {
   return left.map(nameOf).filter((n) => ok.has(n));
 }
 
-/** A pod that gets its own partitions back knows more of their rows than the marks say. */
+/** A pod renews expired leases that no other pod has taken, so none of the jobs that it delivered may become DEAD. */
 export const ownJudgement: Scenario = {
   name: 'own_judgement',
   pods: 1,
   about:
-    'the only pod is cut from the database past its lease with outcomes in memory, and takes its own partitions again',
+    'the only pod is cut from the database past its lease with outcomes in memory, and writes them when it is back',
   prepare(world) {
     world.defaults = { handler_ms: 400, targets: [...ONCE, ...ONCE, ...FAST_TARGETS, ...LONG_TARGETS] };
   },
@@ -52,11 +52,10 @@ export const ownJudgement: Scenario = {
     let found = 0;
     // What was just written when the cut came proves nothing.
     for (let tries = 0; found < length && tries < length + MORE_TRIES; tries++) {
-      const terms = await termsOf(world, pod);
+      await termsOf(world, pod);
       const delivered = await cut(world, pod);
       if (delivered.length > 0) found++;
       pod.proxy.become('pass');
-      await expectTakeover(world, pod, terms);
       const rows = { 'payload.n': { $in: delivered } };
       await until(async () => (await world.jobs.countDocuments({ ...rows, status: 'PENDING' })) === 0);
       for (const row of await world.jobs.find(rows).toArray())
