@@ -48,7 +48,7 @@ export async function expectKept(world: World, pod: PodProcess, terms: readonly 
   if (lost > 0) world.violated('owner', `${pod.name} lost ${lost} leases though nothing was done to it`);
 }
 
-/** Notes a violation unless these terms have ended, as they must after a fault that was longer than the lease. */
+/** Waits until other pods have taken over these terms. A pod that returns before then renews its expired leases. */
 export async function expectTakeover(world: World, pod: PodProcess, terms: readonly string[]): Promise<void> {
   const partitions = world.connection.collection('job_partitions');
   const over = async (): Promise<boolean> =>

@@ -35,15 +35,16 @@ async function harm(world: World, kind: (typeof HARMS)[number]): Promise<void> {
     pod.kill();
     world.fault(`after ${before} ms pod ${index} is killed, and another one starts`);
     await world.boot(1);
+    await expectTakeover(world, pod, terms);
   } else {
     if (kind === 'freeze') pod.freeze();
     else pod.proxy.become(network);
     await world.wait(ms);
+    await expectTakeover(world, pod, terms);
     if (kind === 'freeze') pod.resume();
     else pod.proxy.become('pass');
     world.fault(`after ${before} ms pod ${index}: ${kind === 'cut' ? network : kind} for ${ms} ms`);
   }
-  await expectTakeover(world, pod, terms);
 }
 
 async function loseReplies(world: World): Promise<void> {

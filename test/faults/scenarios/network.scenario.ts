@@ -25,9 +25,9 @@ export const cutPod: Scenario = {
       const terms = past ? await termsOf(world, pod) : undefined;
       pod.proxy.become(network);
       const ms = await world.wait(past ? LEASE_MS + 600 : 500, LEASE_MS + 1_500);
+      if (terms) await expectTakeover(world, pod, terms);
       pod.proxy.become('pass');
       world.fault(`after ${before} ms pod ${index}: ${network} for ${ms} ms`);
-      if (terms) await expectTakeover(world, pod, terms);
     }
     await world.wait(300);
   },

@@ -34,9 +34,9 @@ export const frozenPod: Scenario = {
       await until(() => runsOnLongLane(world, pod));
       pod.freeze();
       const ms = await world.wait(LEASE_MS + 400, LEASE_MS + (round % 2 === 0 ? 1_200 : LEASE_MS));
+      await expectTakeover(world, pod, terms);
       pod.resume();
       world.fault(`after ${before} ms pod ${index} stands still for ${ms} ms`);
-      await expectTakeover(world, pod, terms);
     }
     await world.wait(500);
   },
@@ -54,8 +54,8 @@ export const blockedLoop: Scenario = {
     for (let round = 0; round < length; round++) {
       // At least one of each three outlives the lease.
       const blocks = [
-        LEASE_MS + 1_000,
-        ...Array.from({ length: 2 }, () => world.random.pick([600, 1_500, LEASE_MS + 1_000])),
+        LEASE_MS + 2_000,
+        ...Array.from({ length: 2 }, () => world.random.pick([600, 1_500, LEASE_MS + 2_000])),
       ];
       for (const ms of world.random.shuffle(blocks)) {
         const before = await world.wait(200, 1_000);
