@@ -18,7 +18,7 @@ export {
   Tx,
   type ForeignTx,
   type InTransactionOptions,
-} from './common/utils/transaction.js';
+} from './common/transactions/transaction.js';
 export { JobsModule } from './jobs/jobs.module.js';
 export { endOnSignals } from './jobs/pod/end_on_signals.js';
 export { JOBS_DEFAULTS, type JobsConfig, type JobsModuleOptions, type WorkersMode } from './jobs/jobs.options.js';
@@ -32,7 +32,7 @@ export {
 export * from './jobs/jobs.types.js';
 export type { EnqueueOptions } from './jobs/enqueue/enqueue_row.js';
 export { SideEffectService, type EnqueueItem, type EnqueueResult } from './jobs/enqueue/side_effect.service.js';
-export type { TxArgument } from './common/utils/callers_transaction.js';
+export type { TxArgument } from './common/transactions/callers_transaction.js';
 export { JobControl } from './jobs/control/job_control.service.js';
 export type { FoundJob, JobCount, JobPage, JobState } from './jobs/control/job_lists.service.js';
 export { JobTargetsRegistry } from './jobs/targets/job_targets.registry.js';

@@ -72,7 +72,7 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
     'jobs/enqueue',
     'jobs/observability',
     'jobs/pod/engine_loops.ts',
-    'jobs/admin/admin_audit.service.ts',
+    'admin/services/audit.service.ts',
     'jobs/policy/failure_text.ts',
     'jobs/pod/retention.worker.ts',
     'jobs/jobs.module.ts',
@@ -80,7 +80,7 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
   ],
   compat: ['jobs', 'kafka', 'schedules', 'entries/admin.ts'],
   testing: ['jobs', 'schedules'],
-  console: ['jobs/options_check.ts', 'jobs/policy/runbook.ts'],
+  console: ['common/setup/options_check.ts', 'jobs/policy/runbook.ts'],
   // Runs in a browser: of the rest of the house it knows nothing but the admin API's answers.
   'console/app': [],
   migrations: [...WORDS, 'jobs/policy', 'jobs/store', 'schedules/schedules.schema.ts'],
@@ -192,7 +192,7 @@ describe('the sources', () => {
       imports.filter((name) => /^src\/.*\.tsx?$/.test(name) && !paths.has(name)).map((name) => `${path} -> ${name}`),
     );
     expect(lost).toEqual([]);
-    expect(sources.find(({ path }) => path === 'src/common/utils/transaction.ts')?.imports).toEqual(
+    expect(sources.find(({ path }) => path === 'src/common/transactions/transaction.ts')?.imports).toEqual(
       expect.arrayContaining(['node:async_hooks', 'mongoose', 'src/common/errors.ts']),
     );
   });

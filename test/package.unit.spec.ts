@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { needPackages } from '../src/common/utils/packages.js';
+import { needPackages } from '../src/common/setup/optional_peers.js';
 
 const CHECKOUT = fileURLToPath(new URL('..', import.meta.url));
 const read = (path: string): string => readFileSync(join(CHECKOUT, path), 'utf8');

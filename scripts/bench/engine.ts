@@ -9,7 +9,7 @@ import { ModuleRef, NestFactory } from '@nestjs/core';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
 import type { Connection } from 'mongoose';
 import { CLOCK, type Clock } from '../../src/common/ports/clock.js';
-import { RunLoop } from '../../src/common/run_loop.js';
+import { RunLoop } from '../../src/common/async/run_loop.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
 import { JobsModule } from '../../src/jobs/jobs.module.js';
 import { JOBS_CONFIG, type JobsConfig, type JobsModuleOptions } from '../../src/jobs/jobs.options.js';

@@ -19,7 +19,7 @@ import {
 import { claimEach, findPlaceHolders, letClaimsEnd } from '../../src/jobs/store/long_lane.store.js';
 import { freeRateTickets } from '../../src/jobs/store/rate_limit.store.js';
 import { trimDead } from '../../src/jobs/store/retention.store.js';
-import { readMarks } from '../../src/jobs/store/pulse.store.js';
+import { readMarks } from '../../src/admin/store/change_feed.store.js';
 import { podsWith, SCHEDULES_COLLECTIONS } from '../../src/schedules/schedules.store.js';
 import { SchedulesTick } from '../../src/schedules/schedules_tick.js';
 import { AdminApp } from '../../test/support/admin_app.js';

@@ -1,6 +1,6 @@
 // Reads the command line of the fault bench. Pure.
-import type { Scenario } from '../../test/faults/bench/scenario.types.js';
-import { TOPOLOGIES, topologiesOf, type Topology } from '../../test/faults/bench/topology.js';
+import type { Scenario } from '../../test/faults/harness/scenario.types.js';
+import { TOPOLOGIES, topologiesOf, type Topology } from '../../test/faults/harness/topology.js';
 
 export const USAGE =
   'usage: npm run faults -- <scenario…> | all [--seed N] [--rounds N] [--length N] [--parallel N] [--into FILE] [--markdown | --json]\n' +

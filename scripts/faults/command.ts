@@ -1,7 +1,7 @@
 // Carries out `npm run faults`: chooses the rounds, reports them and decides on the exit code. The caller passes in
 // what runs a round, starts services and prints, so that tests need none of that.
-import type { RoundReport, Scenario } from '../../test/faults/bench/scenario.types.js';
-import { topologiesOf, type Topology } from '../../test/faults/bench/topology.js';
+import type { RoundReport, Scenario } from '../../test/faults/harness/scenario.types.js';
+import { topologiesOf, type Topology } from '../../test/faults/harness/topology.js';
 import { parseArguments, USAGE, type Wish } from './arguments.js';
 import { asTable, asText } from './report.js';
 import { RoundsFile, type RoundKey } from './rounds_file.js';

@@ -5,7 +5,7 @@
 // `npm run faults -- large` runs the race and model suites at their large sizes instead.
 import { cpus, totalmem } from 'node:os';
 import { codeUnderTest } from '../../test/support/program.js';
-import { runRound } from '../../test/faults/bench/run_round.js';
+import { runRound } from '../../test/faults/harness/run_round.js';
 import { SCENARIOS } from '../../test/faults/scenarios/index.js';
 import { asEnvironment, up } from '../services/services.js';
 import { runSuites } from '../test/run.js';

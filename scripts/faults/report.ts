@@ -1,5 +1,5 @@
 // Formats the reports of the fault bench: a line per round, and a table of many. Pure.
-import type { RoundReport } from '../../test/faults/bench/scenario.types.js';
+import type { RoundReport } from '../../test/faults/harness/scenario.types.js';
 
 export function asText({ scenario, seed, violations, schedule: _, ...figures }: RoundReport): string {
   const parts = Object.entries(figures).map(([name, value]) => `${name.replaceAll('_', ' ')} ${value}`);

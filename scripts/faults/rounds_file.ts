@@ -1,7 +1,7 @@
 // Keeps the reports of rounds in a file, one JSON object per line, so that a run of hours can be interrupted and
 // continued. Rounds of other code stay in the file but do not count: they say nothing about this code.
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
-import type { RoundReport } from '../../test/faults/bench/scenario.types.js';
+import type { RoundReport } from '../../test/faults/harness/scenario.types.js';
 
 export type RoundKey = Pick<RoundReport, 'scenario' | 'seed' | 'length' | 'topology'>;
 

@@ -6,7 +6,7 @@ import type { Requirement } from './requirements.js';
 /** `npm test` runs these and all unit tests: at least one suite of every kind. */
 export const QUICK = [
   // Engine
-  'common/transaction',
+  'common/transactions/transaction',
   'jobs/enqueue/enqueue',
   'jobs/enqueue/enqueue_ends',
   'jobs/fast_lane/ownership',
@@ -22,10 +22,10 @@ export const QUICK = [
   'faults/scenarios_quick',
   'jobs/pod/stop_on_signals',
   // Interfaces
-  'jobs/admin/admin_jobs',
-  'jobs/admin/admin_security',
+  'admin/jobs',
+  'admin/security',
   'schedules/data_schedules',
-  'schedules/schedules_admin',
+  'admin/schedules',
   'cli/doctor',
   'testing/test_jobs',
   'examples/delivery_order',
@@ -69,7 +69,7 @@ export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
   kcat: ['services/kafka_broker'],
   Redis: [
     'bench/bench_quick',
-    'common/redis_link',
+    'common/redis/redis_link',
     'faults/scenarios_redis',
     'jobs/lossy/lossy',
     'jobs/lossy/lossy_faults',

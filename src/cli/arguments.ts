@@ -8,8 +8,8 @@ export const USAGE = `usage: npx sidelane <command> [options]
            Exit code: 0 all is well, 1 there is something to do, 2 it could not look.
   migrate  migrates the database to the format of this release (docs/upgrading.md).
            --dry-run lists the pending steps and writes nothing.
-  shard    shards the jobs collection by target (docs/scaling.md). Stop all pods first.
-  adopt    takes over the database of the jobs system before Sidelane (docs/moving-in.md).
+  shard    shards the jobs collection by target (docs/deployment.md). Stop all pods first.
+  adopt    takes over the database of the jobs system before Sidelane (docs/from-legacy-engine.md).
            Shows what it would change; --write changes it.
 
   jobs, targets, schedules

@@ -5,7 +5,7 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { createRequire } from 'node:module';
 import type * as AdminEntry from '../entries/admin.js';
-import type { JobsAdminModuleOptions } from '../jobs/jobs_admin.options.js';
+import type { JobsAdminModuleOptions } from '../admin/jobs_admin.options.js';
 import type * as LegacyAdmin from './admin/module_parts.js';
 
 /** Works in the built package only. A bundler would follow a plain `require`, and fail on peers that are not installed. */

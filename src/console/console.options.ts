@@ -1,6 +1,6 @@
 /** Options of `ConsoleModule.forRoot()`. All but `path` stand in the page, which is served to anybody: no secrets. */
 import { BootError } from '../common/errors.js';
-import { checkOptions, type Rules } from '../jobs/options_check.js';
+import { checkOptions, type Rules } from '../common/setup/options_check.js';
 
 export interface ConsoleConfig {
   /** Where the page stands, behind the host's global prefix. */

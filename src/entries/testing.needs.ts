@@ -1,3 +1,3 @@
-import { needPackages } from '../common/utils/packages.js';
+import { needPackages } from '../common/setup/optional_peers.js';
 
 needPackages('sidelane/testing', ['@nestjs/testing']);

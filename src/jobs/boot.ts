@@ -8,10 +8,10 @@
 import type { Connection, mongo } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { DatabaseClock, type Clock } from '../common/ports/clock.js';
-import { untilThere } from '../common/utils/database_away.js';
-import { ownClient } from '../common/utils/own_client.js';
-import { refuseTaken } from '../common/utils/own_collections.store.js';
-import { watchTransactions } from '../common/utils/host_transactions.js';
+import { untilThere } from '../common/mongo/unavailable.js';
+import { ownClient } from '../common/mongo/engine_client.js';
+import { refuseTaken } from '../common/mongo/collection_conflicts.store.js';
+import { watchTransactions } from '../common/transactions/host_transactions.js';
 import { openMigrationDatabase } from '../migrations/format.store.js';
 import { Migrator } from '../migrations/migrator.js';
 import type { JobsEvent, JobsEvents } from './jobs.events.js';

@@ -1,6 +1,6 @@
 /**
  * What happens in the engine, as typed events for onlookers: logs, metrics, tests and hosts. Nothing in the engine
- * waits for a listener or depends on one; parts of the engine that steer each other use common/utils/signal.ts.
+ * waits for a listener or depends on one; parts of the engine that steer each other use common/async/signal.ts.
  */
 import { Injectable } from '@nestjs/common';
 import { say } from '../common/host_log.js';

@@ -9,7 +9,7 @@ import {
   type DeprecatedDefaults,
   type DeprecatedLongLaneOptions,
 } from '../compat/options.js';
-import { checkOptions, type Rules } from './options_check.js';
+import { checkOptions, type Rules } from '../common/setup/options_check.js';
 
 /** `on`: loops run. `off`: this pod only enqueues. `manual`: nothing runs until `runOnce()` is called (tests). */
 export type WorkersMode = 'on' | 'off' | 'manual';

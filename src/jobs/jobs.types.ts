@@ -1,4 +1,4 @@
-import type { Tx } from '../common/utils/transaction.js';
+import type { Tx } from '../common/transactions/transaction.js';
 
 /** The words that rows, handlers and callers share. */
 

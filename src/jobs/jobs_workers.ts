@@ -7,7 +7,7 @@ import { Inject, Injectable, Module, type OnApplicationBootstrap, type OnModuleD
 import { ModulesContainer } from '@nestjs/core';
 import { BootError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { within } from '../common/utils/within.js';
+import { within } from '../common/async/within.js';
 import { FastLaneWorker } from './fast_lane/fast_lane.worker.js';
 import { Heartbeat } from './fast_lane/heartbeat.js';
 import { LaneChange } from './gates/lane_change.js';

@@ -4,7 +4,7 @@
  */
 import { kafkajs, type Producer, type RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
-import { unlessLate } from '../common/utils/deadline.js';
+import { unlessLate } from '../common/async/timeout.js';
 import { clientAccess } from './access.js';
 import { withDeadline } from './deadline.js';
 import {

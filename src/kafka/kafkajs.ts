@@ -2,7 +2,7 @@
  * kafkajs, an optional peer, loaded on first use. The root entry exports the Kafka classes, so their code and their type
  * declarations must load where the package is not installed.
  */
-import { loadPackage } from '../common/utils/packages.js';
+import { loadPackage } from '../common/setup/optional_peers.js';
 /** @ts-ignore Without the package these types become `any`. Only a doc comment is kept in the declaration file. */
 import type * as KafkaJS from 'kafkajs';
 

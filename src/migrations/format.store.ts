@@ -1,7 +1,7 @@
 /** Reads and writes the format of the database, and reads the formats of its pods. */
 import type { Connection } from 'mongoose';
-import { engineDatabase } from '../common/utils/engine_database.js';
-import { readIndexes } from '../common/utils/indexes.js';
+import { engineDatabase } from '../common/mongo/engine_database.js';
+import { readIndexes } from '../common/mongo/indexes.js';
 import type { JobsConfig } from '../jobs/jobs.options.js';
 import { openHostCollections } from '../jobs/store/collections.js';
 import type { MetaDoc } from '../jobs/store/jobs.schema.js';

@@ -1,7 +1,7 @@
 /** The steps from format 1 (release 3b865df) to format 2 (release 1025ff6). */
 import { fieldOf } from '../common/errors.js';
-import { createIndexes } from '../common/utils/indexes.js';
-import { findStranger } from '../common/utils/own_collections.store.js';
+import { createIndexes } from '../common/mongo/indexes.js';
+import { findStranger } from '../common/mongo/collection_conflicts.store.js';
 import { SCHEDULE_INDEXES } from '../schedules/schedules.schema.js';
 import { reconstructDeath, type DeadJob } from './death_cause.js';
 import type { MigrationDatabase, MigrationStep, StepAction } from './migration.types.js';

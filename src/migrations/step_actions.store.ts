@@ -1,8 +1,8 @@
 /** Building blocks for migration steps. Each one is idempotent and safe to run from several pods at once. */
 import type { mongo } from 'mongoose';
 import { fieldOf } from '../common/errors.js';
-import { readIndexes } from '../common/utils/indexes.js';
-import { oneBatch } from '../common/utils/one_batch.js';
+import { readIndexes } from '../common/mongo/indexes.js';
+import { oneBatch } from '../common/mongo/one_batch.js';
 import { MAX_COUNT, type MigrationDatabase, type StepAction } from './migration.types.js';
 
 export const BATCH_SIZE = 500;

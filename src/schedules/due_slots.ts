@@ -10,7 +10,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { fieldOf, InvalidInputError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { crashPoint } from '../common/ports/crash_points.js';
-import { comesOfDatabaseAway } from '../common/utils/database_away.js';
+import { comesOfDatabaseAway } from '../common/mongo/unavailable.js';
 import { SideEffectService } from '../jobs/enqueue/side_effect.service.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { RetentionWorker } from '../jobs/pod/retention.worker.js';

@@ -1,5 +1,5 @@
-import { leaveOn } from '../common/utils/decorated_methods.js';
-import { needsModule } from '../common/utils/missing_modules.js';
+import { leaveOn } from '../common/setup/decorated_methods.js';
+import { needsModule } from '../common/setup/missing_modules.js';
 import type { ScheduleOptions } from './schedule_declaration.js';
 
 export const SCHEDULE_METADATA = Symbol('sidelane.schedule');

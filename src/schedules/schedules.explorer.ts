@@ -1,7 +1,7 @@
 /** Declares the methods marked with `@Schedule`, before anything ticks. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
-import { declareMethods } from '../common/utils/decorated_methods.js';
+import { declareMethods } from '../common/setup/decorated_methods.js';
 import { SCHEDULE_METADATA } from './schedule.decorator.js';
 import type { ScheduleHandler, ScheduleOptions } from './schedule_declaration.js';
 import { SchedulesService } from './schedules.service.js';

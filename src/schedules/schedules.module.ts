@@ -18,8 +18,8 @@ import { DiscoveryModule } from '@nestjs/core';
 import type { Connection } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { refuseModels } from '../common/utils/own_collections.store.js';
-import { within } from '../common/utils/within.js';
+import { refuseModels } from '../common/mongo/collection_conflicts.store.js';
+import { within } from '../common/async/within.js';
 import { waitForDatabase } from '../jobs/boot.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONNECTION } from '../jobs/jobs.module.js';
@@ -37,7 +37,7 @@ import {
   scheduledTargets,
   type SchedulesCollections,
 } from './schedules.store.js';
-import { SchedulesAdmin } from './schedules_admin.service.js';
+import { SchedulesAdmin } from '../admin/services/schedules_admin.service.js';
 import { SchedulesTick } from './schedules_tick.js';
 import { SlotRunner } from './slot_runner.js';
 

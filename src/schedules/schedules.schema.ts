@@ -1,6 +1,6 @@
 /** The `schedules` collection: its fields and its indexes. */
 import type { Types } from 'mongoose';
-import type { IndexSpec } from '../common/utils/indexes.js';
+import type { IndexSpec } from '../common/mongo/indexes.js';
 import type { JsonValue } from '../jobs/jobs.types.js';
 import type { MissedSlotPolicy, SkipReason } from './schedule_rules.js';
 

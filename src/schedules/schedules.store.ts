@@ -5,12 +5,12 @@
  */
 import type { ClientSession, Connection, mongo } from 'mongoose';
 import mongoose from 'mongoose';
-import { createIndexes } from '../common/utils/indexes.js';
-import { engineDatabase, type EngineDatabase } from '../common/utils/engine_database.js';
-import type { EngineTransaction } from '../common/utils/engine_transaction.js';
-import { refuseTaken, type OwnCollection } from '../common/utils/own_collections.store.js';
-import { oneBatch } from '../common/utils/one_batch.js';
-import { isDuplicateKey, labelTransient } from '../common/utils/write_errors.js';
+import { createIndexes } from '../common/mongo/indexes.js';
+import { engineDatabase, type EngineDatabase } from '../common/mongo/engine_database.js';
+import type { EngineTransaction } from '../common/mongo/engine_transaction.js';
+import { refuseTaken, type OwnCollection } from '../common/mongo/collection_conflicts.store.js';
+import { oneBatch } from '../common/mongo/one_batch.js';
+import { isDuplicateKey, labelTransient } from '../common/mongo/write_errors.js';
 import type { JobsConfig } from '../jobs/jobs.options.js';
 import type { SetFields } from './data_schedules.js';
 import { targetOf, type DeclaredFields } from './schedule_declaration.js';

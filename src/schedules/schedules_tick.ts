@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import type { RunLoop } from '../common/run_loop.js';
+import type { RunLoop } from '../common/async/run_loop.js';
 import { EngineLoops } from '../jobs/pod/engine_loops.js';
 import { DataSchedules } from './data_schedules.js';
 import { DueSlots } from './due_slots.js';

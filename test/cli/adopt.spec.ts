@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { adopt, type Adopted } from '../../src/cli/adopt/adopt.js';
-import { inTransaction } from '../../src/common/utils/transaction.js';
+import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { earlierPartition, ids, makeEarlierDatabase } from '../support/earlier_database.js';
 import { FakeClock } from '../support/fake_clock.js';

@@ -3,8 +3,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import mongoose, { type Connection, type mongo } from 'mongoose';
 import { command } from '../../src/cli/command.js';
 import type { Finding } from '../../src/cli/doctor/findings.js';
-import { createIndexes } from '../../src/common/utils/indexes.js';
-import { inTransaction } from '../../src/common/utils/transaction.js';
+import { createIndexes } from '../../src/common/mongo/indexes.js';
+import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
 import { openAfterProbe, pauseByAdmin, pauseByEngine, resumeByAdmin } from '../../src/jobs/store/target_pause.store.js';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';

@@ -1,6 +1,6 @@
 /** Elections on three members that are 40 ms apart. No pod dies. */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { inTransaction } from '../../src/common/utils/transaction.js';
+import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job, JobContext } from '../../src/jobs/jobs.types.js';
 import { doctorFindings } from '../support/cli.js';
 import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set.js';

@@ -1,7 +1,7 @@
 /** A failure of the engine's database is never the failure of a handler or hook, whatever the error looks like. */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { inTransaction, type Tx } from '../../src/common/utils/transaction.js';
+import { inTransaction, type Tx } from '../../src/common/transactions/transaction.js';
 import { JobRejected } from '../../src/jobs/targets/target_errors.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set.js';

@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { createConnection } from 'mongoose';
 import { runApplication } from '../../scripts/explain/application.js';
 import type { Command } from '../../scripts/bench/query_plans.js';
-import { inTransaction } from '../../src/common/utils/transaction.js';
+import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { cli, doctorFindings } from '../support/cli.js';
 import { startShardedCluster, type ShardedCluster } from '../support/cluster/sharded_cluster.js';

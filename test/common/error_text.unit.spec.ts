@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { errorText, stackOf } from '../../src/common/errors.js';
-import { comesOfDatabaseAway } from '../../src/common/utils/database_away.js';
-import { isTransient } from '../../src/common/utils/write_errors.js';
+import { comesOfDatabaseAway } from '../../src/common/mongo/unavailable.js';
+import { isTransient } from '../../src/common/mongo/write_errors.js';
 import { historyErrorText, LAST_ERROR_CHARS, lastErrorText } from '../../src/jobs/policy/failure_text.js';
 import { logText } from '../../src/jobs/policy/log_text.js';
 import { classifyError } from '../../src/jobs/policy/outcome.js';

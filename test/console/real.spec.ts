@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
-import type { Overview } from '../../src/console/app/api/contract.js';
+import type { Overview } from '../../src/admin/contract/index.js';
 import { startNode, type Child } from '../support/child.js';
 import { startBrowser } from './support/browser.js';
 import { answers, barriers, faultsSoFar, visit } from './support/visit.js';

@@ -8,7 +8,7 @@ import { command, type Surroundings } from '../../scripts/faults/command.js';
 import { asTable, asText } from '../../scripts/faults/report.js';
 import { RoundsFile } from '../../scripts/faults/rounds_file.js';
 import { hashOf } from '../support/program.js';
-import type { RoundReport, Scenario } from './bench/scenario.types.js';
+import type { RoundReport, Scenario } from './harness/scenario.types.js';
 
 const report = (change: Partial<RoundReport> = {}): RoundReport => ({
   scenario: 'poison',

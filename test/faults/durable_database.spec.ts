@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
-import { DurableDatabase } from './bench/durable_database.js';
+import { DurableDatabase } from './harness/durable_database.js';
 
 describe('the database server of a scenario', () => {
   let server: DurableDatabase;

@@ -1,9 +1,9 @@
 /** The judge itself: each kind of broken promise is told from a ledger that shows it, and a ledger of good conduct is silent. */
 import { describe, expect, it } from '@jest/globals';
-import { judge, type Evidence, type LeftRow, type ScheduleStory, type SlotRow } from './bench/invariants.js';
-import type { LedgerLine, RunStart } from './bench/ledger.js';
-import { retriedJobs, untoldJobs } from './bench/lossy_account.js';
-import { quantile, waitsOf } from './bench/waits.js';
+import { judge, type Evidence, type LeftRow, type ScheduleStory, type SlotRow } from './harness/invariants.js';
+import type { LedgerLine, RunStart } from './harness/ledger.js';
+import { retriedJobs, untoldJobs } from './harness/lossy_account.js';
+import { quantile, waitsOf } from './harness/waits.js';
 
 let now = 0;
 const start = (n: string, change: Partial<RunStart> & { pod?: string } = {}): LedgerLine => ({

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { kafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
 import { resolveKafkaOptions } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { BROKERS, KafkaStandIn, type Broker, type Mood } from './bench/kafka_stand_in.js';
-import { machineMs, readLedgers } from './bench/ledger.js';
+import { BROKERS, KafkaStandIn, type Broker, type Mood } from './harness/kafka_stand_in.js';
+import { machineMs, readLedgers } from './harness/ledger.js';
 
 const REQUEST_MS = 1_000;
 /** Half of it for the first broker of two. */

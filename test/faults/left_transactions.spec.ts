@@ -3,8 +3,8 @@ import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { abortLeft } from '../support/left_transactions.js';
 import { waitFor } from '../support/wait_for.js';
-import { TransactionLimit, type Locks } from './bench/left_transactions.js';
-import { MongoProxy } from './bench/mongo_proxy.js';
+import { TransactionLimit, type Locks } from './harness/left_transactions.js';
+import { MongoProxy } from './harness/mongo_proxy.js';
 
 describe('a transaction that a pod leaves open', () => {
   const uri = process.env['MONGO_URI']!;

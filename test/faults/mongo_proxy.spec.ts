@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
-import { MongoProxy, type Command } from './bench/mongo_proxy.js';
+import { MongoProxy, type Command } from './harness/mongo_proxy.js';
 
 describe('the proxy in front of the database', () => {
   let proxy: MongoProxy;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { Deck, SeededRandom } from './bench/random.js';
+import { Deck, SeededRandom } from './harness/random.js';
 
 const draws = (seed: number | string, count = 50): number[] => {
   const random = new SeededRandom(seed);

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
-import { Rests } from './bench/rests.js';
+import { Rests } from './harness/rests.js';
 
 const SOON_MS = 5_000;
 /** A look or two. */

@@ -3,11 +3,11 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { DrainWatch, freePartitions, newSlotRan, STALL_MS, type DrainLook, type DrainState } from './bench/drain.js';
-import { storyOf, type EndedPod } from './bench/gather.js';
-import { FAST_KINDS, missingKinds } from './bench/kinds.js';
-import { Ledger, ledgerBytes, readLedgers, readSlots, type LedgerEvent, type LedgerLine } from './bench/ledger.js';
-import { attempt, runRound, tooLittle } from './bench/run_round.js';
+import { DrainWatch, freePartitions, newSlotRan, STALL_MS, type DrainLook, type DrainState } from './harness/drain.js';
+import { storyOf, type EndedPod } from './harness/gather.js';
+import { FAST_KINDS, missingKinds } from './harness/kinds.js';
+import { Ledger, ledgerBytes, readLedgers, readSlots, type LedgerEvent, type LedgerLine } from './harness/ledger.js';
+import { attempt, runRound, tooLittle } from './harness/run_round.js';
 
 describe('the drain', () => {
   const MINUTE = 60_000;

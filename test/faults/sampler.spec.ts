@@ -9,8 +9,8 @@ import {
   Sampler,
   SeenSchedules,
   SeenTerms,
-} from './bench/sampler.js';
-import { NEW_TARGETS } from './bench/pod_settings.js';
+} from './harness/sampler.js';
+import { NEW_TARGETS } from './harness/pod_settings.js';
 
 type Row = Parameters<typeof impossibleRow>[0];
 type Partition = Parameters<typeof impossiblePartition>[0];

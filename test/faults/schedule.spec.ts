@@ -6,11 +6,11 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { appendFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { machineMs } from './bench/ledger.js';
-import { NEW_TARGETS } from './bench/pod_settings.js';
-import { KAFKA_TROUBLES, kafkaTroubles, troubleText } from './bench/kafka_troubles.js';
-import { SeededRandom } from './bench/random.js';
-import type { Wishes, World } from './bench/world.js';
+import { machineMs } from './harness/ledger.js';
+import { NEW_TARGETS } from './harness/pod_settings.js';
+import { KAFKA_TROUBLES, kafkaTroubles, troubleText } from './harness/kafka_troubles.js';
+import { SeededRandom } from './harness/random.js';
+import type { Wishes, World } from './harness/world.js';
 import { SCENARIOS } from './scenarios/index.js';
 
 /** Their runs need nothing that a stand-in could not give. */

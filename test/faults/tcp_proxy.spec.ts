@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import net from 'node:net';
-import { machineMs } from './bench/ledger.js';
-import { TcpProxy } from './bench/tcp_proxy.js';
+import { machineMs } from './harness/ledger.js';
+import { TcpProxy } from './harness/tcp_proxy.js';
 
 /** However it ends. */
 const closeOf = (socket: net.Socket): Promise<unknown> => new Promise((resolve) => socket.once('close', resolve));

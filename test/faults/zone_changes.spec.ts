@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { changesOf } from './bench/zone_changes.js';
+import { changesOf } from './harness/zone_changes.js';
 
 const iso = (at: number): string => new Date(at).toISOString().slice(0, 19);
 

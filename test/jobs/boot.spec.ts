@@ -19,7 +19,7 @@ import {
 } from '../../src/index.js';
 import { SchedulesModule } from '../../src/entries/schedules.js';
 import { DatabaseClock } from '../../src/common/ports/clock.js';
-import { isDatabaseAway, untilThere } from '../../src/common/utils/database_away.js';
+import { isDatabaseAway, untilThere } from '../../src/common/mongo/unavailable.js';
 import { leaveConnection, openClient, prepareDatabase } from '../../src/jobs/boot.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';

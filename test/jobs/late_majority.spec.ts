@@ -4,8 +4,8 @@
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { RowLockedError, UnacknowledgedWriteError } from '../../src/common/errors.js';
-import { engineDatabase } from '../../src/common/utils/engine_database.js';
-import type { WriteOptions, WritePolicy } from '../../src/common/utils/store_writer.js';
+import { engineDatabase } from '../../src/common/mongo/engine_database.js';
+import type { WriteOptions, WritePolicy } from '../../src/common/mongo/store_writer.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { LateMajority } from '../support/late_majority.js';
 import { TestDatabase } from '../support/pod.js';

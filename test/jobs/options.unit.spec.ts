@@ -1,8 +1,8 @@
 /** What a host may put into the engine's options, and what it is told when it may not. */
 import { describe, expect, it } from '@jest/globals';
 import { BootError } from '../../src/common/errors.js';
-import { checkOptions } from '../../src/jobs/options_check.js';
-import { resolveAdminOptions, type JobsAdminModuleOptions } from '../../src/jobs/jobs_admin.options.js';
+import { checkOptions } from '../../src/common/setup/options_check.js';
+import { resolveAdminOptions, type JobsAdminModuleOptions } from '../../src/admin/jobs_admin.options.js';
 import { JOBS_DEFAULTS, resolveJobsOptions, type JobsModuleOptions } from '../../src/jobs/jobs.options.js';
 
 /** Options as a host without types would write them. */

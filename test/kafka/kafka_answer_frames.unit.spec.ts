@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { AnswerFrames, correlationOf, mayBeAppended, onlyErrorCode } from '../../src/kafka/answer_frames.js';
-import { produceAnswer, type Request } from '../faults/bench/kafka_wire.js';
+import { produceAnswer, type Request } from '../faults/harness/kafka_wire.js';
 
 const answer = (correlation: number, ...errors: number[]): Buffer => {
   const parts = errors.map((error, partition) => ({ topic: 'orders', partition, error, offset: 7 }));

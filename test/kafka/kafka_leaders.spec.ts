@@ -8,7 +8,7 @@ import { kafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.error
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { resolveKafkaOptions } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { KafkaStandIn } from '../faults/bench/kafka_stand_in.js';
+import { KafkaStandIn } from '../faults/harness/kafka_stand_in.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
 import { PartitionBrokers } from './partition_brokers.js';

@@ -3,7 +3,7 @@
  * `p % 2`. What a partition has accepted stands in `accepted`.
  */
 import net from 'node:net';
-import * as wire from '../faults/bench/kafka_wire.js';
+import * as wire from '../faults/harness/kafka_wire.js';
 
 /**
  * An error code that is answered; `mute`: accepts, never answers; `reset`: accepts, then resets the connection; `deposed`:

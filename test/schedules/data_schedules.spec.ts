@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@je
 import { z } from 'zod';
 import { plansOf } from '../../scripts/bench/query_plans.js';
 import { systemTime } from '../../src/common/ports/clock.js';
-import { inTransaction } from '../../src/common/utils/transaction.js';
+import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import type { DataSchedule } from '../../src/schedules/data_schedules.js';

@@ -2,8 +2,8 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Scope } from '@nestjs/common';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
-import { reviveSlice } from '../../src/jobs/store/admin_bulk.store.js';
-import { reviveDead } from '../../src/jobs/store/admin_change.store.js';
+import { reviveSlice } from '../../src/admin/store/bulk.store.js';
+import { reviveDead } from '../../src/jobs/store/job_change.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
 import { GIVE_UP_MS } from '../../src/jobs/pod/shutdown.js';
@@ -26,7 +26,7 @@ import {
   updateDeclared,
 } from '../../src/schedules/schedules.store.js';
 import { systemTime } from '../../src/common/ports/clock.js';
-import { inTransaction } from '../../src/common/utils/transaction.js';
+import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
 import { schedulePod, Slots, type SchedulePod } from '../support/schedule_pod.js';

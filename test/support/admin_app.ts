@@ -100,7 +100,7 @@ export class AdminApp {
     return body === undefined ? call : call.send(body);
   }
 
-  /** Without what it keeps of the changed jobs: admin_audit.spec.ts looks at that. */
+  /** Without what it keeps of the changed jobs: audit.spec.ts looks at that. */
   async audit(): Promise<Record<string, unknown>[]> {
     return this.pod.collections.audit.find({}, { projection: { _id: 0, at: 0, jobs: 0 }, sort: { _id: 1 } }).toArray();
   }

@@ -20,7 +20,7 @@ import { fileURLToPath } from 'node:url';
 
 export const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
 const CACHE = join(CHECKOUT, 'node_modules/.cache/sidelane-programs');
-const FOLDERS = ['src', 'test/support', 'test/faults/bench'];
+const FOLDERS = ['src', 'test/support', 'test/faults/harness'];
 const KEPT = 8;
 
 let built: string | undefined;

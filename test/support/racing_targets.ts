@@ -4,7 +4,7 @@
  * a job as well, an `Order`.
  */
 import type { Connection, mongo } from 'mongoose';
-import { inTransaction } from '../../src/common/utils/transaction.js';
+import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { SideEffectService } from '../../src/jobs/enqueue/side_effect.service.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { JobRejected } from '../../src/jobs/targets/target_errors.js';

@@ -5,7 +5,7 @@ import type { JobsModuleOptions } from '../../src/jobs/jobs.options.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import type { ScheduleDeclaration, SlotRun } from '../../src/schedules/schedule_declaration.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
-import { SchedulesAdmin } from '../../src/schedules/schedules_admin.service.js';
+import { SchedulesAdmin } from '../../src/admin/services/schedules_admin.service.js';
 import type { SchedulesModuleOptions } from '../../src/schedules/schedules.options.js';
 import type { ScheduleDoc } from '../../src/schedules/schedules.schema.js';
 import { SchedulesService } from '../../src/schedules/schedules.service.js';

@@ -1,6 +1,6 @@
 // `bullmq`: BullMQ on Redis in memory against the fast lane and `enqueueMany`, no-op handlers on both sides. Unequal on
 // purpose: a row here is a document of a transactional database, with an order and a fence.
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Bench } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';

@@ -2,7 +2,7 @@
 // the same rows into the same collection with the same indexes; 1 and 16 callers, 1 and 20 rows, with and without a
 // given `dedupe_key`.
 import { mongo, type Connection } from 'mongoose';
-import { inTransaction, type Tx } from '../../../src/common/utils/transaction.js';
+import { inTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';

@@ -2,7 +2,7 @@
 // A server tries each index at a delete, also one that never held the row. And what it costs to keep the row for a while
 // (`keep_done_ms`): it is changed now, and deleted later.
 import type { mongo } from 'mongoose';
-import { createIndexes } from '../../../src/common/utils/indexes.js';
+import { createIndexes } from '../../../src/common/mongo/indexes.js';
 import { JOB_INDEXES, type JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { doneUpdate } from '../../../src/jobs/store/outcome_update.js';
 import type { Bench } from '../bench.types.js';

@@ -3,7 +3,7 @@
  * repeated, so after a kill at any point the next call does what is left.
  */
 import { mongo } from 'mongoose';
-import { createIndexes, isIndexConflict, readIndexes, type IndexSpec } from '../../common/utils/indexes.js';
+import { createIndexes, isIndexConflict, readIndexes, type IndexSpec } from '../../common/mongo/indexes.js';
 import type { HostCollections, JobsCollections } from '../../jobs/store/collections.js';
 import type { Change, EarlierPartition, MarkedRow } from './earlier_system.js';
 

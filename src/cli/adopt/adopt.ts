@@ -8,7 +8,7 @@
  */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
-import { findStranger } from '../../common/utils/own_collections.store.js';
+import { findStranger } from '../../common/mongo/collection_conflicts.store.js';
 import { agreeOnPartitions } from '../../jobs/store/boot.store.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
 import { JOB_INDEXES, PARTITION_INDEXES, WORKER_INDEXES } from '../../jobs/store/jobs.schema.js';

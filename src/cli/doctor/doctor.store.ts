@@ -1,6 +1,6 @@
 /** What only `npx sidelane doctor` reads. The rest are the engine's own queries. */
 import type { Connection, mongo } from 'mongoose';
-import { oneBatch } from '../../common/utils/one_batch.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { SampledRow } from './unfindable.js';
 

@@ -1,7 +1,7 @@
 /** What `npx sidelane doctor` looks at. Every look is bounded, however large the database is, and nothing is written. */
 import type { Connection } from 'mongoose';
-import { findIndexFaults, type IndexSpec } from '../../common/utils/indexes.js';
-import { findStranger, type Stranger } from '../../common/utils/own_collections.store.js';
+import { findIndexFaults, type IndexSpec } from '../../common/mongo/indexes.js';
+import { findStranger, type Stranger } from '../../common/mongo/collection_conflicts.store.js';
 import { systemTime } from '../../common/ports/clock.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { JobStatus, type JobLane } from '../../jobs/jobs.types.js';

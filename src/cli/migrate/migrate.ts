@@ -1,7 +1,7 @@
 /** `npx sidelane migrate`: runs every pending migration step, including those that a boot leaves to the operator. */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
-import { refuseTaken } from '../../common/utils/own_collections.store.js';
+import { refuseTaken } from '../../common/mongo/collection_conflicts.store.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { ensureIndexes, refuseStandalone } from '../../jobs/store/boot.store.js';
 import { openHostCollections, ownCollections } from '../../jobs/store/collections.js';

@@ -1,8 +1,8 @@
 /** `npx sidelane shard`: shards `jobs` by target. Idempotent: after an interruption, run it again. */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
-import { createIndexes, readIndexes } from '../../common/utils/indexes.js';
-import { refuseTaken } from '../../common/utils/own_collections.store.js';
+import { createIndexes, readIndexes } from '../../common/mongo/indexes.js';
+import { refuseTaken } from '../../common/mongo/collection_conflicts.store.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
 import { readLivePods } from '../../jobs/store/health.store.js';

@@ -5,7 +5,7 @@
  */
 import type * as ioredis from 'ioredis';
 import type { Redis, RedisOptions } from 'ioredis';
-import { loadPackage } from '../utils/packages.js';
+import { loadPackage } from '../setup/optional_peers.js';
 
 export type LinkState = 'up' | 'down';
 

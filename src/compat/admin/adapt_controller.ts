@@ -2,7 +2,7 @@
 import { Controller, Inject, type Type } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { ApiOkResponse } from '@nestjs/swagger';
-import type { AdminList } from '../../common/http/admin_list.dto.js';
+import type { AdminList } from '../../admin/http/list.dto.js';
 
 export interface ResponseAdapter<Current> {
   /** The older shape, for the OpenAPI document. */

@@ -4,20 +4,20 @@
  */
 import { Inject, Injectable, Optional, type Provider, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { ADMIN_HTTP, type AdminHttpConfig } from '../../common/http/admin_http.js';
-import { AuditController, PartitionsController, PodsController } from '../../jobs/admin/engine_state.controller.js';
-import { PartitionDto } from '../../jobs/admin/engine_state.dto.js';
-import { JobsController } from '../../jobs/admin/jobs.controller.js';
-import { JobsBulkController } from '../../jobs/admin/jobs_bulk.controller.js';
-import { JobsOverviewController } from '../../jobs/admin/jobs_overview.controller.js';
-import { TargetsController } from '../../jobs/admin/targets.controller.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from '../../admin/http/config.js';
+import { AuditController, PartitionsController, PodsController } from '../../admin/controllers/engine_state.controller.js';
+import { PartitionDto } from '../../admin/dto/engine_state.dto.js';
+import { JobsController } from '../../admin/controllers/jobs.controller.js';
+import { JobsBulkController } from '../../admin/controllers/jobs_bulk.controller.js';
+import { JobsOverviewController } from '../../admin/controllers/job_queries.controller.js';
+import { TargetsController } from '../../admin/controllers/targets.controller.js';
 import { JOBS_OPTIONS } from '../../jobs/jobs.module.js';
 import { JOBS_CONFIG, type JobsConfig, type JobsModuleOptions } from '../../jobs/jobs.options.js';
-import { ADMIN_SERVICES } from '../../jobs/jobs_admin.module.js';
-import { resolveAdminOptions } from '../../jobs/jobs_admin.options.js';
+import { ADMIN_SERVICES } from '../../admin/jobs_admin.module.js';
+import { resolveAdminOptions } from '../../admin/jobs_admin.options.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../../jobs/store/collections.js';
-import { SchedulesController } from '../../schedules/schedules.controller.js';
-import { SchedulesAdmin } from '../../schedules/schedules_admin.service.js';
+import { SchedulesController } from '../../admin/controllers/schedules.controller.js';
+import { SchedulesAdmin } from '../../admin/services/schedules_admin.service.js';
 import { adaptController, arrayOf } from './adapt_controller.js';
 import { JOB, JOB_DETAIL, JOB_PAGE, SCHEDULE, TARGET, WORKER } from './responses.js';
 

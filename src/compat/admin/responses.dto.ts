@@ -1,9 +1,9 @@
 /** The OpenAPI schemas of the admin responses that carry the field names of release 3b865df too. */
 import { ApiProperty, ApiPropertyOptional, OmitType } from '@nestjs/swagger';
-import { PodDto } from '../../jobs/admin/engine_state.dto.js';
-import { CancelRequestDto, JobDetailDto, JobPageDto } from '../../jobs/admin/jobs.dto.js';
-import { TargetDto } from '../../jobs/admin/targets.dto.js';
-import { LastRunBody, ScheduleBody } from '../../schedules/schedules.dto.js';
+import { PodDto } from '../../admin/dto/engine_state.dto.js';
+import { CancelRequestDto, JobDetailDto, JobPageDto } from '../../admin/dto/jobs.dto.js';
+import { TargetDto } from '../../admin/dto/targets.dto.js';
+import { LastRunBody, ScheduleBody } from '../../admin/dto/schedules.dto.js';
 
 export class WorkerDto extends PodDto {
   @ApiProperty({ type: String, deprecated: true, description: 'The same as `pod`' })

@@ -1,13 +1,13 @@
 /** Adds the fields of release 3b865df to the current admin responses. */
 import type { ModuleRef } from '@nestjs/core';
-import type { PodState } from '../../jobs/admin/engine_state.service.js';
-import type { JobDetail, JobPage } from '../../jobs/admin/jobs_reader.service.js';
-import type { TargetState } from '../../jobs/admin/target_states.service.js';
-import { redactHeaders } from '../../jobs/policy/redact.js';
-import type { ListedJob } from '../../jobs/store/admin.store.js';
+import type { PodState } from '../../admin/services/status/engine_state.service.js';
+import type { JobDetail, JobPage } from '../../admin/services/jobs/jobs_reader.service.js';
+import type { TargetState } from '../../admin/services/status/target_states.service.js';
+import { redactHeaders } from '../../admin/policy/redact.js';
+import type { ListedJob } from '../../admin/store/job_list.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collections.js';
 import { JobTargetsRegistry } from '../../jobs/targets/job_targets.registry.js';
-import type { ScheduleView } from '../../schedules/schedules_admin.service.js';
+import type { ScheduleView } from '../../admin/services/schedules_admin.service.js';
 import type { ResponseAdapter } from './adapt_controller.js';
 import { readHeaders } from './job_headers.store.js';
 import * as dto from './responses.dto.js';

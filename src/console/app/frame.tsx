@@ -1,16 +1,16 @@
 /** What stands around every view: where one is, how fresh it is, what is wrong with the connection. */
 import type { ReactNode } from 'react';
 import { useAnswer, useStale } from './api/answers.js';
-import type { Overview } from './api/contract.js';
+import type { Overview } from '../../admin/contract/index.js';
 import { askAgain, useLost, useMay, useSession } from './api/session.js';
-import { Icon, type IconName } from './parts/icon.js';
+import { Icon, type IconName } from './components/icon.js';
 import { settings } from './settings.js';
 import { useGoal } from './state/address.js';
 import { useTimes } from './state/times.js';
 import { switchLive, switchTheme, switchZone, useLive } from './state/preferences.js';
 import { ask } from './state/question.js';
-import { countText, sumOf } from './words/numbers.js';
-import { zoneText } from './words/times.js';
+import { countText, sumOf } from './messages/numbers.js';
+import { zoneText } from './messages/times.js';
 
 const VIEWS: readonly { path: string; name: string; icon: IconName }[] = [
   { path: '', name: 'Overview', icon: 'home' },

@@ -7,9 +7,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import type { RunLoop } from '../../common/run_loop.js';
-import { eachAtOnce } from '../../common/utils/few_at_a_time.js';
-import { within } from '../../common/utils/within.js';
+import type { RunLoop } from '../../common/async/run_loop.js';
+import { eachAtOnce } from '../../common/async/map_limit.js';
+import { within } from '../../common/async/within.js';
 import { JobsEvents, type HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';

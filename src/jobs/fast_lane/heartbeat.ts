@@ -1,8 +1,8 @@
 /** Renews this pod's leases every few seconds, and reads which targets are paused. */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import type { RunLoop } from '../../common/run_loop.js';
-import { within } from '../../common/utils/within.js';
+import type { RunLoop } from '../../common/async/run_loop.js';
+import { within } from '../../common/async/within.js';
 import { TargetPause } from '../gates/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';

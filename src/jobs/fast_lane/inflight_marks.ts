@@ -9,7 +9,7 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { RowLockedError } from '../../common/errors.js';
-import { GroupCommit } from '../../common/utils/group_commit.js';
+import { GroupCommit } from '../../common/async/group_commit.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { markInflight, type Marked, type MarkRequest } from '../store/fast_lane.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';

@@ -7,9 +7,9 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
-import { eachAtOnce } from '../../common/utils/few_at_a_time.js';
-import { Signal } from '../../common/utils/signal.js';
-import type { LockWait } from '../../common/utils/store_writer.js';
+import { eachAtOnce } from '../../common/async/map_limit.js';
+import { Signal } from '../../common/async/signal.js';
+import type { LockWait } from '../../common/mongo/store_writer.js';
 import { JobsEvents } from '../jobs.events.js';
 import type { CellId } from '../store/fast_lane.store.js';
 import type { InflightMark } from '../store/jobs.schema.js';

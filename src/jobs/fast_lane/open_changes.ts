@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
-import { eachAtOnce } from '../../common/utils/few_at_a_time.js';
+import { eachAtOnce } from '../../common/async/map_limit.js';
 import { JobsEvents } from '../jobs.events.js';
 import { RowChanges } from '../gates/row_changes.js';
 import type { RowChange } from '../store/jobs.schema.js';

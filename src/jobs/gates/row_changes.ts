@@ -13,7 +13,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import { afterCommit, type ForeignTx, type Tx } from '../../common/utils/transaction.js';
+import { afterCommit, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
 import {

@@ -18,7 +18,7 @@ import type { Types } from 'mongoose';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { fieldOf } from '../../common/errors.js';
-import { Signal } from '../../common/utils/signal.js';
+import { Signal } from '../../common/async/signal.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode, JobLane } from '../jobs.types.js';

@@ -12,8 +12,8 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import type { RunLoop } from '../../common/run_loop.js';
-import { within } from '../../common/utils/within.js';
+import type { RunLoop } from '../../common/async/run_loop.js';
+import { within } from '../../common/async/within.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { EngineLoops } from '../pod/engine_loops.js';

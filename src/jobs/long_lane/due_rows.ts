@@ -5,7 +5,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import type { LockWait } from '../../common/utils/store_writer.js';
+import type { LockWait } from '../../common/mongo/store_writer.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
 import { groupIn, groupOf, inTurn, keysOf, ownShare } from '../policy/claim_plan.js';
 import { LivePods } from '../pod/live_pods.js';

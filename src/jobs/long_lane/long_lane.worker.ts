@@ -11,8 +11,8 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, machineTimers, type Clock } from '../../common/ports/clock.js';
-import type { RunLoop } from '../../common/run_loop.js';
-import { within } from '../../common/utils/within.js';
+import type { RunLoop } from '../../common/async/run_loop.js';
+import { within } from '../../common/async/within.js';
 import type { HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';

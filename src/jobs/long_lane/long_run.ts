@@ -2,7 +2,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/utils/within.js';
+import { within } from '../../common/async/within.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
 import { TargetPause, type Passed } from '../gates/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';

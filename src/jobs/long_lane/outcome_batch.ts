@@ -7,7 +7,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { GroupCommit } from '../../common/utils/group_commit.js';
+import { GroupCommit } from '../../common/async/group_commit.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { emptyOutcome, JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';

@@ -7,7 +7,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import type { Job as BullJob, Queue } from 'bull';
 import { errorText, SidelaneError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/utils/within.js';
+import { within } from '../../common/async/within.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobRunner } from '../runs/job_runner.js';

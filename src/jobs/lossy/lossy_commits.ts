@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { ClientSession } from 'mongoose';
-import { afterCommit, hookIsPending, type ForeignTx, type Tx } from '../../common/utils/transaction.js';
+import { afterCommit, hookIsPending, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
 import type { LossyJob } from './lossy_job.js';
 import { LossyLane } from './lossy_lane.js';
 

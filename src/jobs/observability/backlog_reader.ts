@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/utils/within.js';
+import { within } from '../../common/async/within.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
 import { PartitionLeaseService } from '../fast_lane/partition_lease.service.js';

@@ -6,8 +6,8 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { EventLoopWatch } from '../../common/ports/event_loop.js';
-import type { RunLoop } from '../../common/run_loop.js';
-import { LATE, unlessLate } from '../../common/utils/deadline.js';
+import type { RunLoop } from '../../common/async/run_loop.js';
+import { LATE, unlessLate } from '../../common/async/timeout.js';
 import { JobsEvents, type HealthProblem } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { logText } from '../policy/log_text.js';

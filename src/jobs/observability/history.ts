@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import type { RunLoop } from '../../common/run_loop.js';
+import type { RunLoop } from '../../common/async/run_loop.js';
 import { JobsEvents, type JobsEvent } from '../jobs.events.js';
 import { EngineLoops } from '../pod/engine_loops.js';
 import { add, bucketOf, nothing, type Happened } from '../policy/history.js';

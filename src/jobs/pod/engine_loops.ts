@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { RunLoop, type LoopStep } from '../../common/run_loop.js';
+import { RunLoop, type LoopStep } from '../../common/async/run_loop.js';
 import { JobsEvents } from '../jobs.events.js';
 
 @Injectable()

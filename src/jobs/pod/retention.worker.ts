@@ -5,7 +5,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
-import type { RunLoop } from '../../common/run_loop.js';
+import type { RunLoop } from '../../common/async/run_loop.js';
 import { JobsEvents } from '../jobs.events.js';
 import type { JobKey } from '../store/by_target.store.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';

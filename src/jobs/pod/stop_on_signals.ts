@@ -12,7 +12,7 @@ import type { Server } from 'node:http';
 import { errorText } from '../../common/errors.js';
 import { say } from '../../common/host_log.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/utils/within.js';
+import { within } from '../../common/async/within.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { closeWithAnswers } from './end_on_signals.js';
 

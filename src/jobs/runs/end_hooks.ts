@@ -2,10 +2,10 @@
 import { isDatabaseFailure } from '../../common/error_origin.js';
 import { fieldOf, RowLockedError } from '../../common/errors.js';
 import type { Clock } from '../../common/ports/clock.js';
-import { comesOfDatabaseAway } from '../../common/utils/database_away.js';
-import type { Tx } from '../../common/utils/transaction.js';
-import { within } from '../../common/utils/within.js';
-import { isTransient } from '../../common/utils/write_errors.js';
+import { comesOfDatabaseAway } from '../../common/mongo/unavailable.js';
+import type { Tx } from '../../common/transactions/transaction.js';
+import { within } from '../../common/async/within.js';
+import { isTransient } from '../../common/mongo/write_errors.js';
 import { toJobEnd, type Ended } from '../policy/job_end.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { JobTargetsRegistry } from '../targets/job_targets.registry.js';

@@ -13,7 +13,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import type { ForeignTx, Tx } from '../../common/utils/transaction.js';
+import type { ForeignTx, Tx } from '../../common/transactions/transaction.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { POD, type Pod } from '../pod/pod.js';

@@ -6,7 +6,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { SidelaneError } from '../../common/errors.js';
-import { outsideTransaction } from '../../common/utils/transaction.js';
+import { outsideTransaction } from '../../common/transactions/transaction.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { DeliveryMode, Job, JobContext } from '../jobs.types.js';

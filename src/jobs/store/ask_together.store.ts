@@ -1,5 +1,5 @@
 /** Several small questions about jobs in one command: round trips are what they cost. */
-import { fewAtATime } from '../../common/utils/few_at_a_time.js';
+import { fewAtATime } from '../../common/async/map_limit.js';
 import type { JobsCollections } from './collections.js';
 
 export type Stage = Readonly<Record<string, unknown>>;

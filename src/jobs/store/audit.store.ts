@@ -2,7 +2,7 @@
  * The audit of admin changes, written in their transactions. Of a written row only a bulk action's `count` and `jobs`
  * change.
  */
-import { oneBatch } from '../../common/utils/one_batch.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
 import { mongo, type ClientSession, type Types } from 'mongoose';
 import { historyErrorText } from '../policy/failure_text.js';
 import type { HostCollections, JobsCollections } from './collections.js';

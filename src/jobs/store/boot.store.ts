@@ -3,9 +3,9 @@
  * once.
  */
 import { BootError, isLocked } from '../../common/errors.js';
-import { isDatabaseAway } from '../../common/utils/database_away.js';
-import { createIndexes, findIndexFaults, type IndexedCollection, type IndexSpec } from '../../common/utils/indexes.js';
-import { isDuplicateKey } from '../../common/utils/write_errors.js';
+import { isDatabaseAway } from '../../common/mongo/unavailable.js';
+import { createIndexes, findIndexFaults, type IndexedCollection, type IndexSpec } from '../../common/mongo/indexes.js';
+import { isDuplicateKey } from '../../common/mongo/write_errors.js';
 import type { BootConfig } from '../jobs.options.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import {

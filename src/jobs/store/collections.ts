@@ -1,8 +1,8 @@
 /** The engine's collections: through a client of its own, and through the host's. */
 import type { Connection, mongo } from 'mongoose';
-import { engineDatabase, type EngineDatabase } from '../../common/utils/engine_database.js';
-import type { EngineTransaction } from '../../common/utils/engine_transaction.js';
-import type { OwnCollection } from '../../common/utils/own_collections.store.js';
+import { engineDatabase, type EngineDatabase } from '../../common/mongo/engine_database.js';
+import type { EngineTransaction } from '../../common/mongo/engine_transaction.js';
+import type { OwnCollection } from '../../common/mongo/collection_conflicts.store.js';
 import type { JobsConfig } from '../jobs.options.js';
 import type {
   AuditDoc,

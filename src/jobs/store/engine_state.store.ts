@@ -1,9 +1,9 @@
 /** What the admin API shows of pods and partitions. */
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { ClientSession, Types } from 'mongoose';
-import { oneBatch } from '../../common/utils/one_batch.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobStatus } from '../jobs.types.js';
-import { LISTED, type ListedJob } from './admin.store.js';
+import { LISTED, type ListedJob } from '../../admin/store/job_list.store.js';
 import type { InflightMark, JobDoc, PartitionDoc, WorkerDoc } from './jobs.schema.js';
 
 export async function listPartitions({ partitions }: JobsCollections): Promise<PartitionDoc[]> {

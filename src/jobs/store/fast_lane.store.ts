@@ -2,7 +2,7 @@
  * The reads and marks of the fast lane. Reads of a cell's rows have a limit, follow an index, and name `status` and
  * `lane`: without them the partial indexes do not apply.
  */
-import { oneBatch } from '../../common/utils/one_batch.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo, Types } from 'mongoose';
 import type { JobsCollections } from './collections.js';
 import type { InflightMark, JobDoc, PartitionDoc, RowChange } from './jobs.schema.js';

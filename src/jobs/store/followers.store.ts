@@ -3,7 +3,7 @@
  * them again.
  */
 import type { mongo, Types } from 'mongoose';
-import type { BatchResult, LockWait, WriteOptions } from '../../common/utils/store_writer.js';
+import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
 import { filtersByTarget, updateJobs } from './by_target.store.js';
 import type { JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';

@@ -3,8 +3,8 @@
  * together. Pods add their numbers, nobody replaces any.
  */
 import type { mongo } from 'mongoose';
-import { oneBatch } from '../../common/utils/one_batch.js';
-import { isDuplicateKey, writeErrorsOf } from '../../common/utils/write_errors.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
+import { isDuplicateKey, writeErrorsOf } from '../../common/mongo/write_errors.js';
 import { nothing, type Happened } from '../policy/history.js';
 import type { JobsCollections } from './collections.js';
 import type { HistoryDoc, HistoryStep } from './jobs.schema.js';

@@ -1,5 +1,5 @@
 /** What business code asks of its jobs, by target and key. Reads stop at their limit and follow an index. */
-import { oneBatch } from '../../common/utils/one_batch.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import { JobStatus, type JobLane } from '../jobs.types.js';
 import { keyOf, type JobKey } from './by_target.store.js';

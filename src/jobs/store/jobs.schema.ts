@@ -1,6 +1,6 @@
 /** Documents and indexes of the engine's collections. Queries name their index in a hint: rename both together. */
 import type { Types } from 'mongoose';
-import type { IndexSpec } from '../../common/utils/indexes.js';
+import type { IndexSpec } from '../../common/mongo/indexes.js';
 import type { DeliveryMode, JobLane, JobPriority, JobStatus, JsonValue } from '../jobs.types.js';
 import type { Death } from '../policy/deaths.js';
 

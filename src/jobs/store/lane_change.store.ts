@@ -2,7 +2,7 @@
  * Brings waiting rows into the lane that their target has now. Each write names the lane that the row leaves: a row that
  * was claimed meanwhile stays, and two pods may move the same rows. If a reply is lost, the next call finds what is left.
  */
-import { oneBatch } from '../../common/utils/one_batch.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { JobLane } from '../jobs.types.js';
 import { filtersByTarget, updateJobs, type JobKey } from './by_target.store.js';

@@ -5,9 +5,9 @@
  * If a write matches nothing, somebody else was first: a normal result. Every read names what its partial index asks
  * for (`status`, `lane`), or the index does not apply.
  */
-import { oneBatch } from '../../common/utils/one_batch.js';
-import type { BatchResult, LockWait, WriteOptions } from '../../common/utils/store_writer.js';
-import { isDuplicateKey } from '../../common/utils/write_errors.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
+import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
+import { isDuplicateKey } from '../../common/mongo/write_errors.js';
 import type { mongo, Types } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
 import { filtersByTarget, updateJobs, type JobKey } from './by_target.store.js';

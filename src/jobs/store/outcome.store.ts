@@ -1,6 +1,6 @@
 /** Sends the writes that end runs. Each is fenced (outcome_update.ts) and may be repeated after a lost reply. */
 import type { ClientSession, mongo, Types } from 'mongoose';
-import type { LockWait, WriteOptions } from '../../common/utils/store_writer.js';
+import type { LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
 import { deleteJobs, filtersByTarget, groupBy } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';

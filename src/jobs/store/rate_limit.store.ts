@@ -5,7 +5,7 @@
  * Tickets of rows that did not start are freed again. If we die before that, or a reply is lost, they are spent: fewer rows
  * run in this window, never too many. The TTL index deletes documents that nobody asks for any more.
  */
-import { isDuplicateKey } from '../../common/utils/write_errors.js';
+import { isDuplicateKey } from '../../common/mongo/write_errors.js';
 import { takeTickets, type RateWindow, type TakenTickets } from '../policy/rate_limit.js';
 import type { JobsCollections } from './collections.js';
 

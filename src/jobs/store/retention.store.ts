@@ -5,7 +5,7 @@
  * admin retries between our read and our delete must stay: the delete asks once more for `expire_at`, which a retry
  * removes. If we die in between, the next pass deletes what is left.
  */
-import { oneBatch } from '../../common/utils/one_batch.js';
+import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
 import { deleteJobs, filtersByTarget, type JobKey } from './by_target.store.js';

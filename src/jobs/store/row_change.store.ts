@@ -3,7 +3,7 @@
  * rows and nothing else, so the partition's owner has to be told (gates/row_changes.ts).
  */
 import type { ClientSession, mongo } from 'mongoose';
-import type { WriteOptions } from '../../common/utils/store_writer.js';
+import type { WriteOptions } from '../../common/mongo/store_writer.js';
 import { filtersByTarget, keyOf, updateJobs, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import { releaseFollowers } from './followers.store.js';

@@ -1,7 +1,7 @@
 /** Reads whether the engine's collections are sharded. Only `jobs` may be, and only by `{ target: 1 }`. */
 import type { mongo } from 'mongoose';
 import { BootError, fieldOf } from '../../common/errors.js';
-import { readIndexes, type IndexSpec } from '../../common/utils/indexes.js';
+import { readIndexes, type IndexSpec } from '../../common/mongo/indexes.js';
 import { ownCollections, type HostCollections } from './collections.js';
 import { JOB_INDEXES, SHARD_KEY, SHARDED_JOB_INDEXES } from './jobs.schema.js';
 
@@ -63,6 +63,6 @@ function unsupportedKey(collection: string, key: ShardKey): BootError {
   return new BootError(
     'unsupported_shard_key',
     `The collection ${collection} is sharded${how}. Sidelane supports only the shard key {"target":1}, and only on jobs: ` +
-      'with any other, jobs can be duplicated. Unshard the collection, then run `npx sidelane shard` (docs/scaling.md).',
+      'with any other, jobs can be duplicated. Unshard the collection, then run `npx sidelane shard` (docs/deployment.md).',
   );
 }

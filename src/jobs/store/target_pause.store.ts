@@ -11,7 +11,7 @@
  * A write that matches nothing is normal: the pod reads the row and follows it.
  */
 import type { ClientSession, mongo } from 'mongoose';
-import { isDuplicateKey, labelTransient } from '../../common/utils/write_errors.js';
+import { isDuplicateKey, labelTransient } from '../../common/mongo/write_errors.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { TargetDoc } from './jobs.schema.js';
 

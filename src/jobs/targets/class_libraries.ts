@@ -1,7 +1,7 @@
 /** class-validator and class-transformer, which only hosts with classes as payload schemas have to install. */
 import type * as classTransformer from 'class-transformer';
 import type * as classValidator from 'class-validator';
-import { loadPackage } from '../../common/utils/packages.js';
+import { loadPackage } from '../../common/setup/optional_peers.js';
 
 const USER = 'a class as payload schema';
 

@@ -9,7 +9,7 @@
  * The compiler checks that the method takes the target's payload. A faulty declaration ends the boot, with the names of
  * class and method.
  */
-import { leaveOn, leftOn } from '../../common/utils/decorated_methods.js';
+import { leaveOn, leftOn } from '../../common/setup/decorated_methods.js';
 import { alsoOnClass } from '../../compat/class_target.js';
 import type { BatchJobHandler, JobHandler, JsonValue } from '../jobs.types.js';
 import type { DefinedTarget } from './target_ref.js';

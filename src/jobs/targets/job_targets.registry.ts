@@ -1,8 +1,8 @@
 /** The targets that this pod knows, registered before the loops start. Rows of other targets are left to other pods. */
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError, SidelaneError } from '../../common/errors.js';
-import { callSite } from '../../common/utils/call_site.js';
-import { knownNames } from '../../common/utils/closest_names.js';
+import { callSite } from '../../common/setup/call_site.js';
+import { knownNames } from '../../common/setup/did_you_mean.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { JobLane, JsonValue } from '../jobs.types.js';
 import { checkedTarget, checkScope } from './target_check.js';

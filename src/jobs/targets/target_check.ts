@@ -1,6 +1,6 @@
 /** Checks what a target declares, and fills in the defaults. */
 import { BootError, InvalidInputError } from '../../common/errors.js';
-import { didYouMean } from '../../common/utils/closest_names.js';
+import { didYouMean } from '../../common/setup/did_you_mean.js';
 import { withOnDead } from '../../compat/on_dead.js';
 import type { JobsConfig } from '../jobs.options.js';
 import { DeliveryMode, JobLane } from '../jobs.types.js';

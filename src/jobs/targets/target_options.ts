@@ -1,5 +1,5 @@
 /** What a target may declare, and what the engine makes of it. */
-import type { Tx } from '../../common/utils/transaction.js';
+import type { Tx } from '../../common/transactions/transaction.js';
 import type { BatchJobHandler, DeliveryMode, Job, JobEnd, JobHandler, JobLane, JsonValue } from '../jobs.types.js';
 import type { RateLimit } from '../policy/rate_limit.js';
 import type { RetryPolicy } from '../policy/retry.js';

@@ -5,7 +5,7 @@
  */
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { RedisLink } from '../../common/redis/redis_link.js';
-import { Signal } from '../../common/utils/signal.js';
+import { Signal } from '../../common/async/signal.js';
 import { cellOf, JobsEvents, type HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';

@@ -4,7 +4,7 @@
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import type * as Api from '../../../src/console/app/api/contract.js';
+import type * as Api from '../../../src/admin/contract/index.js';
 import { CONSOLE_DEFAULTS } from '../../../src/console/console.options.js';
 import { ConsoleServer } from '../../../src/console/console.server.js';
 import { list, night, type Night } from './night.js';

@@ -2,7 +2,7 @@
  * One night as the admin API would tell it: refused invoices, a target that somebody forgot to resume, a pod that is gone.
  * Data of the component tests and of nothing else; times are counted from `now`.
  */
-import type * as Api from '../../../src/console/app/api/contract.js';
+import type * as Api from '../../../src/admin/contract/index.js';
 
 const SECOND = 1_000;
 const MINUTE = 60 * SECOND;

@@ -1,9 +1,9 @@
 /** Injects one replica set fault while a pod is paused at a crash point. */
 import type { ReplicaSet } from '../../support/cluster/replica_set.js';
 import type { Server } from '../../support/cluster/server.js';
-import { Breakpoint } from '../bench/breakpoint.js';
-import { machineMs, readLedgers } from '../bench/ledger.js';
-import type { World } from '../bench/world.js';
+import { Breakpoint } from '../harness/breakpoint.js';
+import { machineMs, readLedgers } from '../harness/ledger.js';
+import type { World } from '../harness/world.js';
 import { isHit, stepOf, type Aim } from './aims.js';
 import { reachPoint } from './reach_point.js';
 import { quiesce, startTraffic } from './traffic.js';

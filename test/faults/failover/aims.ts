@@ -1,8 +1,8 @@
 /** Where failovers are aimed: a crash point, and the target whose job passes it. Pure. */
 import { CRASH_POINTS, type CrashPoint } from '../../../src/common/ports/crash_points.js';
-import { kindOf, KINDS } from '../bench/kinds.js';
-import { FAST_TARGETS, LONG_TARGETS } from '../bench/pod_settings.js';
-import type { SeededRandom } from '../bench/random.js';
+import { kindOf, KINDS } from '../harness/kinds.js';
+import { FAST_TARGETS, LONG_TARGETS } from '../harness/pod_settings.js';
+import type { SeededRandom } from '../harness/random.js';
 
 export interface Aim {
   readonly point: CrashPoint;

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { poll } from '../../support/cluster/poll.js';
 import type { Server } from '../../support/cluster/server.js';
-import { MEMBER_DELAY_MS } from '../bench/cluster.js';
+import { MEMBER_DELAY_MS } from '../harness/cluster.js';
 import type { Fault, FaultContext } from './aimed_fault.js';
 import { quiesce, startTraffic } from './traffic.js';
 

@@ -1,8 +1,8 @@
 /** Faults that leave commands unanswered for a long time. Jobs of both lanes become due meanwhile. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineMs, readLedgers } from '../bench/ledger.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { machineMs, readLedgers } from '../harness/ledger.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 import type { Fault, FaultContext } from './aimed_fault.js';
 import { enqueue, jobsOf } from './traffic.js';
 

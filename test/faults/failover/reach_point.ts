@@ -1,9 +1,9 @@
 /** Makes a pod reach a crash point while only jobs of the aim's target are due. */
-import type { Breakpoint } from '../bench/breakpoint.js';
-import type { PodProcess } from '../bench/pod_process.js';
-import { LEASE_MS, PARTITIONS } from '../bench/pod_settings.js';
-import { termsOf, until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import type { Breakpoint } from '../harness/breakpoint.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import { LEASE_MS, PARTITIONS } from '../harness/pod_settings.js';
+import { termsOf, until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 import { stepOf, type Aim } from './aims.js';
 import { enqueue, jobsOf, resumeSchedule } from './traffic.js';
 

@@ -1,10 +1,10 @@
 /** Controls the load in failover scenarios. A crash point does not know its job, so an aim needs otherwise idle pods. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { WAITING } from '../bench/drain.js';
-import type { PlannedRow } from '../bench/pod_settings.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { WAITING } from '../harness/drain.js';
+import type { PlannedRow } from '../harness/pod_settings.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 const TRANSACTIONS_PER_S = 2;
 const DRAIN_MS = 45_000;

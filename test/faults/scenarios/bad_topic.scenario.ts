@@ -1,9 +1,9 @@
-import { BROKERS, KafkaStandIn } from '../bench/kafka_stand_in.js';
-import { ErrorCode } from '../bench/kafka_wire.js';
-import { FAST_TARGETS, KAFKA_TARGETS, LONG_TARGETS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { BROKERS, KafkaStandIn } from '../harness/kafka_stand_in.js';
+import { ErrorCode } from '../harness/kafka_wire.js';
+import { FAST_TARGETS, KAFKA_TARGETS, LONG_TARGETS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 /** What Kafka says when it is asked for the topic. */
 const BAD = { missing: ErrorCode.unknownTopic, forbidden: ErrorCode.topicForbidden } as const;

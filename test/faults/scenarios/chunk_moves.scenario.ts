@@ -1,8 +1,8 @@
-import { CHUNK_TARGETS } from '../bench/job_chunks.js';
-import { PAIR_TARGET, type PlannedRow } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { CHUNK_TARGETS } from '../harness/job_chunks.js';
+import { PAIR_TARGET, type PlannedRow } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 import { enqueue, jobsOf } from '../failover/traffic.js';
 import { judgePlaces } from './limits.scenario.js';
 

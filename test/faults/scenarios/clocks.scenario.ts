@@ -1,4 +1,4 @@
-import type { Scenario } from '../bench/scenario.types.js';
+import type { Scenario } from '../harness/scenario.types.js';
 
 const MINUTE = 60_000;
 

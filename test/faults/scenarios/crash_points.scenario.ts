@@ -1,11 +1,11 @@
 import { CRASH_POINTS, type CrashPoint } from '../../../src/common/ports/crash_points.js';
-import { runsOf } from '../bench/invariants.js';
-import { readLedgers } from '../bench/ledger.js';
-import type { PodProcess } from '../bench/pod_process.js';
-import { FAST_TARGETS, LEASE_MS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { termsOf, until } from '../bench/takeover.js';
-import type { Wishes, World } from '../bench/world.js';
+import { runsOf } from '../harness/invariants.js';
+import { readLedgers } from '../harness/ledger.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import { FAST_TARGETS, LEASE_MS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { termsOf, until } from '../harness/takeover.js';
+import type { Wishes, World } from '../harness/world.js';
 
 /** Pods that are about to die, side by side. */
 const AT_ONCE = 4;

@@ -1,7 +1,7 @@
-import { readLedgers } from '../bench/ledger.js';
-import { LEASE_MS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import type { World } from '../bench/world.js';
+import { readLedgers } from '../harness/ledger.js';
+import { LEASE_MS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import type { World } from '../harness/world.js';
 
 const MINUTE = 60_000;
 const LEAST_ROWS = 20;

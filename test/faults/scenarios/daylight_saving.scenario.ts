@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readLedgers, type LedgerLine } from '../bench/ledger.js';
-import { PodProcess } from '../bench/pod_process.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
-import { changesOf, type ZoneChange } from '../bench/zone_changes.js';
+import { readLedgers, type LedgerLine } from '../harness/ledger.js';
+import { PodProcess } from '../harness/pod_process.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
+import { changesOf, type ZoneChange } from '../harness/zone_changes.js';
 
 const MINUTE = 60_000;
 /** An hour in Europe; half an hour on Lord Howe; a midnight that does not exist in Chile. */

@@ -1,8 +1,8 @@
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
-import { deadUnsent } from '../bench/dead_unsent.js';
-import { Deck, type SeededRandom } from '../bench/random.js';
-import { LEAST_ROWS } from '../bench/run_round.js';
-import type { Scenario } from '../bench/scenario.types.js';
+import { deadUnsent } from '../harness/dead_unsent.js';
+import { Deck, type SeededRandom } from '../harness/random.js';
+import { LEAST_ROWS } from '../harness/run_round.js';
+import type { Scenario } from '../harness/scenario.types.js';
 import { injectAt, type Fault } from '../failover/aimed_fault.js';
 import { AFTER_DELETE, allAims, BEFORE_DELETE, planAims, type Aim } from '../failover/aims.js';
 import { kill, rollback, rollingRestart, stepDown } from '../failover/elections.js';

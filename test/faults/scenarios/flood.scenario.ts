@@ -1,9 +1,9 @@
-import { machineMs, type LedgerLine } from '../bench/ledger.js';
-import type { ProducedRow } from '../bench/invariants.js';
-import { FAST_TARGETS, LEASE_MS, LONG_TARGETS, PROBE_MS, type PlannedRow } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { quantile, waitsOf } from '../bench/waits.js';
-import type { World } from '../bench/world.js';
+import { machineMs, type LedgerLine } from '../harness/ledger.js';
+import type { ProducedRow } from '../harness/invariants.js';
+import { FAST_TARGETS, LEASE_MS, LONG_TARGETS, PROBE_MS, type PlannedRow } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { quantile, waitsOf } from '../harness/waits.js';
+import type { World } from '../harness/world.js';
 
 /** Per length: `--length 50` makes 50,000. */
 const ROWS = 1_000;

@@ -1,9 +1,9 @@
-import { machineMs, readLedgers, type LedgerLine } from '../bench/ledger.js';
-import type { PodProcess } from '../bench/pod_process.js';
-import { LEASE_MS, LOCKED } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { expectKept, shareOf, until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { machineMs, readLedgers, type LedgerLine } from '../harness/ledger.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import { LEASE_MS, LOCKED } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { expectKept, shareOf, until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 /** How long its leases last: a busy machine may stall for some seconds without losing them. */
 const KEPT_MS = 2 * LEASE_MS;

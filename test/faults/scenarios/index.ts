@@ -1,5 +1,5 @@
 /** Every scenario of the bench, in the order they are run. */
-import type { Scenario } from '../bench/scenario.types.js';
+import type { Scenario } from '../harness/scenario.types.js';
 import { badTopic } from './bad_topic.scenario.js';
 import { chunkMoves } from './chunk_moves.scenario.js';
 import { clocks } from './clocks.scenario.js';

@@ -1,17 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { KafkaStandIn, BROKERS, type Broker } from '../bench/kafka_stand_in.js';
+import { KafkaStandIn, BROKERS, type Broker } from '../harness/kafka_stand_in.js';
 import {
   KAFKA_TROUBLES,
   kafkaTroubles,
   troubleText,
   type KafkaTrouble,
   type OneAway,
-} from '../bench/kafka_troubles.js';
-import { SeededRandom } from '../bench/random.js';
-import { Rests } from '../bench/rests.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+} from '../harness/kafka_troubles.js';
+import { SeededRandom } from '../harness/random.js';
+import { Rests } from '../harness/rests.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 const REQUEST_MS = 400;
 /** At most once and at least once: what one of them met says nothing about the other. */

@@ -1,9 +1,9 @@
-import { KafkaStandIn } from '../bench/kafka_stand_in.js';
-import { FAST_KINDS } from '../bench/kinds.js';
-import { KAFKA_TARGETS, FAST_TARGETS, termMs } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { expectTakeover, termsOf, until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { KafkaStandIn } from '../harness/kafka_stand_in.js';
+import { FAST_KINDS } from '../harness/kinds.js';
+import { KAFKA_TARGETS, FAST_TARGETS, termMs } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { expectTakeover, termsOf, until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 import { TRAPS } from './lost_replies.scenario.js';
 
 const REQUEST_MS = 500;

@@ -1,5 +1,5 @@
-import { runsOf } from '../bench/invariants.js';
-import type { LedgerLine } from '../bench/ledger.js';
+import { runsOf } from '../harness/invariants.js';
+import type { LedgerLine } from '../harness/ledger.js';
 import {
   isAtMostOnce,
   LEASE_MS,
@@ -9,10 +9,10 @@ import {
   PAIR_TARGET,
   type Behaviour,
   type PlannedRow,
-} from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+} from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 type Run = ReturnType<typeof runsOf>[number];
 

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Command, Trap } from '../bench/mongo_proxy.js';
-import { FAST_TARGETS, LEASE_MS, LONG_TARGETS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { namesOf, termsOf, until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import type { Command, Trap } from '../harness/mongo_proxy.js';
+import { FAST_TARGETS, LEASE_MS, LONG_TARGETS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { namesOf, termsOf, until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 const on = (command: Command, name: string, collection: string): boolean =>
   command.name === name && command.collection === collection;

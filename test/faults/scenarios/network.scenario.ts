@@ -1,7 +1,7 @@
-import type { MongoNetwork } from '../bench/mongo_proxy.js';
-import { LEASE_MS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { expectTakeover, termsOf } from '../bench/takeover.js';
+import type { MongoNetwork } from '../harness/mongo_proxy.js';
+import { LEASE_MS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { expectTakeover, termsOf } from '../harness/takeover.js';
 
 const CUTS: readonly MongoNetwork[] = ['refuse', 'stall', 'hole'];
 /** Between two outages of the database, at least. */

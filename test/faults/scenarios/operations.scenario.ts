@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { runsOf } from '../bench/invariants.js';
-import { machineMs, readLedgers } from '../bench/ledger.js';
-import type { PodProcess } from '../bench/pod_process.js';
-import { FAST_TARGETS, LONG_TARGETS, NEW_TARGETS } from '../bench/pod_settings.js';
-import { SeededRandom } from '../bench/random.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { namesOf } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { runsOf } from '../harness/invariants.js';
+import { machineMs, readLedgers } from '../harness/ledger.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import { FAST_TARGETS, LONG_TARGETS, NEW_TARGETS } from '../harness/pod_settings.js';
+import { SeededRandom } from '../harness/random.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { namesOf } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 /**
  * Versions in the order in which their pods come: all pods of the new one, back, and so on. At last one pod goes back and

@@ -1,12 +1,12 @@
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { runsOf } from '../bench/invariants.js';
-import { readLedgers } from '../bench/ledger.js';
-import type { MongoNetwork } from '../bench/mongo_proxy.js';
-import type { PodProcess } from '../bench/pod_process.js';
-import { FAST_TARGETS, isAtMostOnce, LEASE_MS, LONG_TARGETS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { termsOf, until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import { runsOf } from '../harness/invariants.js';
+import { readLedgers } from '../harness/ledger.js';
+import type { MongoNetwork } from '../harness/mongo_proxy.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import { FAST_TARGETS, isAtMostOnce, LEASE_MS, LONG_TARGETS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { termsOf, until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 const ONCE = FAST_TARGETS.filter(isAtMostOnce);
 const CUTS: readonly MongoNetwork[] = ['refuse', 'stall', 'hole'];

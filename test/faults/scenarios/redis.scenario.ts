@@ -1,16 +1,16 @@
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TestRedis } from '../../support/redis_server.js';
-import { addedJob } from '../bench/bull_wire.js';
-import { machineMs, readLedgers, type LedgerLine } from '../bench/ledger.js';
-import { retriedJobs, untoldJobs } from '../bench/lossy_account.js';
-import type { ProducedRow } from '../bench/invariants.js';
-import { isLossy, LEASE_MS } from '../bench/pod_settings.js';
-import type { PodProcess } from '../bench/pod_process.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { TcpProxy, type Network } from '../bench/tcp_proxy.js';
-import { quantile, waitsOf } from '../bench/waits.js';
-import type { World } from '../bench/world.js';
+import { addedJob } from '../harness/bull_wire.js';
+import { machineMs, readLedgers, type LedgerLine } from '../harness/ledger.js';
+import { retriedJobs, untoldJobs } from '../harness/lossy_account.js';
+import type { ProducedRow } from '../harness/invariants.js';
+import { isLossy, LEASE_MS } from '../harness/pod_settings.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { TcpProxy, type Network } from '../harness/tcp_proxy.js';
+import { quantile, waitsOf } from '../harness/waits.js';
+import type { World } from '../harness/world.js';
 
 const TROUBLES: readonly (Network | 'lost replies')[] = ['delay', 'hole', 'reset', 'lost replies'];
 /** Jobs per trouble whose hand-over is carried out and not answered. */

@@ -1,8 +1,8 @@
-import type { PodProcess } from '../bench/pod_process.js';
-import { FAST_TARGETS, LEASE_MS, LONG_TARGETS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { expectTakeover, namesOf, termsOf, until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import { FAST_TARGETS, LEASE_MS, LONG_TARGETS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { expectTakeover, namesOf, termsOf, until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 /** It runs something that others must take back when it stands still. */
 const runsOnLongLane = async (world: World, pod: PodProcess): Promise<boolean> => {

@@ -1,5 +1,5 @@
 import { MOST_ON_END_TRIES } from '../../../src/jobs/policy/crashes.js';
-import { groupBy } from '../bench/evidence.js';
+import { groupBy } from '../harness/evidence.js';
 import {
   FAST_TARGETS,
   isAtMostOnce,
@@ -9,11 +9,11 @@ import {
   PROBE_MS,
   type Behaviour,
   type PlannedRow,
-} from '../bench/pod_settings.js';
-import { machineMs, readLedgers } from '../bench/ledger.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { until } from '../bench/takeover.js';
-import type { World } from '../bench/world.js';
+} from '../harness/pod_settings.js';
+import { machineMs, readLedgers } from '../harness/ledger.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { until } from '../harness/takeover.js';
+import type { World } from '../harness/world.js';
 
 const DOWN_MS = 5_000;
 /** Rows of one transaction. */

@@ -1,12 +1,12 @@
 import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
 import { StuckTransactions } from '../../support/stuck_transaction.js';
-import { machineMs, type LedgerLine } from '../bench/ledger.js';
-import { MongoProxy } from '../bench/mongo_proxy.js';
-import { FAST_TARGETS, isExclusive, LONG_TARGETS, PARTITIONS, type PlannedRow } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { shareOf, until } from '../bench/takeover.js';
-import { quantile, waitsOf } from '../bench/waits.js';
-import type { World } from '../bench/world.js';
+import { machineMs, type LedgerLine } from '../harness/ledger.js';
+import { MongoProxy } from '../harness/mongo_proxy.js';
+import { FAST_TARGETS, isExclusive, LONG_TARGETS, PARTITIONS, type PlannedRow } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { shareOf, until } from '../harness/takeover.js';
+import { quantile, waitsOf } from '../harness/waits.js';
+import type { World } from '../harness/world.js';
 
 /** As usual, a lock outlives the lease of a partition, and no claim. */
 const LEASES = { partition_ms: 12_000, claim_ms: 60_000 };

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { runsOf } from '../bench/invariants.js';
+import { runsOf } from '../harness/invariants.js';
 import type { PartitionDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { machineMs, readLedgers } from '../bench/ledger.js';
-import type { PodProcess } from '../bench/pod_process.js';
-import { isNew, LEASE_MS, NEW_TARGETS } from '../bench/pod_settings.js';
-import type { Scenario } from '../bench/scenario.types.js';
-import { expectTakeover, namesOf, termsOf, until } from '../bench/takeover.js';
-import type { Wishes, World } from '../bench/world.js';
+import { machineMs, readLedgers } from '../harness/ledger.js';
+import type { PodProcess } from '../harness/pod_process.js';
+import { isNew, LEASE_MS, NEW_TARGETS } from '../harness/pod_settings.js';
+import type { Scenario } from '../harness/scenario.types.js';
+import { expectTakeover, namesOf, termsOf, until } from '../harness/takeover.js';
+import type { Wishes, World } from '../harness/world.js';
 
 const FAST_MS = 700;
 const LONG_MS = 1_400;

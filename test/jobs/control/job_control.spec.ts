@@ -1,7 +1,7 @@
 /** Business code finds, cancels, moves and brings back its jobs, in a transaction of its own that may stay open. */
 import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
 import mongoose, { type ClientSession } from 'mongoose';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
 import { RowChanges } from '../../../src/jobs/gates/row_changes.js';

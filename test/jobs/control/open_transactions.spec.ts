@@ -1,6 +1,6 @@
 /** Callers whose transactions stay open for longer than a lease, in real time: they stand in nobody's way. */
 import { afterAll, expect, it } from '@jest/globals';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { TestDatabase } from '../../support/pod.js';

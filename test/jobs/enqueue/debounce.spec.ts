@@ -1,6 +1,6 @@
 /** `dedupe: { key, while: 'waiting' }`: one more run after the last trigger, never two at once. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { partitionOf, type EnqueueOptions } from '../../../src/jobs/enqueue/enqueue_row.js';
 import type { EnqueueResult } from '../../../src/jobs/enqueue/side_effect.service.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';

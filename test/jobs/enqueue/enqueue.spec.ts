@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { inTransaction, outsideTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction, outsideTransaction } from '../../../src/common/transactions/transaction.js';
 import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
 import type { EnqueueResult } from '../../../src/jobs/enqueue/side_effect.service.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';

@@ -10,7 +10,7 @@ import { once } from 'node:events';
 import { createConnection, createServer, type AddressInfo, type Socket } from 'node:net';
 import { TransactionEndedError } from '../../../src/common/errors.js';
 import { systemTime } from '../../../src/common/ports/clock.js';
-import { ambientTx, inTransaction, queueOnSession, type ForeignTx } from '../../../src/common/utils/transaction.js';
+import { ambientTx, inTransaction, queueOnSession, type ForeignTx } from '../../../src/common/transactions/transaction.js';
 import { JobRejected, outsideTransaction } from '../../../src/index.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 import { realClock } from '../../support/real_clock.js';

@@ -1,12 +1,12 @@
 /** What a round of a cell leaves undone, or does too much of, when its target rests, its partition leaves or an answer is lost. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import { RowChanges } from '../../../src/jobs/gates/row_changes.js';
-import { removeIn } from '../../../src/jobs/store/admin_change.store.js';
+import { removeIn } from '../../../src/jobs/store/job_change.store.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';

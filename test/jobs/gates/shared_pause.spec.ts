@@ -1,6 +1,6 @@
 /** Pauses over several pods on one database and one clock: who probes, who follows, and what a late answer may change. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { ID_SOURCE } from '../../../src/common/ports/ids.js';
 import { JobsEvents } from '../../../src/jobs/jobs.events.js';
 import { JOBS_CONFIG } from '../../../src/jobs/jobs.options.js';

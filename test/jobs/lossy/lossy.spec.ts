@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Redis } from 'ioredis';
 import mongoose from 'mongoose';
 import { requestContext } from '../../../src/common/request_context.js';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Job, JobContext } from '../../../src/jobs/jobs.types.js';
 import { LossyModule } from '../../../src/entries/lossy.js';

@@ -1,14 +1,14 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { LossyDropReason } from '../../../src/jobs/jobs.events.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import { LossyConnections } from '../../../src/jobs/lossy/lossy_connections.js';
 import { LossyModule } from '../../../src/entries/lossy.js';
 import { LossyProcessor } from '../../../src/jobs/lossy/lossy.processor.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { addedJob } from '../../faults/bench/bull_wire.js';
-import { TcpProxy } from '../../faults/bench/tcp_proxy.js';
+import { addedJob } from '../../faults/harness/bull_wire.js';
+import { TcpProxy } from '../../faults/harness/tcp_proxy.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 import { realClock } from '../../support/real_clock.js';
 import { BlackHole, TestRedis } from '../../support/redis_server.js';

@@ -1,7 +1,7 @@
 /** Causes each problem that the health check is there to notice, on a clock that the test moves. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
-import { RunLoop } from '../../../src/common/run_loop.js';
+import { RunLoop } from '../../../src/common/async/run_loop.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { JobLane } from '../../../src/jobs/jobs.types.js';
 import { EngineHealth } from '../../../src/jobs/observability/engine_health.js';

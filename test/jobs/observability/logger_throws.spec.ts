@@ -1,8 +1,8 @@
 /** The host's logger throws at every line, as one whose disk is full: no job, no commit and no loop pays for it. */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
-import { AdminErrorFilter } from '../../../src/common/http/admin_error.filter.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
+import { AdminErrorFilter } from '../../../src/admin/http/error.filter.js';
 import { JobsEvents } from '../../../src/jobs/jobs.events.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { TestDatabase } from '../../support/pod.js';

@@ -2,7 +2,7 @@
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { mongo } from 'mongoose';
 import { CLOCK } from '../../../src/common/ports/clock.js';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { JobLane } from '../../../src/jobs/jobs.types.js';
 import { EndedRows } from '../../../src/jobs/runs/ended_rows.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import http from 'node:http';
 import net from 'node:net';
 import { CLOCK } from '../../../src/common/ports/clock.js';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { JobLane } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { JobRejected } from '../../../src/jobs/targets/target_errors.js';

@@ -4,7 +4,7 @@
  */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import type { ClientSession } from 'mongoose';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { lockWaiting } from '../../../src/jobs/store/row_change.store.js';
 import { bumpCounter } from '../../../src/jobs/store/enqueue.store.js';
 import { deferBehind } from '../../../src/jobs/store/followers.store.js';

@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { IsInt, IsString } from 'class-validator';
 import { z } from 'zod';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import { defineTarget } from '../../../src/jobs/targets/target_ref.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';

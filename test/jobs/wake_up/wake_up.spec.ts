@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { inTransaction } from '../../../src/common/utils/transaction.js';
+import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

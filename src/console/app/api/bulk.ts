@@ -4,10 +4,10 @@
  * people may use who may not change many at once.
  */
 import { ApiError, change, query, read } from './client.js';
-import type { BulkAnswer, BulkFilter, Count, Job, List, Status } from './contract.js';
+import type { BulkAnswer, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
 import { unselect, type Pick } from '../state/selection.js';
-import { exactly, sumOf } from '../words/numbers.js';
-import { msOf, SECOND } from '../words/times.js';
+import { exactly, sumOf } from '../messages/numbers.js';
+import { msOf, SECOND } from '../messages/times.js';
 
 export interface Changed {
   count: number;

@@ -5,7 +5,7 @@
 import { ageOf, machineTime } from '../state/clock.js';
 import { isLive, onLive } from '../state/preferences.js';
 import { request } from './client.js';
-import type { Pulse } from './contract.js';
+import type { Pulse } from '../../../admin/contract/index.js';
 import { isKnown, isLost, onReturn, onSession } from './session.js';
 
 export type Topic = 'jobs' | 'dead' | 'changes';

@@ -3,7 +3,7 @@ import { onClockSet, setClock } from '../state/clock.js';
 import { token } from '../state/preferences.js';
 import { store, useStore } from '../state/store.js';
 import { ApiError, read, SIGN_IN_PAGE } from './client.js';
-import { ROLES, type Me, type Role } from './contract.js';
+import { ROLES, type Me, type Role } from '../../../admin/contract/index.js';
 
 export interface Session {
   /** `asked`: the guard wants to know who this is; `forbidden`: it knows, and says no. */

@@ -1,13 +1,13 @@
 /** Cancels jobs that wait. They are counted first: between the list and this question some have run. */
 import type { ReactNode } from 'react';
 import { useAnswer } from '../api/answers.js';
-import type { Target } from '../api/contract.js';
+import type { Target } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
 import { selectNothing, totalOf, type Pick } from '../state/selection.js';
 import { watchCancelled } from '../state/watch.js';
-import { cancelChecks } from '../words/cancel.js';
-import { selectedText } from '../words/jobs.js';
-import { countText, numberOf, plural, verb } from '../words/numbers.js';
+import { cancelChecks } from '../messages/cancel.js';
+import { selectedText } from '../messages/jobs.js';
+import { countText, numberOf, plural, verb } from '../messages/numbers.js';
 import { cancelWaiting, countWaiting } from '../api/bulk.js';
 import { Checks } from './checks.js';
 import { Confirm, type Say } from './confirm.js';

@@ -2,14 +2,14 @@
 import { useState, type ReactNode } from 'react';
 import { useAnswer } from '../api/answers.js';
 import { change, read } from '../api/client.js';
-import type { Job, Overview, Schedule, TargetDetail } from '../api/contract.js';
+import type { Job, Overview, Schedule, TargetDetail } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
 import { tell } from '../state/watch.js';
-import { cronText } from '../words/cron.js';
-import { whyItWaits } from '../words/jobs.js';
-import { capital } from '../words/numbers.js';
-import { podName } from '../words/pods.js';
-import { resumeText, whyPaused } from '../words/targets.js';
+import { cronText } from '../messages/cron.js';
+import { whyItWaits } from '../messages/jobs.js';
+import { capital } from '../messages/numbers.js';
+import { podName } from '../messages/pods.js';
+import { resumeText, whyPaused } from '../messages/targets.js';
 import { Confirm } from './confirm.js';
 import { useOnce } from './once.js';
 

@@ -1,7 +1,7 @@
 /** What a change will do, point by point, and what has to be ticked before it. */
 import type { ReactNode } from 'react';
-import { Icon } from '../parts/icon.js';
-import type { Check } from '../words/retry.js';
+import { Icon } from '../components/icon.js';
+import type { Check } from '../messages/retry.js';
 
 export const Checks = ({ checks }: { checks: readonly Check[] }): ReactNode => (
   <ul className="checks">

@@ -4,7 +4,7 @@ import { refreshChanged } from '../api/answers.js';
 import { ApiError } from '../api/client.js';
 import { close } from '../state/question.js';
 import { tell } from '../state/watch.js';
-import { refusalOf, type Refusal } from '../words/refusal.js';
+import { refusalOf, type Refusal } from '../messages/refusal.js';
 import { Dialog } from './dialog.js';
 
 /** Tells how far it is. False: somebody has closed the question, and wants no more of it. */

@@ -11,16 +11,16 @@ import {
 } from 'react';
 import { useAnswer, useNeeded } from '../api/answers.js';
 import { query } from '../api/client.js';
-import type { Found, List, Overview, Schedule } from '../api/contract.js';
-import { Icon } from '../parts/icon.js';
-import { Story } from '../parts/story.js';
+import type { Found, List, Overview, Schedule } from '../../../admin/contract/index.js';
+import { Icon } from '../components/icon.js';
+import { Story } from '../components/story.js';
 import { settings } from '../settings.js';
 import { useTimes } from '../state/times.js';
 import { jobLink, jobsLink, scheduleLink, targetLink } from '../state/links.js';
 import { close } from '../state/question.js';
-import { formsOf, nothingText, oneStory, storyText } from '../words/find.js';
-import { jobName, stateText } from '../words/job.js';
-import { countText } from '../words/numbers.js';
+import { formsOf, nothingText, oneStory, storyText } from '../messages/find.js';
+import { jobName, stateText } from '../messages/job.js';
+import { countText } from '../messages/numbers.js';
 import { Dialog } from './dialog.js';
 
 const CALM_MS = 200;

@@ -1,13 +1,13 @@
 /** Removes dead jobs for good: it wants their number typed, and has no key. */
 import { useState, type ReactNode } from 'react';
 import { ApiError, read } from '../api/client.js';
-import type { Count, Status } from '../api/contract.js';
+import type { Count, Status } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
 import { selectNothing, totalOf, type Pick } from '../state/selection.js';
 import { tell } from '../state/watch.js';
-import { selectedText } from '../words/jobs.js';
-import { countText, plural } from '../words/numbers.js';
-import { removedWords } from '../words/retry.js';
+import { selectedText } from '../messages/jobs.js';
+import { countText, plural } from '../messages/numbers.js';
+import { removedWords } from '../messages/retry.js';
 import { changeSelected, newestOf } from '../api/bulk.js';
 import { Confirm, type Say } from './confirm.js';
 

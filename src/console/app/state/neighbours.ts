@@ -1,5 +1,5 @@
 /** The list from which a job was opened: its page leads to the next one, and back. */
-import type { Job } from '../api/contract.js';
+import type { Job } from '../../../admin/contract/index.js';
 
 let ids: readonly string[] = [];
 let back = '';

@@ -1,5 +1,5 @@
 /** What is being asked before something changes. One at a time, over whatever view is open. */
-import type { Job, Schedule } from '../api/contract.js';
+import type { Job, Schedule } from '../../../admin/contract/index.js';
 import type { Pick } from './selection.js';
 import { store, useStore } from './store.js';
 

@@ -2,8 +2,8 @@
  * What is selected. A group is a filter frozen at the time at which it was seen, never the rows that happen to be on the
  * screen: a job that dies later belongs to nobody's selection.
  */
-import type { BulkFilter, Count, DeathClass, Job } from '../api/contract.js';
-import { exactly, sumOf } from '../words/numbers.js';
+import type { BulkFilter, Count, DeathClass, Job } from '../../../admin/contract/index.js';
+import { exactly, sumOf } from '../messages/numbers.js';
 import { store, useStore } from './store.js';
 
 export interface Pick extends Count {

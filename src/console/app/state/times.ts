@@ -4,7 +4,7 @@
  */
 import { useMemo } from 'react';
 import { settings } from '../settings.js';
-import { times, type Times } from '../words/times.js';
+import { times, type Times } from '../messages/times.js';
 import { tick } from './clock.js';
 import { zoneChoice } from './preferences.js';
 import { useStore } from './store.js';

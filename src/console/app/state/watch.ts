@@ -1,9 +1,9 @@
 /** The console stays with a change: it is over when its jobs have ended, not when the request has. */
 import { ApiError, query, read } from '../api/client.js';
-import type { AuditRow, Count, Job, List } from '../api/contract.js';
+import type { AuditRow, Count, Job, List } from '../../../admin/contract/index.js';
 import { countWaiting, type Cancelled } from '../api/bulk.js';
-import { exactly, numberOf } from '../words/numbers.js';
-import type { LeftOut, Outcome } from '../words/retry.js';
+import { exactly, numberOf } from '../messages/numbers.js';
+import type { LeftOut, Outcome } from '../messages/retry.js';
 import { now } from './clock.js';
 import type { Pick } from './selection.js';
 import { store, useStore } from './store.js';

@@ -2,16 +2,16 @@
 import type { ReactNode } from 'react';
 import { useAnswer, useNeeded } from '../api/answers.js';
 import { query } from '../api/client.js';
-import type { AuditRow, List } from '../api/contract.js';
-import { Filters } from '../parts/filters.js';
-import { useHeld } from '../parts/held.js';
-import { More } from '../parts/pages.js';
-import { Failed, Nothing, PageHead } from '../parts/small.js';
+import type { AuditRow, List } from '../../../admin/contract/index.js';
+import { Filters } from '../components/filters.js';
+import { useHeld } from '../components/held.js';
+import { More } from '../components/pages.js';
+import { Failed, Nothing, PageHead } from '../components/small.js';
 import { go, goal, useAddress, useFilters } from '../state/address.js';
 import { useTimes } from '../state/times.js';
 import { linkTo } from '../state/links.js';
-import { auditParts, auditTitle, dayTitle } from '../words/audit.js';
-import { outcomeText, type Outcome as ActionOutcome } from '../words/retry.js';
+import { auditParts, auditTitle, dayTitle } from '../messages/audit.js';
+import { outcomeText, type Outcome as ActionOutcome } from '../messages/retry.js';
 
 export function Audit(): ReactNode {
   const times = useTimes();

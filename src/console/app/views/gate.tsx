@@ -1,7 +1,7 @@
 /** Instead of a view: the guard wants to know who this is, or knows it and says no. */
 import { useState, type FormEvent, type ReactNode } from 'react';
 import { forgetToken, signIn, useToken as enterToken, type Session } from '../api/session.js';
-import { Nothing } from '../parts/small.js';
+import { Nothing } from '../components/small.js';
 import { token } from '../state/preferences.js';
 
 export function SignIn({ session: { message, page } }: { session: Session }): ReactNode {

@@ -1,12 +1,12 @@
 /** What can be done with one job depends on its state. */
 import type { ReactNode } from 'react';
-import type { JobDetail } from '../../api/contract.js';
-import { Decide } from '../../parts/decide.js';
-import { Change, CopyButton } from '../../parts/small.js';
+import type { JobDetail } from '../../../../admin/contract/index.js';
+import { Decide } from '../../components/decide.js';
+import { Change, CopyButton } from '../../components/small.js';
 import { settings } from '../../settings.js';
 import { ask } from '../../state/question.js';
 import { pickOf } from '../../state/selection.js';
-import { jobName } from '../../words/job.js';
+import { jobName } from '../../messages/job.js';
 
 export function Actions({ job, seen_at }: { job: JobDetail; seen_at: number }): ReactNode {
   const { status, cancel_requested } = job;

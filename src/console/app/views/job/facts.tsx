@@ -1,10 +1,10 @@
 /** What engineers ask about a job. */
 import type { ReactNode } from 'react';
-import type { JobDetail } from '../../api/contract.js';
+import type { JobDetail } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
 import { scheduleLink, targetLink } from '../../state/links.js';
-import { scheduleOf } from '../../words/job.js';
-import { targetKind } from '../../words/targets.js';
+import { scheduleOf } from '../../messages/job.js';
+import { targetKind } from '../../messages/targets.js';
 
 const FORMAT = new Intl.NumberFormat('en-GB', { maximumFractionDigits: 1 });
 const bytesText = (bytes: number): string => (bytes < 1_000 ? `${bytes} bytes` : `${FORMAT.format(bytes / 1_000)} kB`);

@@ -1,9 +1,9 @@
 /** The road that a job took. Dashes wait, solid runs. */
 import type { ReactNode } from 'react';
-import type { JobDetail } from '../../api/contract.js';
+import type { JobDetail } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
-import { roadOf, type Stop } from '../../words/road.js';
-import { MINUTE, span } from '../../words/times.js';
+import { roadOf, type Stop } from '../../messages/road.js';
+import { MINUTE, span } from '../../messages/times.js';
 
 /** Longer waits are drawn longer, but not in proportion: one of a night must not push the end off the screen. */
 const length = (ms: number): number => Math.round(14 + 9 * Math.sqrt(Math.min(60, ms / MINUTE)));

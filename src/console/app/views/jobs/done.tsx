@@ -1,11 +1,11 @@
 /** Finished jobs, where their target keeps them. */
 import type { ReactNode } from 'react';
-import type { Job } from '../../api/contract.js';
-import { When } from '../../parts/small.js';
-import { KeyLink, Row, Table } from '../../parts/table.js';
+import type { Job } from '../../../../admin/contract/index.js';
+import { When } from '../../components/small.js';
+import { KeyLink, Row, Table } from '../../components/table.js';
 import { jobLink } from '../../state/links.js';
-import { doneTitle } from '../../words/jobs.js';
-import { msOf, span } from '../../words/times.js';
+import { doneTitle } from '../../messages/jobs.js';
+import { msOf, span } from '../../messages/times.js';
 import { JobList } from './job_list.js';
 import type { ListProps } from './jobs.js';
 

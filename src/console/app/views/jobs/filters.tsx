@@ -1,11 +1,11 @@
 /** What the list of jobs is narrowed by. */
 import type { ReactNode } from 'react';
 import { answerOf } from '../../api/answers.js';
-import type { Overview, Stats } from '../../api/contract.js';
-import { Filters } from '../../parts/filters.js';
+import type { Overview, Stats } from '../../../../admin/contract/index.js';
+import { Filters } from '../../components/filters.js';
 import { go, goal, useFilters } from '../../state/address.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
-import { narrowBy } from '../../words/find.js';
+import { narrowBy } from '../../messages/find.js';
 
 const CHIPS = ['target', 'code', 'key', 'class', 'error'] as const;
 

@@ -2,10 +2,10 @@
 import type { ReactNode } from 'react';
 import { type Following, useNeeded } from '../../api/answers.js';
 import { query } from '../../api/client.js';
-import type { Count, Job, List, Status } from '../../api/contract.js';
-import { useHeld } from '../../parts/held.js';
-import { More } from '../../parts/pages.js';
-import { Failed } from '../../parts/small.js';
+import type { Count, Job, List, Status } from '../../../../admin/contract/index.js';
+import { useHeld } from '../../components/held.js';
+import { More } from '../../components/pages.js';
+import { Failed } from '../../components/small.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
 import { rememberList } from '../../state/neighbours.js';
 

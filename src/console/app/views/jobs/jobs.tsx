@@ -1,12 +1,12 @@
 /** Lists of jobs: how many different errors are these, may I retry them, and why does this one wait? */
 import type { ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
-import { STATUSES, type Stats, type Status } from '../../api/contract.js';
-import { PageHead } from '../../parts/small.js';
-import { SelectionBar } from '../../parts/selection_bar.js';
+import { STATUSES, type Stats, type Status } from '../../../../admin/contract/index.js';
+import { PageHead } from '../../components/small.js';
+import { SelectionBar } from '../../components/selection_bar.js';
 import { useAddress, useFilters } from '../../state/address.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
-import { countText } from '../../words/numbers.js';
+import { countText } from '../../messages/numbers.js';
 import { Dead } from './dead.js';
 import { Done } from './done.js';
 import { JobsFilters } from './filters.js';

@@ -1,6 +1,6 @@
 /** The box before a job or a group. People who may do nothing with it have none. */
 import type { ReactNode } from 'react';
-import type { Job } from '../../api/contract.js';
+import type { Job } from '../../../../admin/contract/index.js';
 import { useMay } from '../../api/session.js';
 import { pickOf, toggle, useSelection, type Pick as Picked } from '../../state/selection.js';
 

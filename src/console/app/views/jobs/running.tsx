@@ -2,14 +2,14 @@
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
 import { query } from '../../api/client.js';
-import type { List, RunningJob } from '../../api/contract.js';
-import { KeyLink, Row, Table } from '../../parts/table.js';
-import { Change, Failed, When } from '../../parts/small.js';
+import type { List, RunningJob } from '../../../../admin/contract/index.js';
+import { KeyLink, Row, Table } from '../../components/table.js';
+import { Change, Failed, When } from '../../components/small.js';
 import { jobLink } from '../../state/links.js';
 import { ask } from '../../state/question.js';
-import { countText, exactly } from '../../words/numbers.js';
-import { podName } from '../../words/pods.js';
-import { runningTitle } from '../../words/jobs.js';
+import { countText, exactly } from '../../messages/numbers.js';
+import { podName } from '../../messages/pods.js';
+import { runningTitle } from '../../messages/jobs.js';
 import { totalOf } from './job_list.js';
 import type { ListProps } from './jobs.js';
 

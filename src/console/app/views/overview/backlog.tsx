@@ -1,10 +1,10 @@
 /** How long the first job of each target has been due. Ages differ by factors, so the scale is logarithmic. */
 import type { ReactNode } from 'react';
-import type { Overview } from '../../api/contract.js';
+import type { Overview } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
-import { countText } from '../../words/numbers.js';
-import { DAY, HOUR, MINUTE, msOf, SECOND, span } from '../../words/times.js';
+import { countText } from '../../messages/numbers.js';
+import { DAY, HOUR, MINUTE, msOf, SECOND, span } from '../../messages/times.js';
 
 /** From here on the alert for a late target rings. */
 const LATE_MS = 5 * MINUTE;

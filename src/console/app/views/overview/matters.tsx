@@ -1,13 +1,13 @@
 /** What needs a person stands on the one sheet of the page; beside it what the engine deals with itself. */
 import type { ReactNode } from 'react';
-import type { Matter } from '../../api/contract.js';
-import { Icon } from '../../parts/icon.js';
-import { Change, When } from '../../parts/small.js';
-import { WhatToDo } from '../../parts/what_to_do.js';
+import type { Matter } from '../../../../admin/contract/index.js';
+import { Icon } from '../../components/icon.js';
+import { Change, When } from '../../components/small.js';
+import { WhatToDo } from '../../components/what_to_do.js';
 import { useTimes } from '../../state/times.js';
 import { ask } from '../../state/question.js';
-import { matterWords } from '../../words/matters.js';
-import { nameIn } from '../../words/runbook.js';
+import { matterWords } from '../../messages/matters.js';
+import { nameIn } from '../../messages/runbook.js';
 
 /** The same matter an answer later, whatever its numbers are by then. */
 export const matterId = (matter: Matter): string =>

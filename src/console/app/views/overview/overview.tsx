@@ -1,14 +1,14 @@
 /** For whom is woken at three: does anything need me, what, since when, and does the rest move? */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
-import type { Overview as OverviewData } from '../../api/contract.js';
-import { useHeld } from '../../parts/held.js';
-import { CopyButton, Failed, Nothing, PageHead } from '../../parts/small.js';
+import type { Overview as OverviewData } from '../../../../admin/contract/index.js';
+import { useHeld } from '../../components/held.js';
+import { CopyButton, Failed, Nothing, PageHead } from '../../components/small.js';
 import { settings } from '../../settings.js';
 import { useTimes } from '../../state/times.js';
-import { marksOf } from '../../words/bins.js';
-import { exactly } from '../../words/numbers.js';
-import { overviewForChat, overviewLead, overviewTitle } from '../../words/overview.js';
+import { marksOf } from '../../messages/bins.js';
+import { exactly } from '../../messages/numbers.js';
+import { overviewForChat, overviewLead, overviewTitle } from '../../messages/overview.js';
 import { Backlog } from './backlog.js';
 import { Handled, Needs, matterId } from './matters.js';
 import { Partitions, Pods } from './pods.js';

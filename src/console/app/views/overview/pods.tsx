@@ -1,12 +1,12 @@
 /** Pods and what each serves. A pod has a letter, so that its partitions can be told from those of others. */
 import { useState, type ReactNode } from 'react';
-import type { Overview, Pod } from '../../api/contract.js';
-import { Change } from '../../parts/small.js';
+import type { Overview, Pod } from '../../../../admin/contract/index.js';
+import { Change } from '../../components/small.js';
 import { useTimes } from '../../state/times.js';
 import { ask } from '../../state/question.js';
-import { podName } from '../../words/pods.js';
-import { plural } from '../../words/numbers.js';
-import { msOf } from '../../words/times.js';
+import { podName } from '../../messages/pods.js';
+import { plural } from '../../messages/numbers.js';
+import { msOf } from '../../messages/times.js';
 
 const SHADES = 5;
 

@@ -2,11 +2,11 @@
 import { useState, type ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
 import { query } from '../../api/client.js';
-import type { History } from '../../api/contract.js';
+import type { History } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
-import { BIN_MS, binsOf, SHOWN_MS, sumBins, type Bin, type Mark } from '../../words/bins.js';
-import { countText, plural } from '../../words/numbers.js';
-import { HOUR, MINUTE } from '../../words/times.js';
+import { BIN_MS, binsOf, SHOWN_MS, sumBins, type Bin, type Mark } from '../../messages/bins.js';
+import { countText, plural } from '../../messages/numbers.js';
+import { HOUR, MINUTE } from '../../messages/times.js';
 
 const EVERY_MS = 20_000;
 /** A few failures must not look like a catastrophe. */

@@ -1,16 +1,16 @@
 /** One schedule: its last runs with what they said, its next ones, and who changed it. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
-import type { Schedule, SlotRun } from '../../api/contract.js';
-import { Change, Failed, Nothing, PageHead } from '../../parts/small.js';
-import { Row, Table } from '../../parts/table.js';
-import { WhatToDo } from '../../parts/what_to_do.js';
+import type { Schedule, SlotRun } from '../../../../admin/contract/index.js';
+import { Change, Failed, Nothing, PageHead } from '../../components/small.js';
+import { Row, Table } from '../../components/table.js';
+import { WhatToDo } from '../../components/what_to_do.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
 import { ask } from '../../state/question.js';
-import { cronText } from '../../words/cron.js';
-import { hasSeconds, saidOf, scheduleLead, scheduleTimes, scheduleTitle, tellingRun } from '../../words/schedules.js';
-import { span } from '../../words/times.js';
+import { cronText } from '../../messages/cron.js';
+import { hasSeconds, saidOf, scheduleLead, scheduleTimes, scheduleTitle, tellingRun } from '../../messages/schedules.js';
+import { span } from '../../messages/times.js';
 
 const SHOWN_NEXT = 8;
 

@@ -1,10 +1,10 @@
 /** Did last night's runs go well, and when is the next? */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
-import type { List, Schedule } from '../../api/contract.js';
-import { Squares } from '../../parts/squares.js';
-import { Row, Table } from '../../parts/table.js';
-import { Change, Failed, PageHead, When } from '../../parts/small.js';
+import type { List, Schedule } from '../../../../admin/contract/index.js';
+import { Squares } from '../../components/squares.js';
+import { Row, Table } from '../../components/table.js';
+import { Change, Failed, PageHead, When } from '../../components/small.js';
 import { useTimes } from '../../state/times.js';
 import { scheduleLink } from '../../state/links.js';
 import { ask } from '../../state/question.js';
@@ -15,8 +15,8 @@ import {
   schedulesTitle,
   tellingRun,
   type Newest,
-} from '../../words/schedules.js';
-import { DAY, HOUR, msOf } from '../../words/times.js';
+} from '../../messages/schedules.js';
+import { DAY, HOUR, msOf } from '../../messages/times.js';
 
 /** More than these in a day would be a grey bar anyway. */
 const OFTEN = 24;

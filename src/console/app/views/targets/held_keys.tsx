@@ -2,17 +2,17 @@
 import type { ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
 import { query } from '../../api/client.js';
-import type { BlockedKey, List } from '../../api/contract.js';
-import { useHeld } from '../../parts/held.js';
-import { Icon } from '../../parts/icon.js';
-import { More } from '../../parts/pages.js';
-import { Row, Table } from '../../parts/table.js';
-import { Change, When } from '../../parts/small.js';
-import { WhatToDo } from '../../parts/what_to_do.js';
+import type { BlockedKey, List } from '../../../../admin/contract/index.js';
+import { useHeld } from '../../components/held.js';
+import { Icon } from '../../components/icon.js';
+import { More } from '../../components/pages.js';
+import { Row, Table } from '../../components/table.js';
+import { Change, When } from '../../components/small.js';
+import { WhatToDo } from '../../components/what_to_do.js';
 import { jobLink } from '../../state/links.js';
 import { ask } from '../../state/question.js';
-import { plural } from '../../words/numbers.js';
-import { heldWhy } from '../../words/targets.js';
+import { plural } from '../../messages/numbers.js';
+import { heldWhy } from '../../messages/targets.js';
 
 const holds = ({ followers }: BlockedKey): boolean => followers.count > 0;
 

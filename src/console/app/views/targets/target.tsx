@@ -1,15 +1,15 @@
 /** One target: how it is set, how it goes, what waits for what. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
-import type { TargetDetail } from '../../api/contract.js';
-import { Reasons } from '../../parts/reasons.js';
-import { Failed, Nothing, PageHead } from '../../parts/small.js';
-import { WhatToDo } from '../../parts/what_to_do.js';
+import type { TargetDetail } from '../../../../admin/contract/index.js';
+import { Reasons } from '../../components/reasons.js';
+import { Failed, Nothing, PageHead } from '../../components/small.js';
+import { WhatToDo } from '../../components/what_to_do.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
-import { podName } from '../../words/pods.js';
-import { listed, plural, verb } from '../../words/numbers.js';
-import { settingsWords, targetKind, targetLead, targetTitle, troubleOf } from '../../words/targets.js';
+import { podName } from '../../messages/pods.js';
+import { listed, plural, verb } from '../../messages/numbers.js';
+import { settingsWords, targetKind, targetLead, targetTitle, troubleOf } from '../../messages/targets.js';
 import { Runs } from '../overview/runs.js';
 import { HeldKeys } from './held_keys.js';
 import { Switch } from './targets.js';

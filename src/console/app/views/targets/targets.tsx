@@ -1,17 +1,17 @@
 /** What is paused, by whom, why, and what does it hold up? */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
-import type { List, Target } from '../../api/contract.js';
-import { Icon } from '../../parts/icon.js';
-import { Row, Table } from '../../parts/table.js';
-import { WhatToDo } from '../../parts/what_to_do.js';
-import { Change, Failed, PageHead } from '../../parts/small.js';
+import type { List, Target } from '../../../../admin/contract/index.js';
+import { Icon } from '../../components/icon.js';
+import { Row, Table } from '../../components/table.js';
+import { WhatToDo } from '../../components/what_to_do.js';
+import { Change, Failed, PageHead } from '../../components/small.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink, targetLink } from '../../state/links.js';
 import { ask } from '../../state/question.js';
-import { countText, type Amount, numberOf } from '../../words/numbers.js';
-import { stateOf, targetKind, targetsLead, targetState, targetsTitle, troubleOf } from '../../words/targets.js';
-import { msOf, span } from '../../words/times.js';
+import { countText, type Amount, numberOf } from '../../messages/numbers.js';
+import { stateOf, targetKind, targetsLead, targetState, targetsTitle, troubleOf } from '../../messages/targets.js';
+import { msOf, span } from '../../messages/times.js';
 import { HeldKeys } from './held_keys.js';
 
 /** What is paused or known to nobody first, then what has dead jobs; schedules have a view of their own. */

@@ -1,0 +1,79 @@
+/** `/partitions`, `/pods`, `/audit`: the engine itself. */
+import { Get, HttpCode, Inject, Post } from '@nestjs/common';
+import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import { AdminActor } from '../http/actor.js';
+import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
+import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
+import { ListOf, whole, type AdminList } from '../http/list.dto.js';
+import { Needs } from '../http/role.js';
+import type { AuditDoc } from '../../jobs/store/jobs.schema.js';
+import * as dto from '../dto/engine_state.dto.js';
+import { EngineState, type PartitionState, type PodState } from '../services/status/engine_state.service.js';
+import { Outcomes, type ActionOutcome } from '../services/jobs/action_results.service.js';
+
+@AdminApi({ path: 'partitions', tag: 'engine' })
+export class PartitionsController {
+  constructor(@Inject(EngineState) private readonly state: EngineState) {}
+
+  @Get()
+  @ApiOperation({ summary: 'Lists the partitions of the fast lane: owner, lease, what is being sent' })
+  @ApiOkResponse({ type: ListOf(dto.PartitionDto), example: whole([dto.PARTITION_EXAMPLE]) })
+  async list(): Promise<AdminList<PartitionState>> {
+    return whole(await this.state.partitions());
+  }
+}
+
+@AdminApi({ path: 'pods', tag: 'engine' })
+export class PodsController {
+  constructor(@Inject(EngineState) private readonly state: EngineState) {}
+
+  @Get()
+  @ApiOperation({ summary: 'Lists the pods that run lanes, latest heartbeat first' })
+  @ApiOkResponse({ type: ListOf(dto.PodDto), example: whole([dto.POD_EXAMPLE]) })
+  async list(): Promise<AdminList<PodState>> {
+    return whole(await this.state.pods());
+  }
+
+  @Post(':pod/quiet')
+  @HttpCode(200)
+  @Needs('operate')
+  @ApiOperation({ summary: 'Lets a pod take no new work, or some again; what runs there, runs on' })
+  @ApiOkResponse({ type: dto.PodDto, example: dto.POD_EXAMPLE })
+  @ApiUnknown('No pod has this id')
+  @ApiLost('Somebody else changes it right now')
+  async quiet(
+    @AdminParam('pod', { example: dto.POD_EXAMPLE.pod }) pod: string,
+    @AdminBody(dto.QuietBody) { quiet, reason }: dto.QuietBody,
+    @AdminActor() actor: string,
+  ): Promise<PodState> {
+    return this.state.quiet({ pod, quiet, actor, reason });
+  }
+}
+
+@AdminApi({ path: 'audit', tag: 'engine' })
+export class AuditController {
+  constructor(
+    @Inject(EngineState) private readonly state: EngineState,
+    @Inject(Outcomes) private readonly outcomes: Outcomes,
+  ) {}
+
+  @Get()
+  @ApiOperation({ summary: 'Lists what admins changed, newest first: who, what, how many, why' })
+  @ApiOkResponse({ type: ListOf(dto.AuditRowDto), example: whole([dto.AUDIT_EXAMPLE]) })
+  async list(@AdminQuery(dto.AuditQueryDto) query: dto.AuditQueryDto): Promise<AdminList<AuditDoc>> {
+    return this.state.changes(query);
+  }
+
+  @Get(':id/outcome')
+  @ApiOperation({ summary: 'What became of the jobs of one change: of a bulk retry, say' })
+  @ApiOkResponse({
+    type: dto.OutcomeDto,
+    example: { waiting: 3, running: 0, dead: 1, done: 34, removed: 0, gone: 0, at_least: false },
+  })
+  @ApiUnknown('No change has this id')
+  async outcome(
+    @AdminParam('id', { pattern: /^[0-9a-f]{24}$/i, example: dto.AUDIT_EXAMPLE._id }) id: string,
+  ): Promise<ActionOutcome> {
+    return this.outcomes.of(id);
+  }
+}

@@ -1,0 +1,95 @@
+/** Looks at many jobs at once. Registered before `/jobs`, whose `:id` would match these paths too. */
+import { Get, Inject } from '@nestjs/common';
+import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import { AdminApi } from '../http/admin_api.decorator.js';
+import { AdminQuery } from '../http/input.js';
+import { ListOf, whole, type AdminList } from '../http/list.dto.js';
+import { TargetPagingDto } from '../http/paging.dto.js';
+import { BlockedKeys, type BlockedKey } from '../services/jobs/blocked_keys.service.js';
+import { DeadGroups, type DeadGroup } from '../services/jobs/dead_groups.service.js';
+import * as dto from '../dto/job_queries.dto.js';
+import { HISTORY_EXAMPLE, HistoryDto, HistoryQueryDto } from '../dto/history.dto.js';
+import { Recent, type HistoryAnswer } from '../services/status/history.service.js';
+import { RunningJobs, type RunningJob } from '../services/jobs/running_jobs.service.js';
+import { Search, type FoundJobs } from '../services/jobs/search.service.js';
+import { Shared } from './response_cache.js';
+import { STATS_EXAMPLE, StatsDto } from '../dto/targets.dto.js';
+import { TargetStates, type Stats } from '../services/status/target_states.service.js';
+import { WaitReasons, type ReasonCounts } from '../services/jobs/wait_reasons.service.js';
+
+@AdminApi({ path: 'jobs', tag: 'jobs' })
+export class JobsOverviewController {
+  constructor(
+    @Inject(TargetStates) private readonly targets: TargetStates,
+    @Inject(BlockedKeys) private readonly keys: BlockedKeys,
+    @Inject(WaitReasons) private readonly reasons: WaitReasons,
+    @Inject(DeadGroups) private readonly groups: DeadGroups,
+    @Inject(RunningJobs) private readonly running: RunningJobs,
+  ) {}
+
+  @Get('stats')
+  @Shared()
+  @ApiOperation({ summary: 'Counts jobs per status and target; a count that stopped at its limit says so' })
+  @ApiOkResponse({ type: StatsDto, example: STATS_EXAMPLE })
+  async stats(): Promise<Stats> {
+    return this.targets.stats();
+  }
+
+  @Get('wait_reasons')
+  @Shared()
+  @ApiOperation({ summary: 'Why jobs wait, and how many for each reason' })
+  @ApiOkResponse({ type: dto.WaitReasonsDto, example: dto.WAIT_REASONS_EXAMPLE })
+  async waiting(@AdminQuery(dto.OneTargetDto) { target }: dto.OneTargetDto): Promise<ReasonCounts> {
+    return this.reasons.count(target);
+  }
+
+  @Get('blocked')
+  @Shared()
+  @ApiOperation({ summary: 'Lists keys whose head waits, so that nothing of them runs' })
+  @ApiOkResponse({ type: ListOf(dto.BlockedKeyDto), example: whole([dto.BLOCKED_EXAMPLE]) })
+  async blocked(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<AdminList<BlockedKey>> {
+    return this.keys.list(query);
+  }
+
+  @Get('dead/groups')
+  @Shared()
+  @ApiOperation({ summary: 'Lists what DEAD jobs died of: those of one target, code, class and error are one line' })
+  @ApiOkResponse({ type: ListOf(dto.DeadGroupDto), example: whole([dto.DEAD_GROUP_EXAMPLE]) })
+  async dead(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<AdminList<DeadGroup>> {
+    return this.groups.list(query);
+  }
+
+  @Get('running')
+  @Shared()
+  @ApiOperation({ summary: 'Lists what runs at this moment, in both lanes, the longest first' })
+  @ApiOkResponse({ type: ListOf(dto.RunningJobDto), example: whole([dto.RUNNING_EXAMPLE]) })
+  async runs(@AdminQuery(dto.RunningQueryDto) query: dto.RunningQueryDto): Promise<AdminList<RunningJob>> {
+    return this.running.list(query);
+  }
+}
+
+@AdminApi({ path: 'search', tag: 'jobs' })
+export class SearchController {
+  constructor(@Inject(Search) private readonly search: Search) {}
+
+  @Get()
+  @ApiOperation({ summary: 'Where is order X? Finds jobs by id, key, dedupe key, trace id or code' })
+  @ApiOkResponse({ type: dto.FoundDto, example: dto.FOUND_EXAMPLE })
+  async find(@AdminQuery(dto.SearchDto) { q }: dto.SearchDto): Promise<FoundJobs> {
+    return this.search.find(q);
+  }
+}
+
+@AdminApi({ path: 'stats', tag: 'jobs' })
+export class HistoryController {
+  constructor(@Inject(Recent) private readonly recent: Recent) {}
+
+  @Get('history')
+  @ApiOperation({
+    summary: 'What happened over time: enqueued, succeeded, failed, DEAD, how long runs took and jobs waited',
+  })
+  @ApiOkResponse({ type: HistoryDto, example: HISTORY_EXAMPLE })
+  async history(@AdminQuery(HistoryQueryDto) query: HistoryQueryDto): Promise<HistoryAnswer> {
+    return this.recent.history(query);
+  }
+}

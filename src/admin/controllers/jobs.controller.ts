@@ -1,0 +1,131 @@
+/** `/jobs`: the list, one job, and what an admin may do with one. */
+import { Get, HttpCode, Inject, Post, Res } from '@nestjs/common';
+import { ApiAcceptedResponse, ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import { AdminActor } from '../http/actor.js';
+import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
+import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
+import { Needs } from '../http/role.js';
+import { ReasonDto } from '../http/reason.dto.js';
+import type { ListedJob } from '../store/job_list.store.js';
+import {
+  CancelledDto,
+  DeadJobBody,
+  JOB_EXAMPLE,
+  JOB_ID,
+  JobDetailDto,
+  JobDto,
+  JobPageDto,
+  JobsQueryDto,
+  SkippedDto,
+} from '../dto/jobs.dto.js';
+import { JobsAdminService, type Cancelled } from '../services/jobs/jobs_admin.service.js';
+import { JobsReader, type JobDetail, type JobPage, type WaitingJob } from '../services/jobs/jobs_reader.service.js';
+import { Shared } from './response_cache.js';
+import { WaitReasons } from '../services/jobs/wait_reasons.service.js';
+
+const NO_SUCH_JOB = 'No job has this id';
+const Id = (): ParameterDecorator => AdminParam('id', { pattern: /^[0-9a-f]{24}$/i, example: JOB_ID });
+
+@AdminApi({ path: 'jobs', tag: 'jobs' })
+export class JobsController {
+  constructor(
+    @Inject(JobsReader) private readonly reader: JobsReader,
+    @Inject(JobsAdminService) private readonly service: JobsAdminService,
+    @Inject(WaitReasons) private readonly reasons: WaitReasons,
+  ) {}
+
+  @Get()
+  @Shared()
+  @ApiOperation({
+    summary:
+      'Lists jobs, newest first, DEAD ones by their death; of a `key` first those that wait, as they will run; what waits for a `target` by key or priority',
+  })
+  @ApiOkResponse({
+    type: JobPageDto,
+    example: { data: [JOB_EXAMPLE], total: 1, total_at_least: false, page: 1, limit: 100 },
+  })
+  async list(@AdminQuery(JobsQueryDto) { page, cursor, limit, class: one, ...filter }: JobsQueryDto): Promise<JobPage> {
+    return this.reader.list({ ...filter, classes: one && [one] }, { page, cursor, limit });
+  }
+
+  @Get(':id')
+  @ApiOperation({ summary: 'Shows one job with its payload (secret parts masked), headers, progress and history' })
+  @ApiOkResponse({ type: JobDetailDto, example: { ...JOB_EXAMPLE, payload: { delivery_no: 'DO-0001' }, history: [] } })
+  @ApiUnknown(NO_SUCH_JOB)
+  async detail(@Id() id: string): Promise<JobDetail> {
+    return this.reader.detail(id);
+  }
+
+  @Post(':id/run_now')
+  @HttpCode(200)
+  @Needs('operate')
+  @ApiOperation({ summary: 'Makes a waiting job due now; one that is behind another of its key stays there' })
+  @ApiOkResponse({ type: JobDto, example: { ...JOB_EXAMPLE, status: 'PENDING', wait_reason: 'due' } })
+  @ApiUnknown(NO_SUCH_JOB)
+  @ApiLost('The job does not wait (`invalid_status`), or another of its key comes first (`behind_key`)')
+  async runNow(
+    @Id() id: string,
+    @AdminBody(ReasonDto) { reason }: ReasonDto,
+    @AdminActor() actor: string,
+  ): Promise<WaitingJob> {
+    const [job] = await this.reasons.mark([await this.service.runNow({ id, actor, reason })]);
+    return job!;
+  }
+
+  @Post(':id/retry')
+  @HttpCode(200)
+  @Needs('operate')
+  @ApiOperation({ summary: 'Brings a DEAD job back with a fresh budget of attempts' })
+  @ApiOkResponse({ type: JobDto, example: { ...JOB_EXAMPLE, status: 'PENDING', attempts: 0 } })
+  @ApiUnknown(NO_SUCH_JOB)
+  @ApiLost('The job is not DEAD (`invalid_status`), or has died again since `closed_at` (`died_again`)')
+  async retry(
+    @Id() id: string,
+    @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
+    @AdminActor() actor: string,
+  ): Promise<ListedJob> {
+    return this.service.retry({ id, actor, reason, closed_at });
+  }
+
+  @Post(':id/skip')
+  @HttpCode(200)
+  @Needs('admin')
+  @ApiOperation({ summary: 'Removes a DEAD job' })
+  @ApiOkResponse({ type: SkippedDto, description: 'It is gone', example: { _id: JOB_ID, skipped: true } })
+  @ApiUnknown(NO_SUCH_JOB)
+  @ApiLost('The job is not DEAD (`invalid_status`), or has died again since `closed_at` (`died_again`)')
+  async skip(
+    @Id() id: string,
+    @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
+    @AdminActor() actor: string,
+  ): Promise<{ _id: unknown; skipped: true }> {
+    return this.service.skip({ id, actor, reason, closed_at });
+  }
+
+  @Post(':id/cancel')
+  @HttpCode(200)
+  @Needs('admin')
+  @ApiOperation({ summary: 'Cancels a job that waits (removed at once) or runs (told to stop, then removed)' })
+  @ApiOkResponse({
+    type: CancelledDto,
+    description: 'It waited and is gone',
+    example: { _id: JOB_ID, cancelled: true, state: 'deleted' },
+  })
+  @ApiAcceptedResponse({
+    type: CancelledDto,
+    description: 'It runs and was told to stop',
+    example: { _id: JOB_ID, cancelled: true, state: 'cancel_requested' },
+  })
+  @ApiUnknown(NO_SUCH_JOB)
+  @ApiLost('The job neither waits nor runs (`invalid_status`), or is being sent right now (`in_flight`)')
+  async cancel(
+    @Id() id: string,
+    @AdminBody(ReasonDto) { reason }: ReasonDto,
+    @AdminActor() actor: string,
+    @Res({ passthrough: true }) response: { status(code: number): unknown },
+  ): Promise<Cancelled> {
+    const cancelled = await this.service.cancel({ id, actor, reason });
+    if (cancelled.state === 'cancel_requested') response.status(202);
+    return cancelled;
+  }
+}

@@ -1,0 +1,71 @@
+/** `/targets`: lists, pauses and resumes targets. Clients percent-encode names with a colon or a slash. */
+import { Get, HttpCode, Inject, Post } from '@nestjs/common';
+import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import { AdminActor } from '../http/actor.js';
+import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
+import { AdminBody, AdminParam } from '../http/input.js';
+import { ListOf, whole, type AdminList } from '../http/list.dto.js';
+import { RequiredReasonDto } from '../http/reason.dto.js';
+import { Needs } from '../http/role.js';
+import { Shared } from './response_cache.js';
+import { ResumeBody, TARGET_DETAIL_EXAMPLE, TARGET_EXAMPLE, TargetDetailDto, TargetDto } from '../dto/targets.dto.js';
+import { TargetDetails, type TargetDetail } from '../services/status/target_detail.service.js';
+import { TargetStates, type TargetState } from '../services/status/target_states.service.js';
+
+const NO_SUCH_TARGET = 'No target has this name';
+const Name = (): ParameterDecorator => AdminParam('name', { example: TARGET_EXAMPLE.name });
+
+@AdminApi({ path: 'targets', tag: 'targets' })
+export class TargetsController {
+  constructor(
+    @Inject(TargetStates) private readonly targets: TargetStates,
+    @Inject(TargetDetails) private readonly details: TargetDetails,
+  ) {}
+
+  @Get()
+  @Shared()
+  @ApiOperation({ summary: 'Lists targets: state, reason and counts' })
+  @ApiOkResponse({ type: ListOf(TargetDto), example: whole([TARGET_EXAMPLE]) })
+  async list(): Promise<AdminList<TargetState>> {
+    return whole(await this.targets.list());
+  }
+
+  @Get(':name')
+  @Shared()
+  @ApiOperation({ summary: 'One target: state, settings, the pods that run it, why its jobs wait, the last hour' })
+  @ApiOkResponse({ type: TargetDetailDto, example: TARGET_DETAIL_EXAMPLE })
+  @ApiUnknown(NO_SUCH_TARGET)
+  async detail(@Name() target: string): Promise<TargetDetail> {
+    return this.details.of(target);
+  }
+
+  @Post(':name/pause')
+  @Needs('operate')
+  @HttpCode(200)
+  @ApiOperation({ summary: 'Lets a target rest until it is resumed; its jobs wait and spend no attempts' })
+  @ApiOkResponse({ type: TargetDto, example: TARGET_EXAMPLE })
+  @ApiUnknown(NO_SUCH_TARGET)
+  @ApiLost('An admin has paused it already')
+  async pause(
+    @Name() target: string,
+    @AdminBody(RequiredReasonDto) { reason }: RequiredReasonDto,
+    @AdminActor() actor: string,
+  ): Promise<TargetState> {
+    return this.targets.pause({ target, actor, reason });
+  }
+
+  @Post(':name/resume')
+  @Needs('operate')
+  @HttpCode(200)
+  @ApiOperation({ summary: 'Opens a target, whoever paused it' })
+  @ApiOkResponse({ type: TargetDto, example: { ...TARGET_EXAMPLE, state: 'open', reason: 'maintenance is over' } })
+  @ApiUnknown(NO_SUCH_TARGET)
+  @ApiLost('It is open already, or has been paused anew since `since`; the message says by whom, and why')
+  async resume(
+    @Name() target: string,
+    @AdminBody(ResumeBody) { reason, since }: ResumeBody,
+    @AdminActor() actor: string,
+  ): Promise<TargetState> {
+    return this.targets.resume({ target, actor, reason, since });
+  }
+}

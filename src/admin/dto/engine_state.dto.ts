@@ -1,0 +1,260 @@
+/** What the routes of partitions, pods and the audit take and give. */
+import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
+import { IsBoolean, IsOptional } from 'class-validator';
+import { IsPlainText, IsTime } from '../http/field_validators.js';
+import { PagingDto } from '../http/paging.dto.js';
+import { ReasonDto } from '../http/reason.dto.js';
+import { JobStatus } from '../../jobs/jobs.types.js';
+import { JOB_ID } from './jobs.dto.js';
+
+const TIME = '2026-01-31T08:00:00.000Z';
+const POD = 'host-1:4242:1b9d6bcd';
+const TARGET = 'kafka:delivery-orders-retail';
+
+export class InflightDto {
+  @ApiProperty({ type: String, example: 'kafka:delivery-orders-retail' })
+  target: string;
+
+  @ApiPropertyOptional({
+    enum: ['at_most_once', 'at_least_once'],
+    example: 'at_most_once',
+    description: 'Missing in a mark of the system before Sidelane: the target says it',
+  })
+  mode?: string;
+
+  @ApiProperty({ type: 'integer', description: 'Jobs that are being sent', example: 1 })
+  jobs: number;
+
+  @ApiProperty({ type: Date })
+  at: Date;
+}
+
+export class PartitionDto {
+  @ApiProperty({ type: 'integer', example: 17 })
+  partition: number;
+
+  @ApiProperty({ type: String, nullable: true, description: 'Pod', example: 'host-1:4242:1b9d6bcd' })
+  owner: string | null;
+
+  @ApiProperty({ type: Date, nullable: true })
+  lease_until: Date | null;
+
+  @ApiProperty({ type: Boolean, description: 'Owned by a pod whose lease runs', example: true })
+  owned: boolean;
+
+  @ApiProperty({ type: [InflightDto] })
+  inflight: InflightDto[];
+}
+
+export class QuietDto {
+  @ApiProperty({ type: Date })
+  at: Date;
+
+  @ApiProperty({ type: String, example: 'ada' })
+  actor: string;
+
+  @ApiPropertyOptional({ type: String, example: 'its memory grows: I want a heap dump' })
+  reason?: string;
+}
+
+export class PodDto {
+  @ApiProperty({ type: String, example: POD })
+  pod: string;
+
+  @ApiProperty({ type: String, example: 'host-1' })
+  host: string;
+
+  @ApiProperty({ type: String, description: 'Its version of Node', example: 'v20.19.0' })
+  node: string;
+
+  @ApiProperty({ type: [String], example: ['fast', 'long'] })
+  lanes: string[];
+
+  @ApiProperty({ type: Date })
+  started_at: Date;
+
+  @ApiProperty({ type: Date })
+  heartbeat_at: Date;
+
+  @ApiPropertyOptional({ type: [String], description: 'The targets it knows', example: ['orders:announce'] })
+  targets?: string[];
+
+  @ApiPropertyOptional({ type: [String], description: 'Those in the long lane', example: ['reports:build'] })
+  long_targets?: string[];
+
+  @ApiProperty({ type: Boolean, description: 'Its heartbeat is new enough', example: true })
+  live: boolean;
+
+  @ApiPropertyOptional({ type: QuietDto, description: 'An admin has asked it to take no new work' })
+  quiet?: QuietDto;
+}
+
+export class QuietBody extends ReasonDto {
+  @ApiPropertyOptional({ type: Boolean, default: true, description: '`false`: it takes new work again', example: true })
+  @IsOptional()
+  @IsBoolean()
+  quiet: boolean = true;
+}
+
+export class AuditedJobDto {
+  @ApiProperty({ type: String, example: JOB_ID })
+  _id: string;
+
+  @ApiProperty({ type: String, example: 'kafka:delivery-orders-retail' })
+  target: string;
+
+  @ApiProperty({ type: String, example: 'delivery_order_changed_retail' })
+  code: string;
+
+  @ApiPropertyOptional({ type: String, example: 'DO-0001' })
+  key?: string;
+
+  @ApiProperty({ type: String, example: 'delivery_order_changed_retail:DO-0001:3' })
+  dedupe_key: string;
+
+  @ApiProperty({ type: 'integer', example: 3 })
+  version: number;
+
+  @ApiProperty({ enum: Object.values(JobStatus), enumName: 'JobStatus', example: 'DEAD' })
+  status: JobStatus;
+
+  @ApiPropertyOptional({ type: Date })
+  start_before?: Date;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: '422: unknown recipient' })
+  last_error?: string;
+}
+
+export class AuditRowDto {
+  @ApiProperty({ type: String, example: JOB_ID })
+  _id: string;
+
+  @ApiProperty({ type: Date })
+  at: Date;
+
+  @ApiProperty({ type: String, example: 'ada' })
+  actor: string;
+
+  @ApiProperty({ type: String, example: 'job.retry' })
+  action: string;
+
+  @ApiProperty({ type: String, description: 'Id, target, schedule; the filter of a bulk action', example: JOB_ID })
+  subject: string;
+
+  @ApiProperty({ type: 'integer', example: 1 })
+  count: number;
+
+  @ApiPropertyOptional({ type: String, example: 'the customer withdrew the order' })
+  reason?: string;
+
+  @ApiPropertyOptional({ type: String, description: 'The expression of an override', example: '0 3 * * MON-FRI' })
+  detail?: string;
+
+  @ApiPropertyOptional({
+    type: [AuditedJobDto],
+    description: 'The jobs as they were before; of a bulk action the first 100',
+  })
+  jobs?: AuditedJobDto[];
+}
+
+export class AuditQueryDto extends PagingDto {
+  @ApiPropertyOptional({
+    type: String,
+    maxLength: 500,
+    description: 'Who or what: as `actor` or `subject`, or target, key or id of a job, of the newest 1,000 changes',
+    example: 'DO-0001',
+  })
+  @IsOptional()
+  @IsPlainText()
+  about?: string;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: 'ada' })
+  @IsOptional()
+  @IsPlainText()
+  actor?: string;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: 'job.skip' })
+  @IsOptional()
+  @IsPlainText()
+  action?: string;
+
+  @ApiPropertyOptional({ type: String, maxLength: 10_000, description: 'Id, target, schedule or pod', example: JOB_ID })
+  @IsOptional()
+  @IsPlainText(10_000)
+  subject?: string;
+
+  @ApiPropertyOptional({ type: Date, example: '2026-01-31T08:00:00Z' })
+  @IsOptional()
+  @IsTime()
+  from?: Date;
+
+  @ApiPropertyOptional({ type: Date, example: '2026-01-31T09:00:00Z' })
+  @IsOptional()
+  @IsTime()
+  to?: Date;
+}
+
+export class OutcomeDto {
+  @ApiProperty({ type: 'integer', example: 3 })
+  waiting: number;
+
+  @ApiProperty({ type: 'integer', description: 'Long jobs', example: 0 })
+  running: number;
+
+  @ApiProperty({ type: 'integer', example: 1 })
+  dead: number;
+
+  @ApiProperty({ type: 'integer', example: 34 })
+  done: number;
+
+  @ApiProperty({ type: 'integer', description: 'Cancelled or removed, by people or the application', example: 0 })
+  removed: number;
+
+  @ApiProperty({
+    type: 'integer',
+    description: 'No longer there, and nobody knows why: done, too late (`start_before`), or removed since',
+    example: 0,
+  })
+  gone: number;
+
+  @ApiProperty({ type: Boolean, description: 'There were more jobs than the 100 that are looked at', example: false })
+  at_least: boolean;
+}
+
+export const PARTITION_EXAMPLE = {
+  partition: 17,
+  owner: POD,
+  lease_until: TIME,
+  owned: true,
+  inflight: [{ target: TARGET, mode: 'at_most_once', jobs: 1, at: TIME }],
+};
+export const POD_EXAMPLE = {
+  pod: POD,
+  host: 'host-1',
+  node: 'v20.19.0',
+  lanes: ['fast', 'long'],
+  started_at: TIME,
+  heartbeat_at: TIME,
+  live: true,
+};
+export const AUDIT_EXAMPLE = {
+  _id: JOB_ID,
+  at: TIME,
+  actor: 'ada',
+  action: 'job.skip',
+  subject: JOB_ID,
+  count: 1,
+  reason: 'the customer withdrew the order',
+  jobs: [
+    {
+      _id: JOB_ID,
+      target: TARGET,
+      code: 'delivery_order_changed_retail',
+      key: 'DO-0001',
+      dedupe_key: 'delivery_order_changed_retail:DO-0001:3',
+      version: 3,
+      status: 'DEAD',
+      last_error: '422: unknown recipient',
+    },
+  ],
+};

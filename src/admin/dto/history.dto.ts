@@ -1,0 +1,100 @@
+/** What `/stats/history` takes and gives. */
+import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
+import { IsIn, IsOptional } from 'class-validator';
+import { IsPlainText, IsTime } from '../http/field_validators.js';
+import { HISTORY_BOUNDS_MS, nothing } from '../../jobs/policy/history.js';
+import type { HistoryStep } from '../../jobs/store/jobs.schema.js';
+
+const TIME = '2026-01-31T08:00:00.000Z';
+const STEPS = ['minute', 'hour'] as const;
+
+export class HistoryQueryDto {
+  @ApiPropertyOptional({
+    type: String,
+    maxLength: 500,
+    description: 'Default: all targets together',
+    example: 'kafka:delivery-orders-retail',
+  })
+  @IsOptional()
+  @IsPlainText()
+  target?: string;
+
+  @ApiPropertyOptional({
+    enum: STEPS,
+    enumName: 'HistoryStep',
+    default: 'minute',
+    description: 'Minutes of a day, hours of 14 days',
+  })
+  @IsOptional()
+  @IsIn(STEPS)
+  step: HistoryStep = 'minute';
+
+  @ApiPropertyOptional({ type: Date, description: 'Default: 6 hours, or 14 days, before `to`', example: TIME })
+  @IsOptional()
+  @IsTime()
+  from?: Date;
+
+  @ApiPropertyOptional({ type: Date, description: 'Default: now', example: '2026-01-31T09:00:00Z' })
+  @IsOptional()
+  @IsTime()
+  to?: Date;
+}
+
+const BUCKETS = { type: 'integer', isArray: true } as const;
+
+export class HistoryPointDto {
+  @ApiProperty({ type: Date })
+  at: Date;
+
+  @ApiProperty({ type: 'integer', example: 48 })
+  enqueued: number;
+
+  @ApiProperty({ type: 'integer', example: 47 })
+  succeeded: number;
+
+  @ApiProperty({
+    type: 'object',
+    additionalProperties: { type: 'integer' },
+    description: 'Runs by how they ended',
+    example: { answered: 1 },
+  })
+  failed: Record<string, number>;
+
+  @ApiProperty({ type: 'integer', example: 0 })
+  dead: number;
+
+  @ApiProperty({
+    ...BUCKETS,
+    description: 'How long runs took: how many up to each of `bounds_ms`, and beyond',
+    example: [47, 1],
+  })
+  run_ms: number[];
+
+  @ApiProperty({ ...BUCKETS, description: 'How long jobs had been due when they ran', example: [47, 1] })
+  wait_ms: number[];
+}
+
+export class HistoryDto {
+  @ApiProperty({ enum: STEPS, example: 'minute' })
+  step: HistoryStep;
+
+  @ApiProperty({ type: Date })
+  from: Date;
+
+  @ApiProperty({ type: Date })
+  to: Date;
+
+  @ApiProperty({ ...BUCKETS, description: 'Of the histograms, which add up', example: HISTORY_BOUNDS_MS })
+  bounds_ms: readonly number[];
+
+  @ApiProperty({ type: [HistoryPointDto], description: 'Steps in which nothing happened are missing' })
+  data: HistoryPointDto[];
+}
+
+export const HISTORY_EXAMPLE = {
+  step: 'minute',
+  from: TIME,
+  to: TIME,
+  bounds_ms: HISTORY_BOUNDS_MS,
+  data: [{ at: TIME, ...nothing(), enqueued: 48, succeeded: 47, failed: { answered: 1 } }],
+};

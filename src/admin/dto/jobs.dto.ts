@@ -1,0 +1,366 @@
+/** What the routes of one job and of the list take and give. */
+import { ApiProperty, ApiPropertyOptional, OmitType } from '@nestjs/swagger';
+import { IsIn, IsOptional } from 'class-validator';
+import { IsPlainText, IsTime, IsWholeNumber } from '../http/field_validators.js';
+import { ListOf } from '../http/list.dto.js';
+import { PagingDto } from '../http/paging.dto.js';
+import { ReasonDto } from '../http/reason.dto.js';
+import { JobLane, JobStatus } from '../../jobs/jobs.types.js';
+import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/deaths.js';
+import { LAST_ERROR_CHARS } from '../../jobs/policy/failure_text.js';
+import { WAIT_REASONS, type WaitReason } from '../policy/wait_reason.js';
+
+export const JOB_ID = '65f1c0ffee65f1c0ffee65f1';
+const STATUSES = Object.values(JobStatus);
+
+export class JobsQueryDto extends PagingDto {
+  @ApiPropertyOptional({ enum: STATUSES, enumName: 'JobStatus', example: 'DEAD' })
+  @IsOptional()
+  @IsIn(STATUSES)
+  status?: JobStatus;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: 'kafka:delivery-orders-retail' })
+  @IsOptional()
+  @IsPlainText()
+  target?: string;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: 'delivery_order_changed_retail' })
+  @IsOptional()
+  @IsPlainText()
+  code?: string;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, description: 'Ordering key', example: 'DO-0001' })
+  @IsOptional()
+  @IsPlainText()
+  key?: string;
+
+  @ApiPropertyOptional({ enum: Object.values(JobLane), enumName: 'JobLane', example: 'fast' })
+  @IsOptional()
+  @IsIn(Object.values(JobLane))
+  lane?: JobLane;
+
+  @ApiPropertyOptional({
+    enum: DEATH_CLASSES,
+    enumName: 'DeathClass',
+    description: 'Of DEAD jobs: how the last run ended',
+    example: 'answered',
+  })
+  @IsOptional()
+  @IsIn(DEATH_CLASSES)
+  class?: DeathClass;
+
+  @ApiPropertyOptional({
+    type: String,
+    maxLength: LAST_ERROR_CHARS,
+    description: 'Of DEAD jobs: a `last_error`; its numbers and ids may differ',
+    example: '422: unknown recipient',
+  })
+  @IsOptional()
+  @IsPlainText(LAST_ERROR_CHARS)
+  error?: string;
+
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'Of the time that the list is sorted by',
+    example: '2026-01-31T08:00:00Z',
+  })
+  @IsOptional()
+  @IsTime()
+  from?: Date;
+
+  @ApiPropertyOptional({ type: Date, description: 'Before this time', example: '2026-01-31T09:00:00Z' })
+  @IsOptional()
+  @IsTime()
+  to?: Date;
+
+  @ApiPropertyOptional({
+    enum: ['created_at', 'closed_at'],
+    enumName: 'JobSort', // without a name the document leaves out the values of a parameter
+    description: 'Newest first. `closed_at`, the default of DEAD jobs, is for these alone',
+    example: 'created_at',
+  })
+  @IsOptional()
+  @IsIn(['created_at', 'closed_at'])
+  sort?: 'created_at' | 'closed_at';
+
+  @ApiPropertyOptional({
+    type: 'integer',
+    minimum: 1,
+    maximum: 10_000,
+    default: 1,
+    description: 'Instead of `cursor`',
+    example: 1,
+  })
+  @IsOptional()
+  @IsWholeNumber(1, 10_000)
+  page?: number;
+}
+
+export class RunDto {
+  @ApiProperty({ type: Date })
+  at: Date;
+
+  @ApiProperty({ type: String, example: 'host-1:4242:1b9d6bcd' })
+  pod: string;
+
+  @ApiProperty({ type: 'integer', example: 120 })
+  ms: number;
+
+  @ApiProperty({ type: String, description: 'How the run ended', example: 'answered' })
+  class: string;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: '422: unknown recipient' })
+  error?: string;
+}
+
+export class ProgressDto {
+  @ApiProperty({ type: Number, minimum: 0, maximum: 100, example: 40 })
+  percent: number;
+
+  @ApiPropertyOptional({ type: String, example: 'page 4 of 10' })
+  note?: string;
+
+  @ApiProperty({ type: Date })
+  at: Date;
+}
+
+export class CancelRequestDto {
+  @ApiProperty({ type: Date })
+  at: Date;
+
+  @ApiProperty({ type: String, example: 'ada' })
+  actor: string;
+
+  @ApiProperty({ type: String, example: 'started by mistake' })
+  reason: string;
+}
+
+export class DeathDto {
+  @ApiProperty({ enum: DEATH_CLASSES, enumName: 'DeathClass', example: 'answered' })
+  class: DeathClass;
+
+  @ApiProperty({ type: String, description: 'The error without its numbers and ids', example: '#: unknown recipient' })
+  error: string;
+}
+
+const ANY_JSON = {
+  oneOf: [
+    { type: 'object', additionalProperties: true },
+    { type: 'array', items: {} },
+    { type: 'string' },
+    { type: 'number' },
+    { type: 'boolean' },
+  ],
+  nullable: true,
+};
+
+export class JobDetailDto {
+  @ApiProperty({ type: String, example: JOB_ID })
+  _id: string;
+
+  @ApiProperty({ type: String, example: 'delivery_order_changed_retail' })
+  code: string;
+
+  @ApiProperty({ type: String, example: 'kafka:delivery-orders-retail' })
+  target: string;
+
+  @ApiProperty({ enum: Object.values(JobLane), enumName: 'JobLane', example: 'fast' })
+  lane: JobLane;
+
+  @ApiPropertyOptional({ type: String, example: 'DO-0001' })
+  key?: string;
+
+  @ApiProperty({ type: String, example: 'DO-0001' })
+  order_key: string;
+
+  @ApiProperty({ type: 'integer', example: 17 })
+  partition: number;
+
+  @ApiProperty({ type: 'integer', example: 3 })
+  version: number;
+
+  @ApiProperty({
+    ...ANY_JSON,
+    description: 'Any JSON value; what the target calls secret is masked',
+    example: { delivery_no: 'DO-0001' },
+  })
+  payload: unknown;
+
+  @ApiProperty({ type: String, example: 'delivery_order_changed_retail:DO-0001:3' })
+  dedupe_key: string;
+
+  @ApiPropertyOptional({ type: Boolean, description: 'The `dedupe_key` was made up: nobody gave one', example: true })
+  generated_key?: boolean;
+
+  @ApiProperty({ enum: STATUSES, enumName: 'JobStatus', example: 'DEAD' })
+  status: JobStatus;
+
+  @ApiPropertyOptional({ enum: WAIT_REASONS, enumName: 'WaitReason', description: 'While it waits', example: 'retry' })
+  wait_reason?: WaitReason;
+
+  @ApiProperty({ type: 'integer', example: 6 })
+  attempts: number;
+
+  @ApiProperty({ type: 'integer', description: 'Runs that ended with their pod', example: 0 })
+  crashes: number;
+
+  @ApiProperty({ enum: [1, 2, 3], example: 2 })
+  priority: number;
+
+  @ApiProperty({ type: Date })
+  run_at: Date;
+
+  @ApiProperty({ type: Date })
+  next_run_at: Date;
+
+  @ApiPropertyOptional({ type: String, maxLength: 2000, example: '422: unknown recipient' })
+  last_error?: string;
+
+  @ApiPropertyOptional({ type: String, description: 'Pod that runs it (long lane)', example: 'host-1:4242:1b9d6bcd' })
+  claimed_by?: string;
+
+  @ApiPropertyOptional({ type: Date })
+  lease_until?: Date;
+
+  @ApiPropertyOptional({ type: Date, description: 'When its run began (long lane)' })
+  started_at?: Date;
+
+  @ApiPropertyOptional({ type: ProgressDto })
+  progress?: ProgressDto;
+
+  @ApiPropertyOptional({ type: CancelRequestDto })
+  cancel_requested?: CancelRequestDto;
+
+  @ApiPropertyOptional({ type: Date, description: 'When an admin last brought it back from DEAD' })
+  retried_at?: Date;
+
+  @ApiPropertyOptional({ type: Date, description: 'When a run last broke off at no charge (long lane)' })
+  interrupted_at?: Date;
+
+  @ApiPropertyOptional({ type: Date, description: 'When it went DEAD or DONE' })
+  closed_at?: Date;
+
+  @ApiPropertyOptional({ type: DeathDto, description: 'How it went DEAD' })
+  death?: DeathDto;
+
+  @ApiPropertyOptional({ type: Boolean, description: 'While it is DEAD, later jobs of its key wait', example: true })
+  holds_key?: boolean;
+
+  @ApiPropertyOptional({ type: Date })
+  expire_at?: Date;
+
+  @ApiPropertyOptional({ type: String, example: '4bf92f3577b34da6a3ce929d0e0e4736' })
+  trace_id?: string;
+
+  @ApiPropertyOptional({ type: String, example: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01' })
+  traceparent?: string;
+
+  @ApiPropertyOptional({ type: 'object', additionalProperties: true, example: { id: 'ada' } })
+  actor?: Record<string, unknown>;
+
+  @ApiPropertyOptional({ type: 'object', additionalProperties: { type: 'string' }, example: { event_id: 'e-1' } })
+  headers?: Record<string, string>;
+
+  @ApiPropertyOptional({ type: [RunDto], description: 'The last runs that did not succeed' })
+  history?: RunDto[];
+
+  @ApiPropertyOptional({ type: RunDto, description: 'The first run of all that did not succeed' })
+  first_failure?: RunDto;
+
+  @ApiPropertyOptional({ type: 'integer', description: 'Where the answering pod knows the target', example: 6 })
+  max_attempts?: number;
+
+  @ApiPropertyOptional({
+    enum: ['at_most_once', 'at_least_once'],
+    description: 'Where the answering pod knows the target',
+    example: 'at_most_once',
+  })
+  delivery_mode?: string;
+
+  @ApiPropertyOptional({ type: 'integer', description: 'Where the answering pod knows the target', example: 15_000 })
+  timeout_ms?: number;
+
+  @ApiProperty({ type: 'integer', description: 'Its size in the database', example: 640 })
+  bytes: number;
+
+  @ApiProperty({ type: Date })
+  created_at: Date;
+
+  @ApiProperty({ type: Date })
+  updated_at: Date;
+}
+
+const OF_ONE = [
+  'payload',
+  'headers',
+  'history',
+  'first_failure',
+  'max_attempts',
+  'delivery_mode',
+  'timeout_ms',
+] as const;
+
+export class JobDto extends OmitType(JobDetailDto, OF_ONE) {}
+
+export class DeadJobBody extends ReasonDto {
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'The `closed_at` that was read with the job: if it has died again since, nothing is changed',
+  })
+  @IsOptional()
+  @IsTime()
+  closed_at?: Date;
+}
+
+export class SkippedDto {
+  @ApiProperty({ type: String, example: JOB_ID })
+  _id: string;
+
+  @ApiProperty({ enum: [true], example: true })
+  skipped: true;
+}
+
+export class CancelledDto {
+  @ApiProperty({ type: String, example: JOB_ID })
+  _id: string;
+
+  @ApiProperty({ enum: [true], example: true })
+  cancelled: true;
+
+  @ApiProperty({ enum: ['deleted', 'cancel_requested'], example: 'deleted' })
+  state: 'deleted' | 'cancel_requested';
+}
+
+export class JobPageDto extends ListOf(JobDto) {
+  @ApiProperty({ type: 'integer', example: 1 })
+  page: number;
+
+  @ApiProperty({ type: 'integer', example: 100 })
+  limit: number;
+}
+
+const TIME = '2026-01-31T08:00:00.000Z';
+
+export const JOB_EXAMPLE = {
+  _id: JOB_ID,
+  code: 'delivery_order_changed_retail',
+  target: 'kafka:delivery-orders-retail',
+  lane: 'fast',
+  key: 'DO-0001',
+  order_key: 'DO-0001',
+  partition: 17,
+  version: 3,
+  dedupe_key: 'delivery_order_changed_retail:DO-0001:3',
+  status: 'DEAD',
+  attempts: 6,
+  crashes: 0,
+  priority: 2,
+  bytes: 640,
+  run_at: TIME,
+  next_run_at: TIME,
+  last_error: '422: unknown recipient',
+  closed_at: TIME,
+  death: { class: 'answered', error: '#: unknown recipient' },
+  created_at: TIME,
+  updated_at: TIME,
+};

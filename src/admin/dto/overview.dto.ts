@@ -1,0 +1,180 @@
+/** What `/overview` gives. */
+import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
+import type { Matter } from '../../jobs/policy/needs.js';
+import { CountDto } from './counts.dto.js';
+import { TotalsDto } from './targets.dto.js';
+
+const TIME = '2026-01-31T08:00:00.000Z';
+const POD = 'host-1:4242:1b9d6bcd';
+const TARGET = 'kafka:delivery-orders-retail';
+const KINDS: readonly Matter['kind'][] = [
+  'no_pods',
+  'unserved',
+  'dead_jobs',
+  'schedule_failed',
+  'unknown_target',
+  'schedule_orphaned',
+  'target_down',
+  'backlog',
+  'target_paused',
+  'pod_lost',
+  'retries',
+  'rate_limited',
+];
+
+/** Which fields there are depends on the kind. */
+export class MatterDto {
+  @ApiProperty({ enum: KINDS, enumName: 'MatterKind', example: 'dead_jobs' })
+  kind: Matter['kind'];
+
+  @ApiPropertyOptional({ type: String, example: TARGET })
+  target?: string;
+
+  @ApiPropertyOptional({ type: String, description: 'Of a schedule', example: 'nightly_report' })
+  code?: string;
+
+  @ApiPropertyOptional({ type: String, example: POD })
+  pod?: string;
+
+  @ApiPropertyOptional({ type: 'integer', isArray: true, description: 'That no pod serves', example: [17] })
+  partitions?: number[];
+
+  @ApiPropertyOptional({ type: Date })
+  since?: Date;
+
+  @ApiPropertyOptional({ type: CountDto, description: 'DEAD jobs' })
+  count?: CountDto;
+
+  @ApiPropertyOptional({ type: CountDto, description: 'Of these, a retry of which may double something' })
+  may_have_arrived?: CountDto;
+
+  @ApiPropertyOptional({ type: String, description: 'The most frequent one', example: '422: unknown recipient' })
+  error?: string;
+
+  @ApiPropertyOptional({ type: CountDto, description: 'DEAD jobs that met it' })
+  error_count?: CountDto;
+
+  @ApiPropertyOptional({ type: CountDto, description: 'Jobs that wait' })
+  waiting?: CountDto;
+
+  @ApiPropertyOptional({ type: String, example: 'broker maintenance until 18:00' })
+  reason?: string;
+
+  @ApiPropertyOptional({ type: String, example: 'ada' })
+  actor?: string;
+
+  @ApiPropertyOptional({ type: Date, description: 'When the last pause of an admin ended' })
+  resumed_at?: Date;
+
+  @ApiPropertyOptional({ type: Date })
+  next_probe_at?: Date;
+
+  @ApiPropertyOptional({ type: Date })
+  oldest_due_at?: Date;
+
+  @ApiPropertyOptional({ type: Date })
+  slot?: Date;
+
+  @ApiPropertyOptional({ type: 'integer', description: 'Of the slot', example: 3 })
+  runs?: number;
+
+  @ApiPropertyOptional({ type: Date })
+  next_run_at?: Date;
+}
+
+export class TargetGlanceDto {
+  @ApiProperty({ type: String, example: TARGET })
+  name: string;
+
+  @ApiProperty({ enum: ['open', 'paused'], example: 'open' })
+  state: 'open' | 'paused';
+
+  @ApiProperty({ type: CountDto })
+  waiting: CountDto;
+
+  @ApiProperty({ type: CountDto })
+  running: CountDto;
+
+  @ApiProperty({ type: CountDto })
+  dead: CountDto;
+
+  @ApiPropertyOptional({ type: Date })
+  oldest_due_at?: Date;
+}
+
+export class PodGlanceDto {
+  @ApiProperty({ type: String, example: POD })
+  pod: string;
+
+  @ApiProperty({ type: Boolean, example: true })
+  live: boolean;
+
+  @ApiProperty({ type: Date })
+  heartbeat_at: Date;
+
+  @ApiProperty({ type: 'integer', description: 'That it serves', example: 32 })
+  partitions: number;
+
+  @ApiProperty({ type: 'integer', description: 'Long jobs', example: 2 })
+  running: number;
+
+  @ApiProperty({ type: Boolean, description: 'It takes no new work', example: false })
+  quiet: boolean;
+}
+
+export class PartitionGlanceDto {
+  @ApiProperty({ type: 'integer', example: 17 })
+  partition: number;
+
+  @ApiProperty({ type: String, nullable: true, description: 'Null: nobody serves it', example: POD })
+  pod: string | null;
+
+  @ApiProperty({ type: 'integer', description: 'Jobs that are being sent', example: 1 })
+  sending: number;
+}
+
+export class OverviewDto {
+  @ApiProperty({ type: Date })
+  at: Date;
+
+  @ApiProperty({ type: [MatterDto], description: 'Needs a person, the most urgent first' })
+  needs: MatterDto[];
+
+  @ApiProperty({ type: [MatterDto], description: 'The engine deals with it' })
+  handled: MatterDto[];
+
+  @ApiProperty({ type: [TargetGlanceDto] })
+  targets: TargetGlanceDto[];
+
+  @ApiProperty({ type: [PodGlanceDto] })
+  pods: PodGlanceDto[];
+
+  @ApiProperty({ type: [PartitionGlanceDto] })
+  partitions: PartitionGlanceDto[];
+
+  @ApiProperty({ type: TotalsDto })
+  last_hour: TotalsDto;
+}
+
+const NONE = { count: 0, at_least: false };
+const SOME = { count: 38, at_least: false };
+
+export const OVERVIEW_EXAMPLE = {
+  at: TIME,
+  needs: [
+    {
+      kind: 'dead_jobs',
+      target: TARGET,
+      since: TIME,
+      count: SOME,
+      may_have_arrived: NONE,
+      error: '422: unknown recipient',
+      error_count: SOME,
+    },
+  ],
+  handled: [{ kind: 'pod_lost', pod: POD, since: TIME }],
+  targets: [{ name: TARGET, state: 'open', waiting: NONE, running: NONE, dead: SOME }],
+  pods: [{ pod: POD, live: false, heartbeat_at: TIME, partitions: 0, running: 0, quiet: false }],
+  partitions: [{ partition: 17, pod: null, sending: 0 }],
+  last_hour: { enqueued: 2840, succeeded: 2802, failed: 38, dead: 38 },
+};

@@ -1,0 +1,231 @@
+/** What the schedule routes take and answer. */
+import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
+import { IsOptional, IsString } from 'class-validator';
+import { IsWholeNumber } from '../http/field_validators.js';
+import { ReasonDto } from '../http/reason.dto.js';
+import { MissedSlotPolicy, SkipReason } from '../../schedules/schedule_rules.js';
+
+export class CronOverrideBody extends ReasonDto {
+  @ApiProperty({ type: String, description: '5 fields, or 6 with seconds first', example: '0 3 * * MON-FRI' })
+  @IsString()
+  cron_override: string;
+}
+
+export class PreviewQuery {
+  @ApiPropertyOptional({ type: 'integer', minimum: 1, maximum: 100, default: 10 })
+  @IsOptional()
+  @IsWholeNumber(1, 100)
+  count: number = 10;
+}
+
+export class LastRunBody {
+  @ApiProperty({ type: Date })
+  started_at: Date;
+
+  @ApiProperty({ type: 'integer', example: 1250 })
+  ms: number;
+
+  @ApiProperty({ enum: ['success', 'failure'] })
+  result: string;
+}
+
+export class SlotRunBody {
+  @ApiProperty({ type: Date, description: 'The time that the handler was told' })
+  slot: Date;
+
+  @ApiProperty({ enum: ['success', 'failure', 'skipped'], description: '`skipped`: it got no run' })
+  result: string;
+
+  @ApiPropertyOptional({ enum: [true], description: 'An admin asked for it: it stands for no slot' })
+  run_now?: true;
+
+  @ApiPropertyOptional({ type: Date })
+  started_at?: Date;
+
+  @ApiPropertyOptional({ type: 'integer', description: 'Of the last run', example: 1250 })
+  ms?: number;
+
+  @ApiPropertyOptional({ type: 'integer', description: 'Runs so far', example: 1 })
+  attempts?: number;
+
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: 'ENOSPC: no space left on device' })
+  error?: string;
+
+  @ApiPropertyOptional({ enum: Object.values(SkipReason) })
+  skip_reason?: string;
+}
+
+export class DisabledBody {
+  @ApiProperty({ type: Date })
+  at: Date;
+
+  @ApiProperty({ type: String, example: 'ada' })
+  actor: string;
+
+  @ApiPropertyOptional({ type: String, example: 'the report is not needed in August' })
+  reason?: string;
+}
+
+export class ScheduleRunsBody {
+  @ApiProperty({ type: String, example: 'nightly_report' })
+  code: string;
+
+  @ApiProperty({ type: [SlotRunBody], description: 'The last slots, the newest first' })
+  data: SlotRunBody[];
+
+  @ApiPropertyOptional({ type: Date, description: 'When the last run that succeeded began' })
+  last_success_at?: Date;
+
+  @ApiPropertyOptional({ type: DisabledBody, description: 'Who switched it off, and why' })
+  disabled?: DisabledBody;
+}
+
+export class ScheduleBody {
+  @ApiProperty({ type: String, example: '65f0c0ffee0c0ffee0c0ffee' })
+  _id: string;
+
+  @ApiProperty({ type: String, example: 'nightly_report' })
+  code: string;
+
+  @ApiProperty({ type: String, description: 'Whose jobs its slots are', example: 'schedule:nightly_report' })
+  target: string;
+
+  @ApiPropertyOptional({ type: String, description: 'Of a schedule from data: its name among those of its target' })
+  name?: string;
+
+  @ApiProperty({ type: String, description: 'From the code', example: '0 2 * * *' })
+  cron: string;
+
+  @ApiProperty({ type: String, example: '+07:00' })
+  timezone: string;
+
+  @ApiPropertyOptional({ type: String, description: 'Set by an admin; goes before `cron`' })
+  cron_override?: string;
+
+  @ApiPropertyOptional({ type: String, description: 'Zone of `cron_override`: that of the schedule when it was set' })
+  override_timezone?: string;
+
+  @ApiProperty({ type: Boolean })
+  enabled: boolean;
+
+  @ApiProperty({ enum: Object.values(MissedSlotPolicy) })
+  missed_slot_policy: string;
+
+  @ApiPropertyOptional({
+    type: 'integer',
+    description: 'Of a declared one: runs per slot, retries included',
+    example: 3,
+  })
+  retry_count?: number;
+
+  @ApiPropertyOptional({ type: Date })
+  next_run_at?: Date;
+
+  @ApiPropertyOptional({ type: Date, description: 'Newest slot that ran' })
+  last_run_at?: Date;
+
+  @ApiPropertyOptional({ type: LastRunBody })
+  last_run?: LastRunBody;
+
+  @ApiPropertyOptional({ type: Date, description: 'Newest slot that got no run' })
+  last_skipped_at?: Date;
+
+  @ApiPropertyOptional({ enum: Object.values(SkipReason) })
+  last_skip_reason?: string;
+
+  @ApiPropertyOptional({ type: Date, description: 'When the last run that succeeded began' })
+  last_success_at?: Date;
+
+  @ApiProperty({ type: [SlotRunBody], description: 'The last slots, the newest last' })
+  runs: SlotRunBody[];
+
+  @ApiProperty({ type: [Date], description: 'Of the next 24 hours, at most 24; none while it is off' })
+  next_slots: Date[];
+
+  @ApiPropertyOptional({ type: Date, description: 'A slot runs since then' })
+  running_since?: Date;
+
+  @ApiPropertyOptional({ type: DisabledBody, description: 'Who switched it off, and why' })
+  disabled?: DisabledBody;
+
+  @ApiProperty({ type: Date })
+  created_at: Date;
+
+  @ApiProperty({ type: Date })
+  updated_at: Date;
+
+  @ApiProperty({ type: Boolean, description: 'No live pod declares it: it never runs' })
+  orphaned: boolean;
+
+  @ApiPropertyOptional({ type: String, description: 'Why its slots cannot be computed' })
+  error?: string;
+}
+
+export const SCHEDULE_EXAMPLE: ScheduleBody = {
+  _id: '65f0c0ffee0c0ffee0c0ffee',
+  code: 'nightly_report',
+  target: 'schedule:nightly_report',
+  cron: '0 2 * * *',
+  timezone: '+07:00',
+  enabled: true,
+  missed_slot_policy: MissedSlotPolicy.runOnce,
+  retry_count: 3,
+  next_run_at: new Date('2026-01-05T19:00:00Z'),
+  last_run_at: new Date('2026-01-04T19:00:00Z'),
+  last_run: { started_at: new Date('2026-01-04T19:00:00.214Z'), ms: 1250, result: 'success' },
+  last_success_at: new Date('2026-01-04T19:00:00.214Z'),
+  runs: [
+    {
+      slot: new Date('2026-01-04T19:00:00Z'),
+      result: 'success',
+      started_at: new Date('2026-01-04T19:00:00.214Z'),
+      ms: 1250,
+      attempts: 1,
+    },
+  ],
+  next_slots: [new Date('2026-01-05T19:00:00Z')],
+  created_at: new Date('2026-01-01T00:00:00Z'),
+  updated_at: new Date('2026-01-04T19:00:02Z'),
+  orphaned: false,
+};
+
+export class RunNowBody {
+  @ApiProperty({ type: String, example: 'nightly_report' })
+  code: string;
+
+  @ApiProperty({ type: Date, description: 'Time of asking' })
+  slot: Date;
+
+  @ApiProperty({ type: String, description: 'Of the job that was enqueued' })
+  dedupe_key: string;
+}
+
+export class PreviewBody {
+  @ApiProperty({ type: String, example: 'nightly_report' })
+  code: string;
+
+  @ApiProperty({ type: String, description: 'The override, if there is one', example: '0 2 * * *' })
+  cron: string;
+
+  @ApiProperty({ type: String, example: '+07:00' })
+  timezone: string;
+
+  @ApiProperty({ type: [Date] })
+  slots: Date[];
+
+  @ApiPropertyOptional({ type: String, description: 'What is easily misread: `0 0 13 * 5` is the 13th or a Friday' })
+  note?: string;
+}
+
+export const RUN_NOW_EXAMPLE: RunNowBody = {
+  code: SCHEDULE_EXAMPLE.code,
+  slot: new Date('2026-01-05T08:30:00Z'),
+  dedupe_key: 'nightly_report:now:019b8d10-6b40-7000-8297-b5b97e6c311e',
+};
+
+export const PREVIEW_EXAMPLE: PreviewBody = {
+  code: SCHEDULE_EXAMPLE.code,
+  cron: SCHEDULE_EXAMPLE.cron,
+  timezone: SCHEDULE_EXAMPLE.timezone,
+  slots: [new Date('2026-01-05T19:00:00Z'), new Date('2026-01-06T19:00:00Z')],
+};

@@ -1,0 +1,34 @@
+/** How a caller of the admin API asks for the next page of a list. */
+import { ApiPropertyOptional } from '@nestjs/swagger';
+import { IsOptional } from 'class-validator';
+import { adminError } from './error.js';
+import { IsPlainText, IsWholeNumber, MAX_TEXT_CHARS } from './field_validators.js';
+
+/** A cursor among keys holds two texts. JSON makes up to six bytes of a character, base64 a third more. */
+export const MAX_CURSOR_CHARS = 2 * MAX_TEXT_CHARS * 8 + 100;
+
+export class PagingDto {
+  @ApiPropertyOptional({
+    type: String,
+    description: 'The `next_cursor` of an earlier answer',
+    example: 'ZfHA_-5l8cD_7mXx',
+  })
+  @IsOptional()
+  @IsPlainText(MAX_CURSOR_CHARS)
+  cursor?: string;
+
+  @ApiPropertyOptional({ type: 'integer', minimum: 1, maximum: 100, default: 100, example: 20 })
+  @IsWholeNumber(1, 100)
+  limit: number = 100;
+}
+
+export class TargetPagingDto extends PagingDto {
+  @ApiPropertyOptional({ type: String, maxLength: 500, example: 'kafka:delivery-orders-retail' })
+  @IsOptional()
+  @IsPlainText()
+  target?: string;
+}
+
+export function invalidCursor(): Error {
+  return adminError(400, 'invalid_cursor', 'cursor: expected the `next_cursor` of an earlier answer');
+}

@@ -1,0 +1,104 @@
+/**
+ * The admin API over HTTP, of jobs and schedules. Import it where the routes are wanted; it runs without the lanes, so an
+ * API-only process works.
+ */
+import { Module, type DynamicModule, type Provider } from '@nestjs/common';
+import { RouterModule } from '@nestjs/core';
+import { AdminEdges } from './http/unrouted_errors.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from './http/config.js';
+import { SchedulesController } from './controllers/schedules.controller.js';
+import { SchedulesAdmin } from './services/schedules_admin.service.js';
+import { BlockedKeys } from './services/jobs/blocked_keys.service.js';
+import { DeadGroups } from './services/jobs/dead_groups.service.js';
+import { AuditController, PartitionsController, PodsController } from './controllers/engine_state.controller.js';
+import { EngineState } from './services/status/engine_state.service.js';
+import { JobsController } from './controllers/jobs.controller.js';
+import { JobsAdminService } from './services/jobs/jobs_admin.service.js';
+import { JobsBulkController } from './controllers/jobs_bulk.controller.js';
+import { JobsBulkService } from './services/jobs/jobs_bulk.service.js';
+import { JobsBulkCancel } from './services/jobs/jobs_bulk_cancel.service.js';
+import { HistoryController, JobsOverviewController, SearchController } from './controllers/job_queries.controller.js';
+import { JobsReader } from './services/jobs/jobs_reader.service.js';
+import { Pulse } from './services/status/change_feed.service.js';
+import { Recent } from './services/status/history.service.js';
+import { RunningJobs } from './services/jobs/running_jobs.service.js';
+import { SceneReader } from './services/cluster_snapshot.service.js';
+import { Search } from './services/jobs/search.service.js';
+import { Outcomes } from './services/jobs/action_results.service.js';
+import { OverviewReader, SCHEDULE_FACTS, type AskSchedules } from './services/status/overview.service.js';
+import { EventsController, MeController, OverviewController } from './controllers/session.controller.js';
+import { TargetDetails } from './services/status/target_detail.service.js';
+import { TargetStates } from './services/status/target_states.service.js';
+import { TargetsController } from './controllers/targets.controller.js';
+import { WaitReasons } from './services/jobs/wait_reasons.service.js';
+import { resolveAdminOptions, type JobsAdminModuleOptions } from './jobs_admin.options.js';
+import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
+import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collections.js';
+
+/** Everything that the controllers need, except `ADMIN_HTTP`. */
+export const ADMIN_SERVICES: Provider[] = [
+  AdminEdges,
+  JobsReader,
+  JobsAdminService,
+  JobsBulkService,
+  JobsBulkCancel,
+  BlockedKeys,
+  WaitReasons,
+  DeadGroups,
+  RunningJobs,
+  Search,
+  Recent,
+  TargetStates,
+  TargetDetails,
+  SceneReader,
+  EngineState,
+  Outcomes,
+  Pulse,
+  OverviewReader,
+  {
+    provide: SCHEDULE_FACTS,
+    useFactory:
+      (schedules?: SchedulesAdmin): AskSchedules =>
+      async () =>
+        schedules?.facts() ?? [],
+    inject: [{ token: SchedulesAdmin, optional: true }],
+  },
+];
+
+@Module({
+  // Fixed paths before `/jobs/:id`: routes are matched in this order.
+  controllers: [
+    JobsBulkController,
+    JobsOverviewController,
+    JobsController,
+    TargetsController,
+    PartitionsController,
+    PodsController,
+    AuditController,
+    SchedulesController,
+    SearchController,
+    HistoryController,
+    MeController,
+    OverviewController,
+    EventsController,
+  ],
+  providers: ADMIN_SERVICES,
+})
+export class JobsAdminModule {
+  static forRoot(options: JobsAdminModuleOptions = {}): DynamicModule {
+    const admin = resolveAdminOptions(options);
+    return {
+      module: JobsAdminModule,
+      imports: [RouterModule.register([{ path: admin.path, module: JobsAdminModule }])],
+      providers: [
+        {
+          provide: ADMIN_HTTP,
+          useFactory: ({ context }: JobsConfig, { databaseTime }: JobsCollections): AdminHttpConfig => {
+            return { ...admin, context, askDatabase: databaseTime };
+          },
+          inject: [JOBS_CONFIG, JOBS_COLLECTIONS],
+        },
+      ],
+    };
+  }
+}

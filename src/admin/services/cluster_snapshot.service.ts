@@ -1,0 +1,55 @@
+/** What stands around all jobs: paused targets, pods and partitions. Read once for an answer, whoever needs it. */
+import { Inject, Injectable } from '@nestjs/common';
+import { CLOCK, type Clock } from '../../common/ports/clock.js';
+import { JOBS_CONFIG, type JobsConfig } from '../../jobs/jobs.options.js';
+import type { JobLane } from '../../jobs/jobs.types.js';
+import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collections.js';
+import { listPartitions, listWorkers } from '../../jobs/store/engine_state.store.js';
+import { targetsOf } from '../../jobs/store/health.store.js';
+import type { PartitionDoc, TargetDoc, WorkerDoc } from '../../jobs/store/jobs.schema.js';
+import { listTargets } from '../../jobs/store/target_pause.store.js';
+
+const MOST_PODS = 1_000;
+
+export interface Scene {
+  readonly now: Date;
+  /** Targets that are or were paused. */
+  readonly pauses: readonly TargetDoc[];
+  readonly pods: readonly WorkerDoc[];
+  readonly live: ReadonlySet<WorkerDoc>;
+  /** The lanes in which live pods run each target. Missing: one of them knows too many targets to name them. */
+  readonly known: ReadonlyMap<string, ReadonlySet<JobLane>> | undefined;
+  readonly partitions: readonly PartitionDoc[];
+  /** Partitions without a live owner. */
+  readonly unowned: ReadonlySet<number>;
+}
+
+@Injectable()
+export class SceneReader {
+  constructor(
+    @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
+    @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
+    @Inject(CLOCK) private readonly clock: Clock,
+  ) {}
+
+  async read(): Promise<Scene> {
+    const now = this.clock.now();
+    const [pauses, pods, partitions] = await Promise.all([
+      listTargets(this.collections),
+      listWorkers(this.collections, MOST_PODS),
+      listPartitions(this.collections),
+    ]);
+    const since = new Date(now.getTime() - this.config.lease.worker_ttl_ms);
+    const live = pods.filter(({ heartbeat_at }) => heartbeat_at > since);
+    const unowned = partitions.filter(({ owner, lease_until }) => !owner || !lease_until || lease_until <= now);
+    return {
+      now,
+      pauses,
+      pods,
+      live: new Set(live),
+      known: targetsOf(live),
+      partitions,
+      unowned: new Set(unowned.map(({ partition }) => partition)),
+    };
+  }
+}

@@ -1,0 +1,76 @@
+/** The history of jobs in numbers: over time, and summed up for the last hour. */
+import { Inject, Injectable } from '@nestjs/common';
+import { adminError } from '../../http/error.js';
+import { CLOCK, type Clock } from '../../../common/ports/clock.js';
+import { add, HISTORY_BOUNDS_MS, nothing, type Happened } from '../../../jobs/policy/history.js';
+import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
+import { readHistory, readSince, type HistoryPoint } from '../../../jobs/store/history.store.js';
+import type { HistoryStep } from '../../../jobs/store/jobs.schema.js';
+
+const HOUR_MS = 3_600_000;
+const DEFAULT_MS = { minute: 6 * HOUR_MS, hour: 14 * 24 * HOUR_MS } as const;
+
+export interface Totals {
+  enqueued: number;
+  succeeded: number;
+  failed: number;
+  dead: number;
+}
+
+export interface HistoryAnswer {
+  step: HistoryStep;
+  from: Date;
+  to: Date;
+  bounds_ms: readonly number[];
+  data: HistoryPoint[];
+}
+
+export interface HistoryQuestion {
+  readonly target?: string | undefined;
+  readonly step: HistoryStep;
+  readonly from?: Date | undefined;
+  readonly to?: Date | undefined;
+}
+
+@Injectable()
+export class Recent {
+  constructor(
+    @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
+    @Inject(CLOCK) private readonly clock: Clock,
+  ) {}
+
+  async history({ target = '', step, to = this.clock.now(), ...asked }: HistoryQuestion): Promise<HistoryAnswer> {
+    const from = asked.from ?? new Date(to.getTime() - DEFAULT_MS[step]);
+    if (from >= to) throw adminError(400, 'invalid_input', 'from: expected a time before `to`');
+    const data = await readHistory(this.collections, { target, step, from, to });
+    return { step, from, to, bounds_ms: HISTORY_BOUNDS_MS, data };
+  }
+
+  /** By target. Who is missing has done nothing. */
+  async lastHour(): Promise<Map<string, Totals>> {
+    const sums = new Map<string, Happened>();
+    for (const { target, happened } of await readSince(this.collections, this.anHourAgo())) {
+      sums.set(target, add(sums.get(target) ?? nothing(), happened));
+    }
+    return new Map([...sums].map(([target, sum]) => [target, totalsOf(sum)]));
+  }
+
+  /** Of all together. */
+  async lastHourInAll(): Promise<Totals> {
+    const { data } = await this.history({ step: 'minute', from: this.anHourAgo() });
+    return totalsOf(data.reduce(add, nothing()));
+  }
+
+  private anHourAgo(): Date {
+    return new Date(this.clock.now().getTime() - HOUR_MS);
+  }
+}
+
+export const NO_TOTALS: Totals = { enqueued: 0, succeeded: 0, failed: 0, dead: 0 };
+
+const totalsOf = ({ enqueued, succeeded, failed, dead }: Happened): Totals => ({
+  enqueued,
+  succeeded,
+  failed: Object.values(failed).reduce((sum, count) => sum + count, 0),
+  dead,
+});

@@ -1,0 +1,64 @@
+/** All that is to know of one target. */
+import { Inject, Injectable } from '@nestjs/common';
+import { CLOCK, type Clock } from '../../../common/ports/clock.js';
+import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
+import { retryDelayMs } from '../../../jobs/policy/retry.js';
+import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
+import { readLivePods } from '../../../jobs/store/health.store.js';
+import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
+import type { RegisteredTarget } from '../../../jobs/targets/target_options.js';
+import type { TargetSettingsDto } from '../../dto/targets.dto.js';
+import { TargetStates, type TargetState } from './target_states.service.js';
+import { WaitReasons, type ReasonCounts } from '../jobs/wait_reasons.service.js';
+
+export interface TargetDetail extends TargetState {
+  pods: string[];
+  settings?: TargetSettingsDto;
+  wait_reasons: ReasonCounts['reasons'];
+}
+
+@Injectable()
+export class TargetDetails {
+  constructor(
+    @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
+    @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
+    @Inject(CLOCK) private readonly clock: Clock,
+    @Inject(JobTargetsRegistry) private readonly registry: JobTargetsRegistry,
+    @Inject(TargetStates) private readonly states: TargetStates,
+    @Inject(WaitReasons) private readonly reasons: WaitReasons,
+  ) {}
+
+  /** 404 `not_found`. */
+  async of(name: string): Promise<TargetDetail> {
+    const state = await this.states.one(name);
+    const since = new Date(this.clock.now().getTime() - this.config.lease.worker_ttl_ms);
+    const [live, { reasons }] = await Promise.all([readLivePods(this.collections, since), this.reasons.count(name)]);
+    const known = this.registry.get(name);
+    return {
+      ...state,
+      // One that knows too many targets names none, and may know any.
+      pods: live.filter(({ targets }) => targets?.includes(name) ?? true).map(({ pod_id }) => pod_id),
+      ...(known && { settings: settingsOf(known) }),
+      wait_reasons: reasons,
+    };
+  }
+}
+
+const MOST_DELAYS = 20;
+
+function settingsOf(target: RegisteredTarget): TargetSettingsDto {
+  const { max_attempts, retry, timeout_ms, max_in_flight, max_running, rate_limit, keep_done_ms, keep_dead_ms } =
+    target;
+  return {
+    max_attempts,
+    retry_delays_ms: Array.from({ length: Math.min(MOST_DELAYS, max_attempts - 1) }, (_, index) =>
+      retryDelayMs(index + 1, retry, 'base_ms' in retry ? 1 : 0),
+    ),
+    timeout_ms,
+    max_in_flight,
+    ...(max_running !== undefined && { max_running }),
+    ...(rate_limit && { rate_limit: { limit: rate_limit.limit, window_ms: rate_limit.window_ms } }),
+    ...(keep_done_ms !== undefined && { keep_done_ms }),
+    ...(keep_dead_ms !== undefined && { keep_dead_ms }),
+  };
+}

@@ -1,0 +1,56 @@
+/** The transactions that the engine starts itself, on the host's connection. */
+import type { Connection } from 'mongoose';
+import { isDatabaseFailure, markDatabaseFailure } from '../error_origin.js';
+import { ClaimLostError, fieldOf, RowLockedError, TransactionInterruptedError } from '../errors.js';
+import { systemTime } from '../ports/clock.js';
+import type { CausalClock } from './causal_clock.js';
+import { PrimaryWatch } from './primary_watch.js';
+import { inTransaction, type Tx } from '../transactions/transaction.js';
+
+/**
+ * Like `inTransaction`. Throws `RowLockedError` when another transaction holds a document for longer than `conflicts_ms`;
+ * the driver alone would retry for two minutes. If the client lost its primary meanwhile, any error of `work` counts as a
+ * database failure, because the host's own queries in it fail in ways that the engine cannot recognize.
+ */
+export type EngineTransaction = <T>(
+  work: (tx: Tx) => Promise<T>,
+  options?: { readonly conflicts_ms: number },
+) => Promise<T>;
+
+/** Enough to get through the conflicts of a busy document. */
+const CONFLICTS_MS = 10_000;
+const WRITE_CONFLICT = 112;
+
+export function engineTransaction(connection: Connection, clock: CausalClock, timeout_ms: number): EngineTransaction {
+  const primary = PrimaryWatch.of(connection.getClient());
+  return async (work, { conflicts_ms } = { conflicts_ms: CONFLICTS_MS }) => {
+    const { interruptions } = primary;
+    const attempt = limitConflicts(conflicts_ms, (tx) => {
+      clock.beforeWrite(tx.session);
+      tx.afterCommit(() => clock.observe(tx.session));
+      return work(tx);
+    });
+    try {
+      return await inTransaction(connection, attempt, { endsWithinMs: timeout_ms });
+    } catch (error) {
+      const explained = error instanceof ClaimLostError || isDatabaseFailure(error);
+      if (explained || primary.interruptions === interruptions) throw error;
+      throw markDatabaseFailure(new TransactionInterruptedError({ cause: error }));
+    }
+  };
+}
+
+function limitConflicts<T>(ms: number, work: (tx: Tx) => Promise<T>): (tx: Tx) => Promise<T> {
+  const started = systemTime.monotonic();
+  let conflict: unknown;
+  return async (tx) => {
+    if (conflict && systemTime.monotonic() - started > ms) throw new RowLockedError('a document', { cause: conflict });
+    conflict = undefined;
+    try {
+      return await work(tx);
+    } catch (error) {
+      if (fieldOf(error, 'code') === WRITE_CONFLICT) conflict = error;
+      throw error;
+    }
+  };
+}

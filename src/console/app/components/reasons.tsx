@@ -1,0 +1,17 @@
+/** How many jobs wait for what. */
+import type { ReactNode } from 'react';
+import type { WaitReasons } from '../../../admin/contract/index.js';
+import { reasonWords } from '../messages/jobs.js';
+import { countText } from '../messages/numbers.js';
+import { Icon } from './icon.js';
+
+export const Reasons = ({ reasons, target }: Pick<WaitReasons, 'reasons'> & { target?: string }): ReactNode => (
+  <ul className="reasons">
+    {reasonWords(reasons, target).map(({ reason, icon, count, text }) => (
+      <li key={reason}>
+        <Icon name={icon} />
+        <b>{countText(count)}</b> {text}
+      </li>
+    ))}
+  </ul>
+);

@@ -1,0 +1,51 @@
+/** A table whose rows are laid out as a grid: columns when wide, two or three lines a row when narrow. */
+import type { MouseEvent, ReactNode } from 'react';
+import type { Job } from '../../../admin/contract/index.js';
+import { go } from '../state/address.js';
+import { jobLink } from '../state/links.js';
+
+export function Table({ name, heads, children }: { name: string; heads: ReactNode[]; children: ReactNode }): ReactNode {
+  return (
+    <table className={`table ${name}-table`} role="table">
+      <thead role="rowgroup">
+        <tr role="row">
+          {heads.map((head, i) => (
+            <th key={i} role="columnheader" scope="col">
+              {head || <span className="unseen">What can be done</span>}
+            </th>
+          ))}
+        </tr>
+      </thead>
+      <tbody role="rowgroup">{children}</tbody>
+    </table>
+  );
+}
+
+/** A click anywhere in the row follows its link. */
+export function Row({ cells, href, kind }: { cells: ReactNode[]; href?: string; kind?: string }): ReactNode {
+  const open = ({ target }: MouseEvent): void => {
+    const own = (target as Element).closest('a, button, input, label');
+    if (href && !own && !getSelection()?.toString()) go(href);
+  };
+  return (
+    <tr role="row" className={[kind, href && 'link'].filter(Boolean).join(' ') || undefined} onClick={open}>
+      {cells.map((cell, i) => (
+        <td key={i} role="cell">
+          {cell}
+        </td>
+      ))}
+    </tr>
+  );
+}
+
+/** What a job is called in a list: its key, or its id where it has none. */
+export function KeyLink({ job }: { job: Pick<Job, '_id' | 'key' | 'version'> }): ReactNode {
+  return (
+    <>
+      <a className="key" href={jobLink(job._id)}>
+        {job.key ?? `…${job._id.slice(-8)}`}
+      </a>
+      {job.version > 0 && <small className="version"> v{job.version}</small>}
+    </>
+  );
+}

@@ -1,0 +1,41 @@
+/** Numbers in sentences. Counts that stopped somewhere say so: `10,000+`. */
+import type { Count } from '../../../admin/contract/index.js';
+
+const FORMAT = new Intl.NumberFormat('en-GB');
+const WORDS = ['no', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine', 'ten'];
+
+export type Amount = number | Count;
+
+export const exactly = (count: number): Count => ({ count, at_least: false });
+export const numberOf = (amount: Amount): number => (typeof amount === 'number' ? amount : amount.count);
+
+export function countText(amount: Amount): string {
+  return typeof amount === 'number'
+    ? FORMAT.format(amount)
+    : `${FORMAT.format(amount.count)}${amount.at_least ? '+' : ''}`;
+}
+
+/** One exactly, not "at least one". */
+export const isOne = (amount: Amount): boolean => countText(amount) === '1';
+
+export const plural = (amount: Amount, one: string, many = `${one}s`): string =>
+  `${countText(amount)} ${isOne(amount) ? one : many}`;
+
+/** `is` or `are`, `waits` or `wait`. */
+export const verb = (amount: Amount, one: string, many: string): string => (isOne(amount) ? one : many);
+
+/** Small numbers as words, for headlines. */
+export const numberWord = (count: number): string => WORDS[count] ?? countText(count);
+
+export const capital = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+
+export function sumOf(amounts: readonly Count[]): Count {
+  return {
+    count: amounts.reduce((sum, { count }) => sum + count, 0),
+    at_least: amounts.some(({ at_least }) => at_least),
+  };
+}
+
+/** `a`, `a and b`, `a, b and c`. */
+export const listed = (items: readonly string[]): string =>
+  items.length < 2 ? (items[0] ?? '') : `${items.slice(0, -1).join(', ')} and ${items.at(-1)}`;

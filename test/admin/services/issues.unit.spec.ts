@@ -1,0 +1,39 @@
+/** The overview tells of each schedule with a DEAD slot, and of none twice. */
+import { expect, it } from '@jest/globals';
+import { mattersOf, type Facts, type ScheduleFacts } from '../../../src/admin/services/status/issues.js';
+
+const now = new Date('2030-01-01T03:14:00Z');
+const failure = { slot: now, result: 'failure', attempts: 3, error: 'no' };
+const count = { count: 1, at_least: false };
+const dead = {
+  target: 'schedule:nightly',
+  code: 'nightly',
+  class: 'answered',
+  error: 'no',
+  count,
+  first: now,
+  last: now,
+};
+
+function kindsFor(nightly: Partial<ScheduleFacts>): string[] {
+  const schedule = { code: 'nightly', enabled: true, orphaned: false, retry_count: 3, runs: [], ...nightly };
+  const facts: Facts = {
+    now,
+    targets: [],
+    dead: { groups: [dead], cut: new Set(), complete: true },
+    reasons: new Map(),
+    partitions: [],
+    pods: [],
+    schedules: [schedule],
+    ownerless: [],
+  };
+  return mattersOf(facts).flatMap(({ kind }) => (kind === 'no_pods' ? [] : kind));
+}
+
+it.each<[string, string, Partial<ScheduleFacts>]>([
+  ['schedule_failed', 'whose runs are used up', { runs: [failure] }],
+  ['dead_jobs', 'that was rejected before', { runs: [{ ...failure, attempts: 1 }] }],
+  ['dead_jobs', 'that killed its pods, and has noted no run', {}],
+  ['dead_jobs', 'that an admin asked for', { runs: [{ ...failure, run_now: true }] }],
+  ['dead_jobs', 'of a schedule that is off', { enabled: false, runs: [failure] }],
+])('%s: a DEAD slot %s', (kind, _, nightly) => expect(kindsFor(nightly)).toEqual([kind]));
