@@ -34,10 +34,14 @@ import { WaitReasons } from './services/jobs/wait_reasons.service.js';
 import { resolveAdminOptions, type JobsAdminModuleOptions } from './jobs_admin.options.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collections.js';
+import { AdminAudit } from './services/audit.service.js';
+import { SCHEDULES_ADMIN_PROVIDER } from './services/schedules_admin.provider.js';
 
 /** Everything that the controllers need, except `ADMIN_HTTP`. */
 export const ADMIN_SERVICES: Provider[] = [
   AdminEdges,
+  AdminAudit,
+  SCHEDULES_ADMIN_PROVIDER,
   JobsReader,
   JobsAdminService,
   JobsBulkService,
@@ -58,10 +62,10 @@ export const ADMIN_SERVICES: Provider[] = [
   {
     provide: SCHEDULE_FACTS,
     useFactory:
-      (schedules?: SchedulesAdmin): AskSchedules =>
+      (schedules: SchedulesAdmin | null): AskSchedules =>
       async () =>
         schedules?.facts() ?? [],
-    inject: [{ token: SchedulesAdmin, optional: true }],
+    inject: [SchedulesAdmin],
   },
 ];
 

@@ -24,7 +24,6 @@ import { refuseModels } from '../common/mongo/collection_conflicts.store.js';
 import { within } from '../common/async/within.js';
 import { ClassTargetsExplorer } from '../compat/class_target.js';
 import { DeprecatedEvents } from '../compat/events.js';
-import { AdminAudit } from '../admin/services/audit.service.js';
 import { leaveConnection, openClient, openClock, prepareDatabase } from './boot.js';
 import { JobsEvents } from './jobs.events.js';
 import { JobsLog } from './observability/jobs.log.js';
@@ -166,7 +165,6 @@ const PARTS: Provider[] = [
   SideEffectService,
   JobLists,
   JobControl,
-  AdminAudit,
   TakeoverJudge,
   LivePods,
   Presence,

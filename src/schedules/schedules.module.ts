@@ -37,7 +37,6 @@ import {
   scheduledTargets,
   type SchedulesCollections,
 } from './schedules.store.js';
-import { SchedulesAdmin } from '../admin/services/schedules_admin.service.js';
 import { SchedulesTick } from './schedules_tick.js';
 import { SlotRunner } from './slot_runner.js';
 
@@ -123,10 +122,9 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
     SchedulesService,
     SchedulesExplorer,
     SchedulesTick,
-    SchedulesAdmin,
     SchedulesWorkers,
   ],
-  exports: [SchedulesService, SchedulesAdmin],
+  exports: [SchedulesService, SchedulesTick, SCHEDULES_COLLECTIONS],
 })
 export class SchedulesModule extends ConfigurableModuleClass implements OnModuleInit, OnApplicationShutdown {
   constructor(

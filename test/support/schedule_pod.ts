@@ -12,6 +12,8 @@ import { SchedulesService } from '../../src/schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS, type SchedulesCollections } from '../../src/schedules/schedules.store.js';
 import { SchedulesTick } from '../../src/schedules/schedules_tick.js';
 import type { TestDatabase, TestPod } from './pod.js';
+import { AdminAudit } from '../../src/admin/services/audit.service.js';
+import { SCHEDULES_ADMIN_PROVIDER } from '../../src/admin/services/schedules_admin.provider.js';
 
 export interface SchedulePod {
   readonly pod: TestPod;
@@ -42,7 +44,7 @@ export async function schedulePod(db: TestDatabase, options: SchedulePodOptions)
   const { clock, declare = [], providers = [], targets = [], jobs = {}, schedules = {} } = options;
   const pod = await db.pod(jobs, targets, clock, {
     imports: [SchedulesModule.forRoot(schedules)],
-    providers: [declares(declare), ...providers],
+    providers: [declares(declare), AdminAudit, SCHEDULES_ADMIN_PROVIDER, ...providers],
   });
   const collections = pod.module.get<SchedulesCollections>(SCHEDULES_COLLECTIONS);
   return {

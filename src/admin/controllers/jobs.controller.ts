@@ -6,7 +6,7 @@ import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
 import { Needs } from '../http/role.js';
 import { ReasonDto } from '../http/reason.dto.js';
-import type { ListedJob } from '../store/job_list.store.js';
+import type { ListedJob } from '../../jobs/store/projections.js';
 import {
   CancelledDto,
   DeadJobBody,

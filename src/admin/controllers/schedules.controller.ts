@@ -1,5 +1,5 @@
 /** Admin routes of schedules: HTTP only, `SchedulesAdmin` does the work. */
-import { Delete, Get, HttpCode, Inject, Optional, Post, Put } from '@nestjs/common';
+import { Delete, Get, HttpCode, Inject, Post, Put } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import { notFound } from '../http/error.js';
 import { AdminActor } from '../http/actor.js';
@@ -19,7 +19,7 @@ const Contended = (): MethodDecorator => ApiLost('Others keep changing it: try a
 
 @AdminApi({ path: 'schedules', tag: 'schedules' })
 export class SchedulesController {
-  constructor(@Optional() @Inject(SchedulesAdmin) private readonly schedules?: SchedulesAdmin) {}
+  constructor(@Inject(SchedulesAdmin) private readonly schedules: SchedulesAdmin | null) {}
 
   private get admin(): SchedulesAdmin {
     if (!this.schedules) throw notFound('this application has no schedules: it does not import SchedulesModule');

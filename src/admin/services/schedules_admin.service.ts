@@ -3,28 +3,26 @@
  * every schedule in the database, but a "run now" needs a live pod that declares the schedule. Of one from data this pod
  * itself must know the target: its lane, and the schema of its payloads.
  */
-import { Inject, Injectable } from '@nestjs/common';
 import { errorText } from '../../common/errors.js';
 import { adminError, notFound, type AdminError } from '../http/error.js';
-import { CLOCK, type Clock } from '../../common/ports/clock.js';
+import type { Clock } from '../../common/ports/clock.js';
 import type { Tx } from '../../common/transactions/transaction.js';
-import { JOBS_CONFIG, type JobsConfig } from '../../jobs/jobs.options.js';
-import { AdminAudit } from './audit.service.js';
-import { OwnershipCheck } from '../../jobs/observability/ownership_check.js';
+import type { JobsConfig } from '../../jobs/jobs.options.js';
+import type { AdminAudit } from './audit.service.js';
+import type { OwnershipCheck } from '../../jobs/observability/ownership_check.js';
 import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedules/effective_slots.js';
 import type { ScheduleDoc, SlotRunDoc } from '../../schedules/schedules.schema.js';
-import { SchedulesService, type ExtraRun } from '../../schedules/schedules.service.js';
+import type { ExtraRun, SchedulesService } from '../../schedules/schedules.service.js';
 import {
   allDeclared,
   changeSchedule,
   findSchedule,
   podsWith,
   runningSince,
-  SCHEDULES_COLLECTIONS,
   schedulesOf,
 } from '../../schedules/schedules.store.js';
 import type { ScheduleChange, SchedulesCollections } from '../../schedules/schedules.store.js';
-import { SchedulesTick } from '../../schedules/schedules_tick.js';
+import type { SchedulesTick } from '../../schedules/schedules_tick.js';
 
 type JudgedSchedule = ScheduleDoc & {
   runs: SlotRunDoc[];
@@ -66,16 +64,15 @@ interface Wish {
 /** A change and its name in the audit; nothing when the row is already as wanted. */
 type Decide = (row: ScheduleDoc, now: Date) => { action: string; change: ScheduleChange } | undefined;
 
-@Injectable()
 export class SchedulesAdmin {
   constructor(
-    @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
-    @Inject(SCHEDULES_COLLECTIONS) private readonly collections: SchedulesCollections,
-    @Inject(CLOCK) private readonly clock: Clock,
-    @Inject(SchedulesService) private readonly schedules: SchedulesService,
-    @Inject(OwnershipCheck) private readonly ownership: OwnershipCheck,
-    @Inject(SchedulesTick) private readonly tick: SchedulesTick,
-    @Inject(AdminAudit) private readonly audit: AdminAudit,
+    private readonly config: JobsConfig,
+    private readonly collections: SchedulesCollections,
+    private readonly clock: Clock,
+    private readonly schedules: SchedulesService,
+    private readonly ownership: OwnershipCheck,
+    private readonly tick: SchedulesTick,
+    private readonly audit: AdminAudit,
   ) {}
 
   /** The declared ones: of those from data there may be a million. */

@@ -4,7 +4,8 @@
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo } from 'mongoose';
-import { LISTED, type BoundedCount, type ListedJob } from './job_list.store.js';
+import type { BoundedCount } from './job_list.store.js';
+import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 

@@ -5,6 +5,7 @@ import { countWithin, findWithin, type Found, type Look, type Place } from './bo
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import { conditionsOf, within, type JobConditions } from '../../jobs/store/job_filter.store.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
+import { INTERNAL, LISTED, type ListedJob } from '../../jobs/store/projections.js';
 
 /** Conditions of a list. */
 export interface JobFilter extends JobConditions {
@@ -19,26 +20,11 @@ export interface JobFilter extends JobConditions {
 export const sortedBy = ({ status, sort }: Pick<JobFilter, 'status' | 'sort'>): 'created_at' | 'closed_at' =>
   sort ?? (status === 'DEAD' ? 'closed_at' : 'created_at');
 
-/** A job as lists show it. */
-export type ListedJob = Omit<JobDoc, keyof typeof LISTED>;
-
 export interface BoundedCount {
   readonly count: number;
   /** There may be more: the count stopped at its limit. */
   readonly at_least: boolean;
 }
-
-/** What fences the engine's writes, and says nothing to people. */
-const INTERNAL = {
-  'death.group': 0,
-  claim_token: 0,
-  outcome_token: 0,
-  running_code: 0,
-  deferrals: 0,
-  on_end_tries: 0,
-  ticket_at: 0,
-} as const;
-export const LISTED = { ...INTERNAL, payload: 0, history: 0, first_failure: 0, headers: 0 } as const;
 
 /** Waiting rows of the fast lane: those of one key are found by blocked_keys.store.ts. */
 const WAITING_FAST = { status: 'PENDING', lane: 'fast' } as const;

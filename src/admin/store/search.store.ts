@@ -2,7 +2,7 @@
 import type { mongo, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
-import { LISTED, type ListedJob } from './job_list.store.js';
+import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
 import { findWithin, type Found } from './bounded_scan.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';

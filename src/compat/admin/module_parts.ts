@@ -2,10 +2,14 @@
  * The 22 admin routes of release 3b865df, served by the current controllers. Newer routes are left out: without a path
  * prefix, `/me` or `/search` would hide the application's own routes.
  */
-import { Inject, Injectable, Optional, type Provider, type Type } from '@nestjs/common';
+import { Inject, Injectable, type Provider, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { ADMIN_HTTP, type AdminHttpConfig } from '../../admin/http/config.js';
-import { AuditController, PartitionsController, PodsController } from '../../admin/controllers/engine_state.controller.js';
+import {
+  AuditController,
+  PartitionsController,
+  PodsController,
+} from '../../admin/controllers/engine_state.controller.js';
 import { PartitionDto } from '../../admin/dto/engine_state.dto.js';
 import { JobsController } from '../../admin/controllers/jobs.controller.js';
 import { JobsBulkController } from '../../admin/controllers/jobs_bulk.controller.js';
@@ -54,7 +58,7 @@ export const CONTROLLERS: Type[] = [
 class OptionalScheduleRoutes {
   constructor(
     @Inject(ModulesContainer) modules: ModulesContainer,
-    @Optional() @Inject(SchedulesAdmin) schedules?: SchedulesAdmin,
+    @Inject(SchedulesAdmin) schedules: SchedulesAdmin | null,
   ) {
     if (schedules) return;
     for (const { controllers } of modules.values()) controllers.delete(LegacySchedulesController);

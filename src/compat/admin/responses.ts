@@ -4,7 +4,7 @@ import type { PodState } from '../../admin/services/status/engine_state.service.
 import type { JobDetail, JobPage } from '../../admin/services/jobs/jobs_reader.service.js';
 import type { TargetState } from '../../admin/services/status/target_states.service.js';
 import { redactHeaders } from '../../admin/policy/redact.js';
-import type { ListedJob } from '../../admin/store/job_list.store.js';
+import type { ListedJob } from '../../jobs/store/projections.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collections.js';
 import { JobTargetsRegistry } from '../../jobs/targets/job_targets.registry.js';
 import type { ScheduleView } from '../../admin/services/schedules_admin.service.js';

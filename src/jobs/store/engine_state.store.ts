@@ -3,7 +3,7 @@ import type { HostCollections, JobsCollections } from './collections.js';
 import type { ClientSession, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobStatus } from '../jobs.types.js';
-import { LISTED, type ListedJob } from '../../admin/store/job_list.store.js';
+import { LISTED, type ListedJob } from './projections.js';
 import type { InflightMark, JobDoc, PartitionDoc, WorkerDoc } from './jobs.schema.js';
 
 export async function listPartitions({ partitions }: JobsCollections): Promise<PartitionDoc[]> {

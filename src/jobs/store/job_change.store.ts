@@ -11,7 +11,7 @@
 import type { ClientSession, Types } from 'mongoose';
 import { keyOf, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
-import { LISTED, type ListedJob } from '../../admin/store/job_list.store.js';
+import { LISTED, type ListedJob } from './projections.js';
 import { inTime } from './job_filter.store.js';
 import type { CancelRequest, JobDoc } from './jobs.schema.js';
 import { CLAIM_FIELDS } from './outcome_update.js';

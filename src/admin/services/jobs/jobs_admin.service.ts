@@ -14,7 +14,7 @@ import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
 import { CANCELLED, RETRIED, SKIPPED } from '../../../jobs/policy/job_end.js';
 import { RowChanges } from '../../../jobs/gates/row_changes.js';
 import { EndedRows, type Hearing } from '../../../jobs/runs/ended_rows.js';
-import type { ListedJob } from '../../store/job_list.store.js';
+import type { ListedJob } from '../../../jobs/store/projections.js';
 import * as change from '../../../jobs/store/job_change.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { WakeUp } from '../../../jobs/wake_up/wake_up.service.js';

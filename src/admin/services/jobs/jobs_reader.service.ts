@@ -8,15 +8,8 @@ import { partitionOf } from '../../../jobs/enqueue/enqueue_row.js';
 import { errorKind } from '../../../jobs/policy/deaths.js';
 import { redact, redactHeaders, REDACTED } from '../../policy/redact.js';
 import type { WaitReason } from '../../policy/wait_reason.js';
-import {
-  countJobs,
-  findDetail,
-  LISTED,
-  listJobs,
-  sortedBy,
-  type JobFilter,
-  type ListedJob,
-} from '../../store/job_list.store.js';
+import { countJobs, findDetail, listJobs, sortedBy, type JobFilter } from '../../store/job_list.store.js';
+import { LISTED, type ListedJob } from '../../../jobs/store/projections.js';
 import { countWaitingOf, listWaitingOf, type OneKey } from '../../store/blocked_keys.store.js';
 import type { Place } from '../../store/bounded_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';

@@ -2,7 +2,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { AdminList } from '../../http/list.dto.js';
 import { JobLane } from '../../../jobs/jobs.types.js';
-import type { ListedJob } from '../../store/job_list.store.js';
+import type { ListedJob } from '../../../jobs/store/projections.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { listPartitions, readRunning, unsettledIn } from '../../../jobs/store/engine_state.store.js';
 import type { JobDoc } from '../../../jobs/store/jobs.schema.js';

@@ -6,7 +6,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobStatus } from '../../../jobs/jobs.types.js';
-import type { ListedJob } from '../../store/job_list.store.js';
+import type { ListedJob } from '../../../jobs/store/projections.js';
 import type { Found } from '../../store/bounded_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import * as store from '../../store/search.store.js';

@@ -12,7 +12,8 @@ import {
   type Waiting,
   type WaitReason,
 } from '../../policy/wait_reason.js';
-import type { BoundedCount, ListedJob } from '../../store/job_list.store.js';
+import type { BoundedCount } from '../../store/job_list.store.js';
+import type { ListedJob } from '../../../jobs/store/projections.js';
 import type { KeyOf } from '../../../jobs/store/job_change.store.js';
 import { namesThatWait } from '../../store/counts.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
