@@ -21,7 +21,7 @@ import { RANDOM, systemRandom } from '../common/ports/random.js';
 import { watchTransactions } from '../common/transactions/host_transactions.js';
 import { MissingModules } from '../common/setup/missing_modules.js';
 import { refuseModels } from '../common/mongo/collection_conflicts.store.js';
-import { within } from '../common/async/within.js';
+import { settlesWithin } from '../common/async/timeout.js';
 import { ClassTargetsExplorer } from '../compat/class_target.js';
 import { DeprecatedEvents } from '../compat/events.js';
 import { leaveConnection, openClient, openClock, prepareDatabase } from './boot.js';
@@ -224,7 +224,7 @@ export class JobsModule extends ConfigurableModuleClass implements OnModuleInit,
   /** The lanes have written their last outcomes: they end before any connection does. */
   async onApplicationShutdown(): Promise<void> {
     leaveConnection(this.connection);
-    await within(this.clock, LAST_WORD_MS, this.client.close());
+    await settlesWithin(this.clock, LAST_WORD_MS, this.client.close());
   }
 }
 

@@ -7,7 +7,7 @@ import { Inject, Injectable, Module, type OnApplicationBootstrap, type OnModuleD
 import { ModulesContainer } from '@nestjs/core';
 import { BootError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { within } from '../common/async/within.js';
+import { settlesWithin } from '../common/async/timeout.js';
 import { FastLaneWorker } from './fast_lane/fast_lane.worker.js';
 import { Heartbeat } from './fast_lane/heartbeat.js';
 import { LaneChange } from './gates/lane_change.js';
@@ -76,9 +76,9 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
     const lanes = [this.fastLane.stop(grace), this.longLane.stop(grace), this.lossy.stop(grace)];
     const drained = Promise.all([this.health.stop(), this.retention.stop(), this.laneChange.stop(), ...lanes]);
     // Last: it counts the runs that end meanwhile.
-    const written = drained.then(() => within(this.clock, LAST_WORD_MS, this.history.stop()));
+    const written = drained.then(() => settlesWithin(this.clock, LAST_WORD_MS, this.history.stop()));
     if (workers === 'off') return void (await written);
-    await this.heartbeat.stop(within(this.clock, grace + 2 * GIVE_UP_MS, drained));
+    await this.heartbeat.stop(settlesWithin(this.clock, grace + 2 * GIVE_UP_MS, drained));
     await written;
   }
 }

@@ -5,8 +5,9 @@
 import type { ClientConfig, OauthbearerProviderResponse, SASLOptions } from './kafkajs.js';
 import type { ConnectionOptions } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
-import { withDeadline } from './deadline.js';
-import { KafkaLoginFailed } from './kafka.errors.js';
+import { rejectOnTimeout } from '../common/async/timeout.js';
+import { machineTimers } from '../common/ports/clock.js';
+import { kafkaTimeout, KafkaLoginFailed } from './kafka.errors.js';
 
 /**
  * `mechanism` is `plain`, `scram-sha-256` or `scram-sha-512` with `username` and `password`, or `oauthbearer` with
@@ -74,7 +75,12 @@ function clientLogin(sasl: KafkaSasl, login_ms: number): NonNullable<ClientConfi
   if (sasl.mechanism !== 'oauthbearer') return { ...sasl };
   const oauthBearerProvider = async (): Promise<OauthbearerProviderResponse> => {
     try {
-      return await withDeadline('Kafka token', login_ms, (async () => sasl.oauthBearerProvider())());
+      return await rejectOnTimeout(
+        machineTimers,
+        login_ms,
+        (async () => sasl.oauthBearerProvider())(),
+        kafkaTimeout('Kafka token'),
+      );
     } catch (cause) {
       // Whatever the host's function throws: no record has left, and none is to blame.
       throw new KafkaLoginFailed(cause);

@@ -4,10 +4,10 @@
  */
 import { kafkajs, type Producer, type RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
-import { unlessLate } from '../common/async/timeout.js';
 import { clientAccess } from './access.js';
-import { withDeadline } from './deadline.js';
+import { rejectOnTimeout, withTimeout } from '../common/async/timeout.js';
 import {
+  kafkaTimeout,
   isLoginFailure,
   isRequestTimeout,
   isTopicMissing,
@@ -106,7 +106,7 @@ export class KafkaConnection {
       return this.placesOf(records[0]!.topic);
     };
     try {
-      const place = await withDeadline('Kafka partitions', connect_ms, ask());
+      const place = await rejectOnTimeout(machineTimers, connect_ms, ask(), kafkaTimeout('Kafka partitions'));
       if (place instanceof KafkaSendFailure) return [{ records, failure: place }];
       return [...groupBy(records, place)].map(([partition, group]) => ({ records: group, partition }));
     } catch (error) {
@@ -145,7 +145,12 @@ export class KafkaConnection {
         topic: records[0]!.topic,
         messages: toMessages(records, partition),
       });
-      const answer = await withDeadline('Kafka send', request_timeout_ms + DEADLINE_GRACE_MS, sent);
+      const answer = await rejectOnTimeout(
+        machineTimers,
+        request_timeout_ms + DEADLINE_GRACE_MS,
+        sent,
+        kafkaTimeout('Kafka send'),
+      );
       assertCovers(answer, records[0]!.topic);
       return answer;
     } catch (error) {
@@ -171,7 +176,7 @@ export class KafkaConnection {
    */
   private async isTakenAfterAll(send: WatchedSend, begun: number): Promise<boolean> {
     const left_ms = begun + this.config.request_timeout_ms - machineTimers.monotonic();
-    await unlessLate(machineTimers, Math.max(left_ms, LAST_LOOK_MS), this.watch.answer(send));
+    await withTimeout(machineTimers, Math.max(left_ms, LAST_LOOK_MS), this.watch.answer(send));
     return this.watch.codeOf(send) === 0;
   }
 
@@ -181,9 +186,12 @@ export class KafkaConnection {
     if (this.users > 0) await new Promise<void>((resolve) => (this.whenIdle = resolve));
     this.watch.close();
     // `disconnect` can hang on a request that nobody answers, and then closes no socket.
-    await withDeadline('Kafka disconnect', this.config.connect_timeout_ms, this.producer.disconnect()).catch(
-      () => undefined,
-    );
+    await rejectOnTimeout(
+      machineTimers,
+      this.config.connect_timeout_ms,
+      this.producer.disconnect(),
+      kafkaTimeout('Kafka disconnect'),
+    ).catch(() => undefined);
     this.watch.destroySockets();
   }
 
@@ -196,7 +204,7 @@ export class KafkaConnection {
   private async connect(ms: number): Promise<void> {
     if (this.connected) return;
     this.connecting ??= this.connectToAny();
-    await withDeadline('Kafka connect', ms, this.connecting);
+    await rejectOnTimeout(machineTimers, ms, this.connecting, kafkaTimeout('Kafka connect'));
     this.connected = true;
   }
 

@@ -161,3 +161,9 @@ function chainOf(error: unknown): ErrorFacts[] {
   }
   return chain;
 }
+
+/** Error factory for `rejectOnTimeout`. Without a timeout, kafkajs can wait forever for a silent broker. */
+export const kafkaTimeout =
+  (operation: string) =>
+  (ms: number): Error =>
+    new KafkaDeadlineExceeded(operation, ms);

@@ -8,9 +8,9 @@ import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import type { RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
 import { sameAccess, type KafkaAccess } from './access.js';
-import { withDeadline } from './deadline.js';
+import { rejectOnTimeout } from '../common/async/timeout.js';
 import { KafkaConnection } from './kafka.connection.js';
-import { isLoginFailure, KafkaSendFailure, kafkaFailure } from './kafka.errors.js';
+import { kafkaTimeout, isLoginFailure, KafkaSendFailure, kafkaFailure } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 import { KAFKA_CONFIG, type KafkaConfig } from './kafka.options.js';
 import { groupBy, type KafkaParcel, type KafkaSent } from './parcels.js';
@@ -62,7 +62,7 @@ export class KafkaProducer implements OnApplicationShutdown {
     this.stopped = true;
     this.retireAll();
     const closed = Promise.all(this.closing.values());
-    await withDeadline('Kafka shutdown', SHUTDOWN_MS, closed).catch(() => undefined);
+    await rejectOnTimeout(machineTimers, SHUTDOWN_MS, closed, kafkaTimeout('Kafka shutdown')).catch(() => undefined);
     for (const connection of this.closing.keys()) connection.destroy();
   }
 

@@ -16,9 +16,10 @@ import {
   TargetUnreachable,
 } from '../jobs/targets/target_errors.js';
 import { accessFaults } from './access.js';
-import { withDeadline } from './deadline.js';
+import { rejectOnTimeout } from '../common/async/timeout.js';
+import { machineTimers } from '../common/ports/clock.js';
 import { DEADLINE_GRACE_MS } from './kafka.connection.js';
-import { KafkaSendFailure, kafkaFailure } from './kafka.errors.js';
+import { kafkaTimeout, KafkaSendFailure, kafkaFailure } from './kafka.errors.js';
 import { INVALID_RECORD, toRecord, type KafkaRecord } from './kafka.message.js';
 import { KAFKA_CONFIG, topicFault, type KafkaConfig, type KafkaSettings, type KafkaTopic } from './kafka.options.js';
 import { KafkaProducer } from './kafka.producer.js';
@@ -150,7 +151,12 @@ export class KafkaTargets implements OnModuleInit {
     if (!read) return {};
     try {
       // In spite of the types, a host's lookup that finds no record returns null.
-      const found = await withDeadline('Kafka settings', SETTINGS_TIMEOUT_MS, (async () => read())());
+      const found = await rejectOnTimeout(
+        machineTimers,
+        SETTINGS_TIMEOUT_MS,
+        (async () => read())(),
+        kafkaTimeout('Kafka settings'),
+      );
       return (found as KafkaSettings | null | undefined) ?? {};
     } catch (cause) {
       throw new TargetUnreachable('the Kafka settings cannot be read', { cause });

@@ -19,7 +19,7 @@ import type { Connection } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { refuseModels } from '../common/mongo/collection_conflicts.store.js';
-import { within } from '../common/async/within.js';
+import { settlesWithin } from '../common/async/timeout.js';
 import { waitForDatabase } from '../jobs/boot.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONNECTION } from '../jobs/jobs.module.js';
@@ -99,7 +99,7 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
 
   /** A tick that waits for an absent database must not delay the exit. Cut off, it does no more harm than a crash. */
   async onModuleDestroy(): Promise<void> {
-    await within(this.clock, STOP_MS, this.tick.stop());
+    await settlesWithin(this.clock, STOP_MS, this.tick.stop());
   }
 }
 

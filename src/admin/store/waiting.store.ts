@@ -1,5 +1,5 @@
 /** What is asked to tell why jobs wait. Every read is a seek, or stops at its limit. */
-import { fewAtATime } from '../../common/async/map_limit.js';
+import { mapLimit } from '../../common/async/map_limit.js';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobLane } from '../../jobs/jobs.types.js';
 import type { KeyOf } from '../../jobs/store/job_change.store.js';
@@ -13,7 +13,7 @@ import { SORTS, type ByLane } from '../../jobs/store/names.store.js';
 export async function headsOf({ jobs }: JobsCollections, keys: readonly KeyOf[]): Promise<(string | undefined)[]> {
   const sort = { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 } as const;
   const options = { projection: { _id: 1 }, sort, ...oneBatch(1), hint: 'in_order' } as const;
-  return fewAtATime(keys, async ({ target, partition, order_key }) => {
+  return mapLimit(keys, async ({ target, partition, order_key }) => {
     const place = { target: { $eq: target }, partition, order_key: { $eq: order_key } };
     const [head] = await jobs.find({ status: 'PENDING', lane: 'fast', ...place }, options).toArray();
     return head?._id.toHexString();

@@ -5,7 +5,7 @@
  * A write that hangs must hold up only its own items: after `patience.ms` the next group goes out beside it.
  */
 import type { Clock } from '../ports/clock.js';
-import { within } from './within.js';
+import { settlesWithin } from './timeout.js';
 
 interface Waiting<Item, Result> {
   readonly item: Item;
@@ -56,6 +56,6 @@ export class GroupCommit<Item, Result> {
 
   private patiently(write: Promise<void>): Promise<unknown> {
     const { patience } = this.options;
-    return patience ? within(patience.clock, patience.ms, write) : write;
+    return patience ? settlesWithin(patience.clock, patience.ms, write) : write;
   }
 }

@@ -1,11 +1,12 @@
 /** Like `Promise.all`, with limited concurrency, so that connections stay free for the lanes and their leases. */
-const MAX_READS = 4;
-const MAX_WRITES = 16;
+const READ_CONCURRENCY = 4;
+/** Higher than for reads, because each write may wait for a lock. */
+export const WRITE_CONCURRENCY = 16;
 
-export async function fewAtATime<Item, Result>(
+export async function mapLimit<Item, Result>(
   items: readonly Item[],
   work: (item: Item) => Promise<Result>,
-  concurrency = MAX_READS,
+  concurrency = READ_CONCURRENCY,
 ): Promise<Result[]> {
   const results: Result[] = [];
   let next = 0;
@@ -14,9 +15,4 @@ export async function fewAtATime<Item, Result>(
   };
   await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker));
   return results;
-}
-
-/** For writes that may each wait for a lock. */
-export async function eachAtOnce<Item>(items: readonly Item[], work: (item: Item) => Promise<void>): Promise<void> {
-  await fewAtATime(items, work, MAX_WRITES);
 }

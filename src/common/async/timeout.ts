@@ -1,25 +1,37 @@
-/**
- * Waits for work until a deadline. The work itself goes on: to stop it is the caller's business. If it fails later, the
- * error is ignored.
- */
+/** Timeouts for promises. A timeout does not cancel the work, and a rejection after the timeout is ignored. */
 import type { Clock } from '../ports/clock.js';
 
-export const LATE = Symbol('late');
+type Timers = Pick<Clock, 'after'>;
 
-/** What the work answers, or `LATE` when it has not settled within `ms`. Rejects as the work does. */
-export async function unlessLate<T>(
-  clock: Pick<Clock, 'after'>,
-  ms: number,
-  work: Promise<T>,
-): Promise<T | typeof LATE> {
+export const TIMED_OUT = Symbol('timed out');
+
+/** Settles like `work`, or resolves to `TIMED_OUT` after `ms`. */
+export async function withTimeout<T>(timers: Timers, ms: number, work: Promise<T>): Promise<T | typeof TIMED_OUT> {
   let cancel = (): void => undefined;
-  const late = new Promise<typeof LATE>((resolve) => {
-    const timer = clock.after(ms, () => resolve(LATE));
+  const timeout = new Promise<typeof TIMED_OUT>((resolve) => {
+    const timer = timers.after(ms, () => resolve(TIMED_OUT));
     cancel = () => timer.cancel();
   });
   try {
-    return await Promise.race([work, late]);
+    return await Promise.race([work, timeout]);
   } finally {
     cancel();
   }
+}
+
+/** Resolves to false if `work` is still running after `ms`. Rejects if `work` rejects in time. */
+export async function settlesWithin(timers: Timers, ms: number, work: Promise<unknown>): Promise<boolean> {
+  return (await withTimeout(timers, ms, work)) !== TIMED_OUT;
+}
+
+/** Settles like `work`, or rejects with the result of `createError` after `ms`. */
+export async function rejectOnTimeout<T>(
+  timers: Timers,
+  ms: number,
+  work: Promise<T>,
+  createError: (ms: number) => Error,
+): Promise<T> {
+  const result = await withTimeout(timers, ms, work);
+  if (result === TIMED_OUT) throw createError(ms);
+  return result;
 }

@@ -9,7 +9,7 @@
 import type { mongo } from 'mongoose';
 import { fieldOf, RowLockedError, UnacknowledgedWriteError } from '../errors.js';
 import { systemTime } from '../ports/clock.js';
-import { eachAtOnce } from '../async/map_limit.js';
+import { mapLimit, WRITE_CONCURRENCY } from '../async/map_limit.js';
 import { writeErrorsOf } from './write_errors.js';
 
 const LOCK_TIMEOUT_MS = {
@@ -116,11 +116,15 @@ export class StoreWriter {
     wait: LockWait = 'single',
   ): Promise<BatchResult<Item>> {
     const result = { matched: 0, locked: [] as Item[] };
-    await eachAtOnce(items, async (item) => {
-      const matched = await this.writeUnlessLocked((options) => send([item], options), wait);
-      if (matched === undefined) result.locked.push(item);
-      else result.matched += matched;
-    });
+    await mapLimit(
+      items,
+      async (item) => {
+        const matched = await this.writeUnlessLocked((options) => send([item], options), wait);
+        if (matched === undefined) result.locked.push(item);
+        else result.matched += matched;
+      },
+      WRITE_CONCURRENCY,
+    );
     return result;
   }
 

@@ -8,8 +8,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { eachAtOnce } from '../../common/async/map_limit.js';
-import { within } from '../../common/async/within.js';
+import { mapLimit, WRITE_CONCURRENCY } from '../../common/async/map_limit.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents, type HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
@@ -90,9 +90,9 @@ export class FastLaneWorker {
     this.stopping = true;
     for (const unsubscribe of this.subscriptions) unsubscribe();
     const drained = this.drain();
-    if (await within(this.clock, graceMs, drained)) return true;
+    if (await settlesWithin(this.clock, graceMs, drained)) return true;
     this.rounds.callOff('the pod stops');
-    await within(this.clock, GIVE_UP_MS, drained);
+    await settlesWithin(this.clock, GIVE_UP_MS, drained);
     this.givenUp = true;
     return false;
   }
@@ -344,7 +344,10 @@ export class FastLaneWorker {
 
   /** Tries to write every unwritten outcome, side by side. */
   private async writeKeptOutcomes(): Promise<void> {
-    await Promise.all([eachAtOnce([...this.queue], (cell) => this.writeIfKept(cell)), this.locked.again()]);
+    await Promise.all([
+      mapLimit([...this.queue], (cell) => this.writeIfKept(cell), WRITE_CONCURRENCY),
+      this.locked.again(),
+    ]);
   }
 
   /** Does nothing while somebody else writes it. */

@@ -2,7 +2,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { TargetPause } from '../gates/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -49,7 +49,7 @@ export class Heartbeat {
     this.first = false;
     // After the renewal and with a deadline: a slow answer must not delay the next renewal.
     const { heartbeat_ms } = this.config.lease;
-    if (!(await within(this.clock, heartbeat_ms, this.pause.refresh())))
+    if (!(await settlesWithin(this.clock, heartbeat_ms, this.pause.refresh())))
       throw new Error(`no answer about paused targets within ${heartbeat_ms} ms`);
     // The lease counts from the start of the heartbeat, which may have waited for an election.
     return Math.max(0, started + heartbeat_ms - this.clock.monotonic());
@@ -64,11 +64,11 @@ export class Heartbeat {
     const begun = this.clock.monotonic();
     const idleGivenBack = this.leave({ sending: true }); // other pods must not wait for our longest handler
     await drained;
-    await within(this.clock, LAST_WORD_MS, this.loop.stop());
+    await settlesWithin(this.clock, LAST_WORD_MS, this.loop.stop());
     const left = idleGivenBack.then(() => this.leave());
     const spare = begun + this.config.shutdown_grace_ms - this.clock.monotonic();
     const most = LAST_WORD_MS + Math.max(0, Math.min(SPARE_MS, spare));
-    await within(this.clock, most, Promise.all([left, this.pause.written()]));
+    await settlesWithin(this.clock, most, Promise.all([left, this.pause.written()]));
   }
 
   /** Reports an error instead of throwing it: a database that is away must not fail the shutdown. */

@@ -7,7 +7,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
-import { eachAtOnce } from '../../common/async/map_limit.js';
+import { mapLimit, WRITE_CONCURRENCY } from '../../common/async/map_limit.js';
 import { Signal } from '../../common/async/signal.js';
 import type { LockWait } from '../../common/mongo/store_writer.js';
 import { JobsEvents } from '../jobs.events.js';
@@ -39,13 +39,13 @@ export class LockedRows {
       this.rows.set(row, owned);
       owned.locked.add(row);
     }
-    await eachAtOnce(rows, (row) => this.write(row, 'fail_fast'));
+    await mapLimit(rows, (row) => this.write(row, 'fail_fast'), WRITE_CONCURRENCY);
     return rows.filter((row) => this.rows.has(row));
   }
 
   /** Tries those that are left, beside whatever runs, and waits for those that are being tried. Never rejects. */
   async again(): Promise<void> {
-    await eachAtOnce([...this.rows.keys()], (row) => this.write(row, 'background'));
+    await mapLimit([...this.rows.keys()], (row) => this.write(row, 'background'), WRITE_CONCURRENCY);
   }
 
   private write(row: LockedRow, wait: LockWait): Promise<void> {

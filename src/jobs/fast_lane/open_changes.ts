@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
-import { eachAtOnce } from '../../common/async/map_limit.js';
+import { mapLimit, WRITE_CONCURRENCY } from '../../common/async/map_limit.js';
 import { JobsEvents } from '../jobs.events.js';
 import { RowChanges } from '../gates/row_changes.js';
 import type { RowChange } from '../store/jobs.schema.js';
@@ -38,7 +38,7 @@ export class OpenChanges {
   /** For tests: how many of them have ended by now. Waits a second for those that have not. */
   async ended(partitions: readonly OwnedPartition[]): Promise<number> {
     const all = partitions.flatMap((owned) => [...owned.changes].map((change) => ({ change, owned })));
-    await eachAtOnce(all, ({ change, owned }) => this.settle(change, owned));
+    await mapLimit(all, ({ change, owned }) => this.settle(change, owned), WRITE_CONCURRENCY);
     return all.filter(({ change, owned }) => !owned.changes.has(change)).length;
   }
 

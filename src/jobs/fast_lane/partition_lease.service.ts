@@ -16,7 +16,7 @@ import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
 import { isDatabaseAway } from '../../common/mongo/unavailable.js';
 import { Signal } from '../../common/async/signal.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
@@ -122,7 +122,7 @@ export class PartitionLeaseService {
     const started = this.clock.monotonic();
     let timedOut = false;
     try {
-      timedOut = !(await within(this.clock, ms, this.beat(beat)));
+      timedOut = !(await settlesWithin(this.clock, ms, this.beat(beat)));
       if (timedOut) throw new Error(`no answer to a heartbeat within ${ms} ms`);
     } catch (error) {
       if (timedOut || isDatabaseAway(error)) this.outage.failed('heartbeat', started);
@@ -240,7 +240,7 @@ export class PartitionLeaseService {
   async judgeTaken(): Promise<void> {
     if ([...this.held.values()].every((owned) => owned.judged)) return;
     this.judging ??= this.judgeEach().finally(() => (this.judging = undefined));
-    await within(this.clock, JUDGE_PATIENCE_MS, this.judging);
+    await settlesWithin(this.clock, JUDGE_PATIENCE_MS, this.judging);
   }
 
   private async judgeEach(): Promise<void> {

@@ -12,7 +12,7 @@ import type { Types } from 'mongoose';
 import { RowLockedError, isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
@@ -79,7 +79,7 @@ export class LaneChange {
     const first = this.follow().catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'lane_change', error }),
     );
-    await within(this.clock, BOOT_MS, first);
+    await settlesWithin(this.clock, BOOT_MS, first);
   }
 
   start(): void {

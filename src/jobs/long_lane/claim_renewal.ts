@@ -13,7 +13,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { EngineLoops } from '../pod/engine_loops.js';
@@ -87,7 +87,7 @@ export class ClaimRenewal {
     );
     const soonest = Math.ceil(Math.min(...ends) - now);
     const ms = Math.max(LEAST_ANSWER_MS, Math.min(this.config.long_lane.renew_ms / 3, soonest));
-    if (!(await within(this.clock, ms, work))) throw new Error(`claims: ${what}: no answer within ${ms} ms`);
+    if (!(await settlesWithin(this.clock, ms, work))) throw new Error(`claims: ${what}: no answer within ${ms} ms`);
   }
 
   private async renew(): Promise<void> {

@@ -5,7 +5,7 @@ import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { Signal } from '../../common/async/signal.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -227,7 +227,7 @@ export class Claims {
     );
     this.beside.add(beside);
     void beside.then(() => this.beside.delete(beside));
-    if (!(await within(this.clock, BESIDE_MS, beside))) {
+    if (!(await settlesWithin(this.clock, BESIDE_MS, beside))) {
       void beside.then(() => {
         open.lookAt = 0;
         this.answered.send();

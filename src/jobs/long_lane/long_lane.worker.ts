@@ -12,7 +12,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, machineTimers, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import type { HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
@@ -90,10 +90,10 @@ export class LongLaneWorker {
     this.stopping = true;
     for (const unsubscribe of this.subscriptions) unsubscribe();
     const drained = this.drain();
-    const ended = await within(this.clock, graceMs, drained);
+    const ended = await settlesWithin(this.clock, graceMs, drained);
     if (!ended) await this.giveUp(drained);
     // Last, because running handlers need their claims renewed until they end.
-    await within(this.clock, LAST_WORD_MS, this.keeper.loop.stop());
+    await settlesWithin(this.clock, LAST_WORD_MS, this.keeper.loop.stop());
     return ended;
   }
 
@@ -107,10 +107,10 @@ export class LongLaneWorker {
 
   private async giveUp(drained: Promise<void>): Promise<void> {
     for (const row of this.active.keys()) row.callOff('shutdown', 'the pod stops');
-    if (!(await within(this.clock, GIVE_UP_MS, drained))) {
+    if (!(await settlesWithin(this.clock, GIVE_UP_MS, drained))) {
       const rows = [...this.active.keys()];
       for (const row of rows) this.keeper.remove(row); // a renewal would only make the others wait
-      await within(this.clock, GIVE_UP_MS, this.runs.giveBack(rows));
+      await settlesWithin(this.clock, GIVE_UP_MS, this.runs.giveBack(rows));
     }
     this.runs.giveUp();
   }
@@ -127,7 +127,7 @@ export class LongLaneWorker {
     const started = await this.claimAndStart();
     const ended = Promise.all(started.flatMap((row) => this.active.get(row) ?? []));
     // A write that failed waits by the clock, which may be a test's, and stand still.
-    while (!(await within(machineTimers, HURRY_MS, ended))) this.runs.hurry();
+    while (!(await settlesWithin(machineTimers, HURRY_MS, ended))) this.runs.hurry();
     await this.pause.written();
     return started.length;
   }
@@ -269,7 +269,7 @@ export class LongLaneWorker {
     let judged = false;
     try {
       const givenBack = others.flatMap((row) => (row.refusal && this.active.get(row)) ?? []);
-      if (givenBack.length > 0) await within(this.clock, GIVEN_BACK_MS, Promise.all(givenBack));
+      if (givenBack.length > 0) await settlesWithin(this.clock, GIVEN_BACK_MS, Promise.all(givenBack));
       await this.limiter.judgeClaimed(asking);
       await this.claims.start(asking.filter(({ refusal }) => !refusal));
       judged = true;

@@ -2,7 +2,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
 import { TargetPause, type Passed } from '../gates/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
@@ -131,7 +131,7 @@ export class LongRuns {
     result = running.refusal ?? result; // only now: the pause must not learn from a refusal
     running.ended = true;
     onEnded();
-    if (target.rate_limit) await within(this.clock, FREED_MS, this.limiter.free(new Map([[row, result]])));
+    if (target.rate_limit) await settlesWithin(this.clock, FREED_MS, this.limiter.free(new Map([[row, result]])));
     await this.outcomes.submit(this.prepare(running, result, this.clock.monotonic() - started));
   }
 

@@ -7,7 +7,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import type { Job as BullJob, Queue } from 'bull';
 import { errorText, SidelaneError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents, rowRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobRunner } from '../runs/job_runner.js';
@@ -52,9 +52,9 @@ export class LossyProcessor {
     // Not awaited: `close` ends Bull's loops at once, but then waits for a Redis that may be away.
     void this.queue.close(true).catch(() => undefined);
     this.connections.stopTaking();
-    if (await within(this.clock, graceMs, Promise.all(this.running.keys()))) return true;
+    if (await settlesWithin(this.clock, graceMs, Promise.all(this.running.keys()))) return true;
     for (const abort of this.running.values()) abort.abort(new RunCalledOff('shutdown', 'the pod stops'));
-    return within(this.clock, GIVE_UP_MS, Promise.all(this.running.keys()));
+    return settlesWithin(this.clock, GIVE_UP_MS, Promise.all(this.running.keys()));
   }
 
   private take(): void {

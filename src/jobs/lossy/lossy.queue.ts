@@ -11,7 +11,7 @@ import type { Queue } from 'bull';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { errorText } from '../../common/errors.js';
 import type { RedisLink } from '../../common/redis/redis_link.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import type { LossyDropReason } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
@@ -118,7 +118,7 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
   }
 
   private inTime(work: Promise<unknown>): Promise<boolean> {
-    return within(this.clock, this.config.lossy.handover_timeout_ms, work);
+    return settlesWithin(this.clock, this.config.lossy.handover_timeout_ms, work);
   }
 }
 

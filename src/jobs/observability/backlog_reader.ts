@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
 import { PartitionLeaseService } from '../fast_lane/partition_lease.service.js';
@@ -51,7 +51,7 @@ export class BacklogReader {
         .catch(() => undefined)
         .finally(() => (this.reading = undefined));
     }
-    if (this.reading) await within(this.clock, PATIENCE_MS, this.reading);
+    if (this.reading) await settlesWithin(this.clock, PATIENCE_MS, this.reading);
     return this.last;
   }
 

@@ -7,7 +7,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { EventLoopWatch } from '../../common/ports/event_loop.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { LATE, unlessLate } from '../../common/async/timeout.js';
+import { TIMED_OUT, withTimeout } from '../../common/async/timeout.js';
 import { JobsEvents, type HealthProblem } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { logText } from '../policy/log_text.js';
@@ -191,8 +191,8 @@ export class EngineHealth {
   private async withinTime<T>(work: Promise<T>): Promise<T> {
     // `stop` ends the wait early by calling `giveUp`.
     const after: Clock['after'] = (ms, late) => this.clock.after(ms, (this.giveUp = late));
-    const answer = await unlessLate({ after }, ANSWER_MS, work);
-    if (answer === LATE) throw new Error(`no answer within ${ANSWER_MS} ms`);
+    const answer = await withTimeout({ after }, ANSWER_MS, work);
+    if (answer === TIMED_OUT) throw new Error(`no answer within ${ANSWER_MS} ms`);
     return answer;
   }
 }

@@ -12,7 +12,7 @@ import type { Server } from 'node:http';
 import { errorText } from '../../common/errors.js';
 import { say } from '../../common/host_log.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { closeWithAnswers } from './end_on_signals.js';
 
@@ -69,7 +69,7 @@ export class StopOnSignals {
     const requests = alone ? this.closeServer() : undefined;
     const patience = alone ? setTimeout(() => this.tell(signal), SAME_MS) : undefined;
     await this.stop().catch((error: unknown) => say('error', `the engine did not stop in order: ${errorText(error)}`));
-    if (requests) await within(this.clock, REQUESTS_MS, requests);
+    if (requests) await settlesWithin(this.clock, REQUESTS_MS, requests);
     clearTimeout(patience);
     this.forget();
     const listening = process.rawListeners(signal);

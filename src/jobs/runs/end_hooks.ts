@@ -4,7 +4,7 @@ import { fieldOf, RowLockedError } from '../../common/errors.js';
 import type { Clock } from '../../common/ports/clock.js';
 import { comesOfDatabaseAway } from '../../common/mongo/unavailable.js';
 import type { Tx } from '../../common/transactions/transaction.js';
-import { within } from '../../common/async/within.js';
+import { settlesWithin } from '../../common/async/timeout.js';
 import { isTransient } from '../../common/mongo/write_errors.js';
 import { toJobEnd, type Ended } from '../policy/job_end.js';
 import type { JobDoc } from '../store/jobs.schema.js';
@@ -85,7 +85,7 @@ export class EndHooks {
     try {
       const hook = this.targets.get(row.target)!;
       const work = (async () => hook.on_end!(toJob(row), toJobEnd(ended, row), tx))();
-      cameBack = await within(this.clock, Math.max(0, this.timeout_ms - call.ms), work);
+      cameBack = await settlesWithin(this.clock, Math.max(0, this.timeout_ms - call.ms), work);
     } catch (error) {
       // Write conflicts are thrown as they are: the driver then runs the whole transaction again.
       throw isTransient(error) ? error : new OnEndFailed(call, error);

@@ -1,5 +1,5 @@
 /** Several small questions about jobs in one command: round trips are what they cost. */
-import { fewAtATime } from '../../common/async/map_limit.js';
+import { mapLimit } from '../../common/async/map_limit.js';
 import type { JobsCollections } from './collections.js';
 
 export type Stage = Readonly<Record<string, unknown>>;
@@ -20,7 +20,7 @@ export async function askTogether<Row extends object>(
   questions: readonly Question[],
   most = MOST_ROWS,
 ): Promise<Row[]> {
-  const found = await fewAtATime(packed(questions, most), async ([first, ...others]) => {
+  const found = await mapLimit(packed(questions, most), async ([first, ...others]) => {
     const unions = others.map((pipeline) => ({ $unionWith: { coll: jobs.collectionName, pipeline } }));
     return jobs.aggregate<Row>([...first!, ...unions], { batchSize: MOST_ROWS }).toArray();
   });

@@ -1,7 +1,7 @@
 /** The one deadline on which the others stand. */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { setImmediate as turn } from 'node:timers/promises';
-import { LATE, unlessLate } from '../../../src/common/async/timeout.js';
+import { TIMED_OUT, withTimeout } from '../../../src/common/async/timeout.js';
 import { FakeClock } from '../../support/fake_clock.js';
 
 describe('work with a deadline', () => {
@@ -18,19 +18,19 @@ describe('work with a deadline', () => {
       const timer = clock.after(ms, late);
       return { cancel: () => (running--, timer.cancel()) };
     };
-    await expect(unlessLate({ after }, 10, Promise.resolve('done'))).resolves.toBe('done');
-    await expect(unlessLate({ after }, 10, Promise.reject(new Error('no')))).rejects.toThrow('no');
+    await expect(withTimeout({ after }, 10, Promise.resolve('done'))).resolves.toBe('done');
+    await expect(withTimeout({ after }, 10, Promise.reject(new Error('no')))).rejects.toThrow('no');
     expect(running).toBe(0);
   });
 
   it('is late after it, whatever the work throws later', async () => {
     const clock = new FakeClock();
     let fail!: (error: Error) => void;
-    const answer = unlessLate(clock, 10, new Promise((_, reject) => (fail = reject)));
+    const answer = withTimeout(clock, 10, new Promise((_, reject) => (fail = reject)));
     clock.advance(9);
     await turn();
     clock.advance(1);
-    await expect(answer).resolves.toBe(LATE);
+    await expect(answer).resolves.toBe(TIMED_OUT);
     fail(new Error('later'));
     await turn();
     expect(unhandled).toEqual([]);
