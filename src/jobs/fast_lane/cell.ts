@@ -1,9 +1,18 @@
 /** What this pod remembers of the partitions that it owns, and of their cells. */
+import type { LockWait } from '../../common/mongo/store_writer.js';
 import type { InflightMark, JobDoc, RowChange } from '../store/jobs.schema.js';
 import type { Term } from '../store/partition_lease.store.js';
 import type { PreparedOutcome } from '../runs/outcome.service.js';
-import type { LockedRow } from './locked_rows.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
+
+export interface LockedRow {
+  readonly target: string;
+  readonly order_key: string;
+  /** The mark that it ran under, with this row alone. Missing where no mark names it. */
+  readonly mark: InflightMark | undefined;
+  /** May be called again after an error. */
+  write(wait: LockWait): Promise<void>;
+}
 
 /** One term of this pod on one partition. Taking the partition again makes a new object. */
 export class OwnedPartition {

@@ -12,17 +12,7 @@ import { Signal } from '../../common/async/signal.js';
 import type { LockWait } from '../../common/mongo/store_writer.js';
 import { JobsEvents } from '../jobs.events.js';
 import type { CellId } from '../store/fast_lane.store.js';
-import type { InflightMark } from '../store/jobs.schema.js';
-import type { OwnedPartition } from './cell.js';
-
-export interface LockedRow {
-  readonly target: string;
-  readonly order_key: string;
-  /** The mark that it ran under, with this row alone. Missing where no mark names it. */
-  readonly mark: InflightMark | undefined;
-  /** May be called again after an error. */
-  write(wait: LockWait): Promise<void>;
-}
+import type { LockedRow, OwnedPartition } from './cell.js';
 
 @Injectable()
 export class LockedRows {
