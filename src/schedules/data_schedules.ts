@@ -21,7 +21,7 @@ import { didYouMean } from '../common/setup/did_you_mean.js';
 import { nextAfterChange, nextSlot } from './effective_slots.js';
 import { checkSlots, invalid, targetOf, type ScheduleOptions } from './schedule_declaration.js';
 import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
-import type { ScheduleDoc } from './schedules.schema.js';
+import type { ScheduleDoc, SetFields } from './schedules.schema.js';
 import {
   findSchedule,
   insertSchedule,
@@ -44,11 +44,6 @@ export interface DataSchedule<Payload = unknown> extends Pick<
   /** Ordering key of its jobs. */
   key?: string;
 }
-
-/** What of a row a `set` replaces. */
-export type SetFields = Pick<ScheduleDoc, 'code' | 'target' | 'cron' | 'timezone' | 'missed_slot_policy'> &
-  Required<Pick<ScheduleDoc, 'name' | 'payload'>> &
-  Pick<ScheduleDoc, 'key'>;
 
 const KNOWN = ['target', 'name', 'cron', 'timezone', 'missed_slot_policy', 'payload', 'key'];
 const MAX_NAME_CHARS = 200;

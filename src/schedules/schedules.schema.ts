@@ -69,6 +69,11 @@ export interface ScheduleDoc {
   updated_at: Date;
 }
 
+/** What of a row a `set` replaces. */
+export type SetFields = Pick<ScheduleDoc, 'code' | 'target' | 'cron' | 'timezone' | 'missed_slot_policy'> &
+  Required<Pick<ScheduleDoc, 'name' | 'payload'>> &
+  Pick<ScheduleDoc, 'key'>;
+
 export const SCHEDULE_INDEXES: readonly IndexSpec[] = [
   { name: 'code', key: { code: 1 }, unique: true },
   // `target` comes first: a tick never reads rows of a target that its pod does not know, however many there are.

@@ -12,10 +12,15 @@ import { refuseTaken, type OwnCollection } from '../common/mongo/collection_conf
 import { oneBatch } from '../common/mongo/one_batch.js';
 import { isDuplicateKey, labelTransient } from '../common/mongo/write_errors.js';
 import type { JobsConfig } from '../jobs/jobs.options.js';
-import type { SetFields } from './data_schedules.js';
 import { targetOf, type DeclaredFields } from './schedule_declaration.js';
 import type { SkippedSlots, SkipReason } from './schedule_rules.js';
-import { SCHEDULE_INDEXES, type ScheduleDoc, type SlotResult, type SlotRunDoc } from './schedules.schema.js';
+import {
+  SCHEDULE_INDEXES,
+  type ScheduleDoc,
+  type SetFields,
+  type SlotResult,
+  type SlotRunDoc,
+} from './schedules.schema.js';
 
 /** The fields of the engine's rows that schedules read. */
 interface SlotRow {
