@@ -14,15 +14,15 @@ import { deadTitle } from '../../messages/jobs.js';
 import { sumOf } from '../../messages/numbers.js';
 import { Group } from './group.js';
 import { JobList, totalOf } from './job_list.js';
-import type { ListProps } from './jobs.js';
+import type { TabProps } from './tab_props.js';
 import { PickJob } from './pick.js';
 
-export function Dead(props: ListProps): ReactNode {
+export function Dead(props: TabProps): ReactNode {
   const { together, key, code, class: death, error } = props.filter;
   return together === 'no' || key || code || death || error ? <Singles {...props} /> : <Groups {...props} />;
 }
 
-function Groups({ filter: { target }, head }: ListProps): ReactNode {
+function Groups({ filter: { target }, head }: TabProps): ReactNode {
   const path = query('jobs/dead/groups', { target });
   const answer = useNeeded<List<DeadGroup>>(path, { topics: ['dead', 'changes'], every_ms: 15_000 });
   const frozen = useSelection().length > 0;
@@ -67,7 +67,7 @@ function jobsIn({ data, next_cursor }: List<DeadGroup>): Count {
 
 const groupId = ({ target, code, class: death, error }: DeadGroup): string => [target, code, death, error].join('\n');
 
-function Singles({ filter, head }: ListProps): ReactNode {
+function Singles({ filter, head }: TabProps): ReactNode {
   const frozen = useSelection().length > 0;
   return (
     <JobList

@@ -7,9 +7,9 @@ import { jobLink } from '../../state/links.js';
 import { doneTitle } from '../../messages/jobs.js';
 import { msOf, span } from '../../messages/times.js';
 import { JobList } from './job_list.js';
-import type { ListProps } from './jobs.js';
+import type { TabProps } from './tab_props.js';
 
-export const Done = ({ filter, head }: ListProps): ReactNode => (
+export const Done = ({ filter, head }: TabProps): ReactNode => (
   <JobList
     status="DONE"
     filter={filter}

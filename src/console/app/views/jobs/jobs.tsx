@@ -16,12 +16,6 @@ import { Waiting } from './waiting.js';
 const NAMES: Readonly<Record<Status, string>> = { DEAD: 'Dead', PENDING: 'Waiting', RUNNING: 'Running', DONE: 'Done' };
 const VIEWS = { DEAD: Dead, PENDING: Waiting, RUNNING: Running, DONE: Done } as const;
 
-export interface ListProps {
-  filter: JobsFilter;
-  /** The head of the page; each list knows its answer. */
-  head(title: string): ReactNode;
-}
-
 export function Jobs(): ReactNode {
   const { params } = useAddress();
   const wanted = useFilters();

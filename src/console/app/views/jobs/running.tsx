@@ -11,9 +11,9 @@ import { countText, exactly } from '../../messages/numbers.js';
 import { podName } from '../../messages/pods.js';
 import { runningTitle } from '../../messages/jobs.js';
 import { totalOf } from './job_list.js';
-import type { ListProps } from './jobs.js';
+import type { TabProps } from './tab_props.js';
 
-export function Running({ filter, head }: ListProps): ReactNode {
+export function Running({ filter, head }: TabProps): ReactNode {
   const { target, code, key } = filter;
   // The server knows no other condition: with one, as many as it gives are looked through.
   const path = query('jobs/running', { target, ...((code || key) && { limit: 1_000 }) });

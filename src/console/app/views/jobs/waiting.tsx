@@ -14,12 +14,12 @@ import { waitingName, waitingTitle, whyItWaits } from '../../messages/jobs.js';
 import { countText } from '../../messages/numbers.js';
 import { msOf, span } from '../../messages/times.js';
 import { JobList } from './job_list.js';
-import type { ListProps } from './jobs.js';
+import type { TabProps } from './tab_props.js';
 import { PickBox, PickJob } from './pick.js';
 
 const EVERY_MS = 10_000;
 
-export function Waiting({ filter, head }: ListProps): ReactNode {
+export function Waiting({ filter, head }: TabProps): ReactNode {
   const { target, code, key } = filter;
   const picks = useSelection();
   const all = picks.some((pick) => pick.filter);
