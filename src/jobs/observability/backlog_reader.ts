@@ -1,6 +1,7 @@
 /**
- * Reads the backlog's numbers when metrics are scraped, once per `FRESH_MS` at most. A scrape waits for them no longer
- * than `PATIENCE_MS`: while the database is away, it gets the last numbers with their age, and all other metrics.
+ * Reads backlog statistics when metrics are scraped, and caches them for `CACHE_TTL_MS`. A scrape waits at most
+ * `READ_TIMEOUT_MS`. If the database is unavailable, the scrape still succeeds and reports the cached values with their
+ * age.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -15,24 +16,24 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 
 export interface Backlog {
   readonly states: ReadonlyMap<JobStatus, number>;
-  /** Age of the oldest due row by target, in ms; 0 where nothing is due. */
+  /** Age of the oldest due job per target, in ms. 0 if no job is due. */
   readonly oldestMs: ReadonlyMap<string, number>;
   /** Monotonic time of the read. */
   readonly readAt: number;
 }
 
-const FRESH_MS = 15_000;
-const PATIENCE_MS = 2_000;
-/** Targets whose ages one read asks for; the others keep theirs until their turn comes. */
+const CACHE_TTL_MS = 15_000;
+const READ_TIMEOUT_MS = 2_000;
+/** Each read refreshes the job age of this many targets, round-robin. The others keep their previous value. */
 const TARGETS_PER_READ = 20;
-const MOST_NAMES = 200;
+const MAX_TARGET_NAMES = 200;
 
 @Injectable()
 export class BacklogReader {
   private last: Backlog | undefined;
   private reading: Promise<void> | undefined;
   private triedAt = -Infinity;
-  private turn = 0;
+  private nextOffset = 0;
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -42,43 +43,47 @@ export class BacklogReader {
     @Inject(PartitionLeaseService) private readonly leases: PartitionLeaseService,
   ) {}
 
-  /** The last numbers; `undefined` before the database's first answer. Never rejects. */
+  /** Returns the latest statistics, or `undefined` before the first successful read. Never rejects. */
   async current(): Promise<Backlog | undefined> {
-    if (this.clock.monotonic() - this.triedAt >= FRESH_MS) {
+    if (this.clock.monotonic() - this.triedAt >= CACHE_TTL_MS) {
       this.triedAt = this.clock.monotonic();
       this.reading ??= this.read()
-        // The age of the numbers shows that a read failed; the health check tells why.
+        // A failed read shows up in `sidelane_backlog_read_age_seconds`, and the health check reports the cause.
         .catch(() => undefined)
         .finally(() => (this.reading = undefined));
     }
-    if (this.reading) await settlesWithin(this.clock, PATIENCE_MS, this.reading);
+    if (this.reading) await settlesWithin(this.clock, READ_TIMEOUT_MS, this.reading);
     return this.last;
   }
 
   private async read(): Promise<void> {
     const now = this.clock.now();
-    const names = await namesOnRows(this.collections, { most: MOST_NAMES, likely: this.targets.all() });
+    const names = await namesOnRows(this.collections, { most: MAX_TARGET_NAMES, likely: this.targets.all() });
     const states = await store.countStates(this.collections, Object.values(JobStatus), this.config.admin.count_limit);
-    const oldestMs = await this.ages(names, now);
+    const oldestMs = await this.readOldestAges(names, now);
     this.last = { states, oldestMs, readAt: this.clock.monotonic() };
   }
 
-  /** By the lane in which rows wait: when their target changes its lane, they follow a little later. */
-  private async ages(waiting: Record<JobLane, readonly string[]>, now: Date): Promise<Map<string, number>> {
-    const known = this.targets.all().map(({ name }) => name);
+  /**
+   * Queries the lanes in which the jobs are stored, because jobs move only some time after their target changes lane.
+   */
+  private async readOldestAges(waiting: Record<JobLane, readonly string[]>, now: Date): Promise<Map<string, number>> {
+    const registered = this.targets.all().map(({ name }) => name);
     const lanesOf = (name: string): JobLane[] => Object.values(JobLane).filter((lane) => waiting[lane].includes(name));
-    const busy = known.filter((name) => lanesOf(name).length > 0);
-    const ages = new Map(known.map((name) => [name, busy.includes(name) ? (this.last?.oldestMs.get(name) ?? 0) : 0]));
-    const start = busy.length > TARGETS_PER_READ ? this.turn % busy.length : 0;
-    this.turn = start + TARGETS_PER_READ;
-    const turn = [...busy.slice(start), ...busy.slice(0, start)].slice(0, TARGETS_PER_READ);
+    const busy = registered.filter((name) => lanesOf(name).length > 0);
+    const ages = new Map(
+      registered.map((name) => [name, busy.includes(name) ? (this.last?.oldestMs.get(name) ?? 0) : 0]),
+    );
+    const start = busy.length > TARGETS_PER_READ ? this.nextOffset % busy.length : 0;
+    this.nextOffset = start + TARGETS_PER_READ;
+    const batch = [...busy.slice(start), ...busy.slice(0, start)].slice(0, TARGETS_PER_READ);
     const partitions = this.leases.readable().map(({ partition }) => partition);
-    const asked = {
-      fast: turn.filter((name) => waiting.fast.includes(name)),
-      long: turn.filter((name) => waiting.long.includes(name)),
+    const targetsByLane = {
+      fast: batch.filter((name) => waiting.fast.includes(name)),
+      long: batch.filter((name) => waiting.long.includes(name)),
     };
-    const oldest = await store.oldestDue(this.collections, asked, { partitions, now });
-    for (const name of turn) ages.set(name, now.getTime() - (oldest.get(name) ?? now).getTime());
+    const oldest = await store.oldestDue(this.collections, targetsByLane, { partitions, now });
+    for (const name of batch) ages.set(name, now.getTime() - (oldest.get(name) ?? now).getTime());
     return ages;
   }
 }

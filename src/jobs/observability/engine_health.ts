@@ -1,7 +1,6 @@
 /**
- * Watches for problems of the engine. Each is told as an event when it begins, every few minutes while it lasts, and
- * when it is over. `degraded` never means "restart this pod": most problems concern all pods, and a restart would take
- * away one that works. Asks the database once a minute.
+ * Monitors the engine. Emits a `health_changed` event when a problem begins, every `health.repeat_ms` while it lasts,
+ * and when it ends. Queries the database every `health.check_ms` (one minute by default).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -16,12 +15,17 @@ import { OutageGrace } from '../pod/outage_grace.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
 import { OwnershipCheck } from './ownership_check.js';
 
+/** The engine's health as this pod sees it. */
 export interface HealthReport {
+  /** `degraded` if there is any problem. Do not restart the pod for it: most problems affect all pods. */
   readonly status: 'up' | 'degraded';
   readonly details: {
-    /** Empty when all is well. `since`: the database's time. `count`: of partitions, targets or loops. */
+    /**
+     * The current problems; empty if healthy. `since` is in database time. `count` is the number of affected
+     * partitions, targets or loops.
+     */
     readonly problems: Readonly<Partial<Record<HealthProblem, { since: Date; count: number; detail: string }>>>;
-    /** Per loop: for how long a round without an error is overdue, in ms. */
+    /** For each background loop, how long a successful iteration is overdue, in ms. */
     readonly loops_late_ms: Readonly<Record<string, number>>;
     /** Longest time in the last 30 to 60 s for which the event loop was blocked, in ms. */
     readonly event_loop_blocked_ms: number;
@@ -30,7 +34,7 @@ export interface HealthReport {
 
 interface Problem {
   since: Date;
-  toldAt: number;
+  reportedAt: number;
   count: number;
   detail: string;
 }
@@ -49,27 +53,28 @@ export const HEALTH_PROBLEMS: readonly HealthProblem[] = [
   'no_majority',
 ];
 
-/** How often the loops and the event loop are checked, which costs no command. */
+/** Interval for checking the background loops and the event loop. These checks do not query the database. */
 const TICK_MS = 10_000;
 const WINDOW_MS = 30_000;
-/** Wait after a look at the database that failed, or found something unconfirmed. */
-const SOON_MS = 20_000;
-const ANSWER_MS = 10_000;
-const SHOWN = 5;
+/** Delay before repeating a database check that failed or found an unconfirmed problem. */
+const RECHECK_MS = 20_000;
+const QUERY_TIMEOUT_MS = 10_000;
+const MAX_LISTED_ITEMS = 5;
 const NO_MAJORITY: Finding = {
   count: 1,
   detail: 'no majority of MongoDB members acknowledges writes: members are down, cut off or lagging',
 };
 
+/** Monitors the engine in the background. Inject it and call `check()` to build your own health endpoint. */
 @Injectable()
 export class EngineHealth {
   readonly loop: RunLoop;
   private readonly problems = new Map<HealthProblem, Problem>();
   private readonly eventLoop = new EventLoopWatch();
-  private lookAt = 0;
-  private turnAt = 0;
+  private nextDatabaseCheckAt = 0;
+  private nextWindowAt = 0;
   private stopping = false;
-  private giveUp: (() => void) | undefined;
+  private abortWait: (() => void) | undefined;
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -78,7 +83,7 @@ export class EngineHealth {
     @Inject(EngineLoops) private readonly loops: EngineLoops,
     @Inject(OwnershipCheck) private readonly ownership: OwnershipCheck,
     @Inject(OutageGrace) private readonly outage: OutageGrace,
-    // The connections of the engine's own client may all be waiting for the majority.
+    // Uses the application's client, because all of the engine's connections may be blocked waiting for a majority.
     @Inject(HOST_COLLECTIONS) private readonly host: HostCollections,
   ) {
     this.loop = loops.open('health', TICK_MS, () => this.runOnce());
@@ -86,21 +91,21 @@ export class EngineHealth {
 
   start(): void {
     this.eventLoop.start();
-    // Not at once: a pod that boots has had no heartbeat yet, and owns no partitions.
-    this.lookAt = this.clock.monotonic() + Math.min(SOON_MS, this.config.health.check_ms);
+    // Delay the first database check: a starting pod has sent no heartbeat yet and owns no partitions.
+    this.nextDatabaseCheckAt = this.clock.monotonic() + Math.min(RECHECK_MS, this.config.health.check_ms);
     this.loop.start();
   }
 
   async stop(): Promise<void> {
     this.stopping = true;
-    this.giveUp?.(); // a database that does not answer must not hold up the shutdown
+    this.abortWait?.(); // An unresponsive database must not delay the shutdown.
     await this.loop.stop();
     this.eventLoop.stop();
   }
 
-  /** Costs no command: the loop asks the database. */
+  /** Returns the current health. Does not query the database; a background loop does that. */
   check(): HealthReport {
-    this.lookAround();
+    this.checkLoops();
     const problems = Object.fromEntries(
       [...this.problems].map(([name, { since, count, detail }]) => [name, { since, count, detail }]),
     );
@@ -114,91 +119,99 @@ export class EngineHealth {
     };
   }
 
-  /** One round; answers in how many ms the next is due. */
+  /** Runs the checks that are due. Returns the delay until the next iteration, in ms. */
   async runOnce(): Promise<number> {
     const now = this.clock.monotonic();
-    this.lookAround();
-    if (now >= this.turnAt) {
-      this.turnAt = now + WINDOW_MS;
+    this.checkLoops();
+    if (now >= this.nextWindowAt) {
+      this.nextWindowAt = now + WINDOW_MS;
       this.eventLoop.turn();
     }
-    const due = now >= this.lookAt;
-    if (this.doubtsMajority(due)) await this.checkMajority();
-    if (due && !this.stopping) await this.askDatabase();
+    const due = now >= this.nextDatabaseCheckAt;
+    if (this.shouldCheckMajority(due)) await this.checkMajority();
+    if (due && !this.stopping) await this.checkDatabase();
     return TICK_MS;
   }
 
-  /** Heartbeats and sweeps fail without a majority, so a healthy worker needs no extra command. */
-  private doubtsMajority(due: boolean): boolean {
+  /**
+   * Heartbeats and sweeps fail without a replica set majority, so a worker on which they succeed can skip the check.
+   */
+  private shouldCheckMajority(due: boolean): boolean {
     return this.outage.isFailing || this.problems.has('no_majority') || (due && this.config.workers === 'off');
   }
 
   private async checkMajority(): Promise<void> {
-    // If no member answers, the problem is `database_unreachable`.
-    const available = await this.withinTime(this.host.majority.isAvailable()).catch(() => true);
-    if (!this.stopping) this.tell('no_majority', available ? undefined : NO_MAJORITY);
+    // If no member responds, the problem is reported as `database_unreachable` instead.
+    const available = await this.withQueryTimeout(this.host.majority.isAvailable()).catch(() => true);
+    if (!this.stopping) this.updateProblem('no_majority', available ? undefined : NO_MAJORITY);
   }
 
-  private async askDatabase(): Promise<void> {
+  private async checkDatabase(): Promise<void> {
     const { check_ms } = this.config.health;
     try {
-      // A pod that only enqueues has no heartbeat, which elsewhere keeps the clock in step with the database's.
-      if (this.config.workers === 'off') await this.withinTime(this.clock.sync());
-      const { ownerless, unknown, unsure } = await this.withinTime(this.ownership.look());
-      this.lookAt = this.clock.monotonic() + (unsure ? Math.min(SOON_MS, check_ms) : check_ms);
-      this.tell('database_unreachable', undefined);
-      if (this.problems.has('no_majority')) return; // reads show old heartbeats and leases
-      this.tell('no_owner', listed('partitions with due rows and no live owner', ownerless));
-      this.tell('unknown_target', listed('rows name targets that no live pod knows', unknown));
+      // Workers sync their clock with the database on each heartbeat. An enqueue-only pod has none, so sync here.
+      if (this.config.workers === 'off') await this.withQueryTimeout(this.clock.sync());
+      const { ownerless, unknown, hasUnconfirmed } = await this.withQueryTimeout(this.ownership.look());
+      this.nextDatabaseCheckAt = this.clock.monotonic() + (hasUnconfirmed ? Math.min(RECHECK_MS, check_ms) : check_ms);
+      this.updateProblem('database_unreachable', undefined);
+      if (this.problems.has('no_majority')) return; // Without a majority, reads return stale heartbeats and leases.
+      this.updateProblem('no_owner', toFinding('partitions with due jobs and no live owner', ownerless));
+      this.updateProblem(
+        'unknown_target',
+        toFinding('targets of jobs or schedules that no live pod has registered', unknown),
+      );
     } catch (error) {
       if (this.stopping) return;
-      this.lookAt = this.clock.monotonic() + Math.min(SOON_MS, check_ms);
-      this.tell('database_unreachable', { count: 1, detail: logText(error) });
+      this.nextDatabaseCheckAt = this.clock.monotonic() + Math.min(RECHECK_MS, check_ms);
+      this.updateProblem('database_unreachable', { count: 1, detail: logText(error) });
     }
   }
 
-  private lookAround(): void {
+  private checkLoops(): void {
     const { late_ms, blocked_ms } = this.config.health;
     const late = this.loops.all().filter((loop) => loop.lateMs() > late_ms);
-    this.tell(
+    this.updateProblem(
       'loop_stalled',
-      listed(
-        `no good round for over ${late_ms} ms`,
+      toFinding(
+        `loops with a successful iteration overdue by more than ${late_ms} ms`,
         late.map((loop) => loop.name),
       ),
     );
     const blocked = Math.round(this.eventLoop.longestMs());
-    this.tell('event_loop_blocked', blocked > blocked_ms ? { count: 1, detail: `for ${blocked} ms` } : undefined);
+    this.updateProblem(
+      'event_loop_blocked',
+      blocked > blocked_ms ? { count: 1, detail: `the event loop was blocked for ${blocked} ms` } : undefined,
+    );
   }
 
-  private tell(problem: HealthProblem, found: Finding | undefined): void {
-    const known = this.problems.get(problem);
+  private updateProblem(problem: HealthProblem, finding: Finding | undefined): void {
+    const existing = this.problems.get(problem);
     const now = this.clock.monotonic();
-    if (!found) {
+    if (!finding) {
       if (this.problems.delete(problem)) {
-        this.events.emit({ type: 'health_changed', problem, state: 'ended', detail: known!.detail });
+        this.events.emit({ type: 'health_changed', problem, state: 'ended', detail: existing!.detail });
       }
       return;
     }
-    const again = known !== undefined && now - known.toldAt >= this.config.health.repeat_ms;
-    const toldAt = known && !again ? known.toldAt : now;
-    this.problems.set(problem, { since: known?.since ?? this.clock.now(), toldAt, ...found });
-    if (known && !again) return;
-    this.events.emit({ type: 'health_changed', problem, state: known ? 'lasts' : 'began', detail: found.detail });
+    const shouldRepeat = existing !== undefined && now - existing.reportedAt >= this.config.health.repeat_ms;
+    const reportedAt = existing && !shouldRepeat ? existing.reportedAt : now;
+    this.problems.set(problem, { since: existing?.since ?? this.clock.now(), reportedAt, ...finding });
+    if (existing && !shouldRepeat) return;
+    this.events.emit({ type: 'health_changed', problem, state: existing ? 'lasts' : 'began', detail: finding.detail });
   }
 
-  /** The driver may wait half a minute for its server, too long for a health check. */
-  private async withinTime<T>(work: Promise<T>): Promise<T> {
-    // `stop` ends the wait early by calling `giveUp`.
-    const after: Clock['after'] = (ms, late) => this.clock.after(ms, (this.giveUp = late));
-    const answer = await withTimeout({ after }, ANSWER_MS, work);
-    if (answer === TIMED_OUT) throw new Error(`no answer within ${ANSWER_MS} ms`);
-    return answer;
+  /** Applies a timeout, because the driver may wait 30 s for a server, which is too long for a health check. */
+  private async withQueryTimeout<T>(work: Promise<T>): Promise<T> {
+    // `stop` ends the wait early by calling `abortWait`.
+    const after: Clock['after'] = (ms, late) => this.clock.after(ms, (this.abortWait = late));
+    const result = await withTimeout({ after }, QUERY_TIMEOUT_MS, work);
+    if (result === TIMED_OUT) throw new Error(`the database did not respond within ${QUERY_TIMEOUT_MS} ms`);
+    return result;
   }
 }
 
-function listed(what: string, items: readonly (string | number)[]): Finding | undefined {
+function toFinding(description: string, items: readonly (string | number)[]): Finding | undefined {
   if (items.length === 0) return undefined;
-  const more = items.length > SHOWN ? ` and ${items.length - SHOWN} more` : '';
-  return { count: items.length, detail: `${what}: ${items.slice(0, SHOWN).join(', ')}${more}` };
+  const more = items.length > MAX_LISTED_ITEMS ? ` and ${items.length - MAX_LISTED_ITEMS} more` : '';
+  return { count: items.length, detail: `${description}: ${items.slice(0, MAX_LISTED_ITEMS).join(', ')}${more}` };
 }

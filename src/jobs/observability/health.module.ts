@@ -1,8 +1,4 @@
-/**
- * `GET /health`, for hosts without Terminus; with Terminus, use `JobsHealthIndicator`, which comes with `JobsModule`.
- * The route is not behind the admin guards, because probes carry no credentials. It names targets, partitions and
- * loops, so keep it inside of the network. It always answers 200: a degraded engine is no reason to restart a pod.
- */
+/** A health endpoint for applications that do not use Terminus. */
 import { Controller, Get, Inject, Module, VERSION_NEUTRAL } from '@nestjs/common';
 import { EngineHealth, type HealthReport } from './engine_health.js';
 
@@ -16,5 +12,11 @@ class JobsHealthController {
   }
 }
 
+/**
+ * Serves `GET /health`. If you use Terminus, use `JobsHealthIndicator` instead.
+ *
+ * The route always responds with 200, because a degraded engine is no reason to restart a pod. It is not behind the
+ * admin guards, because probes send no credentials. It names targets, partitions and loops, so do not expose it publicly.
+ */
 @Module({ controllers: [JobsHealthController] })
 export class JobsHealthModule {}

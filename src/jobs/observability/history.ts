@@ -1,6 +1,6 @@
 /**
- * Counts what happens on this pod, and adds it to `job_history` once a minute, with one command for all targets. A minute
- * in which nothing happened costs none. If that command fails, its numbers are lost: sent again, they might count twice.
+ * Counts this pod's enqueues and run outcomes, and adds them to `job_history` once a minute with one command for all
+ * targets. An idle minute sends no command. A failed write is not retried, because a retry might count twice.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -12,18 +12,18 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js'
 import { addToHistory, type Minute } from '../store/history.store.js';
 
 const MINUTE_MS = 60_000;
-/** Who looks at a pod that has just started wants to see its first jobs. */
-const FIRST_MS = 10_000;
+/** The first write comes early, so that the first jobs of a new pod show up quickly. */
+const FIRST_WRITE_DELAY_MS = 10_000;
 const SUCCEEDED = new Set(['success', 'completed']);
-/** Its handler, its schedule or an admin wanted it so: nothing failed. */
-const WANTED = new Set(['postponed', 'skipped', 'cancelled']);
+/** Results that a handler, a schedule or an admin caused on purpose. They do not count as failures. */
+const INTENTIONAL_RESULTS = new Set(['postponed', 'skipped', 'cancelled']);
 
 @Injectable()
 export class History {
   readonly loop: RunLoop;
-  /** By minute, then by target. */
+  /** Counters that are not written yet, by minute and then by target. */
   private minutes = new Map<number, Map<string, Happened>>();
-  private begun = false;
+  private started = false;
 
   constructor(
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
@@ -39,27 +39,27 @@ export class History {
     this.loop.start();
   }
 
-  /** Writes what is left: the minutes of a deployment are those that people look at. */
+  /** Flushes the remaining counters, so that the history has no gaps during a deployment. */
   async stop(): Promise<void> {
     await this.loop.stop();
-    if (this.begun) await this.write().catch(() => undefined);
+    if (this.started) await this.write().catch(() => undefined);
   }
 
   async write(): Promise<void> {
     const minutes = this.minutes;
     this.minutes = new Map();
-    const found = [...minutes].flatMap(([at, targets]): Minute[] => {
-      const each = [...targets].map(([target, happened]) => ({ target, at: new Date(at), happened }));
-      const all = each.reduce((sum, { happened }) => add(sum, happened), nothing());
-      return [...each, { target: '', at: new Date(at), happened: all }];
+    const entries = [...minutes].flatMap(([at, targets]): Minute[] => {
+      const perTarget = [...targets].map(([target, happened]) => ({ target, at: new Date(at), happened }));
+      const total = perTarget.reduce((sum, { happened }) => add(sum, happened), nothing());
+      return [...perTarget, { target: '', at: new Date(at), happened: total }];
     });
-    if (found.length > 0) await addToHistory(this.collections, found);
+    if (entries.length > 0) await addToHistory(this.collections, entries);
   }
 
   private async step(): Promise<number> {
-    if (!this.begun) {
-      this.begun = true;
-      return FIRST_MS;
+    if (!this.started) {
+      this.started = true;
+      return FIRST_WRITE_DELAY_MS;
     }
     await this.write();
     return MINUTE_MS;
@@ -68,15 +68,16 @@ export class History {
   private count(event: JobsEvent): void {
     switch (event.type) {
       case 'enqueued':
-        for (const { target } of event.rows) this.of(target).enqueued++;
+        for (const { target } of event.rows) this.countersFor(target).enqueued++;
         return;
       case 'dead':
-        this.of(event.row.target).dead++;
+        this.countersFor(event.row.target).dead++;
         return;
       case 'run_ended': {
-        const happened = this.of(event.row.target);
+        const happened = this.countersFor(event.row.target);
         if (SUCCEEDED.has(event.result)) happened.succeeded++;
-        else if (!WANTED.has(event.result)) happened.failed[event.result] = (happened.failed[event.result] ?? 0) + 1;
+        else if (!INTENTIONAL_RESULTS.has(event.result))
+          happened.failed[event.result] = (happened.failed[event.result] ?? 0) + 1;
         happened.run_ms[bucketOf(event.ms)]!++;
         if (event.waited_ms !== undefined) happened.wait_ms[bucketOf(event.waited_ms)]!++;
         return;
@@ -85,7 +86,7 @@ export class History {
     }
   }
 
-  private of(target: string): Happened {
+  private countersFor(target: string): Happened {
     const now = this.clock.now().getTime();
     const minute = now - (now % MINUTE_MS);
     let targets = this.minutes.get(minute);

@@ -1,7 +1,7 @@
 /**
- * All log lines of the engine, made from its events: one JSON object per line, through Nest's logger. None holds a
- * payload, a key, a header or a credential; error texts are cut and masked (policy/log_text.ts). They do hold the
- * `dedupe_key`, by which operators find a row: it must not be a secret.
+ * Turns engine events into log lines: one JSON object per line, written through Nest's logger. Lines never contain a
+ * payload, an ordering key, a header or a credential, and error messages are truncated and masked (policy/log_text.ts).
+ * They do contain the `dedupe_key`, which operators use to find a job, so it must not be secret.
  */
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { stackOf } from '../../common/errors.js';
@@ -18,51 +18,51 @@ export interface LogLine {
 export class JobsLog {
   constructor(@Inject(JobsEvents) events: JobsEvents) {
     events.on((event) => {
-      // Comes for every row: spare the effort.
+      // This event fires for every job, so skip the formatting if the line would not be logged.
       if (event.type === 'run_ended' && !('error' in event) && !Logger.isLevelEnabled('log')) return;
       for (const { level, line } of linesOf(event)) say(level, JSON.stringify(line));
     });
   }
 }
 
-/** The lines for an event. Of the events that come with every row only `run_ended` has one. */
+/** Returns the log lines for an event. `run_ended` is the only routine per-job event that is logged. */
 export function linesOf(event: JobsEvent): LogLine[] {
   switch (event.type) {
     case 'run_ended':
-      return runEnded(event);
+      return runEndedLines(event);
     case 'run_over_time':
-      return warn('job over its time', { ...named(event.row), timeout_ms: event.ms });
+      return warn('job over its time', { ...jobFields(event.row), timeout_ms: event.ms });
     case 'dead':
-      return error('job dead alert', { ...named(event.row), reason: logText(event.reason) });
+      return error('job dead alert', { ...jobFields(event.row), reason: logText(event.reason) });
     case 'delivered_after_all':
-      return warn('job was delivered after all', { ...named(event.row), result: 'success' });
+      return warn('job was delivered after all', { ...jobFields(event.row), result: 'success' });
     case 'on_end_failed':
       return error('on_end failed', {
-        ...named(event.row),
+        ...jobFields(event.row),
         error: logText(event.error),
         stack: stackOf(event.error),
       });
     case 'on_dead_failed':
-      return error('on_dead failed', { ...named(event.row), error: logText(event.error) });
+      return error('on_dead failed', { ...jobFields(event.row), error: logText(event.error) });
     case 'cancel_requested':
       return log('job cancel requested', pick(event, 'id', 'actor'));
     case 'skipped':
-      return event.rows.flatMap((row) => log('job skipped', { ...touched(row, event), result: 'skipped' }));
+      return event.rows.flatMap((job) => log('job skipped', { ...adminActionFields(job, event), result: 'skipped' }));
     case 'retried':
-      return event.rows.flatMap((row) => log('job retried', { ...touched(row, event), result: 'retried' }));
+      return event.rows.flatMap((job) => log('job retried', { ...adminActionFields(job, event), result: 'retried' }));
     case 'expired':
       return log('rows expired', pick(event, 'rows'));
     case 'too_late':
-      return log('job came too late', { id: event.row.id, ...named(event.row), result: 'too_late' });
+      return log('job came too late', { id: event.row.id, ...jobFields(event.row), result: 'too_late' });
     case 'cancelled':
-      return log('job cancelled', { ...touched(event.row, event), result: 'cancelled' });
+      return log('job cancelled', { ...adminActionFields(event.row, event), result: 'cancelled' });
     case 'outcome_lost':
       return warn('outcome lost: somebody else had ended these rows', {
         ...pick(event, 'target', 'partition'),
         rows: event.count,
       });
     case 'outcome_kept':
-      return error('outcome not written yet', failed(event, 'target', 'partition'));
+      return error('outcome not written yet', pickWithError(event, 'target', 'partition'));
     case 'claim_lost': {
       const ids = event.rows.map(({ id }) => id);
       return warn('claim lost', { target: event.target, at: event.where, rows: event.count, ids });
@@ -70,13 +70,13 @@ export function linesOf(event: JobsEvent): LogLine[] {
     case 'reclaimed':
       return warn('reclaimed after their lease', pick(event, 'again', 'dead', 'cancelled'));
     case 'left_behind':
-      return warn('job left behind: this pod does not know its target', named(event.row));
+      return warn('job left behind: this pod does not know its target', jobFields(event.row));
     case 'lane_changed':
       return log('jobs followed their target into its lane', pick(event, 'target', 'left', 'rows'));
     case 'round_failed':
-      return error('round failed', failed(event, 'target', 'partition'));
+      return error('round failed', pickWithError(event, 'target', 'partition'));
     case 'loop_failed':
-      return error('loop failed and goes on', failed(event, 'loop'));
+      return error('loop failed and goes on', pickWithError(event, 'loop'));
     case 'boot_waits':
       return warn('boot waits for the database', {
         at_most_s: Math.ceil(event.left_ms / 1_000),
@@ -87,11 +87,11 @@ export function linesOf(event: JobsEvent): LogLine[] {
     case 'setup_warned':
       return warn(`${event.off}: ${event.causes}. ${event.cure}`, pick(event, 'code'));
     case 'partitions_taken':
-      return log('partitions taken', { partitions: ranges(event.partitions) });
+      return log('partitions taken', { partitions: formatRanges(event.partitions) });
     case 'partitions_released':
-      return log('partitions released', { partitions: ranges(event.partitions) });
+      return log('partitions released', { partitions: formatRanges(event.partitions) });
     case 'partitions_lost':
-      return warn('partitions lost', { partitions: ranges(event.partitions) });
+      return warn('partitions lost', { partitions: formatRanges(event.partitions) });
     case 'taken_over':
       return warn('taken over in flight', pick(event, 'partition', 'target', 'dead', 'counted'));
     case 'target_paused':
@@ -110,13 +110,13 @@ export function linesOf(event: JobsEvent): LogLine[] {
     case 'slot_skipped':
       return warn('schedule slot skipped', pick(event, 'code', 'slot', 'at', 'reason'));
     case 'schedule_broken':
-      return error('schedule cannot be used', failed(event, 'code'));
+      return error('schedule cannot be used', pickWithError(event, 'code'));
     case 'lossy_drops_summed':
       return warn('lossy jobs dropped', pick(event, 'drops'));
     case 'redis_state':
       return event.state === 'up'
         ? log('redis is up', pick(event, 'use'))
-        : warn('redis is down', failed(event, 'use'));
+        : warn('redis is down', pickWithError(event, 'use'));
     case 'redis_full':
       return event.state === 'ended'
         ? log('redis has room again', {})
@@ -139,44 +139,44 @@ export function linesOf(event: JobsEvent): LogLine[] {
   }
 }
 
-/** Ends that the target or the deadline decided: the place in the code says nothing. */
-const NO_FAULT_OF_CODE = new Set(['unreachable', 'unknown', 'timed_out']);
+/** These results come from an outage or a timeout, so a stack trace would not help. */
+const RESULTS_WITHOUT_STACK = new Set(['unreachable', 'unknown', 'timed_out']);
 
-function runEnded(event: Extract<JobsEvent, { type: 'run_ended' }>): LogLine[] {
-  const facts = { ...named(event.row), duration_ms: Math.round(event.ms), result: event.result };
-  if (!('error' in event)) return log('job run', facts);
-  const stack = NO_FAULT_OF_CODE.has(event.result) ? undefined : stackOf(event.error);
-  return warn('job run', { ...facts, error: logText(event.error), ...(stack && { stack }) });
+function runEndedLines(event: Extract<JobsEvent, { type: 'run_ended' }>): LogLine[] {
+  const fields = { ...jobFields(event.row), duration_ms: Math.round(event.ms), result: event.result };
+  if (!('error' in event)) return log('job run', fields);
+  const stack = RESULTS_WITHOUT_STACK.has(event.result) ? undefined : stackOf(event.error);
+  return warn('job run', { ...fields, error: logText(event.error), ...(stack && { stack }) });
 }
 
-type Facts = Readonly<Record<string, unknown>>;
+type LogFields = Readonly<Record<string, unknown>>;
 
-const log = (msg: string, facts: Facts): LogLine[] => [{ level: 'log', line: { msg, ...facts } }];
-const warn = (msg: string, facts: Facts): LogLine[] => [{ level: 'warn', line: { msg, ...facts } }];
-const error = (msg: string, facts: Facts): LogLine[] => [{ level: 'error', line: { msg, ...facts } }];
+const log = (msg: string, fields: LogFields): LogLine[] => [{ level: 'log', line: { msg, ...fields } }];
+const warn = (msg: string, fields: LogFields): LogLine[] => [{ level: 'warn', line: { msg, ...fields } }];
+const error = (msg: string, fields: LogFields): LogLine[] => [{ level: 'error', line: { msg, ...fields } }];
 
-/** Only the named fields: one that is added to an event later does not get into the log by itself. */
-function pick<T extends object, K extends keyof T & string>(event: T, ...names: K[]): Facts {
+/** Copies only the listed fields, so that a field added to an event later is not logged by accident. */
+function pick<T extends object, K extends keyof T & string>(event: T, ...names: K[]): LogFields {
   return Object.fromEntries(names.map((name) => [name, event[name]]));
 }
 
-/** `0-63`: an only pod has them all. */
-function ranges(numbers: readonly number[]): string {
+/** Formats numbers as ranges, such as `0-2,7`. This keeps the line short when one pod owns all partitions. */
+function formatRanges(numbers: readonly number[]): string {
   const sorted = [...numbers].sort((a, b) => a - b);
   const starts = sorted.filter((number, index) => sorted[index - 1] !== number - 1);
   const ends = sorted.filter((number, index) => sorted[index + 1] !== number + 1);
   return starts.map((start, index) => (start === ends[index] ? `${start}` : `${start}-${ends[index]}`)).join(',');
 }
 
-function failed<T extends { error?: unknown }, K extends keyof T & string>(event: T, ...names: K[]): Facts {
+function pickWithError<T extends { error?: unknown }, K extends keyof T & string>(event: T, ...names: K[]): LogFields {
   return { ...pick(event, ...names), error: logText(event.error) };
 }
 
-/** By an admin. The audit finds the change by the row's id. */
-function touched(row: RowRef, { actor }: { actor?: string }): Facts {
-  return { id: row.id, ...named(row), ...(actor !== undefined && { actor }) };
+/** Log fields for an admin action. The job id links the line to its audit entry. */
+function adminActionFields(job: RowRef, { actor }: { actor?: string }): LogFields {
+  return { id: job.id, ...jobFields(job), ...(actor !== undefined && { actor }) };
 }
 
-function named({ code, target, dedupe_key, attempts }: RowRef): Facts {
+function jobFields({ code, target, dedupe_key, attempts }: RowRef): LogFields {
   return { code, target, dedupe_key, attempts };
 }

@@ -1,7 +1,4 @@
-/**
- * The engine's Prometheus metrics. Counters count events, gauges are read when somebody scrapes: no run waits for a
- * metric.
- */
+/** Counters are updated from engine events and gauges are read at scrape time, so metrics never delay a job. */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { registerDeprecatedMetrics } from '../../compat/metrics.js';
@@ -18,7 +15,7 @@ import { TargetLabels } from './target_labels.js';
 
 export const METRICS_REGISTRY = Symbol('sidelane.metrics.registry');
 
-/** Classes a run can end with; whatever else an event says is counted as `other`. */
+/** Allowed values of the `outcome` label. Any other result is counted as `other`. */
 const OUTCOMES = new Set([
   'success',
   'completed',
@@ -35,19 +32,22 @@ const OUTCOMES = new Set([
 
 type Labels = Record<string, string>;
 
-const any = (): boolean => true;
-const ofSchedule = (target: string): boolean => target.startsWith('schedule:');
-/** Counters that begin at 0 for every registered target (see `beginning`), and their other labels. */
-const BEGIN_AT_0: Partial<Record<MetricName, { of(target: string): boolean; at: readonly Labels[] }>> = {
-  dead: { of: any, at: [{}] },
-  claimsLost: { of: any, at: [{ at: 'renewal' }, { at: 'outcome' }] },
-  outcomesLost: { of: any, at: [{}] },
-  outcomesKept: { of: any, at: [{}] },
-  slotsSkipped: { of: ofSchedule, at: [{ at: 'tick' }, { at: 'run' }] },
-  // A nightly one may run once in the life of its pod.
-  ended: { of: ofSchedule, at: [...OUTCOMES].map((outcome) => ({ lane: 'long', outcome })) },
+const anyTarget = (): boolean => true;
+const isScheduleTarget = (target: string): boolean => target.startsWith('schedule:');
+/** Counters that start at 0 for registered targets (see `zeroInitializer`), with their other label values. */
+const ZERO_INITIALIZED: Partial<
+  Record<MetricName, { appliesTo(target: string): boolean; labelSets: readonly Labels[] }>
+> = {
+  dead: { appliesTo: anyTarget, labelSets: [{}] },
+  claimsLost: { appliesTo: anyTarget, labelSets: [{ at: 'renewal' }, { at: 'outcome' }] },
+  outcomesLost: { appliesTo: anyTarget, labelSets: [{}] },
+  outcomesKept: { appliesTo: anyTarget, labelSets: [{}] },
+  slotsSkipped: { appliesTo: isScheduleTarget, labelSets: [{ at: 'tick' }, { at: 'run' }] },
+  // A nightly schedule may run only once in a pod's lifetime, so alerts must see its first increase.
+  ended: { appliesTo: isScheduleTarget, labelSets: [...OUTCOMES].map((outcome) => ({ lane: 'long', outcome })) },
 };
 
+/** The engine's Prometheus metrics, provided by `MetricsModule`. */
 @Injectable()
 export class JobsMetrics {
   private readonly counters = new Map<MetricName, Counter>();
@@ -56,6 +56,7 @@ export class JobsMetrics {
   private readonly labels: TargetLabels;
 
   constructor(
+    /** The prom-client registry that holds the metrics. */
     @Inject(METRICS_REGISTRY) readonly registry: Registry,
     @Inject(JobsEvents) events: JobsEvents,
     @Inject(JobTargetsRegistry) targets: JobTargetsRegistry,
@@ -69,16 +70,18 @@ export class JobsMetrics {
     const { Counter, Gauge, Histogram } = promClient();
     this.labels = new TargetLabels(targets);
     const { duration, ...others } = METRICS;
-    this.duration = new Histogram({ ...options(duration), buckets: DURATION_BUCKETS, registers: [registry] });
+    this.duration = new Histogram({ ...toMetricConfig(duration), buckets: DURATION_BUCKETS, registers: [registry] });
     for (const [key, spec] of Object.entries(others) as [MetricName, MetricSpec][]) {
-      const made = { ...options(spec), registers: [registry] };
-      if (spec.kind === 'counter') this.counters.set(key, new Counter({ ...made, ...this.beginning(key, targets) }));
-      else this.gauges.set(key, new Gauge({ ...made, ...this.collecting(key) }));
+      const config = { ...toMetricConfig(spec), registers: [registry] };
+      if (spec.kind === 'counter')
+        this.counters.set(key, new Counter({ ...config, ...this.zeroInitializer(key, targets) }));
+      else this.gauges.set(key, new Gauge({ ...config, ...this.gaugeCollector(key) }));
     }
     events.on((event) => this.count(event));
     registerDeprecatedMetrics(registry, events, (name) => this.target(name));
   }
 
+  /** Returns all metrics of the registry in the Prometheus text format. */
   text(): Promise<string> {
     return this.registry.metrics();
   }
@@ -158,17 +161,17 @@ export class JobsMetrics {
   }
 
   /**
-   * Counters that alerts use begin at 0. Otherwise the first DEAD row of a target would make a series that begins at 1:
-   * an alert that waits for an increase would miss it.
+   * Initializes the counters that alerts use to 0. Otherwise the first dead job of a target would create a series that
+   * starts at 1, and an alert on `increase()` would miss it.
    */
-  private beginning(metric: MetricName, targets: JobTargetsRegistry): { collect?: (this: Counter) => void } {
-    const own = BEGIN_AT_0[metric];
-    if (!own) return {};
+  private zeroInitializer(metric: MetricName, targets: JobTargetsRegistry): { collect?: (this: Counter) => void } {
+    const spec = ZERO_INITIALIZED[metric];
+    if (!spec) return {};
     const target = (name: string): Labels => this.target(name);
     return {
       collect() {
         for (const { name } of targets.all())
-          if (own.of(name)) for (const at of own.at) this.inc({ ...target(name), ...at }, 0);
+          if (spec.appliesTo(name)) for (const labels of spec.labelSets) this.inc({ ...target(name), ...labels }, 0);
       },
     };
   }
@@ -185,8 +188,8 @@ export class JobsMetrics {
     return this.loops.all().some((loop) => loop.name === name) ? name : 'other';
   }
 
-  /** How a gauge is read. It must not throw: that would fail the whole scrape. */
-  private collecting(metric: MetricName): { collect?: (this: Gauge) => void | Promise<void> } {
+  /** Returns the `collect` callback of a gauge. The callback must not throw, or the whole scrape fails. */
+  private gaugeCollector(metric: MetricName): { collect?: (this: Gauge) => void | Promise<void> } {
     const { clock, leases, pauses, loops, health, backlog } = this;
     const target = (name: string): Labels => this.target(name);
     switch (metric) {
@@ -195,7 +198,7 @@ export class JobsMetrics {
       case 'paused':
         return collectWith((gauge) => {
           gauge.reset();
-          // Many targets may share the label `other`: the longest pause is written last.
+          // Several targets may share the label `other`. Sorting makes the longest pause win.
           for (const { target: name, by, ms } of pauses.paused().sort((a, b) => a.ms - b.ms))
             gauge.set({ ...target(name), by }, ms / 1_000);
         });
@@ -247,6 +250,6 @@ function collectWith(collect: (gauge: Gauge) => void | Promise<void>): { collect
   };
 }
 
-function options({ name, help, labels }: MetricSpec): { name: string; help: string; labelNames: string[] } {
+function toMetricConfig({ name, help, labels }: MetricSpec): { name: string; help: string; labelNames: string[] } {
   return { name, help, labelNames: [...labels] };
 }

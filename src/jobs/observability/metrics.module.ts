@@ -1,17 +1,15 @@
-/**
- * Prometheus metrics, for hosts that import it: `MetricsModule.forRoot()` has a registry of its own and serves it at
- * `GET /metrics`; `MetricsModule.forRoot({ registry })` writes into the host's, which the host serves.
- *
- * The route is not behind the admin guards, because scrapers carry no admin's credentials. It shows names and numbers
- * only, but keep it inside of the network.
- */
+/** The optional Nest module for Prometheus metrics. */
 import { Controller, Get, Header, Inject, Module, VERSION_NEUTRAL, type DynamicModule } from '@nestjs/common';
 import { BacklogReader } from './backlog_reader.js';
 import { JobsMetrics, METRICS_REGISTRY } from './jobs.metrics.js';
 import { promClient, type Registry } from './prom_client.js';
 
+/** Options for `MetricsModule.forRoot()`. */
 export interface MetricsModuleOptions {
-  /** The host's registry, for instance prom-client's default one. Default: one of its own, served at `GET /metrics`. */
+  /**
+   * A prom-client registry that your application serves itself, such as the default registry. If omitted, the module
+   * creates a registry and serves it at `GET /metrics`.
+   */
   registry?: Registry;
 }
 
@@ -27,6 +25,12 @@ class JobsMetricsController {
   }
 }
 
+/**
+ * Collects Prometheus metrics and serves them at `GET /metrics`, unless you pass your own `registry`.
+ *
+ * The route is not behind the admin guards, because scrapers send no admin credentials. It shows only names and
+ * numbers, but do not expose it publicly.
+ */
 @Module({})
 export class MetricsModule {
   static forRoot({ registry }: MetricsModuleOptions = {}): DynamicModule {

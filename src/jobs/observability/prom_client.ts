@@ -1,6 +1,6 @@
 /**
- * prom-client, an optional peer, loaded on first use. The root entry exports the metrics classes, so their code and their
- * type declarations must load where the package is not installed.
+ * Loads the optional peer dependency prom-client on first use. The root entry point exports the metrics classes, so
+ * their code and type declarations must load even if the package is not installed.
  */
 import { loadPackage } from '../../common/setup/optional_peers.js';
 /** @ts-ignore Without the package these types become `any`. Only a doc comment is kept in the declaration file. */
@@ -11,5 +11,5 @@ export type Gauge = PromClient.Gauge;
 export type Histogram = PromClient.Histogram;
 export type Registry = PromClient.Registry;
 
-/** Throws `package_missing`. */
+/** Throws a `package_missing` error if prom-client is not installed. */
 export const promClient = (): typeof PromClient => loadPackage('prom-client', 'MetricsModule');

@@ -1,10 +1,10 @@
 /**
- * The metric label `target`: the name of a registered target, `unknown` for any other name, and `other` for targets
- * beyond the first `MOST`. So names from rows, other pods or callers never make a new time series.
+ * Bounds the cardinality of the `target` metric label. The first `MAX_TARGET_LABELS` registered targets use their name,
+ * further ones use `other`, and unregistered names use `unknown`.
  */
 import type { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 
-const MOST = 200;
+const MAX_TARGET_LABELS = 200;
 
 export class TargetLabels {
   private readonly admitted = new Set<string>();
@@ -15,7 +15,7 @@ export class TargetLabels {
     const target = this.targets.get(name);
     if (!target) return { target: 'unknown', lane: 'unknown' };
     const lane = target.lossy ? 'lossy' : target.lane;
-    if (this.admitted.size < MOST) this.admitted.add(name);
+    if (this.admitted.size < MAX_TARGET_LABELS) this.admitted.add(name);
     return { target: this.admitted.has(name) ? name : 'other', lane };
   }
 }

@@ -1,4 +1,4 @@
-/** The host's logger throws at every line, as one whose disk is full: no job, no commit and no loop pays for it. */
+/** A logger that always throws, for example on a full disk, must not affect jobs, commits or background loops. */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
@@ -11,47 +11,47 @@ import { waitFor } from '../../support/wait_for.js';
 
 const db = new TestDatabase();
 const uncaught: unknown[] = [];
-const note = (error: unknown): void => void uncaught.push(error);
+const onUncaught = (error: unknown): void => void uncaught.push(error);
 let lines = 0;
-const full = (): never => {
+const throwDiskFull = (): never => {
   lines++;
   throw new Error('no space left on the disk');
 };
 const silent = (): void => undefined;
 
 beforeAll(() => {
-  for (const fault of ['unhandledRejection', 'uncaughtException']) process.on(fault, note);
+  for (const event of ['unhandledRejection', 'uncaughtException']) process.on(event, onUncaught);
 });
 afterAll(async () => {
   Logger.overrideLogger({ log: silent, warn: silent, error: silent });
   await db.drop();
-  for (const fault of ['unhandledRejection', 'uncaughtException']) process.off(fault, note);
+  for (const event of ['unhandledRejection', 'uncaughtException']) process.off(event, onUncaught);
 });
 
 it('runs every job of both lanes once, and keeps every commit', async () => {
   const ran: string[] = [];
-  const targetOf = (lane: 'fast' | 'long', ends: 'well' | 'badly'): JobTargetOptions => ({
-    name: `${lane}:${ends}`,
+  const targetOf = (lane: 'fast' | 'long', behavior: 'succeeds' | 'fails'): JobTargetOptions => ({
+    name: `${lane}:${behavior}`,
     lane,
     delivery_mode: 'at_most_once',
     max_attempts: 1,
-    on_end: () => Promise.reject(new Error('no obituary')),
+    on_end: () => Promise.reject(new Error('on_end failed')),
     handler: async (job) => {
       ran.push(`${job.target} ${JSON.stringify(job.payload)}`);
-      if (ends === 'badly') throw new Error('no');
+      if (behavior === 'fails') throw new Error('no');
     },
   });
-  const targets = (['fast', 'long'] as const).flatMap((lane) => [targetOf(lane, 'well'), targetOf(lane, 'badly')]);
+  const targets = (['fast', 'long'] as const).flatMap((lane) => [targetOf(lane, 'succeeds'), targetOf(lane, 'fails')]);
   const pod = await db.pod({ workers: 'on' }, targets, await realClock());
   pod.module.get(JobsEvents).on(() => Promise.reject(new Error('a listener that fails, too')));
-  Logger.overrideLogger({ log: full, warn: full, error: full });
+  Logger.overrideLogger({ log: throwDiskFull, warn: throwDiskFull, error: throwDiskFull });
 
   for (const payload of [1, 2]) {
     await inTransaction(pod.connection, async (tx) => {
       tx.afterCommit(() => Promise.reject(new Error('a hook that fails, too')));
       for (const { name } of targets) await pod.sideEffect.enqueue(name, payload);
     });
-    // The second time shows that the loops are still there.
+    // The second iteration proves that the background loops survived the first.
     await waitFor('all have ended', async () => (await pod.jobs.countDocuments({ status: { $ne: 'DEAD' } })) === 0);
   }
   expect(ran.sort()).toEqual(targets.flatMap(({ name }) => [`${name} 1`, `${name} 2`]).sort());
@@ -60,8 +60,8 @@ it('runs every job of both lanes once, and keeps every commit', async () => {
   expect(uncaught).toEqual([]);
 });
 
-it('answers an admin whose request failed', () => {
-  Logger.overrideLogger({ log: full, warn: full, error: full });
+it('still sends the error response for a failed admin request', () => {
+  Logger.overrideLogger({ log: throwDiskFull, warn: throwDiskFull, error: throwDiskFull });
   const replies: unknown[] = [];
   const httpAdapter = { isHeadersSent: () => false, reply: (...reply: unknown[]) => replies.push(reply[2]) };
   const filter = new AdminErrorFilter({ httpAdapter } as never);

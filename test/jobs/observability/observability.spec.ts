@@ -1,4 +1,4 @@
-/** What operators see: metrics, traces, logs and health of a real application, scraped and asked over HTTP. */
+/** End-to-end tests for the metrics, traces, logs and health endpoint of an application. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Module, type DynamicModule, type INestApplication, type LoggerService, type Type } from '@nestjs/common';
 import { MongooseModule } from '@nestjs/mongoose';
@@ -48,14 +48,14 @@ let logged: string[];
 
 const SPECS = Object.values(METRICS);
 
-interface HostOptions {
+interface AppOptions {
   jobs?: JobsModuleOptions;
   targets?: JobTargetOptions[];
   extra?: (DynamicModule | Type)[];
   metrics?: DynamicModule;
 }
 
-async function boot({ jobs = {}, targets = [], extra = [], metrics = MetricsModule.forRoot() }: HostOptions = {}) {
+async function boot({ jobs = {}, targets = [], extra = [], metrics = MetricsModule.forRoot() }: AppOptions = {}) {
   @Module({
     imports: [
       MongooseModule.forRoot(db.uri, { dbName: db.name, monitorCommands: true }),
@@ -65,11 +65,11 @@ async function boot({ jobs = {}, targets = [], extra = [], metrics = MetricsModu
       ...extra,
     ],
   })
-  class Host {}
+  class AppModule {}
   logged = [];
   const write = (...parts: unknown[]): void => void logged.push(parts.map(String).join(' '));
   const capture: LoggerService = { log: write, warn: write, error: write, fatal: write };
-  const module: TestingModule = await Test.createTestingModule({ imports: [Host] })
+  const module: TestingModule = await Test.createTestingModule({ imports: [AppModule] })
     .overrideProvider(CLOCK)
     .useValue(clock)
     .setLogger(capture)
@@ -82,8 +82,8 @@ async function boot({ jobs = {}, targets = [], extra = [], metrics = MetricsModu
 }
 
 const scrape = async (): Promise<string> => {
-  const answer = await request(app!.getHttpServer()).get('/metrics').expect(200);
-  return answer.text;
+  const response = await request(app!.getHttpServer()).get('/metrics').expect(200);
+  return response.text;
 };
 const emit = (event: JobsEvent): void => app!.get(JobsEvents).emit(event);
 const fast = (name: string, handler: (job: Job, run: JobContext) => Promise<unknown>): JobTargetOptions => ({
@@ -108,8 +108,8 @@ afterEach(async () => {
 });
 afterAll(() => db.drop());
 
-describe('the metrics page', () => {
-  it('counts enqueues, starts and ends by outcome, durations, pauses and DEAD', async () => {
+describe('GET /metrics', () => {
+  it('reports enqueues, runs by outcome, durations, pauses and dead jobs', async () => {
     await boot({
       targets: [
         fast('t:ok', () => Promise.resolve()),
@@ -146,7 +146,7 @@ describe('the metrics page', () => {
     expect(await scrape()).toContain('sidelane_target_probes_total{target="t:away"} 1');
   });
 
-  it('shows what alerts count before it has happened: the first time is an increase, too', async () => {
+  it('starts the counters that alerts use at 0', async () => {
     const nightly = { name: 'schedule:nightly', lane: 'long', handler: () => Promise.resolve() } as const;
     await boot({ targets: [fast('t:ok', () => Promise.resolve()), nightly] });
     const text = await scrape();
@@ -163,12 +163,12 @@ describe('the metrics page', () => {
     }
   });
 
-  it('a run that an admin cancelled ends as every run does', async () => {
+  it('counts a run that an admin cancelled', async () => {
     let started = (): void => undefined;
     const running = new Promise<void>((resolve) => (started = resolve));
     const handler = (_: Job, { signal }: JobContext) =>
       new Promise((_resolve, reject) => {
-        signal.addEventListener('abort', () => reject(new Error('called off')));
+        signal.addEventListener('abort', () => reject(new Error('aborted')));
         started();
       });
     await boot({ targets: [{ name: 'l:slow', lane: 'long', handler }] });
@@ -184,7 +184,7 @@ describe('the metrics page', () => {
     expect(text).toContain('sidelane_jobs_cancelled_total{target="l:slow"} 1');
   });
 
-  it('tells what waits: rows per state and the age of the oldest due row per target', async () => {
+  it('reports jobs per state and the age of the oldest due job per target', async () => {
     await boot({ targets: [fast('t:no', fail(new JobRejected('no'))), fast('t:idle', () => Promise.resolve())] });
     await pod.sideEffect.enqueue('t:no', 1);
     await runAll();
@@ -199,26 +199,26 @@ describe('the metrics page', () => {
     expect(text).toContain('sidelane_oldest_due_age_seconds{target="t:idle"} 0');
   });
 
-  it('tells for how long a target has been paused, and by whom, until it is open again', async () => {
+  it('reports how long a target has been paused and by whom, until it is resumed', async () => {
     await boot({ targets: ['t:away', 't:shut'].map((name) => fast(name, fail(new TargetUnreachable('away')))) });
     const paused = async (): Promise<string[]> =>
       [...(await scrape()).matchAll(/^sidelane_target_paused_seconds\{(.*)$/gm)].map(([, shown]) => shown!).sort();
-    const wish = (): AdminWish => ({ target: 't:shut', actor: 'mara', reason: 'until six', now: clock.now() });
+    const pauseRequest = (): AdminWish => ({ target: 't:shut', actor: 'mara', reason: 'until six', now: clock.now() });
     const collections = app!.get<HostCollections>(HOST_COLLECTIONS);
     await pod.sideEffect.enqueue('t:away', 1);
     await runAll();
     clock.advance(40_000);
-    await collections.inTransaction(({ session }) => pauseByAdmin(session, collections, wish()));
+    await collections.inTransaction(({ session }) => pauseByAdmin(session, collections, pauseRequest()));
     await pod.pause.refresh();
-    await runAll(); // the probe: still away
+    await runAll(); // The probe finds the target still unavailable.
     clock.advance(20_000);
     expect(await paused()).toEqual(['target="t:away",by="engine"} 60', 'target="t:shut",by="admin"} 20']);
-    await collections.inTransaction(({ session }) => resumeByAdmin(session, collections, wish()));
+    await collections.inTransaction(({ session }) => resumeByAdmin(session, collections, pauseRequest()));
     await pod.pause.refresh();
     expect(await paused()).toEqual(['target="t:away",by="engine"} 60']);
   });
 
-  it('follows the events that only happen in trouble', async () => {
+  it('counts failure, recovery and admin events', async () => {
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
     const row = { id: '1', target: 't:ok', code: 'c', dedupe_key: 'd', attempts: 1 };
     const error = new Error('e');
@@ -290,7 +290,7 @@ describe('the metrics page', () => {
     }
   });
 
-  it('stays bounded with 1,000 distinct targets and codes, known or not', async () => {
+  it('bounds label cardinality with 1,000 registered and 1,000 unregistered targets', async () => {
     const many = Array.from({ length: 1_000 }, (_, at) => fast(`known:${at}`, () => Promise.resolve()));
     await boot({ targets: many });
     for (let at = 0; at < 1_000; at++) {
@@ -305,31 +305,31 @@ describe('the metrics page', () => {
     }
     const text = await scrape();
     const labels = new Set([...text.matchAll(/target="([^"]*)"/g)].map(([, name]) => name));
-    expect(labels.size).toBeLessThanOrEqual(202); // 200 names, `other`, `unknown`
+    expect(labels.size).toBeLessThanOrEqual(202); // 200 target names, plus `other` and `unknown`.
     expect(text).toContain('target="unknown"');
     expect(text).toContain('target="other"');
     expect(text).not.toMatch(/strange|code\d|dedupe|made up|reason |loop\d/);
   });
 
-  it('twenty scrapers at once, and again within seconds, read the database once', async () => {
+  it('shares one cached database read between concurrent and repeated scrapes', async () => {
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
     await pod.sideEffect.enqueue('t:ok', 1);
     await pod.leases.heartbeat();
-    const storm = () => Promise.all(Array.from({ length: 20 }, scrape));
-    const commands = await pod.commandsOf(storm);
+    const scrapeConcurrently = () => Promise.all(Array.from({ length: 20 }, scrape));
+    const commands = await pod.commandsOf(scrapeConcurrently);
     expect(commands.length).toBeLessThanOrEqual(5);
     clock.advance(10_000);
-    expect(await pod.commandsOf(storm)).toEqual([]);
+    expect(await pod.commandsOf(scrapeConcurrently)).toEqual([]);
     clock.advance(10_000);
-    expect((await pod.commandsOf(storm)).length).toBeGreaterThan(0);
+    expect((await pod.commandsOf(scrapeConcurrently)).length).toBeGreaterThan(0);
   });
 
-  it('no scrape, no command', async () => {
+  it('does not query the database until it is scraped', async () => {
     await boot();
     expect(await pod.commandsOf(() => new Promise((resolve) => setImmediate(resolve)))).toEqual([]);
   });
 
-  it('is served while the database fails and while it does not answer, with the age of the last numbers', async () => {
+  it('serves cached values and their age while the database fails or hangs', async () => {
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
     await scrape();
     const { jobs } = pod.collections;
@@ -340,8 +340,8 @@ describe('the metrics page', () => {
     const text = await scrape();
     expect(text).toContain('sidelane_backlog_read_age_seconds 60');
     expect(text).toContain('sidelane_backlog{state="DEAD"} 0');
-    let asked = 0;
-    jobs.aggregate = (() => stubCursor(() => new Promise(() => void asked++))) as never;
+    let reads = 0;
+    jobs.aggregate = (() => stubCursor(() => new Promise(() => void reads++))) as never;
     clock.advance(60_000);
     const hanging = scrape();
     await clock.armed(2_000);
@@ -352,10 +352,10 @@ describe('the metrics page', () => {
     await clock.armed(2_000);
     clock.advance(2_000);
     expect(await next).toContain('sidelane_backlog_read_age_seconds 184');
-    expect(asked).toBe(1); // reads that hang do not pile up
+    expect(reads).toBe(1); // No new read starts while one is hanging.
   });
 
-  it('writes into the registry of a host that has one, which serves it itself', async () => {
+  it('is not served if the application passes its own registry, which gets the metrics', async () => {
     const registry = new Registry();
     await boot({ metrics: MetricsModule.forRoot({ registry }) });
     await request(app!.getHttpServer()).get('/metrics').expect(404);
@@ -363,19 +363,19 @@ describe('the metrics page', () => {
   });
 });
 
-describe('what docs/ names', () => {
+describe('the monitoring files in docs/', () => {
   const read = (path: string): string => readFileSync(new URL(`../../../docs/${path}`, import.meta.url), 'utf8');
   const base = (name: string): string => name.replace(/_(bucket|sum|count)$/, '');
   const known = new Set(SPECS.map(({ name }) => name));
-  const named = (text: string): string[] => [...text.matchAll(/\bsidelane_[a-z_]+/g)].map(([name]) => name);
+  const metricNamesIn = (text: string): string[] => [...text.matchAll(/\bsidelane_[a-z_]+/g)].map(([name]) => name);
 
-  it.each(['grafana/sidelane.json', 'alerts.yml'])('%s asks only for metrics that exist', (path) => {
-    const names = named(read(path));
+  it.each(['grafana/sidelane.json', 'alerts.yml'])('%s uses only metrics that exist', (path) => {
+    const names = metricNamesIn(read(path));
     expect(names.length).toBeGreaterThan(5);
     expect(names.filter((name) => !known.has(name) && !known.has(base(name)))).toEqual([]);
   });
 
-  it('the alert of DEAD rows lasts as long as they do', () => {
+  it('the dead jobs alert fires for as long as dead jobs exist', () => {
     const [, rule] = /alert: SidelaneDeadJobs\n([^]*?)\n\n/.exec(read('alerts.yml'))!;
     expect(rule).toMatch(/expr:[^]*\bmax\(sidelane_backlog\{state="DEAD"\}\) > 0\n/);
   });
@@ -401,7 +401,7 @@ describe('what docs/ names', () => {
 });
 
 describe('health over HTTP', () => {
-  it('GET /health answers up, then degraded, and 200 both times', async () => {
+  it('GET /health returns 200 for both up and degraded', async () => {
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
     await pod.leases.heartbeat();
     const up = await request(app!.getHttpServer()).get('/health').expect(200);
@@ -416,7 +416,7 @@ describe('health over HTTP', () => {
     expect(logged.filter((line) => line.includes('unknown_target'))).toHaveLength(1);
   });
 
-  it('Terminus takes the indicator, and reports the whole as degraded, not as failed', async () => {
+  it('the Terminus indicator makes the overall status degraded, not failed', async () => {
     await boot({
       extra: [TerminusModule.forRoot({ logger: false })],
       targets: [fast('t:ok', () => Promise.resolve())],
@@ -424,13 +424,16 @@ describe('health over HTTP', () => {
     await pod.leases.heartbeat();
     const terminus = await app!.resolve(HealthCheckService);
     const indicator = app!.get(JobsHealthIndicator);
-    const ask = () => terminus.check([() => indicator.check(), () => indicator.check('engine')]);
-    expect(await ask()).toMatchObject({ status: 'ok', info: { jobs: { status: 'up' }, engine: { status: 'up' } } });
+    const checkHealth = () => terminus.check([() => indicator.check(), () => indicator.check('engine')]);
+    expect(await checkHealth()).toMatchObject({
+      status: 'ok',
+      info: { jobs: { status: 'up' }, engine: { status: 'up' } },
+    });
     await degrade();
-    expect(await ask()).toMatchObject({ status: 'degraded', details: { jobs: { status: 'degraded' } } });
+    expect(await checkHealth()).toMatchObject({ status: 'degraded', details: { jobs: { status: 'degraded' } } });
   });
 
-  it('an enabled schedule that no live pod declares degrades it', async () => {
+  it('is degraded by an enabled schedule that no live pod declares', async () => {
     await boot({ extra: [SchedulesModule.forRoot({})] });
     const now = clock.now();
     await pod.connection
@@ -440,7 +443,7 @@ describe('health over HTTP', () => {
     expect(app!.get(EngineHealth).check().details.problems.unknown_target?.detail).toContain('schedule:nightly');
   });
 
-  /** Rows of a target that no pod knows, seen twice. */
+  /** Stores a job for an unregistered target and runs health checks until the problem is confirmed. */
   async function degrade(): Promise<void> {
     await degradeBy(async () => {
       await pod.sideEffect.enqueue('t:ok', 1);
@@ -481,7 +484,7 @@ describe('traces', () => {
       return span.spanContext();
     });
 
-  it('one trace leads from the request through the row and its run to the headers of the Kafka record', async () => {
+  it('propagates one trace from the request through the job to the Kafka record headers', async () => {
     const sent: Record<string, string>[] = [];
     let active: string | undefined;
     await boot({
@@ -516,7 +519,7 @@ describe('traces', () => {
     expect(spans('run t:next')[0]!.spanContext().traceId).toBe(traceId);
   });
 
-  it('a run that a commit woke up is no part of whatever else the request did', async () => {
+  it('uses the enqueue span as the parent of a run, not the span of the request that woke the worker', async () => {
     const parents: (string | undefined)[] = [];
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
     await pod.sideEffect.enqueue('t:ok', 1);
@@ -525,7 +528,7 @@ describe('traces', () => {
     expect(parents).toEqual([spans('enqueue t:ok')[0]!.spanContext().spanId]);
   });
 
-  it('a batch is one span with a link to each row’s trace; each record continues its own', async () => {
+  it('creates one span per batch with a link to each job, and each record keeps its own trace', async () => {
     const headers: Record<string, string>[] = [];
     await boot({
       jobs: { partitions: 1 },
@@ -550,7 +553,7 @@ describe('traces', () => {
     expect(new Set(headers.map(({ traceparent }) => traceparent!.split('-')[1]))).toEqual(new Set(traceIds));
   });
 
-  it('a failed run says so without the payload; what is sent again keeps the trace', async () => {
+  it('records a failed run with a truncated error, and keeps the trace for the retry', async () => {
     await boot({ targets: [fast('t:no', fail(new Error(`no ${'x'.repeat(300)} secret`)))] });
     const { traceId } = await inRequest(() => pod.sideEffect.enqueue('t:no', 1));
     await runAll();
@@ -562,7 +565,7 @@ describe('traces', () => {
     expect(runs[0]!.status.message).not.toContain('secret');
   });
 
-  it('the request context’s traceparent is the parent where no span is active', async () => {
+  it('uses the traceparent of the request context if no span is active', async () => {
     const { requestContext } = await import('../../../src/index.js');
     const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
@@ -571,7 +574,7 @@ describe('traces', () => {
     expect(await pod.jobs.findOne({})).toMatchObject({ trace_id: 'mine' });
   });
 
-  it('an SDK that throws touches no run', async () => {
+  it('runs the job even if the tracing SDK throws', async () => {
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
     trace.disable();
     trace.setGlobalTracerProvider({
@@ -590,8 +593,8 @@ describe('traces', () => {
   });
 });
 
-describe('without any SDK', () => {
-  it('a traceparent of the request goes through the row to the record as it came', async () => {
+describe('without a tracing SDK', () => {
+  it('passes the traceparent of the request to the Kafka record unchanged', async () => {
     const { requestContext } = await import('../../../src/index.js');
     const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
     const sent: (string | undefined)[] = [];
@@ -605,17 +608,18 @@ describe('without any SDK', () => {
     expect(sent).toHaveLength(2);
     expect(sent).toContain(traceparent);
     expect(sent.filter((other) => other !== traceparent)).toEqual([
-      expect.stringMatching(/^00-[\da-f]{32}-[\da-f]{16}-01$/), // a request without one gets its own
+      expect.stringMatching(/^00-[\da-f]{32}-[\da-f]{16}-01$/), // Generated for the request without a traceparent.
     ]);
   });
 });
 
-describe('what must not be seen', () => {
-  it('no log line, metric or health answer holds a payload, a key, a header or a password', async () => {
+describe('log and metric contents', () => {
+  it('logs, metrics and health responses contain no payload, key, header or password', async () => {
     const url = 'mongodb://root:MARKpass@db/x redis://:MARKpass@cache kafka://u:MARKpass@broker';
-    const seen = (job: Job): string => `${'.'.repeat(200)} ${JSON.stringify(job)}`; // what handlers put into errors
+    // Simulates a handler that appends the whole job to a long error message.
+    const dumpJob = (job: Job): string => `${'.'.repeat(200)} ${JSON.stringify(job)}`;
     const failing = (name: string, make: (text: string) => unknown): JobTargetOptions =>
-      fast(name, (job) => Promise.reject(make(`${url} ${seen(job)}`) as Error));
+      fast(name, (job) => Promise.reject(make(`${url} ${dumpJob(job)}`) as Error));
     await boot({
       jobs: { redis: { url: 'redis://:MARKpass@127.0.0.1:1' } },
       extra: [LossyModule],
@@ -627,9 +631,9 @@ describe('what must not be seen', () => {
         failing('t:lost', (text) => new TargetOutcomeUnknown(text)),
         {
           ...failing('t:dead', (text) => new JobRejected(text)),
-          on_end: (job) => Promise.reject(new Error(url + seen(job))),
+          on_end: (job) => Promise.reject(new Error(url + dumpJob(job))),
         },
-        { name: 'l:no', lane: 'long', handler: (job) => Promise.reject(new Error(url + seen(job))) },
+        { name: 'l:no', lane: 'long', handler: (job) => Promise.reject(new Error(url + dumpJob(job))) },
         { name: 'x:lossy', lane: 'fast', lossy: true, handler: () => Promise.resolve() },
       ],
     });
@@ -640,10 +644,10 @@ describe('what must not be seen', () => {
     const refused = { card: 'MARKpayload', big: 1n };
     await expect(pod.sideEffect.enqueue('t:ok', refused, secret)).rejects.toThrow('payload');
     await runAll();
-    const away = mongoose.createConnection('mongodb://root:MARKpass@127.0.0.1:1/?serverSelectionTimeoutMS=50');
-    const gone = await away.asPromise().catch((error: unknown) => error);
-    await away.destroy();
-    emit({ type: 'loop_failed', loop: 'heartbeat', error: gone });
+    const unreachable = mongoose.createConnection('mongodb://root:MARKpass@127.0.0.1:1/?serverSelectionTimeoutMS=50');
+    const connectionError = await unreachable.asPromise().catch((error: unknown) => error);
+    await unreachable.destroy();
+    emit({ type: 'loop_failed', loop: 'heartbeat', error: connectionError });
     emit({ type: 'loop_failed', loop: 'heartbeat', error: new Error(url) });
     pod.collections.jobs.aggregate = () => {
       throw new Error(url);
@@ -652,7 +656,7 @@ describe('what must not be seen', () => {
     const health = await request(app!.getHttpServer()).get('/health');
     const all = [...logged, await scrape(), health.text].join('\n');
     expect(all).not.toContain('MARK');
-    // The test would prove nothing if nothing had been said.
+    // Check that the failures were logged. Empty output would also pass the check above.
     expect(all).toContain('order:t:no');
     expect(all).toContain('***@');
     for (const msg of [
@@ -667,7 +671,7 @@ describe('what must not be seen', () => {
     }
   });
 
-  it('every run is one line of JSON with the fields of the contract', async () => {
+  it('logs each run as one JSON line with the documented fields', async () => {
     await boot({ targets: [fast('t:ok', () => Promise.resolve())] });
     await pod.sideEffect.enqueue('t:ok', 1, { code: 'done', dedupe_key: 'order:1' });
     await runAll();
