@@ -1,7 +1,8 @@
 /**
- * A Redis whose memory is full refuses every command that may need more of it, and to take a job is one of them: the
- * queue that fills it would never drain. But it lets a script go on that has begun to write. So where Bull is refused a
- * job, a script takes it; once it is done, Bull's own scripts remove it and take the next.
+ * Keeps the lossy queue draining when Redis is out of memory. Redis then rejects every command that may allocate,
+ * including the one that Bull uses to fetch a job. It does let a Lua script continue after its first write, so the
+ * fallback script deletes a nonexistent key and then fetches the job. Bull's own scripts remove the finished job and
+ * fetch the next one.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Job, Queue } from 'bull';
@@ -9,35 +10,38 @@ import { errorText } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JobsEvents } from '../jobs.events.js';
 
-const TAKE = `redis.call('DEL', KEYS[3]) return redis.call('RPOPLPUSH', KEYS[1], KEYS[2])`;
+const FETCH_JOB_SCRIPT = `redis.call('DEL', KEYS[3]) return redis.call('RPOPLPUSH', KEYS[1], KEYS[2])`;
 
-/** Redis has room again when it has refused nothing for so long. */
+/** Redis counts as recovered after this long without an out-of-memory error. */
 export const QUIET_MS = 60_000;
 
-/** Bull has it, but its types do not. */
+/** `moveToActive` exists in Bull but is missing from its type declarations. */
 type BullQueue = Queue<unknown> & { moveToActive(id: string): Promise<Job<unknown> | undefined> };
 
 export const isFull = (error: unknown): boolean => /^OOM\b|\bOOM command/.test(errorText(error));
 
 @Injectable()
 export class FullRedis {
-  /** When Redis last said that it is full, in monotonic time; undefined while it has room. */
-  private fullAt: number | undefined;
+  /** Monotonic time of the last out-of-memory error. Undefined while Redis has free memory. */
+  private lastOomAt: number | undefined;
 
   constructor(
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** What an answer said. At the brink each job that is done makes room for one: that is still full. */
-  seen(full: boolean): void {
-    if (!full && this.fullAt === undefined) return;
+  /**
+   * Records whether a command failed for lack of memory. One success does not mean recovery: at the memory limit, each
+   * finished job frees room for just one more.
+   */
+  seen(outOfMemory: boolean): void {
+    if (!outOfMemory && this.lastOomAt === undefined) return;
     const now = this.clock.monotonic();
-    if (full) {
-      if (this.fullAt === undefined) this.events.emit({ type: 'redis_full', state: 'began' });
-      this.fullAt = now;
-    } else if (now - this.fullAt! >= QUIET_MS) {
-      this.fullAt = undefined;
+    if (outOfMemory) {
+      if (this.lastOomAt === undefined) this.events.emit({ type: 'redis_full', state: 'began' });
+      this.lastOomAt = now;
+    } else if (now - this.lastOomAt! >= QUIET_MS) {
+      this.lastOomAt = undefined;
       this.events.emit({ type: 'redis_full', state: 'ended' });
     }
   }
@@ -53,8 +57,8 @@ export class FullRedis {
         if (!isFull(error)) throw error;
         this.seen(true);
         const keys = ['wait', 'active', 'no such key'].map((name) => queue.toKey(name));
-        const id: unknown = await queue.client.eval(TAKE, keys.length, ...keys);
-        if (typeof id !== 'string') throw error; // nothing waits: Bull asks again in a few seconds
+        const id: unknown = await queue.client.eval(FETCH_JOB_SCRIPT, keys.length, ...keys);
+        if (typeof id !== 'string') throw error; // The queue is empty. Bull polls again in a few seconds.
         return (queue as BullQueue).moveToActive(id);
       }
     };

@@ -1,4 +1,4 @@
-/** For hosts with lossy targets: jobs that may be lost, handed to Redis after the commit. */
+/** Sets up the Bull queue for lossy (best-effort) jobs. */
 import { BullModule, type BullModuleOptions } from '@nestjs/bull';
 import { Inject, Module } from '@nestjs/common';
 import { FullRedis } from './full_redis.js';
@@ -9,7 +9,7 @@ import { LOSSY_QUEUE } from './lossy_job.js';
 import { LossyProcessor } from './lossy.processor.js';
 import { LossyQueue } from './lossy.queue.js';
 
-/** Sets every option that a host's `BullModule.forRoot()` may set: Nest would otherwise mix the host's values in. */
+/** Sets every option explicitly, because Nest would merge in the values of the application's `BullModule.forRoot()`. */
 function bullOptions(connections: LossyConnections): BullModuleOptions {
   const options = {
     createClient: connections.open.bind(connections),
@@ -18,7 +18,7 @@ function bullOptions(connections: LossyConnections): BullModuleOptions {
     limiter: undefined,
     metrics: undefined,
     defaultJobOptions: {},
-    // One try: a job whose pod died is not started again, but dropped.
+    // Lossy jobs get one attempt: if the pod crashes, the job is dropped.
     settings: { maxStalledCount: 0 },
     // Bull's version check would open a connection even when no target is lossy.
     skipVersionCheck: true,
@@ -29,6 +29,10 @@ function bullOptions(connections: LossyConnections): BullModuleOptions {
 @Module({ providers: [LossyConnections], exports: [LossyConnections] })
 class LossyConnectionsModule {}
 
+/**
+ * Enables lossy (best-effort) targets. Their jobs are sent to Redis after the commit, get one attempt and may be lost.
+ * Import it next to `JobsModule`. Requires the packages `@nestjs/bull`, `bull` and `ioredis`.
+ */
 @Module({
   imports: [
     LossyConnectionsModule,

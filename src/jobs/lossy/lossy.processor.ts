@@ -1,6 +1,6 @@
 /**
- * Runs lossy jobs, with one try each: a job that fails is dropped and counted. Takes jobs only between `start()` and
- * `stop()`. Waits for Redis in the background, so that a boot need not.
+ * Runs lossy (best-effort) jobs between `start()` and `stop()`. Each job gets one attempt; a failed job is dropped and
+ * counted. Connects to Redis in the background, so startup does not wait for it.
  */
 import { InjectQueue } from '@nestjs/bull';
 import { Inject, Injectable } from '@nestjs/common';
@@ -37,39 +37,39 @@ export class LossyProcessor {
     @Inject(JobRunner) private readonly runner: JobRunner,
     @Inject(LossyConnections) private readonly connections: LossyConnections,
     @Inject(LossyDrops) private readonly drops: LossyDrops,
-    @Inject(FullRedis) private readonly fullRedis: FullRedis,
+    @Inject(FullRedis) private readonly oomHandler: FullRedis,
   ) {}
 
-  /** Takes jobs as soon as Redis is there. Opens no connection when no target is lossy. */
+  /** Starts processing once Redis is connected. Opens no connection if no target is lossy. */
   start(): void {
-    if (this.targets.hasLossy()) this.connections.whenUp(() => this.take());
+    if (this.targets.hasLossy()) this.connections.whenUp(() => this.startProcessing());
   }
 
-  /** Takes no more jobs. Waits up to `graceMs` for running ones, then tells them to give up. True when all ended. */
+  /** Stops fetching jobs, waits up to `graceMs` for running ones, then aborts them. Returns true if all have ended. */
   async stop(graceMs: number): Promise<boolean> {
     this.stopping = true;
     if (!this.started) return true;
-    // Not awaited: `close` ends Bull's loops at once, but then waits for a Redis that may be away.
+    // Not awaited: `close` stops Bull's loops immediately, but then waits for Redis, which may be unavailable.
     void this.queue.close(true).catch(() => undefined);
     this.connections.stopTaking();
     if (await settlesWithin(this.clock, graceMs, Promise.all(this.running.keys()))) return true;
-    for (const abort of this.running.values()) abort.abort(new RunCalledOff('shutdown', 'the pod stops'));
+    for (const abort of this.running.values()) abort.abort(new RunCalledOff('shutdown', 'the pod is shutting down'));
     return settlesWithin(this.clock, GIVE_UP_MS, Promise.all(this.running.keys()));
   }
 
-  private take(): void {
+  private startProcessing(): void {
     if (this.stopping) return;
     this.started = true;
     // Keeps Bull from naming its connection: Bull does not await that command, so an error would be unhandled.
     this.queue.setWorkerName = () => Promise.resolve();
-    // Bull finds jobs whose lock ran out because their pod died. `job` is null when it was removed meanwhile.
+    // Bull reports a job as stalled if its lock expired after a pod crash. `job` is null if it is already removed.
     this.queue.on('failed', (job: BullJob<unknown> | null, error: Error) => {
       if (error.message.startsWith('job stalled')) this.drops.add(targetOf(job?.data) ?? 'unknown', 'stalled');
     });
-    this.fullRedis.drain(this.queue);
-    const ended = this.queue.process(this.config.lossy.concurrency, (job) => this.track(job)) as unknown;
-    Promise.resolve(ended).catch((error: unknown) => {
-      // Only the text: the error itself may carry the Redis command, with the payload.
+    this.oomHandler.drain(this.queue);
+    const processing = this.queue.process(this.config.lossy.concurrency, (job) => this.track(job)) as unknown;
+    Promise.resolve(processing).catch((error: unknown) => {
+      // Emit only the message. The error object may contain the Redis command, including the payload.
       if (!this.stopping) this.events.emit({ type: 'loop_failed', loop: 'lossy', error: new Error(errorText(error)) });
     });
   }
@@ -85,32 +85,32 @@ export class LossyProcessor {
   /** Rejects when the job failed, so that Bull counts a failure; the job is removed either way. */
   private async process(job: BullJob<unknown>, abort: LazyAbort): Promise<void> {
     if (Number.isNaN(job.timestamp)) {
-      job.opts.removeOnFail = true; // its own options are gone, too
+      job.opts.removeOnFail = true; // Redis evicted the job's data, including its options.
       return this.drop('unknown', 'evicted');
     }
     const name = targetOf(job.data);
     const target = name === undefined ? undefined : this.targets.get(name);
     if (!target?.lossy) return this.drop(name ?? 'unknown', name === undefined ? 'malformed' : 'unknown_target');
-    const row = toRow(target, String(job.id), new Date(job.timestamp), job.data);
-    if (!row) return this.drop(target.name, 'malformed');
-    const begun = this.clock.monotonic();
-    const result = await this.runner.runLong(withoutCompletion(target), row, {
+    const doc = toRow(target, String(job.id), new Date(job.timestamp), job.data);
+    if (!doc) return this.drop(target.name, 'malformed');
+    const startedAt = this.clock.monotonic();
+    const result = await this.runner.runLong(withoutCompletion(target), doc, {
       abort,
       progress: () => undefined,
     });
-    const ms = this.clock.monotonic() - begun;
+    const ms = this.clock.monotonic() - startedAt;
     this.events.emit({
       type: 'run_ended',
-      row: rowRef(row, 0),
+      row: rowRef(doc, 0),
       result: result.kind === 'success' ? 'success' : 'dropped',
       ms,
       ...('error' in result && { error: result.error }),
     });
-    if (result.kind !== 'success') this.fail(row, result);
+    if (result.kind !== 'success') this.fail(doc, result);
   }
 
-  private fail(row: JobDoc, result: RunResult): never {
-    this.drops.add(row.target, 'failed');
+  private fail(doc: JobDoc, result: RunResult): never {
+    this.drops.add(doc.target, 'failed');
     throw new Error(errorText('error' in result ? result.error : result.kind));
   }
 
@@ -120,9 +120,14 @@ export class LossyProcessor {
   }
 }
 
-/** A lossy job has no row that `ctx.complete` could end. */
+/** Makes `ctx.complete` reject, because a lossy job has no MongoDB document to complete. */
 function withoutCompletion(target: RegisteredTarget): RegisteredTarget {
   const complete = (): Promise<never> =>
-    Promise.reject(new SidelaneError('not_supported', 'ctx.complete ends a row: a lossy job has none'));
+    Promise.reject(
+      new SidelaneError(
+        'not_supported',
+        'ctx.complete is not supported for lossy jobs because they are not stored in MongoDB; return from the handler instead',
+      ),
+    );
   return { ...target, handler: (job, context) => target.handler!(job, { ...context, complete }) };
 }

@@ -1,9 +1,9 @@
 /**
- * Hands lossy jobs to Redis, or drops and counts them. Never fails its caller, never keeps a job for later, and makes a
- * commit wait for `lossy.handover_timeout_ms` at most, for all its jobs together.
+ * Sends lossy (best-effort) jobs to Redis, or drops and counts them. Never throws and never buffers a job for later. A
+ * commit waits at most `lossy.handover_timeout_ms` for all of its jobs together.
  *
- * A job that Redis has not answered by then counts as dropped (`timeout`), although it may have arrived. Until Redis
- * answers again, further jobs are dropped at once, so that not every commit has to wait.
+ * A job that Redis has not acknowledged by then counts as dropped (`timeout`), although it may have arrived. Until
+ * Redis responds again, new jobs are dropped immediately, so that later commits do not wait.
  */
 import { InjectQueue } from '@nestjs/bull';
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
@@ -20,17 +20,17 @@ import { LOSSY_QUEUE, type LossyJob } from './lossy_job.js';
 import { LossyConnections } from './lossy_connections.js';
 import { LossyDrops } from './lossy_drops.js';
 
-/** Most bytes of jobs on their way to Redis: a limit on their number alone would not bound the memory. */
+/** Caps the total size of unacknowledged jobs. A limit on their number alone would not bound memory use. */
 const MAX_BYTES_IN_FLIGHT = 32 * 1024 * 1024;
 
 @Injectable()
 export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown {
   private inFlight = 0;
   private bytesInFlight = 0;
-  /** Redis did not answer a job in time, and has said nothing since. */
-  private silent = false;
+  /** True if a send timed out and Redis has not responded since. */
+  private isUnresponsive = false;
   private stopped = false;
-  private watching = false;
+  private hasReadyListener = false;
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -39,44 +39,45 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(LossyConnections) private readonly connections: LossyConnections,
     @Inject(LossyDrops) private readonly drops: LossyDrops,
-    @Inject(FullRedis) private readonly fullRedis: FullRedis,
+    @Inject(FullRedis) private readonly oomHandler: FullRedis,
   ) {
-    queue.on('error', () => undefined); // reported by the connection's state and by each job's result
+    // Errors are already reported through the connection state and each job's result.
+    queue.on('error', () => undefined);
   }
 
   /** Connects early, so that the first job need not wait. Opens no connection when no target is lossy. */
   onApplicationBootstrap(): void {
-    if (this.targets.hasLossy()) this.link();
+    if (this.targets.hasLossy()) this.connect();
   }
 
-  /** Resolves when every job is taken or dropped, at the deadline at the latest. Never rejects. */
+  /** Resolves when every job is queued or dropped, within `lossy.handover_timeout_ms`. Never rejects. */
   async handOver(jobs: readonly LossyJob[]): Promise<void> {
     const admitted = jobs.filter((job) => this.admit(job));
     if (admitted.length === 0) return;
-    const undecided = new Set(admitted);
-    const sends = admitted.map((job) => this.send(job, undecided));
-    const answered = await this.inTime(Promise.all(sends));
-    if (answered) return;
-    this.silent = true;
-    for (const job of undecided) this.drops.add(job.data.target, 'timeout');
-    undecided.clear();
+    const pending = new Set(admitted);
+    const sends = admitted.map((job) => this.send(job, pending));
+    const settled = await this.settlesInTime(Promise.all(sends));
+    if (settled) return;
+    this.isUnresponsive = true;
+    for (const job of pending) this.drops.add(job.data.target, 'timeout');
+    pending.clear();
   }
 
-  /** Not in an earlier phase: requests may enqueue until the HTTP server has closed. */
+  /** Closes in the last shutdown phase, because requests may enqueue jobs until the HTTP server has closed. */
   async onApplicationShutdown(): Promise<void> {
     this.stopped = true;
-    await this.connections.close((answer) => this.inTime(answer));
+    await this.connections.close((reply) => this.settlesInTime(reply));
   }
 
-  private link(): RedisLink {
+  private connect(): RedisLink {
     const { main } = this.connections;
-    if (!this.watching) main.client.on('ready', () => void (this.silent = false));
-    this.watching = true;
+    if (!this.hasReadyListener) main.client.on('ready', () => void (this.isUnresponsive = false));
+    this.hasReadyListener = true;
     return main;
   }
 
   private admit(job: LossyJob): boolean {
-    const reason = this.refusal(job);
+    const reason = this.findDropReason(job);
     if (reason) {
       this.drops.add(job.data.target, reason);
       return false;
@@ -86,43 +87,43 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
     return true;
   }
 
-  private refusal(job: LossyJob): LossyDropReason | undefined {
+  private findDropReason(job: LossyJob): LossyDropReason | undefined {
     if (this.stopped) return 'stopped';
-    const main = this.link();
-    if (main.state === 'down') return reasonOf(main.lastError);
-    if (this.silent) return 'timeout';
+    const main = this.connect();
+    if (main.state === 'down') return toDropReason(main.lastError);
+    if (this.isUnresponsive) return 'timeout';
     if (this.inFlight >= this.config.lossy.max_in_flight) return 'busy';
     return this.bytesInFlight > 0 && this.bytesInFlight + job.bytes > MAX_BYTES_IN_FLIGHT ? 'busy' : undefined;
   }
 
-  /** The job counts as in flight until Redis has answered or the connection broke, even if its caller has gone on. */
-  private async send(job: LossyJob, undecided: Set<LossyJob>): Promise<void> {
+  /** The job counts as in flight until Redis responds or the connection breaks, even after the caller has timed out. */
+  private async send(job: LossyJob, pending: Set<LossyJob>): Promise<void> {
     try {
-      const main = this.link();
+      const main = this.connect();
       await main.tried;
-      if (!undecided.has(job)) return; // already counted as dropped, so it must not be sent
+      if (!pending.has(job)) return; // The job already counts as dropped, so it must not be sent.
       if (!main.up) throw main.lastError;
       await this.queue.add(job.data, { attempts: 1, removeOnComplete: true, removeOnFail: true, jobId: job.id });
-      this.silent = false;
-      this.fullRedis.seen(false);
-      undecided.delete(job);
+      this.isUnresponsive = false;
+      this.oomHandler.seen(false);
+      pending.delete(job);
     } catch (error) {
-      const reason = reasonOf(error);
-      if (reason !== 'unreachable') this.silent = false; // Redis has answered
-      if (reason === 'full') this.fullRedis.seen(true);
-      if (undecided.delete(job)) this.drops.add(job.data.target, reason);
+      const reason = toDropReason(error);
+      if (reason !== 'unreachable') this.isUnresponsive = false; // An error reply shows that Redis responds.
+      if (reason === 'full') this.oomHandler.seen(true);
+      if (pending.delete(job)) this.drops.add(job.data.target, reason);
     } finally {
       this.inFlight--;
       this.bytesInFlight -= job.bytes;
     }
   }
 
-  private inTime(work: Promise<unknown>): Promise<boolean> {
+  private settlesInTime(work: Promise<unknown>): Promise<boolean> {
     return settlesWithin(this.clock, this.config.lossy.handover_timeout_ms, work);
   }
 }
 
-function reasonOf(error: unknown): LossyDropReason {
+function toDropReason(error: unknown): LossyDropReason {
   if (isFull(error)) return 'full';
   if (/NOAUTH|WRONGPASS|NOPERM|invalid password/i.test(errorText(error))) return 'login';
   return (error as { name?: unknown } | undefined)?.name === 'ReplyError' ? 'refused' : 'unreachable';

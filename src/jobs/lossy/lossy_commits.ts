@@ -1,6 +1,6 @@
 /**
- * Collects the lossy jobs of one transaction and hands them over in one go after its commit, so that a commit waits for
- * Redis once, however often it enqueued. Jobs of an attempt that did not commit are never handed over (invariant 1).
+ * Buffers the lossy (best-effort) jobs of a transaction and sends them together after the commit, so that each commit
+ * waits for Redis only once. Jobs of an aborted transaction attempt are never sent.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { ClientSession } from 'mongoose';
@@ -20,10 +20,10 @@ export class LossyCommits {
   constructor(@Inject(LossyLane) private readonly lane: LossyLane) {}
 
   add(tx: Tx | ForeignTx, jobs: readonly LossyJob[]): void {
-    const known = this.commits.get(tx.session);
-    // The session may have collected jobs for an attempt that was aborted. These must never be handed over, so they are
-    // left behind with that attempt's hook.
-    if (known && hookIsPending(tx, known.hook)) known.jobs.push(...jobs);
+    const existing = this.commits.get(tx.session);
+    // The session's buffer may belong to an aborted attempt, whose jobs must never be sent. In that case its commit
+    // hook is no longer pending, so start a new buffer.
+    if (existing && hookIsPending(tx, existing.hook)) existing.jobs.push(...jobs);
     else this.begin(tx, [...jobs]);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Opens Bull's connections when Bull first asks for them, and closes them itself: Bull would wait for a Redis that may
- * be away, and connect once more on its way out.
+ * Opens Bull's Redis connections on demand and closes them at shutdown. Bull's own shutdown would wait for an
+ * unavailable Redis and reconnect once more.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { Redis } from 'ioredis';
@@ -10,8 +10,8 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 
 export type BullConnection = 'client' | 'subscriber' | 'bclient';
 
-/** Redis answers Bull's blocking connection at least every 5 s: after this much silence the connection is dead. */
-const BLOCKED_SILENCE_MS = 30_000;
+/** Redis replies on Bull's blocking connection at least every 5 s, so after this long without data it is dead. */
+const BLOCKING_SOCKET_TIMEOUT_MS = 30_000;
 
 const NO_EVICTION = 'noeviction';
 
@@ -28,25 +28,26 @@ export class LossyConnections {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** The connection through which jobs are handed over; opened by the first call. */
+  /** The connection used to add jobs. Opened on first use. */
   get main(): RedisLink {
     this.link ??= new RedisLink(
       this.config.redis.url,
       (state, error) => {
         this.events.emit({ type: 'redis_state', use: 'lossy', state, error });
         if (state === 'up') for (const callback of this.waiting.splice(0)) callback();
-        if (state === 'up') void this.checkPolicy();
+        if (state === 'up') void this.checkEvictionPolicy();
       },
       { connectionName: 'sidelane-lossy' },
     );
     return this.link;
   }
 
-  /** Once per pod. A Redis that evicts keys removes waiting jobs, and nobody counts them. */
-  private async checkPolicy(): Promise<void> {
+  /** Warns once per pod if Redis may evict keys, because waiting jobs could then be lost without being counted. */
+  private async checkEvictionPolicy(): Promise<void> {
     if (this.checked) return;
     this.checked = true;
-    const memory = await this.main.client.info('memory').catch(() => ''); // a login may not be allowed to ask
+    // The Redis user may lack permission for INFO.
+    const memory = await this.main.client.info('memory').catch(() => '');
     const policy = /^maxmemory_policy:(\S+)/m.exec(memory)?.[1] ?? NO_EVICTION;
     if (policy === NO_EVICTION || /^maxmemory:0\s/m.test(memory)) return;
     this.events.emit({
@@ -58,7 +59,7 @@ export class LossyConnections {
     });
   }
 
-  /** Calls back once Redis is there, now or later. */
+  /** Calls `callback` once Redis is connected, or immediately if it already is. */
   whenUp(callback: () => void): void {
     if (this.main.up) callback();
     else this.waiting.push(callback);
@@ -67,13 +68,13 @@ export class LossyConnections {
   /** Bull calls this for each of its connections. */
   open(type: BullConnection): Redis {
     if (type === 'client') return this.main.client;
-    // Bull insists on endless retries and no ready check for the other two. Still no job is sent late: none is handed
-    // over through them.
+    // Bull requires unlimited retries and no ready check on these two connections. The retries cannot send a dropped
+    // job late, because jobs are added only through the main connection.
     const client = new Redis(this.config.redis.url, {
       ...SAFE_REDIS,
       enableReadyCheck: false,
       maxRetriesPerRequest: null,
-      ...(type === 'bclient' && { socketTimeout: BLOCKED_SILENCE_MS }),
+      ...(type === 'bclient' && { socketTimeout: BLOCKING_SOCKET_TIMEOUT_MS }),
     });
     forgetSilenceAtClose(client);
     client.on('error', () => undefined); // the main connection reports errors
@@ -83,7 +84,7 @@ export class LossyConnections {
     return client;
   }
 
-  /** Cuts the blocking connection, so that no further job is taken; the others go on. */
+  /** Closes the blocking connection, so that no more jobs are fetched. The other connections stay open. */
   stopTaking(): void {
     this.waiting.length = 0;
     const blocking = this.others.get('bclient');
@@ -91,11 +92,13 @@ export class LossyConnections {
     blocking?.disconnect();
   }
 
-  /** Closes every connection, after `answeredWithin` has waited for answers to what was sent through the main one. */
-  async close(answeredWithin: (answer: Promise<unknown>) => Promise<unknown>): Promise<void> {
+  /**
+   * Waits for pending replies on the main connection, as long as `waitWithTimeout` allows, then closes all connections.
+   */
+  async close(waitWithTimeout: (reply: Promise<unknown>) => Promise<unknown>): Promise<void> {
     this.closed = true;
     this.waiting.length = 0;
-    if (this.link?.up) await answeredWithin(this.link.client.ping().catch(() => undefined));
+    if (this.link?.up) await waitWithTimeout(this.link.client.ping().catch(() => undefined));
     this.link?.close();
     for (const client of this.others.values()) client.disconnect();
     this.others.clear();

@@ -1,4 +1,4 @@
-/** Turns a row into the entry that goes to Redis, and an entry into the row that its run needs. Pure. */
+/** Converts between job documents and the Redis entries of lossy (best-effort) jobs. */
 import mongoose from 'mongoose';
 import { JobStatus, type JsonValue } from '../jobs.types.js';
 import type { JobDoc } from '../store/jobs.schema.js';
@@ -21,18 +21,20 @@ export interface LossyData {
 }
 
 export interface LossyJob {
-  /** Hex; the id of the job in Redis, and the one that its handler sees. */
+  /** An ObjectId in hex. Used as the job id both in Redis and in the handler. */
   id: string;
   data: LossyData;
   bytes: number;
 }
 
-/** `given`: the caller's own options; in `row` the engine has filled in the others. */
-export function toLossyJob(row: JobDoc, given: { version?: number; dedupe_key?: string }): LossyJob {
-  const { target, code, key, payload, trace_id, actor, headers, traceparent } = row;
+/**
+ * Stores `version` and `dedupe_key` only if the caller passed them in `options`. `doc` also has the engine's defaults.
+ */
+export function toLossyJob(doc: JobDoc, options: { version?: number; dedupe_key?: string }): LossyJob {
+  const { target, code, key, payload, trace_id, actor, headers, traceparent } = doc;
   return {
-    id: row._id.toHexString(),
-    bytes: row.bytes,
+    id: doc._id.toHexString(),
+    bytes: doc.bytes,
     data: {
       target,
       code,
@@ -41,20 +43,20 @@ export function toLossyJob(row: JobDoc, given: { version?: number; dedupe_key?: 
       ...(trace_id !== undefined && { trace_id }),
       ...(actor !== undefined && { actor }),
       ...(headers !== undefined && { headers }),
-      ...(given.version !== undefined && { version: given.version }),
-      ...(given.dedupe_key !== undefined && { dedupe_key: given.dedupe_key }),
+      ...(options.version !== undefined && { version: options.version }),
+      ...(options.dedupe_key !== undefined && { dedupe_key: options.dedupe_key }),
       ...(traceparent !== undefined && { traceparent }),
     },
   };
 }
 
-/** The target that an entry names, even if the rest of the entry is broken. */
+/** Returns the target name of a Redis entry, even if the rest of the entry is malformed. */
 export function targetOf(data: unknown): string | undefined {
   const target = (data as { target?: unknown } | null | undefined)?.target;
   return typeof target === 'string' ? target : undefined;
 }
 
-/** Undefined when the entry is none of ours. */
+/** Returns undefined if the Redis entry is not a valid Sidelane job. */
 export function toRow(target: RegisteredTarget, id: string, at: Date, raw: unknown): JobDoc | undefined {
   if (!/^[0-9a-f]{24}$/.test(id) || !isLossyData(raw)) return undefined;
   const dedupe_key = raw.dedupe_key ?? id;
@@ -82,11 +84,11 @@ export function toRow(target: RegisteredTarget, id: string, at: Date, raw: unkno
 function isLossyData(raw: unknown): raw is LossyData {
   if (typeof raw !== 'object' || raw === null) return false;
   const data = raw as Record<string, unknown>;
-  const texts = ['key', 'trace_id', 'dedupe_key', 'traceparent'] as const;
+  const stringFields = ['key', 'trace_id', 'dedupe_key', 'traceparent'] as const;
   return (
     typeof data['target'] === 'string' &&
     typeof data['code'] === 'string' &&
-    texts.every((name) => data[name] === undefined || typeof data[name] === 'string') &&
+    stringFields.every((name) => data[name] === undefined || typeof data[name] === 'string') &&
     (data['version'] === undefined || Number.isSafeInteger(data['version'])) &&
     ['actor', 'headers'].every((name) => data[name] === undefined || (typeof data[name] === 'object' && data[name]))
   );

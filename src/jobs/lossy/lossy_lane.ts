@@ -1,48 +1,48 @@
 /**
- * The engine's side of `LossyModule`, which alone knows Bull: hosts without lossy targets need neither. A lossy target
- * without that module ends the boot.
+ * Connects the engine to the optional `LossyModule`, so that applications without lossy (best-effort) targets do not
+ * need Bull. Startup fails if a target is lossy and the module is not imported.
  */
 import { Inject, Injectable, type OnApplicationBootstrap } from '@nestjs/common';
 import { BootError } from '../../common/errors.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { LossyJob } from './lossy_job.js';
 
-interface LossyWay {
+interface LossyBackend {
   readonly queue: { handOver(jobs: readonly LossyJob[]): Promise<void> };
   readonly processor: { start(): void; stop(graceMs: number): Promise<boolean> };
 }
 
 @Injectable()
 export class LossyLane implements OnApplicationBootstrap {
-  private way: LossyWay | undefined;
+  private backend: LossyBackend | undefined;
 
   constructor(@Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry) {}
 
-  /** `LossyModule` says that it is there, before any target is registered. */
-  open(way: LossyWay): void {
-    this.way = way;
+  /** Called by `LossyModule` before any target is registered. */
+  open(backend: LossyBackend): void {
+    this.backend = backend;
   }
 
   onApplicationBootstrap(): void {
     const lossy = this.targets.all().find((target) => target.lossy);
-    if (lossy && !this.way) throw moduleMissing(lossy.name);
+    if (lossy && !this.backend) throw moduleMissing(lossy.name);
   }
 
   handOver(jobs: readonly LossyJob[]): Promise<void> {
-    if (!this.way) throw moduleMissing(jobs[0]!.data.target);
-    return this.way.queue.handOver(jobs);
+    if (!this.backend) throw moduleMissing(jobs[0]!.data.target);
+    return this.backend.queue.handOver(jobs);
   }
 
   start(): void {
-    this.way?.processor.start();
+    this.backend?.processor.start();
   }
 
   async stop(graceMs: number): Promise<void> {
-    await this.way?.processor.stop(graceMs);
+    await this.backend?.processor.stop(graceMs);
   }
 }
 
 function moduleMissing(target: string): BootError {
-  const message = `target ${target} is lossy: import LossyModule from 'sidelane/lossy' beside JobsModule, and npm install @nestjs/bull bull ioredis`;
+  const message = `target ${target} is lossy: import LossyModule from 'sidelane/lossy' in addition to JobsModule, and npm install @nestjs/bull bull ioredis`;
   return new BootError('module_missing', message, 'LossyModule');
 }

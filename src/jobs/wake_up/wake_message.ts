@@ -1,8 +1,9 @@
 /**
- * The hint that a pod sends to the others after a commit: which cells may have work, or "all" when there are more than
- * `MAX_CELLS`. Pure. Any other text decodes to `undefined`.
+ * Encodes and decodes the wake-up hint that a pod publishes after a commit. The hint lists the cells (one target in one
+ * partition) that may have new jobs, or "all" if there are more than `MAX_CELLS`. An invalid message decodes to
+ * `undefined`.
  *
- * `{"from":"<pod>","cells":[["fast","orders:announce",3,17],["long","reports:build"]]}`, or `"cells":"all"`.
+ * Format: `{"from":"<pod>","cells":[["fast","orders:announce",3,17],["long","reports:build",0]]}`, or `"cells":"all"`.
  */
 import type { HintedCell } from '../jobs.events.js';
 import { JobLane } from '../jobs.types.js';
@@ -39,8 +40,8 @@ export function decodeWake(text: string): WakeMessage | undefined {
   const { from, cells } = (typeof raw === 'object' && raw !== null ? raw : {}) as Record<string, unknown>;
   if (typeof from !== 'string') return undefined;
   if (cells === 'all') return { from, cells };
-  const read = Array.isArray(cells) && cells.every(isGroup) ? cells.flatMap(cellsOf) : undefined;
-  return read && read.length <= MAX_CELLS ? { from, cells: read } : undefined;
+  const decoded = Array.isArray(cells) && cells.every(isGroup) ? cells.flatMap(cellsOf) : undefined;
+  return decoded && decoded.length <= MAX_CELLS ? { from, cells: decoded } : undefined;
 }
 
 type Group = [lane: JobLane, target: string, ...partitions: number[]];
@@ -48,15 +49,15 @@ type Group = [lane: JobLane, target: string, ...partitions: number[]];
 function isGroup(raw: unknown): raw is Group {
   if (!Array.isArray(raw)) return false;
   const [lane, target, ...partitions] = raw as unknown[];
-  const known = lane === JobLane.fast || lane === JobLane.long;
-  return known && typeof target === 'string' && partitions.every((each) => Number.isSafeInteger(each));
+  const isValidLane = lane === JobLane.fast || lane === JobLane.long;
+  return isValidLane && typeof target === 'string' && partitions.every((each) => Number.isSafeInteger(each));
 }
 
 function cellsOf([lane, target, ...partitions]: Group): HintedCell[] {
   return partitions.map((partition) => ({ lane, target, partition }));
 }
 
-/** Collects the cells of the next message, each once; "all" when there are too many to name. */
+/** Collects the distinct target and partition pairs for the next message. Switches to "all" above `MAX_CELLS`. */
 export class PendingCells {
   private cells = new Map<string, HintedCell>();
   private overflow = false;

@@ -1,7 +1,9 @@
 /**
- * Sends hints: a commit wakes the lanes of this pod at once, and those of other pods through Redis pub/sub, where Redis
- * is configured. A lost hint costs the wait for a poll and nothing else (invariant 12). So nothing here makes a commit
- * wait or fail, and nothing is kept for a Redis that is away. Hints of other pods are not passed on.
+ * Sends wake-up hints, which name the cells (one target in one partition) that have new jobs. A commit wakes this pod's
+ * lanes directly, and other pods through Redis pub/sub if Redis is configured. Received hints are not forwarded.
+ *
+ * A lost hint only delays jobs until the next poll. Hints therefore never block or fail a commit, and are not buffered
+ * while Redis is unavailable.
  */
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { RedisLink } from '../../common/redis/redis_link.js';
@@ -15,9 +17,9 @@ import { decodeWake, encodeWake, PendingCells, wakeChannel } from './wake_messag
 
 @Injectable()
 export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
-  /** Tells a lane which of its cells may have due rows, on whichever pod these were enqueued. */
+  /** Notifies each lane of the targets and partitions that may have due jobs, whichever pod enqueued them. */
   readonly hinted: Readonly<Record<JobLane, Signal<readonly HintedCell[] | 'all'>>>;
-  /** Sent when this pod handles an admin's cancel of a RUNNING row. Other pods read the request from the database. */
+  /** Fires when an admin cancels a RUNNING job through this pod. Other pods read the request from the database. */
   readonly cancelRequested: Signal<string>;
   private readonly channel: string;
   private readonly pending = new PendingCells();
@@ -37,26 +39,26 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
     this.cancelRequested = new Signal(onError);
   }
 
-  /** Connects also on pods that only enqueue: they wake others. Not in `manual` mode, where nothing runs by itself. */
+  /** Enqueue-only pods connect too, so that they can wake the workers. `manual` mode has no background work to wake. */
   onApplicationBootstrap(): void {
     const { hints, workers, redis } = this.config;
     if (hints === 'off' || workers === 'manual' || !redis.url) return;
     this.publisher = new RedisLink(
       redis.url,
-      // Reported for this connection only: the other one goes to the same Redis, and would report the same.
+      // Only the publisher reports its state. The subscriber uses the same Redis and would duplicate the events.
       (state, error) => this.events.emit({ type: 'redis_state', use: 'wake_up', state, error }),
       { connectionName: 'sidelane-wake' },
     );
   }
 
-  /** Receives hints of other pods from now on. Only for a pod whose lanes run. */
+  /** Subscribes to hints from other pods. Call it only on a pod that runs jobs. */
   listen(): void {
     if (!this.publisher) return;
     const link = new RedisLink(this.config.redis.url, () => undefined, { connectionName: 'sidelane-listen' });
     this.subscriber = link;
-    link.client.on('message', (_channel, text) => this.heard(text));
-    // Subscribes on every new connection. If that fails, the connection has broken, and the next one subscribes. Unless Redis
-    // has answered: it lets its user send and not listen.
+    link.client.on('message', (_channel, text) => this.onMessage(text));
+    // Subscribe after every reconnect. A connection error needs no handling, because the next connection subscribes
+    // again. Report an error reply: it means that the Redis user may publish but not subscribe.
     link.client.on('ready', () => {
       link.client.subscribe(this.channel).catch((error: Error) => {
         if (error.name === 'ReplyError') this.events.emit({ type: 'loop_failed', loop: 'wake_up', error });
@@ -64,7 +66,7 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
     });
   }
 
-  /** Receives no more hints: the pod stops. */
+  /** Stops receiving hints. Called during shutdown. */
   deafen(): void {
     this.subscriber?.close();
   }
@@ -75,18 +77,18 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
     this.publisher = undefined;
   }
 
-  /** Rows were committed, or may run again: wakes their lanes, which would otherwise find them with the next poll. */
-  committed(rows: readonly HintedCell[]): void {
+  /** Wakes the lanes for jobs that were just committed or became runnable again, so they need not wait for a poll. */
+  committed(jobs: readonly HintedCell[]): void {
     if (this.config.hints === 'off') return;
-    const cells = rows.map(cellOf);
-    this.hint(cells);
+    const cells = jobs.map(cellOf);
+    this.notifyLanes(cells);
     if (!this.publisher?.up) return;
     this.pending.add(cells);
-    // Sent after the commit's other hooks, so that the cells they announce are in the same message.
+    // Publish after the other commit hooks have run, so that all hints of a commit go into one message.
     if (!this.publishing) setImmediate(() => void this.publish());
   }
 
-  /** Sends one message at a time. Cells of later commits collect in `pending`, which is bounded. */
+  /** Publishes one message at a time. Hints from commits in the meantime accumulate in `pending`, which is bounded. */
   private async publish(): Promise<void> {
     if (this.publishing) return;
     this.publishing = true;
@@ -96,24 +98,24 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
         await this.publisher.client.publish(this.channel, text);
       }
     } catch {
-      // Redis went away or refuses: the other pods find the rows with their next poll.
+      // Redis is unavailable or rejected the message. The other pods find the jobs with their next poll.
     } finally {
       this.publishing = false;
       this.pending.take();
     }
   }
 
-  private heard(text: string): void {
+  private onMessage(text: string): void {
     const message = decodeWake(text);
     if (!message) this.events.emit({ type: 'hint_ignored' });
-    else if (message.from !== this.pod.id) this.hint(message.cells === 'all' ? 'all' : [...message.cells]);
+    else if (message.from !== this.pod.id) this.notifyLanes(message.cells === 'all' ? 'all' : [...message.cells]);
   }
 
-  private hint(cells: HintedCell[] | 'all'): void {
+  private notifyLanes(cells: HintedCell[] | 'all'): void {
     this.events.emit({ type: 'hinted', cells });
     for (const lane of Object.values(JobLane)) {
-      const own = cells === 'all' ? cells : cells.filter((cell) => cell.lane === lane);
-      if (own.length > 0) this.hinted[lane].send(own);
+      const laneCells = cells === 'all' ? cells : cells.filter((cell) => cell.lane === lane);
+      if (laneCells.length > 0) this.hinted[lane].send(laneCells);
     }
   }
 }

@@ -42,7 +42,7 @@ describe('lossy targets', () => {
   });
 
   const pod = async (options: JobsModuleOptions = {}, targets = [target(), durable]): Promise<TestPod> =>
-    // Time to hand over even on a machine that is busy elsewhere: what is too slow is dropped, and that is tested apart.
+    // A long timeout prevents drops on a busy machine. lossy_faults.spec.ts covers timeouts.
     db.pod(
       { redis: { url: server.url }, ...options, lossy: { handover_timeout_ms: 10_000, ...options.lossy } },
       targets,
@@ -57,7 +57,7 @@ describe('lossy targets', () => {
   const keysLeft = async (): Promise<string[]> =>
     (await redis.keys('bull:side_effect_lossy:*')).filter((key) => /:[0-9a-f]{24}$/.test(key));
 
-  it('a committed transaction hands its lossy job over, as the contract names it, and writes no row', async () => {
+  it('sends the job to Redis in the documented format after the commit, and stores nothing in MongoDB', async () => {
     const a = await pod();
     const result = await inTransaction(a.connection, () =>
       requestContext.run({ trace_id: 't1', actor: { user: 'u' } }, () =>
@@ -78,7 +78,7 @@ describe('lossy targets', () => {
     expect(await a.jobs.countDocuments()).toBe(0);
   });
 
-  it('an aborted transaction hands nothing over, nor does the attempt that a conflict made the driver repeat', async () => {
+  it('sends no jobs from an aborted transaction or from an attempt that hit a conflict', async () => {
     const a = await pod();
     const aborted = inTransaction(a.connection, async () => {
       await a.sideEffect.enqueue(T, 1);
@@ -99,7 +99,7 @@ describe('lossy targets', () => {
     expect(await waiting()).toBe(2);
   });
 
-  it("Mongoose's own transactions count, too: an aborted attempt of a session leaves nothing for its next one", async () => {
+  it('does not carry jobs from an aborted Mongoose transaction into the next one on the session', async () => {
     const a = await pod();
     const session = await a.connection.startSession();
     session.startTransaction();
@@ -114,7 +114,7 @@ describe('lossy targets', () => {
     expect(await data()).toMatchObject({ payload: 'kept' });
   });
 
-  it('outside of a transaction it is handed over at once, beside rows that must not be lost', async () => {
+  it('sends the job immediately outside a transaction, also in a batch with durable jobs', async () => {
     const a = await pod();
     const results = await a.sideEffect.enqueueMany([
       { target: T, payload: 1, dedupe_key: 'd' },
@@ -127,11 +127,11 @@ describe('lossy targets', () => {
       { inserted: false, lossy: true },
     ]);
     expect(await waiting()).toBe(1);
-    expect((await a.jobs.find({}).toArray()).map((row) => row.payload)).toEqual([2]);
+    expect((await a.jobs.find({}).toArray()).map((job) => job.payload)).toEqual([2]);
   });
 
   it.each([{ run_at: new Date(0) }, { delay_ms: 1 }, { priority: 3 as const }])(
-    'a wish that a lossy target cannot fulfil (%j) is refused before anything is written',
+    'rejects the unsupported enqueue option %j before writing anything',
     async (options) => {
       const a = await pod();
       await expect(a.sideEffect.enqueue(T, 1, options)).rejects.toMatchObject({
@@ -142,7 +142,7 @@ describe('lossy targets', () => {
     },
   );
 
-  it('runs once on a pod with workers, in the context of who enqueued it, and is removed from Redis', async () => {
+  it('runs the job once with the request context of the caller, then removes it from Redis', async () => {
     const seen: { job: Job; context: JobContext; actor: unknown }[] = [];
     const a = await pod({ workers: 'on' }, [
       target(async (job, context) => void seen.push({ job, context, actor: requestContext.current()?.actor })),
@@ -163,7 +163,7 @@ describe('lossy targets', () => {
     expect(a.eventsOf('lossy_dropped')).toEqual([]);
   });
 
-  it('a failure drops it: one run, counted, nothing left in Redis', async () => {
+  it('drops and counts a failed job after one run, and leaves nothing in Redis', async () => {
     let runs = 0;
     const a = await pod({ workers: 'on' }, [
       target(async () => {
@@ -185,7 +185,7 @@ describe('lossy targets', () => {
     expect(await redis.zcard('bull:side_effect_lossy:failed')).toBe(0);
   });
 
-  it('a handler that does not come back within its time is dropped and gives its place back', async () => {
+  it('drops a job that times out and frees its concurrency slot', async () => {
     let aborted = false;
     const handler: JobTargetOptions['handler'] = (job, { signal }) => {
       signal.addEventListener('abort', () => void (aborted = true));
@@ -199,20 +199,17 @@ describe('lossy targets', () => {
     expect(aborted).toBe(true);
   });
 
-  it.each(['off', 'manual'] as const)(
-    'with workers %s it is handed over, and no processor takes it',
-    async (workers) => {
-      const a = await pod({ workers });
-      await a.sideEffect.enqueue(T, 1);
-      await expect(waitFor('it is taken', async () => (await waiting()) === 0, 500)).rejects.toThrow('not within');
-      const clients = String(await redis.client('LIST'));
-      expect(clients).not.toMatch(/cmd=brpoplpush/);
-      expect(clients.match(/name=sidelane-lossy/g)).toHaveLength(1);
-      expect(await waiting()).toBe(1);
-    },
-  );
+  it.each(['off', 'manual'] as const)('queues the job but does not run it with workers %s', async (workers) => {
+    const a = await pod({ workers });
+    await a.sideEffect.enqueue(T, 1);
+    await expect(waitFor('it is taken', async () => (await waiting()) === 0, 500)).rejects.toThrow('not within');
+    const clients = String(await redis.client('LIST'));
+    expect(clients).not.toMatch(/cmd=brpoplpush/);
+    expect(clients.match(/name=sidelane-lossy/g)).toHaveLength(1);
+    expect(await waiting()).toBe(1);
+  });
 
-  it('what a pod does not know, or cannot read, is dropped and counted', async () => {
+  it('drops and counts malformed jobs and jobs of unknown targets', async () => {
     const a = await pod({ workers: 'manual' }, [{ ...target(), name: 'other:thing' }]);
     await a.sideEffect.enqueue('other:thing', 1);
     await a.close();
@@ -236,19 +233,19 @@ describe('lossy targets', () => {
     );
   });
 
-  it('without a lossy target no connection is opened, whatever the environment says', async () => {
+  it('opens no connection if no target is lossy, even if Redis is configured', async () => {
     await pod({ workers: 'manual' }, [durable]);
     expect(String(await redis.client('LIST'))).not.toContain('sidelane-lossy');
   });
 
-  it('a lossy target without its module fails the boot, naming the module and what to install', async () => {
+  it('fails the startup without LossyModule and names the packages to install', async () => {
     await expect(db.pod({ redis: { url: server.url } }, [target()])).rejects.toMatchObject({
       code: 'module_missing',
-      message: `target ${T} is lossy: import LossyModule from 'sidelane/lossy' beside JobsModule, and npm install @nestjs/bull bull ioredis`,
+      message: `target ${T} is lossy: import LossyModule from 'sidelane/lossy' in addition to JobsModule, and npm install @nestjs/bull bull ioredis`,
     });
   });
 
-  it('a lossy target without a Redis fails the boot, saying what to set', async () => {
+  it('fails the startup without a Redis URL and names the option', async () => {
     await expect(db.pod({ redis: { url: '' } }, [target()])).rejects.toMatchObject({
       code: 'lossy_without_redis',
       field: 'jobs.redis.url',
@@ -261,28 +258,32 @@ describe('lossy targets', () => {
     { keep_dead_ms: 1000 },
     { exclusive: true, lane: 'long' as const },
     { on_end: async () => undefined },
-  ])('a promise that a lossy target cannot keep (%j) is refused', async (options) => {
+  ])('rejects the unsupported target option %j', async (options) => {
     await expect(pod({}, [{ ...target(), ...options }])).rejects.toMatchObject({ code: 'invalid_target' });
   });
 
-  it('a shutdown lets the running one end, takes no other, and still hands over what comes meanwhile', async () => {
+  it('finishes the running job during shutdown, starts no other, and still queues new jobs', async () => {
     let release = (): void => undefined;
     const gate = new Promise<void>((resolve) => void (release = resolve));
-    let begun = 0;
+    let started = 0;
     const handler = async (): Promise<void> => {
-      begun++;
+      started++;
       await gate;
     };
     const a = await pod({ workers: 'on', lossy: { concurrency: 2 } }, [target(handler)]);
     await a.sideEffect.enqueue(T, 1);
-    const takes = async (): Promise<boolean> => /cmd=brpoplpush/.test(String(await redis.client('LIST')));
-    await waitFor('it runs, and the other place waits for work', async () => begun === 1 && (await takes()));
+    const isFetching = async (): Promise<boolean> => /cmd=brpoplpush/.test(String(await redis.client('LIST')));
+    await waitFor(
+      'the job runs and the processor waits for another',
+      async () => started === 1 && (await isFetching()),
+    );
     let stopped = false;
     const stop = a.module
       .get(LossyProcessor)
       .stop(60_000)
       .finally(() => (stopped = true));
-    await waitFor('nothing is taken any more', async () => !(await takes()), 4_500); // Bull itself blocks for 5 s
+    // The timeout is below 5 s, after which Bull's blocking read would end by itself.
+    await waitFor('the processor stops fetching', async () => !(await isFetching()), 4_500);
     expect(stopped).toBe(false);
     const closed = a.close();
     await a.sideEffect.enqueue(T, 2);
@@ -290,7 +291,7 @@ describe('lossy targets', () => {
     expect(await stop).toBe(true);
     await closed;
     expect(a.eventsOf('run_ended').map((event) => event.result)).toEqual(['success']);
-    expect(begun).toBe(1);
+    expect(started).toBe(1);
     expect(await waiting()).toBe(1);
     await waitFor('every connection is closed', async () => !/bull|sidelane/.test(String(await redis.client('LIST'))));
     const before = a.eventsOf('lossy_dropped').length;
@@ -298,18 +299,18 @@ describe('lossy targets', () => {
     expect(a.eventsOf('lossy_dropped').slice(before)).toMatchObject([{ reason: 'stopped' }]);
   });
 
-  it('a handler that outlives the grace is told to give up, and the shutdown goes on', async () => {
-    let told: unknown;
-    let begun = false;
+  it('aborts a handler that exceeds the grace period and completes the shutdown', async () => {
+    let abortReason: unknown;
+    let started = false;
     const handler: JobTargetOptions['handler'] = (_job, { signal }) => {
-      begun = true;
-      signal.addEventListener('abort', () => void (told = signal.reason));
+      started = true;
+      signal.addEventListener('abort', () => void (abortReason = signal.reason));
       return new Promise(() => undefined);
     };
     const a = await pod({ workers: 'on', shutdown_grace_ms: 50 }, [target(handler)]);
     await a.sideEffect.enqueue(T, 1);
-    await waitFor('it runs', () => begun);
-    await a.close(); // that of a pod which waits for the handler never ends
-    expect(told).toMatchObject({ why: 'shutdown' });
+    await waitFor('it runs', () => started);
+    await a.close(); // Would hang if the pod waited for the handler.
+    expect(abortReason).toMatchObject({ why: 'shutdown' });
   });
 });

@@ -18,31 +18,34 @@ const T = 'metrics:seen';
 const LOSSY = { imports: [LossyModule] };
 const target: JobTargetOptions = { name: T, lane: 'fast', lossy: true, handler: async () => undefined };
 const durable: JobTargetOptions = { name: 'test:send', lane: 'fast', handler: async () => undefined };
-/** For a Redis that does not answer: a commit waits for it so long, and so does a shutdown. No other timer has this length. */
-const SHORT = { handover_timeout_ms: 210 };
+/**
+ * How long a commit or shutdown waits for an unresponsive Redis. No other timer has this duration, so the tests can
+ * count how often it fires.
+ */
+const SHORT_TIMEOUT = { handover_timeout_ms: 210 };
 
-describe('lossy targets while Redis fails', () => {
+describe('lossy targets during Redis failures', () => {
   const db = new TestDatabase();
   const servers: TestRedis[] = [];
   const unhandled: unknown[] = [];
-  const note = (error: unknown): void => void unhandled.push(error);
-  /** How often a pod waited for Redis until `handover_timeout_ms` had passed. */
-  let waits = 0;
+  const onUnhandled = (error: unknown): void => void unhandled.push(error);
+  /** How many times a pod hit `handover_timeout_ms` while waiting for Redis. */
+  let timeouts = 0;
 
   beforeAll(() => {
-    process.on('unhandledRejection', note);
-    process.on('uncaughtException', note);
+    process.on('unhandledRejection', onUnhandled);
+    process.on('uncaughtException', onUnhandled);
   });
   afterEach(async () => {
     await db.reset();
     for (const server of servers.splice(0)) await server.dispose();
-    // Rejections are told after the microtasks of their turn.
+    // Node reports unhandled rejections only after the microtask queue is empty.
     await new Promise((resolve) => setImmediate(resolve));
     expect(unhandled.splice(0)).toEqual([]);
   });
   afterAll(async () => {
-    process.off('unhandledRejection', note);
-    process.off('uncaughtException', note);
+    process.off('unhandledRejection', onUnhandled);
+    process.off('uncaughtException', onUnhandled);
     await db.drop();
   });
 
@@ -56,19 +59,19 @@ describe('lossy targets while Redis fails', () => {
     options: JobsModuleOptions = {},
     targets: JobTargetOptions[] = [target, durable],
   ): Promise<TestPod> => {
-    // Time to hand over even on a machine that is busy elsewhere.
+    // A long default timeout prevents drops on a busy machine.
     const lossy = { handover_timeout_ms: 10_000, ...options.lossy };
     const clock = await realClock();
     const after = clock.after.bind(clock);
     clock.after = (ms, callback) =>
       after(ms, () => {
-        if (ms === lossy.handover_timeout_ms) waits++;
+        if (ms === lossy.handover_timeout_ms) timeouts++;
         callback();
       });
     return db.pod({ redis: { url }, workers: 'on', ...options, lossy }, targets, clock, LOSSY);
   };
 
-  /** What became of the connection through which jobs are handed over. */
+  /** Returns the state changes of the Redis connection that sends lossy jobs. */
   const states = (a: TestPod): string[] =>
     a
       .eventsOf('redis_state')
@@ -83,8 +86,8 @@ describe('lossy targets while Redis fails', () => {
     };
   };
 
-  /** A business transaction with `calls` enqueues of a lossy and one of a durable target. */
-  const business = (a: TestPod, calls = 1): Promise<void> =>
+  /** Runs a transaction that inserts an order and enqueues `calls` lossy jobs and one durable job. */
+  const runTransaction = (a: TestPod, calls = 1): Promise<void> =>
     inTransaction(a.connection, async (tx) => {
       await a.connection.collection('orders').insertOne({ no: 1 }, { session: tx.session });
       for (let n = 0; n < calls; n++) await a.sideEffect.enqueue(T, n);
@@ -92,80 +95,80 @@ describe('lossy targets while Redis fails', () => {
     });
 
   /**
-   * How often `work` waited for Redis until the deadline. It must not wait without one either: that would end after 5 s,
-   * when the engine gives up a silent connection.
+   * Counts how often `work` hits the Redis timeout. The 4 s check catches a wait that has no timeout: such a wait would
+   * end only after 5 s, when the engine closes an unresponsive connection.
    */
-  async function waitsOf(work: () => Promise<unknown>): Promise<number> {
-    const before = waits;
-    const begun = performance.now();
+  async function countTimeouts(work: () => Promise<unknown>): Promise<number> {
+    const before = timeouts;
+    const startedAt = performance.now();
     await work();
-    expect(performance.now() - begun).toBeLessThan(4_000);
-    return waits - before;
+    expect(performance.now() - startedAt).toBeLessThan(4_000);
+    return timeouts - before;
   }
 
-  it('down from the start: commits do not wait, every job is counted, one sum a second is logged, the boot is not held', async () => {
+  it('blocks neither startup nor commits if Redis is down, counts every drop and logs one total per second', async () => {
     const server = await TestRedis.absent();
     servers.push(server);
-    const begun = performance.now();
-    const a = await pod(server.url, { lossy: SHORT });
-    expect(performance.now() - begun).toBeLessThan(60_000);
+    const startedAt = performance.now();
+    const a = await pod(server.url, { lossy: SHORT_TIMEOUT });
+    expect(performance.now() - startedAt).toBeLessThan(60_000);
     await waitFor('the first attempt ended', () => states(a).length > 0);
-    for (let n = 0; n < 20; n++) expect(await waitsOf(() => business(a, 5))).toBe(0);
+    for (let n = 0; n < 20; n++) expect(await countTimeouts(() => runTransaction(a, 5))).toBe(0);
     expect(drops(a)).toEqual({ count: 100, reasons: ['unreachable'] });
     expect(await a.connection.collection('orders').countDocuments({ no: 1 })).toBe(20);
-    const seconds = (performance.now() - begun) / 1000;
+    const seconds = (performance.now() - startedAt) / 1000;
     expect(a.eventsOf('lossy_drops_summed').length).toBeLessThanOrEqual(Math.ceil(seconds) + 1);
     expect(states(a)).toEqual(['down']);
   });
 
-  it('down, then up: jobs flow again, and none that was dropped turns up late', async () => {
+  it('recovers when Redis comes back and never sends a dropped job late', async () => {
     const server = await TestRedis.absent();
     servers.push(server);
     const ran: unknown[] = [];
     const a = await pod(server.url, {}, [{ ...target, handler: async (job) => void ran.push(job.payload) }]);
     await a.sideEffect.enqueue(T, 'dropped');
     await server.start();
-    await waitFor('Redis is seen', () => states(a).at(-1) === 'up');
+    await waitFor('Redis is up', () => states(a).at(-1) === 'up');
     await a.sideEffect.enqueue(T, 'kept');
     await waitFor('the job ran', () => ran.length > 0);
     expect(ran).toEqual(['kept']);
     await server.stop();
-    await waitFor('it is missed', () => states(a).at(-1) === 'down');
+    await waitFor('Redis is down', () => states(a).at(-1) === 'down');
     await a.sideEffect.enqueue(T, 'dropped');
     await server.start();
-    await waitFor('it is back', () => states(a).at(-1) === 'up');
+    await waitFor('Redis is up again', () => states(a).at(-1) === 'up');
     await a.sideEffect.enqueue(T, 'kept again');
     await waitFor('it ran', () => ran.length > 1);
     expect(ran).toEqual(['kept', 'kept again']);
     expect(drops(a)).toEqual({ count: 2, reasons: ['unreachable'] });
   });
 
-  it('frozen: the commit that meets it waits its deadline once, whatever it enqueued, the next ones not at all; then it recovers', async () => {
+  it('makes only the first commit wait for the timeout if Redis is frozen, then recovers', async () => {
     const server = await redis();
-    const a = await pod(server.url, { workers: 'manual', lossy: SHORT });
-    const taken = async (): Promise<boolean> => {
+    const a = await pod(server.url, { workers: 'manual', lossy: SHORT_TIMEOUT });
+    const isAccepted = async (): Promise<boolean> => {
       const before = drops(a).count;
       await a.sideEffect.enqueue(T, 'well');
       return drops(a).count === before;
     };
-    await waitFor('a job is taken', taken);
+    await waitFor('a job is taken', isAccepted);
     a.events.length = 0;
     server.freeze();
-    expect(await waitsOf(() => business(a, 10))).toBe(1);
-    for (let n = 0; n < 5; n++) expect(await waitsOf(() => business(a))).toBe(0);
-    const alone = async (): Promise<void> => {
+    expect(await countTimeouts(() => runTransaction(a, 10))).toBe(1);
+    for (let n = 0; n < 5; n++) expect(await countTimeouts(() => runTransaction(a))).toBe(0);
+    const enqueueWithoutTransaction = async (): Promise<void> => {
       for (let n = 0; n < 200; n++) await a.sideEffect.enqueue(T, n);
     };
-    expect(await waitsOf(alone)).toBe(0);
+    expect(await countTimeouts(enqueueWithoutTransaction)).toBe(0);
     expect(drops(a)).toEqual({ count: 215, reasons: ['timeout'] });
     server.resume();
-    await waitFor('a job is taken again', taken);
+    await waitFor('a job is taken again', isAccepted);
   });
 
-  it('frozen while the pod connects: what its commits gave up on is not sent when it wakes', async () => {
+  it('does not send timed-out jobs later if Redis was frozen while the pod connected', async () => {
     const server = await redis();
     server.freeze();
-    const a = await pod(server.url, { workers: 'manual', lossy: SHORT });
+    const a = await pod(server.url, { workers: 'manual', lossy: SHORT_TIMEOUT });
     await a.sideEffect.enqueueMany([
       { target: T, payload: 1 },
       { target: T, payload: 2 },
@@ -181,18 +184,18 @@ describe('lossy targets while Redis fails', () => {
     client.disconnect();
   });
 
-  it('a black hole: neither boot nor commit nor shutdown waits for it', async () => {
+  it('does not hang at startup, commit or shutdown if the server never responds', async () => {
     const hole = await BlackHole.open();
-    const a = await pod(hole.url, { lossy: SHORT });
-    expect(await waitsOf(() => business(a, 10))).toBe(1);
-    for (let n = 0; n < 5; n++) expect(await waitsOf(() => business(a))).toBe(0);
+    const a = await pod(hole.url, { lossy: SHORT_TIMEOUT });
+    expect(await countTimeouts(() => runTransaction(a, 10))).toBe(1);
+    for (let n = 0; n < 5; n++) expect(await countTimeouts(() => runTransaction(a))).toBe(0);
     expect(drops(a)).toEqual({ count: 15, reasons: ['timeout'] });
-    expect(await waitsOf(() => a.close())).toBe(0);
+    expect(await countTimeouts(() => a.close())).toBe(0);
     await waitFor('no socket is left', () => hole.connections === 0);
     await hole.close();
   });
 
-  it('an answer that is lost: the job counts as dropped, and what was taken runs once, also when the connection is back', async () => {
+  it('counts a job as dropped if the reply is lost, and does not resend it after reconnecting', async () => {
     const server = await redis();
     const proxy = await TcpProxy.open(server.port);
     const ran: unknown[] = [];
@@ -214,7 +217,7 @@ describe('lossy targets while Redis fails', () => {
     await proxy.close();
   });
 
-  it('the connection that waits for jobs is cut for its own silence alone', async () => {
+  it('does not apply the socket timeout of a closed blocking connection to the next one', async () => {
     const server = await redis();
     const a = await pod(server.url, { workers: 'manual' });
     const client = a.module.get(LossyConnections).open('bclient');
@@ -226,25 +229,25 @@ describe('lossy targets while Redis fails', () => {
     await server.start();
     await resent;
     server.freeze();
-    const begun = performance.now();
+    const startedAt = performance.now();
     const unanswered = client.ping();
     await new Promise((resolve) => client.once('close', resolve));
-    expect(performance.now() - begun).toBeGreaterThan(1_990);
+    expect(performance.now() - startedAt).toBeGreaterThan(1_990);
     server.resume();
     await unanswered;
   });
 
-  it('wrong password: dropped at once and said why; the password is nowhere in what is told', async () => {
+  it('drops jobs immediately if the password is wrong, and keeps the password out of events', async () => {
     const server = await redis('--requirepass', 'right');
-    const a = await pod(server.url.replace('//', '//:wrong-secret@'), { lossy: SHORT });
+    const a = await pod(server.url.replace('//', '//:wrong-secret@'), { lossy: SHORT_TIMEOUT });
     await waitFor('the login was refused', () => states(a).length > 0);
-    expect(await waitsOf(() => business(a, 3))).toBe(0);
+    expect(await countTimeouts(() => runTransaction(a, 3))).toBe(0);
     expect(drops(a)).toEqual({ count: 3, reasons: ['login'] });
-    const told = a.events.map((event) => JSON.stringify(event) + ('error' in event ? String(event.error) : ''));
-    expect(told.join()).not.toContain('wrong-secret');
+    const emitted = a.events.map((event) => JSON.stringify(event) + ('error' in event ? String(event.error) : ''));
+    expect(emitted.join()).not.toContain('wrong-secret');
   });
 
-  it('full: refused jobs are dropped and counted, the transaction is committed', async () => {
+  it('drops and counts jobs if Redis is out of memory, and still commits', async () => {
     const server = await redis('--maxmemory', '1mb');
     const client = new Redis(server.url);
     const filled = (n: number): Promise<boolean> =>
@@ -254,35 +257,35 @@ describe('lossy targets while Redis fails', () => {
       );
     for (let n = 0; !(await filled(n)); n++);
     const a = await pod(server.url, { workers: 'manual' });
-    expect(await waitsOf(() => business(a, 3))).toBe(0);
+    expect(await countTimeouts(() => runTransaction(a, 3))).toBe(0);
     expect(drops(a)).toEqual({ count: 3, reasons: ['full'] });
     expect(await client.exists('bull:side_effect_lossy:wait')).toBe(0);
     client.disconnect();
   });
 
-  it('full when a pod boots: what waits in it runs and is removed; that it is full is told once', async () => {
+  it('runs queued jobs if Redis is out of memory at startup, and reports the condition once', async () => {
     const server = await redis();
     const client = new Redis(server.url);
     const waiting = (): Promise<number> => client.llen('bull:side_effect_lossy:wait');
-    const from = await pod(server.url, { workers: 'off' });
-    for (let n = 0; n < 50; n++) await from.sideEffect.enqueue(T, n);
+    const producer = await pod(server.url, { workers: 'off' });
+    for (let n = 0; n < 50; n++) await producer.sideEffect.enqueue(T, n);
     await client.config('SET', 'maxmemory', '1');
-    await from.sideEffect.enqueue(T, 'refused');
-    await from.sideEffect.enqueue(T, 'refused');
-    expect(drops(from)).toEqual({ count: 2, reasons: ['full'] });
-    expect(from.eventsOf('redis_full')).toEqual([{ type: 'redis_full', state: 'began' }]);
+    await producer.sideEffect.enqueue(T, 'refused');
+    await producer.sideEffect.enqueue(T, 'refused');
+    expect(drops(producer)).toEqual({ count: 2, reasons: ['full'] });
+    expect(producer.eventsOf('redis_full')).toEqual([{ type: 'redis_full', state: 'began' }]);
 
     const ran: unknown[] = [];
     const handler: JobTargetOptions['handler'] = async (job) => void ran.push(job.payload);
-    const to = await pod(server.url, {}, [{ ...target, handler }]);
+    const consumer = await pod(server.url, {}, [{ ...target, handler }]);
     await waitFor('all ran', () => ran.length === 50);
     expect(new Set(ran).size).toBe(50);
     expect(await waiting()).toBe(0);
-    expect(drops(to).count).toBe(0);
-    expect(to.eventsOf('redis_full')).toEqual([{ type: 'redis_full', state: 'began' }]);
+    expect(drops(consumer).count).toBe(0);
+    expect(consumer.eventsOf('redis_full')).toEqual([{ type: 'redis_full', state: 'began' }]);
 
     await client.config('SET', 'maxmemory', '0');
-    await from.sideEffect.enqueue(T, 'taken');
+    await producer.sideEffect.enqueue(T, 'taken');
     await waitFor('it ran', () => ran.includes('taken'), 15_000);
     client.disconnect();
   });
@@ -291,7 +294,7 @@ describe('lossy targets while Redis fails', () => {
     ['allkeys-lru', '100mb', 1],
     ['allkeys-lru', '0', 0],
     ['noeviction', '100mb', 0],
-  ])('with the policy %s and %s of memory a pod warns %i times', async (policy, memory, times) => {
+  ])('with eviction policy %s and maxmemory %s, warns %i times', async (policy, memory, times) => {
     const server = await redis('--maxmemory', memory, '--maxmemory-policy', policy);
     const a = await pod(server.url);
     await a.sideEffect.enqueue(T, 1);
@@ -299,22 +302,22 @@ describe('lossy targets while Redis fails', () => {
     expect(a.eventsOf('setup_warned').map(({ code }) => code)).toEqual(Array(times).fill('redis_evicts'));
   });
 
-  it('a job whose content Redis has evicted is counted, and leaves nothing', async () => {
+  it('counts and cleans up a job whose data Redis has evicted', async () => {
     const server = await redis();
     const client = new Redis(server.url);
-    const from = await pod(server.url, { workers: 'off' });
-    await from.sideEffect.enqueue(T, 1);
+    const producer = await pod(server.url, { workers: 'off' });
+    await producer.sideEffect.enqueue(T, 1);
     const [id] = await client.lrange('bull:side_effect_lossy:wait', 0, -1);
     await client.del(`bull:side_effect_lossy:${id}`);
-    const to = await pod(server.url);
-    await waitFor('it is counted', () => drops(to).count === 1);
-    expect(drops(to).reasons).toEqual(['evicted']);
+    const consumer = await pod(server.url);
+    await waitFor('it is counted', () => drops(consumer).count === 1);
+    expect(drops(consumer).reasons).toEqual(['evicted']);
     await waitFor('it is gone', async () => (await client.keys(`*${id}*`)).length === 0);
     expect(await client.exists('bull:side_effect_lossy:failed')).toBe(0);
     client.disconnect();
   });
 
-  it('more at once than may be on their way: the rest is dropped at once', async () => {
+  it('immediately drops jobs above max_in_flight', async () => {
     const server = await redis();
     const a = await pod(server.url, { workers: 'manual', lossy: { max_in_flight: 10 } });
     await waitFor('it is connected', () => states(a).length > 0);
@@ -327,9 +330,9 @@ describe('lossy targets while Redis fails', () => {
     client.disconnect();
   });
 
-  it('large payloads on their way are bounded in bytes, too', async () => {
+  it('limits the total size of in-flight jobs', async () => {
     const server = await redis();
-    const a = await pod(server.url, { workers: 'manual', lossy: SHORT });
+    const a = await pod(server.url, { workers: 'manual', lossy: SHORT_TIMEOUT });
     await waitFor('it is connected', () => states(a).length > 0);
     server.freeze();
     const payload = 'x'.repeat(1_000_000);
@@ -338,14 +341,14 @@ describe('lossy targets while Redis fails', () => {
     expect(a.eventsOf('lossy_dropped').filter((event) => event.reason === 'busy').length).toBeGreaterThan(15);
   });
 
-  it('a shutdown while Redis is frozen, with a processor at work, does not hang and leaves no socket', async () => {
+  it('shuts down an active processor and closes all sockets while Redis is frozen', async () => {
     const server = await redis();
-    const a = await pod(server.url, { lossy: SHORT });
+    const a = await pod(server.url, { lossy: SHORT_TIMEOUT });
     await waitFor('it is connected', () => states(a).length > 0);
     await a.sideEffect.enqueue(T, 1);
     await waitFor('it ran', () => a.eventsOf('run_ended').length === 1);
     server.freeze();
-    expect(await waitsOf(() => a.close())).toBe(1);
+    expect(await countTimeouts(() => a.close())).toBe(1);
     server.resume();
     const client = new Redis(server.url);
     await waitFor(
@@ -358,21 +361,21 @@ describe('lossy targets while Redis fails', () => {
     client.disconnect();
   });
 
-  it('a shutdown while the processor still connects leaves no rejection unhandled', async () => {
+  it('leaves no unhandled rejection if it shuts down while the processor is connecting', async () => {
     const server = await redis();
-    const a = await pod(server.url, { workers: 'manual', lossy: SHORT });
+    const a = await pod(server.url, { workers: 'manual', lossy: SHORT_TIMEOUT });
     await waitFor('it is connected', () => states(a).length > 0);
     server.freeze();
     a.module.get(LossyProcessor).start();
-    expect(await waitsOf(() => a.close())).toBe(1);
+    expect(await countTimeouts(() => a.close())).toBe(1);
   });
 
-  it('a job whose pod was killed in the middle is not run a second time', async () => {
+  it('does not rerun a job whose pod was killed during the run', async () => {
     const server = await redis();
     const client = new Redis(server.url);
     const prefix = 'bull:side_effect_lossy';
     const id = 'a'.repeat(24);
-    // As a killed pod leaves it: active, without a lock, seen without one before.
+    // Recreate what a killed pod leaves behind: an active job with no lock, already in Bull's `stalled` set.
     await client.hset(`${prefix}:${id}`, {
       name: '__default__',
       data: JSON.stringify({ target: T, code: T, payload: 1 }),

@@ -13,21 +13,21 @@ const cell = fc.record({
   target: fc.string({ minLength: 1, maxLength: 20 }).filter((name) => !/\s/.test(name)),
   partition: fc.nat({ max: 4095 }),
 });
-const byText = (cells: readonly object[]): string[] =>
+const toSortedJson = (cells: readonly object[]): string[] =>
   cells.map((each) => JSON.stringify(each, ['lane', 'target', 'partition'])).sort();
 
 describe('a wake-up message', () => {
-  it('says to others what was said to it, whatever the cells', () => {
+  it('round-trips any list of cells', () => {
     fc.assert(
       fc.property(fc.array(cell, { maxLength: MAX_CELLS }), (cells) => {
-        const read = decodeWake(encodeWake({ from: 'a:1:b', cells }))!;
-        expect(read.from).toBe('a:1:b');
-        expect(byText(read.cells as object[])).toEqual(byText(cells));
+        const decoded = decodeWake(encodeWake({ from: 'a:1:b', cells }))!;
+        expect(decoded.from).toBe('a:1:b');
+        expect(toSortedJson(decoded.cells as object[])).toEqual(toSortedJson(cells));
       }),
     );
   });
 
-  it('is small: a commit of one row is one short line', () => {
+  it('is one short line for a single job', () => {
     const cells = [{ lane: 'fast' as const, target: 'orders:announce', partition: 17 }];
     expect(encodeWake({ from: 'p', cells })).toBe('{"from":"p","cells":[["fast","orders:announce",17]]}');
     expect(wakeChannel('shop')).toBe('sidelane:shop:wake');
@@ -50,35 +50,35 @@ describe('a wake-up message', () => {
     '{"from":"a","cells":[["fast","t",1.5]]}',
     JSON.stringify({ from: 'a', cells: [['fast', 't', ...Array(MAX_CELLS + 1).keys()]] }),
     JSON.stringify({ from: 'a'.repeat(70_000), cells: 'all' }),
-  ])('that is none (%.60s) reads as undefined', (text) => expect(decodeWake(text)).toBeUndefined());
+  ])('decodes to undefined if it is invalid (%.60s)', (text) => expect(decodeWake(text)).toBeUndefined());
 
-  it('never throws, whatever comes in', () => {
+  it('never throws when decoding arbitrary input', () => {
     fc.assert(fc.property(fc.oneof(fc.string(), fc.json()), (text) => void decodeWake(text)));
   });
 });
 
-describe('cells waiting to be told', () => {
-  const named = (count: number): { lane: 'fast'; target: string; partition: number }[] =>
+describe('PendingCells', () => {
+  const makeCells = (count: number): { lane: 'fast'; target: string; partition: number }[] =>
     Array.from({ length: count }, (_, partition) => ({ lane: 'fast', target: 't', partition }));
 
-  it('are told once each, and are gone then', () => {
+  it('returns each cell once and is empty afterwards', () => {
     const pending = new PendingCells();
-    pending.add(named(3));
-    pending.add(named(2));
+    pending.add(makeCells(3));
+    pending.add(makeCells(2));
     expect(pending.take()).toHaveLength(3);
     expect(pending.empty).toBe(true);
     expect(pending.take()).toEqual([]);
   });
 
-  it('become "all" beyond their bound, and names again after that', () => {
+  it('returns "all" above the limit, and individual cells again afterwards', () => {
     const pending = new PendingCells();
-    pending.add(named(MAX_CELLS));
+    pending.add(makeCells(MAX_CELLS));
     expect(pending.take()).toHaveLength(MAX_CELLS);
-    pending.add(named(MAX_CELLS + 1));
-    pending.add(named(1));
+    pending.add(makeCells(MAX_CELLS + 1));
+    pending.add(makeCells(1));
     expect(pending.empty).toBe(false);
     expect(pending.take()).toBe('all');
-    pending.add(named(1));
+    pending.add(makeCells(1));
     expect(pending.take()).toHaveLength(1);
   });
 });
