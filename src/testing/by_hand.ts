@@ -1,6 +1,6 @@
 /**
- * Does what the loops of a pod do, when the test says so: the lanes until nothing is due, and before that whatever the
- * time has brought about. The loops themselves stand still (`workers: 'manual'`).
+ * Runs the engine's background work on demand, because its loops are off in tests (`workers: 'manual'`). Time-based
+ * work comes first (pauses, expired claims, retention, schedules). Then both lanes run until no job is due.
  */
 import type { INestApplicationContext } from '@nestjs/common';
 import { SidelaneError } from '../common/errors.js';
@@ -15,22 +15,22 @@ import type { Slots } from './slots.js';
 import type { TestClock } from './test_clock.js';
 import { dueTargets, forgetPods, nextTimes } from './testing.store.js';
 
-/** A lane may look at only some of its targets in one round. */
-const EMPTY_ROUNDS = 2;
+/** One empty round does not prove that a lane is idle, because a round may check only some of its targets. */
+const EMPTY_ROUNDS_UNTIL_IDLE = 2;
 
 export interface Drain {
-  /** Most rounds of both lanes. */
+  /** The maximum number of rounds. A round runs each lane once. */
   readonly rounds: number;
-  /** May throw, to end the drain. */
+  /** Called after each round. It may throw to stop the drain. */
   afterRound(): void;
 }
 
-/** Rounds of the lanes until nothing is due. False: after so many there is still work. */
+/** Runs the lanes until no job is due. Returns false if the round limit is reached first. */
 export async function runDry(
   lanes: readonly { runOnce(): Promise<number> }[],
   { rounds, afterRound }: Drain,
 ): Promise<boolean> {
-  for (let round = 0, empty = 0; empty < EMPTY_ROUNDS; round++) {
+  for (let round = 0, empty = 0; empty < EMPTY_ROUNDS_UNTIL_IDLE; round++) {
     if (round === rounds) return false;
     let worked = 0;
     for (const lane of lanes) worked += await lane.runOnce();
@@ -52,7 +52,7 @@ export class ByHand {
   constructor(
     app: INestApplicationContext,
     private readonly clock: TestClock,
-    private readonly slots: Slots | undefined,
+    private readonly schedules: Slots | undefined,
   ) {
     this.collections = app.get(JOBS_COLLECTIONS);
     this.leases = app.get(PartitionLeaseService);
@@ -63,25 +63,25 @@ export class ByHand {
     this.retention = app.get(RetentionWorker);
   }
 
-  /** Takes all partitions, for good: this is the only pod. Schedules go by the clock of this test. */
+  /** Acquires all partitions, because this is the only pod, and resets the schedules to the test clock. */
   async begin(): Promise<void> {
     await forgetPods(this.collections);
     await this.leases.heartbeat();
-    await this.slots?.begin();
+    await this.schedules?.begin();
   }
 
-  /** Runs what is due now. */
+  /** Runs all jobs that are due now. */
   async drain(drain: Drain): Promise<void> {
     await this.catchUp();
-    if (!(await runDry([this.fastLane, this.longLane], drain))) throw await this.neverDry(drain.rounds);
+    if (!(await runDry([this.fastLane, this.longLane], drain))) throw await this.roundLimitError(drain.rounds);
   }
 
-  /** Moves the clock on, and stops on the way whenever something is to happen. */
+  /** Advances the clock by `ms` in steps, stopping to run work at each time when some becomes due. */
   async advance(ms: number, drain: Drain): Promise<void> {
     const end = new Date(this.clock.now().getTime() + ms);
     await this.drain(drain);
     while (this.clock.now() < end) {
-      const next = await this.next(end);
+      const next = await this.nextEventTime(end);
       this.clock.advance(next.getTime() - this.clock.now().getTime());
       await this.drain(drain);
     }
@@ -91,22 +91,22 @@ export class ByHand {
     await this.pause.refresh();
     while ((await this.claims.sweep()) > 0);
     await this.retention.runOnce();
-    await this.slots?.tick();
+    await this.schedules?.tick();
   }
 
-  private async neverDry(rounds: number): Promise<SidelaneError> {
+  private async roundLimitError(rounds: number): Promise<SidelaneError> {
     const targets = (await dueTargets(this.collections, this.clock.now())).join(', ');
     const text = `after ${rounds} rounds there are still jobs to run: does a handler enqueue its own target again?`;
     return new SidelaneError('never_dry', `${targets}: ${text}`);
   }
 
-  /** The first time after now at which something happens, `end` at the latest. */
-  private async next(end: Date): Promise<Date> {
+  /** Returns the next time when a job, claim expiry, schedule, timer or probe is due, but no later than `end`. */
+  private async nextEventTime(end: Date): Promise<Date> {
     const now = this.clock.now();
     const probe_ms = this.pause.nextProbeMs();
     const times = [
       ...(await nextTimes(this.collections, now)),
-      await this.slots?.next(end),
+      await this.schedules?.next(end),
       this.clock.nextTimer(),
       probe_ms === undefined ? undefined : new Date(now.getTime() + probe_ms),
     ];

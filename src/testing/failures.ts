@@ -1,80 +1,82 @@
 /**
- * Which failures end a test: those of handlers and of the engine, but not those that the test has ordered itself.
+ * Injects handler failures for `TestJobs.fail`, and records all other handler and engine errors so that they fail the
+ * test.
  */
 import { isNativeError } from 'node:util/types';
 import { errorText } from '../common/errors.js';
 import type { JobsEvent, JobsEvents } from '../jobs/jobs.events.js';
 import type { RegisteredTarget } from '../jobs/targets/target_options.js';
 
-interface Order {
+interface Injection {
   readonly error: Error;
-  left: number;
+  remaining: number;
 }
 
 interface Failure {
   readonly error: Error;
-  readonly of_handler: boolean;
+  readonly fromHandler: boolean;
 }
 
 export class Failures {
-  private readonly orders = new Map<string, Order[]>();
-  private readonly ordered = new WeakSet<Error>();
-  private readonly met: Failure[] = [];
+  private readonly injections = new Map<string, Injection[]>();
+  private readonly injectedErrors = new WeakSet<Error>();
+  private readonly recorded: Failure[] = [];
 
   constructor(events: JobsEvents) {
     events.on((event) => {
-      const failure = failureIn(event);
-      if (failure && !this.ordered.has(failure.error)) this.met.push(failure);
+      const failure = toFailure(event);
+      if (failure && !this.injectedErrors.has(failure.error)) this.recorded.push(failure);
     });
   }
 
-  /** The next `times` calls of the target's handler throw this error, and do nothing else. */
+  /** Makes the next `times` calls of the target's handler throw `error` instead of running. */
   order(target: RegisteredTarget, error: Error, times: number): void {
-    this.ordered.add(error);
-    const orders = this.orders.get(target.name);
-    if (orders) return void orders.push({ error, left: times });
-    this.orders.set(target.name, [{ error, left: times }]);
+    this.injectedErrors.add(error);
+    const injections = this.injections.get(target.name);
+    if (injections) return void injections.push({ error, remaining: times });
+    this.injections.set(target.name, [{ error, remaining: times }]);
     const { handler, batch_handler } = target;
-    // In place: the cells of the lanes hold this very object.
+    // Mutate the target, because the lanes hold a reference to this object.
     Object.assign(target, {
-      ...(handler && { handler: this.failing(target.name, handler) }),
-      ...(batch_handler && { batch_handler: this.failing(target.name, batch_handler) }),
+      ...(handler && { handler: this.wrapHandler(target.name, handler) }),
+      ...(batch_handler && { batch_handler: this.wrapHandler(target.name, batch_handler) }),
     });
   }
 
   forgetOrders(): void {
-    for (const orders of this.orders.values()) orders.splice(0);
+    for (const injections of this.injections.values()) injections.splice(0);
   }
 
-  /** Starts anew: what failed before is forgotten. */
   begin(): void {
-    this.met.splice(0);
+    this.recorded.splice(0);
   }
 
-  /** Throws the first failure since `begin`, as it was thrown. `allow`: a handler may fail, but never the engine. */
-  throwFirst(allow: boolean): void {
-    const first = this.met.find(({ of_handler }) => !of_handler || !allow);
+  /**
+   * Rethrows the first error recorded since `clearRecorded`. Engine errors are thrown even with `allowHandlerErrors`.
+   */
+  throwFirst(allowHandlerErrors: boolean): void {
+    const first = this.recorded.find(({ fromHandler }) => !fromHandler || !allowHandlerErrors);
     if (first) throw first.error;
   }
 
-  private failing<Args extends unknown[], Answer>(
+  private wrapHandler<Args extends unknown[], Result>(
     target: string,
-    handler: (...args: Args) => Promise<Answer>,
-  ): (...args: Args) => Promise<Answer> {
+    handler: (...args: Args) => Promise<Result>,
+  ): (...args: Args) => Promise<Result> {
     return async (...args) => {
-      const [order] = this.orders.get(target)!;
-      if (!order) return handler(...args);
-      if (--order.left === 0) this.orders.get(target)!.shift();
-      throw order.error;
+      const [injection] = this.injections.get(target)!;
+      if (!injection) return handler(...args);
+      if (--injection.remaining === 0) this.injections.get(target)!.shift();
+      throw injection.error;
     };
   }
 }
 
-function failureIn(event: JobsEvent): Failure | undefined {
+function toFailure(event: JobsEvent): Failure | undefined {
   if (!('error' in event) || event.error === undefined || event.type === 'redis_state') return undefined;
   const { type, error } = event;
-  const of_handler = type === 'run_ended' || type === 'on_end_failed';
-  // Not `instanceof`: what Node itself throws is of another realm than the code of a test under Jest.
-  if (isNativeError(error)) return { error, of_handler };
-  return { error: new Error(`${type}: ${errorText(error)}`, { cause: error }), of_handler };
+  const fromHandler = type === 'run_ended' || type === 'on_end_failed';
+  // `instanceof Error` would not work: under Jest, errors from Node's own modules belong to another realm.
+  if (isNativeError(error)) return { error, fromHandler };
+  return { error: new Error(`${type}: ${errorText(error)}`, { cause: error }), fromHandler };
 }

@@ -1,4 +1,4 @@
-/** Schedules in a test: their slots come due as the clock moves, and any slot can be run by name. */
+/** Drives schedules from the test clock. */
 import type { INestApplicationContext } from '@nestjs/common';
 import type { Clock } from '../common/ports/clock.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
@@ -6,8 +6,8 @@ import { SCHEDULES_COLLECTIONS, schedulesUpTo, type SchedulesCollections } from 
 import { SchedulesTick } from '../schedules/schedules_tick.js';
 import { forgetSlots } from './testing.store.js';
 
-/** More than a test sets up. */
-const MOST_SCHEDULES = 10_000;
+/** A query limit far above the number of schedules in any test. */
+const MAX_SCHEDULES = 10_000;
 
 export class Slots {
   private readonly collections: SchedulesCollections;
@@ -27,16 +27,16 @@ export class Slots {
     return forgetSlots(this.collections, this.clock.now());
   }
 
-  /** Gives the slots that are due their rows. */
+  /** Enqueues a job for each schedule that is due. */
   async tick(): Promise<void> {
     await this.ticks.tickOnce();
   }
 
-  /** The first slot after now, up to `end`. */
+  /** Returns the next time when any schedule is due, or undefined if none is due by `end`. */
   async next(end: Date): Promise<Date | undefined> {
     const now = this.clock.now();
-    const rows = await schedulesUpTo(this.collections, this.schedules.ticked(), end, MOST_SCHEDULES);
-    const times = rows.map(({ next_run_at }) => next_run_at!).filter((time) => time > now);
+    const docs = await schedulesUpTo(this.collections, this.schedules.ticked(), end, MAX_SCHEDULES);
+    const times = docs.map(({ next_run_at }) => next_run_at!).filter((time) => time > now);
     return times.sort((a, b) => a.getTime() - b.getTime())[0];
   }
 }

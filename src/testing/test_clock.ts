@@ -1,9 +1,9 @@
-/** A clock that moves only when told. Several pods of a test may share one. */
+/** A fake clock that moves only when `advance` is called. Several pods in a test can share it. */
 import type { TestingModuleBuilder } from '@nestjs/testing';
 import { CLOCK, machineTimers, type Clock, type Timer } from '../common/ports/clock.js';
 import { RANDOM } from '../common/ports/random.js';
 
-/** Retries have no jitter then: they come exactly when their policy says. */
+/** Replaces the engine's clock and disables retry jitter, so that retry times are exact. */
 export const goBy = (builder: TestingModuleBuilder, clock: Clock): TestingModuleBuilder =>
   builder
     .overrideProvider(CLOCK)
@@ -11,15 +11,15 @@ export const goBy = (builder: TestingModuleBuilder, clock: Clock): TestingModule
     .overrideProvider(RANDOM)
     .useValue(() => 0);
 
-interface ArmedTimer {
-  /** By `monotonic()`. */
+interface PendingTimer {
+  /** When the timer fires, in `monotonic()` time. */
   readonly at: number;
   callback(): void;
 }
 
 export class TestClock implements Clock {
   private ms = 0;
-  private timers: ArmedTimer[] = [];
+  private timers: PendingTimer[] = [];
   private released = false;
 
   constructor(private readonly start: number) {}
@@ -36,7 +36,7 @@ export class TestClock implements Clock {
     return Promise.resolve();
   }
 
-  /** From now on the waits end in real time, also those that have begun. */
+  /** Makes all pending and future timers fire in real time. */
   release(): void {
     this.released = true;
     for (const timer of this.timers) this.fireInRealTime(timer);
@@ -49,13 +49,13 @@ export class TestClock implements Clock {
     return { cancel: () => void this.remove(timer) };
   }
 
-  /** When the next timer comes due. */
+  /** Returns the time when the next timer fires. */
   nextTimer(): Date | undefined {
     const next = this.firstTimer();
     return next && new Date(this.start + next.at);
   }
 
-  /** Moves the clock on, and fires the timers that come due on the way, in order. */
+  /** Advances the clock and fires the timers that become due, in order. */
   advance(ms: number): void {
     const until = this.ms + ms;
     for (let due = this.firstTimer(); due && due.at <= until; due = this.firstTimer()) {
@@ -66,18 +66,18 @@ export class TestClock implements Clock {
     this.ms = until;
   }
 
-  private fireInRealTime(timer: ArmedTimer): void {
+  private fireInRealTime(timer: PendingTimer): void {
     machineTimers.after(timer.at - this.ms, () => void (this.remove(timer) && timer.callback()));
   }
 
-  /** False: it has fired, or was cancelled. */
-  private remove(timer: ArmedTimer): boolean {
-    const known = this.timers.includes(timer);
+  /** Returns false if the timer has already fired or was cancelled. */
+  private remove(timer: PendingTimer): boolean {
+    const wasPending = this.timers.includes(timer);
     this.timers = this.timers.filter((other) => other !== timer);
-    return known;
+    return wasPending;
   }
 
-  private firstTimer(): ArmedTimer | undefined {
+  private firstTimer(): PendingTimer | undefined {
     return [...this.timers].sort((a, b) => a.at - b.at)[0];
   }
 }

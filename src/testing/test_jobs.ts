@@ -1,7 +1,4 @@
-/**
- * The jobs of a host in its tests: the real engine on a real database, without waiting. The clock stands still and the
- * loops do not run, until the test says so.
- */
+/** Runs an application's jobs in tests, with the real engine, a real database and a fake clock. */
 import type { INestApplicationContext } from '@nestjs/common';
 import type { TestingModule, TestingModuleBuilder } from '@nestjs/testing';
 import { isNativeError } from 'node:util/types';
@@ -26,56 +23,67 @@ import { goBy, TestClock } from './test_clock.js';
 import { findJobs, forgetJobs } from './testing.store.js';
 import { msOf, timeOf, type Duration } from './times.js';
 
+/** Options for `testJobs`. */
 export interface TestJobsOptions<App extends INestApplicationContext> {
-  /** Makes the application, which is then initialised. Default: the module itself, without HTTP. */
+  /** Creates the application, which `testJobs` then initializes. Default: the testing module itself, without HTTP. */
   app?(module: TestingModule): App | Promise<App>;
-  /** Where the clock stands at first. Default: the time of the machine. */
+  /** The initial time of the test clock. A string must include a time zone. Default: the current time. */
   now?: Date | string;
 }
 
-/** A job as it stands in the database. */
+/** A job with its stored state. */
 export interface EnqueuedJob<Payload = JsonValue> extends Job<Payload> {
   readonly status: JobStatus;
-  /** The earliest time that the caller asked for. */
+  /** The earliest start time requested at enqueue. */
   readonly run_at: Date;
-  /** When it runs: later than `run_at` after a failure. */
+  /** When the job is next due. Later than `run_at` after a failure. */
   readonly next_run_at: Date;
+  /** The error message of the last failed run. */
   readonly last_error?: string;
 }
 
+/** Options for `drain`, `advance` and `runSlot`. */
 export interface DrainOptions {
-  /** Handlers may fail: look at their jobs afterwards. */
+  /** If true, handler errors are not rethrown, so you can inspect the failed jobs with `enqueued()`. Default: false. */
   allowFailures?: boolean;
-  /** Most rounds of both lanes, to end where a handler enqueues its own target for ever. Default 100. */
+  /**
+   * How many times the lanes may run before the call throws. Stops a handler that enqueues jobs forever. Default: 100.
+   */
   rounds?: number;
 }
 
-/** The pod of a test is the only one, and its clock may jump: its partitions must stay its own. */
+/** The lease duration in tests. The only pod must keep its partitions however far the clock jumps. */
 const CENTURY_MS = 100 * 365 * 24 * 3_600_000;
 
-/** How long a shutdown may take before its own time limits count. Only a handler that hangs is still running then. */
-const PATIENCE_MS = 1_500;
+/** How long `close` waits before shutdown timeouts start to run in real time. Only a hung handler takes this long. */
+const CLOSE_WAIT_MS = 1_500;
 const GRACE_MS = 100;
 
-/** `builder`: what `Test.createTestingModule()` returns, not compiled yet. */
+/**
+ * Starts the application with a fake clock and no background loops. Jobs run only when the test calls `drain`,
+ * `advance` or `runSlot`.
+ *
+ * @param builder The result of `Test.createTestingModule()`, without calling `.compile()`.
+ */
 export async function testJobs<App extends INestApplicationContext = TestingModule>(
   builder: TestingModuleBuilder,
   options: TestJobsOptions<App> = {},
 ): Promise<TestJobs<App>> {
-  refuseOthers(builder);
+  assertIsBuilder(builder);
   const clock = new TestClock(options.now === undefined ? systemTime.wall() : timeOf(options.now, 'now').getTime());
-  const manual = (raw: JobsModuleOptions): BootConfig => {
+  const manualConfig = (raw: JobsModuleOptions): BootConfig => {
     const config = resolveJobsOptions(raw);
     const lease = { ...config.lease, ttl_ms: CENTURY_MS, worker_ttl_ms: CENTURY_MS };
     return { ...config, workers: 'manual', lease, shutdown_grace_ms: GRACE_MS, expires: 'never' };
   };
   const module = await goBy(builder, clock)
     .overrideProvider(JOBS_CONFIG)
-    .useFactory({ factory: manual, inject: [JOBS_OPTIONS] })
+    .useFactory({ factory: manualConfig, inject: [JOBS_OPTIONS] })
     .compile();
   let app = module as INestApplicationContext as App;
   try {
-    if (!has(module, JOBS_CONFIG)) throw misuse('no_engine', 'this module does not import JobsModule.forRoot()');
+    if (!hasProvider(module, JOBS_CONFIG))
+      throw usageError('no_engine', 'this module does not import JobsModule.forRoot()');
     if (options.app) app = await options.app(module);
     await app.init();
     const jobs = new TestJobs(app, clock);
@@ -87,15 +95,16 @@ export async function testJobs<App extends INestApplicationContext = TestingModu
   }
 }
 
+/** Controls jobs and time in a test. Returned by `testJobs`. */
 export class TestJobs<App extends INestApplicationContext = INestApplicationContext> {
   private readonly collections: JobsCollections;
   private readonly targets: JobTargetsRegistry;
   private readonly pause: TargetPause;
   private readonly failures: Failures;
-  private readonly slots: Slots | undefined;
-  private readonly byHand: ByHand;
+  private readonly scheduler: Slots | undefined;
+  private readonly runner: ByHand;
 
-  /** @internal `testJobs` makes them. */
+  /** @internal Use `testJobs` to create an instance. */
   constructor(
     readonly app: App,
     private readonly clock: TestClock,
@@ -104,65 +113,74 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
     this.targets = app.get(JobTargetsRegistry);
     this.pause = app.get(TargetPause);
     this.failures = new Failures(app.get(JobsEvents));
-    this.slots = has(app, SCHEDULES_COLLECTIONS) ? new Slots(app, clock) : undefined;
-    this.byHand = new ByHand(app, clock, this.slots);
+    this.scheduler = hasProvider(app, SCHEDULES_COLLECTIONS) ? new Slots(app, clock) : undefined;
+    this.runner = new ByHand(app, clock, this.scheduler);
   }
 
   /** @internal */
   begin(): Promise<void> {
-    return this.byHand.begin();
+    return this.runner.begin();
   }
 
-  /** The engine's time. Inject `CLOCK` where your own code should go by it. */
+  /** The current time of the test clock. Inject `CLOCK` to use the same time in your own code. */
   get now(): Date {
     return this.clock.now();
   }
 
-  /** The jobs of a target, or of all, in the order in which they were enqueued. Those that succeeded are gone. */
+  /**
+   * Returns the stored jobs of a target, or of all targets, in enqueue order. Successful jobs are deleted by default.
+   */
   async enqueued<Payload = JsonValue>(target?: string | JobTargetRef<Payload>): Promise<EnqueuedJob<Payload>[]> {
-    const known = target === undefined ? undefined : this.known(target);
-    if (known?.lossy) throw misuse('lossy_target', `jobs of ${known.name} may be lost: they stand in no database`);
-    const rows = await findJobs(this.collections, known?.name);
-    return rows.map((row) => {
-      const { status, run_at, next_run_at, last_error } = row;
-      const job = toJob(row) as Job<Payload>;
+    const registered = target === undefined ? undefined : this.requireTarget(target);
+    if (registered?.lossy)
+      throw usageError(
+        'lossy_target',
+        `cannot list the jobs of ${registered.name}: lossy jobs are not stored in the database`,
+      );
+    const docs = await findJobs(this.collections, registered?.name);
+    return docs.map((doc) => {
+      const { status, run_at, next_run_at, last_error } = doc;
+      const job = toJob(doc) as Job<Payload>;
       return { ...job, status, run_at, next_run_at, ...(last_error !== undefined && { last_error }) };
     });
   }
 
   /**
-   * Runs what is due, and what that enqueues, until nothing is due any more. Throws the error of the first handler that
-   * failed, unless `fail` had ordered it.
+   * Runs due jobs, including those that handlers enqueue, until no job is due. Rethrows the first handler error, unless
+   * it was injected with `fail`.
    */
   drain(options: DrainOptions = {}): Promise<void> {
-    return this.watched(options, (drain) => this.byHand.drain(drain));
+    return this.withFailureCheck(options, (drain) => this.runner.drain(drain));
   }
 
   /**
-   * Moves the clock on. Everything that happens meanwhile happens in its order and at its time: retries, delayed jobs,
-   * slots of schedules, the ends of pauses, claims and leases. Throws as `drain` does; the clock then stands where it
-   * failed.
+   * Advances the clock. Retries, delayed jobs, schedules, and expiring pauses and claims are processed in order, each
+   * at its due time. Rethrows errors like `drain`; the clock then stays at the time of the failure.
    */
   advance(duration: Duration, options: DrainOptions = {}): Promise<void> {
     const ms = msOf(duration);
-    return this.watched(options, (drain) => this.byHand.advance(ms, drain));
+    return this.withFailureCheck(options, (drain) => this.runner.advance(ms, drain));
   }
 
-  /** Runs a schedule for this slot, whatever time it is, and then what is due, as `drain` does. */
+  /** Runs the schedule `code` now, with `slot` as its scheduled time. Also runs all other due jobs, like `drain`. */
   async runSlot(code: string, slot: Date | string, options: DrainOptions = {}): Promise<void> {
-    if (!this.slots) throw misuse('no_schedules', 'this module does not import SchedulesModule.forRoot()');
+    if (!this.scheduler) throw usageError('no_schedules', 'this module does not import SchedulesModule.forRoot()');
     await this.app.get(SchedulesService).runNow(code, timeOf(slot, 'slot'), null);
     await this.drain(options);
   }
 
-  /** The target's next runs fail with this error instead of calling the handler. It fails no `drain`. Default: once. */
+  /**
+   * Makes the target's next `times` runs (default: 1) fail with `error` without calling the handler. `drain` and
+   * `advance` do not rethrow this error.
+   */
   fail(target: string | JobTargetRef, error: Error, { times = 1 }: { times?: number } = {}): void {
-    if (!isNativeError(error)) throw misuse('invalid_error', 'fail: expected an Error to throw', 'error');
-    if (!(times >= 1)) throw misuse('invalid_times', `fail: expected a number from 1 up, got ${times}`, 'times');
-    this.failures.order(this.known(target), error, times);
+    if (!isNativeError(error)) throw usageError('invalid_error', 'fail: expected an Error to throw', 'error');
+    if (!(times >= 1))
+      throw usageError('invalid_times', `fail: expected times to be at least 1, got ${times}`, 'times');
+    this.failures.order(this.requireTarget(target), error, times);
   }
 
-  /** Forgets all jobs, pauses and ordered failures, for the next test. Schedules and the clock stay as they are. */
+  /** Deletes all jobs, pauses, rate-limit usage and injected failures. Schedules and the clock are unchanged. */
   async clear(): Promise<void> {
     this.failures.forgetOrders();
     await this.pause.written();
@@ -170,7 +188,7 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
     await this.pause.refresh();
   }
 
-  /** Ends within a few seconds, also where a handler hangs. */
+  /** Closes the application. Returns within a few seconds even if a handler hangs. */
   close(): Promise<void> {
     return close(this.app, this.clock);
   }
@@ -179,36 +197,39 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
     return this.close();
   }
 
-  private known(target: string | JobTargetRef): RegisteredTarget {
+  private requireTarget(target: string | JobTargetRef): RegisteredTarget {
     return this.targets.require(typeof target === 'string' ? target : target.name);
   }
 
-  private watched(options: DrainOptions, work: (drain: Drain) => Promise<void>): Promise<void> {
+  private withFailureCheck(options: DrainOptions, work: (drain: Drain) => Promise<void>): Promise<void> {
     const { allowFailures = false, rounds = 100 } = options;
     this.failures.begin();
     return work({ rounds, afterRound: () => this.failures.throwFirst(allowFailures) });
   }
 }
 
-/** As long as the clock stands still, a shutdown waits for everything, however slow the machine is: but not for ever. */
+/** Shutdown timeouts never fire on the fake clock, so switch it to real time if closing takes too long. */
 async function close(app: INestApplicationContext, clock: TestClock): Promise<void> {
-  const patience = machineTimers.after(PATIENCE_MS, () => clock.release());
+  const timer = machineTimers.after(CLOSE_WAIT_MS, () => clock.release());
   await app.close();
-  patience.cancel();
+  timer.cancel();
 }
 
-/** In code without types anything may come: what is compiled already has its clock, and its loops would run. */
-function refuseOthers(builder: object | undefined): void {
+/**
+ * Catches mistakes in untyped code. A compiled module already has the real clock and would run its background loops.
+ */
+function assertIsBuilder(builder: object | undefined): void {
   if (builder && 'overrideProvider' in builder) return;
-  if (builder && 'createNestApplication' in builder) throw misuse('compiled', 'leave out the .compile() before it');
-  throw misuse('no_builder', 'expected Test.createTestingModule({ imports: [AppModule] })');
+  if (builder && 'createNestApplication' in builder)
+    throw usageError('compiled', 'the module is already compiled; leave out the .compile() call');
+  throw usageError('no_builder', 'expected Test.createTestingModule({ imports: [AppModule] })');
 }
 
-function misuse(code: string, text: string, field?: string): SidelaneError {
+function usageError(code: string, text: string, field?: string): SidelaneError {
   return new SidelaneError(code, `testJobs: ${text}`, field);
 }
 
-function has(app: INestApplicationContext, token: symbol): boolean {
+function hasProvider(app: INestApplicationContext, token: symbol): boolean {
   try {
     app.get(token);
     return true;

@@ -1,16 +1,16 @@
-/** What only tests ask of the database: when the next thing happens, and that everything is forgotten. */
+/** Database queries and resets that only the testing helpers use. */
 import { nextSlot } from '../schedules/effective_slots.js';
 import type { ScheduleDoc } from '../schedules/schedules.schema.js';
 import type { SchedulesCollections } from '../schedules/schedules.store.js';
 import type { JobsCollections } from '../jobs/store/collections.js';
 import type { JobDoc } from '../jobs/store/jobs.schema.js';
 
-/** All rows of a target, or of all targets, in the order in which they were enqueued. */
+/** Returns the jobs of one target, or of all targets, in enqueue order. */
 export function findJobs({ jobs }: JobsCollections, target?: string): Promise<JobDoc[]> {
   return jobs.find(target === undefined ? {} : { target }, { sort: { _id: 1 } }).toArray();
 }
 
-/** When, after `now`, the first waiting row comes due, and when the first claim runs out. */
+/** Returns the earliest due time of a waiting job and the earliest claim expiry, both after `now`. */
 export async function nextTimes({ jobs }: JobsCollections, now: Date): Promise<(Date | undefined)[]> {
   const later = { $gt: now };
   const [waiting, running] = await Promise.all([
@@ -20,19 +20,19 @@ export async function nextTimes({ jobs }: JobsCollections, now: Date): Promise<(
   return [waiting?.next_run_at, running?.lease_until];
 }
 
-/** Targets that have jobs to run now. */
+/** Returns the targets that have due jobs. */
 export function dueTargets({ jobs }: JobsCollections, now: Date): Promise<string[]> {
   return jobs.distinct('target', { status: 'PENDING', next_run_at: { $lte: now } });
 }
 
-/** Frees what a test that was killed still owns: on a clock that stands still its leases would last for ever. */
+/** Releases the partitions that a killed test process still owns. On a fake clock its leases would never expire. */
 export async function forgetPods({ partitions, workers }: JobsCollections): Promise<void> {
   await workers.deleteMany({});
   await partitions.updateMany({ owner: { $ne: null } }, { $set: { owner: null, lease_until: null, inflight: [] } });
 }
 
-/** What time has left on a schedule. */
-const PAST: Readonly<Partial<Record<keyof ScheduleDoc, ''>>> = {
+/** The schedule fields that record past runs, in `$unset` format. */
+const RUN_HISTORY_FIELDS: Readonly<Partial<Record<keyof ScheduleDoc, ''>>> = {
   last_slot_at: '',
   last_run_at: '',
   last_run: '',
@@ -43,17 +43,17 @@ const PAST: Readonly<Partial<Record<keyof ScheduleDoc, ''>>> = {
   runs: '',
 };
 
-/** The schedules go on from now: a test before this one may have left them in another time, days ahead or behind. */
+/** Restarts all schedules from `now`. An earlier test may have left them days ahead or behind. */
 export async function forgetSlots({ schedules }: SchedulesCollections, now: Date): Promise<void> {
-  const rows = await schedules.find().toArray();
+  const docs = await schedules.find().toArray();
   await Promise.all(
-    rows.map(({ _id, last_slot_at: _, ...row }) =>
-      schedules.updateOne({ _id }, { $set: { next_run_at: nextSlot(row, now) }, $unset: PAST }),
+    docs.map(({ _id, last_slot_at: _, ...schedule }) =>
+      schedules.updateOne({ _id }, { $set: { next_run_at: nextSlot(schedule, now) }, $unset: RUN_HISTORY_FIELDS }),
     ),
   );
 }
 
-/** The counters of `nextVersion` stay: the host's documents go on from them. */
+/** Keeps the `nextVersion` counters, because the application's documents already use those versions. */
 export async function forgetJobs({ jobs, targets, rateLimits }: JobsCollections): Promise<void> {
   await Promise.all([jobs.deleteMany({}), targets.deleteMany({}), rateLimits.deleteMany({})]);
 }

@@ -1,4 +1,4 @@
-/** The kit as a host's test uses it: a real database, a clock that stands still, and no waiting. */
+/** Tests `testJobs` the way an application uses it, with a real database and a fake clock. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable, Module, type DynamicModule, type Type } from '@nestjs/common';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
@@ -29,9 +29,9 @@ const report = defineTarget<{ day: number }>('reports:make', { lane: 'long' });
 const other_report = defineTarget<{ day: number }>('reports:other', { lane: 'long' });
 const parcels = defineTarget<{ no: string }>('orders:parcels', { delivery_mode: 'at_least_once' });
 
-/** What ran, and when. */
+/** One entry per successful run, with its time. */
 let ran: string[];
-/** What the handlers do. */
+/** The body of every handler. Tests replace it. */
 let work: (job: Job<never>) => unknown;
 
 let jobs: TestJobs;
@@ -96,7 +96,7 @@ afterAll(async () => {
   await database.drop();
 });
 
-it('the server removes nothing by its own clock, which may be years ahead', async () => {
+it('disables TTL expiry, because the MongoDB clock may be years ahead of the test clock', async () => {
   const connection: Connection = jobs.app.get(getConnectionToken());
   for (const name of ['jobs', 'job_debounces', 'job_history', 'job_rate_limits']) {
     const indexes = await connection.collection(name).listIndexes().toArray();
@@ -106,7 +106,7 @@ it('the server removes nothing by its own clock, which may be years ahead', asyn
 });
 
 describe('enqueued', () => {
-  it('shows the jobs of a target with its type, or all jobs', async () => {
+  it('returns the typed jobs of one target, or all jobs', async () => {
     await queue.enqueue(announce, { no: 'A1' }, { key: 'A1' });
     await queue.enqueue(report, { day: 1 }, { delay_ms: 60_000 });
     const [job] = await jobs.enqueued(announce);
@@ -118,13 +118,13 @@ describe('enqueued', () => {
     expect(await jobs.enqueued()).toHaveLength(2);
   });
 
-  it('of a name that no target has throws instead of answering that there are none', async () => {
+  it('throws for an unknown target', async () => {
     await expect(jobs.enqueued('orders:anounce')).rejects.toMatchObject({ code: 'unknown_target' });
   });
 });
 
 describe('drain', () => {
-  it('runs both lanes, and what the handlers enqueue, but nothing that is not due', async () => {
+  it('runs the due jobs of both lanes, including jobs that handlers enqueue', async () => {
     work = async ({ target }) => target === announce.name && queue.enqueue(report, { day: 1 });
     await queue.enqueue(announce, { no: 'A1' });
     await queue.enqueue(announce, { no: 'A2' }, { delay_ms: 1 });
@@ -133,7 +133,7 @@ describe('drain', () => {
     expect(await jobs.enqueued()).toMatchObject([{ payload: { no: 'A2' } }]);
   });
 
-  it('throws what a handler threw, with the place where it was thrown', async () => {
+  it('rethrows the original handler error', async () => {
     const error = new Error('no such order');
     work = () => {
       throw error;
@@ -142,28 +142,28 @@ describe('drain', () => {
     await expect(jobs.drain()).rejects.toBe(error);
   });
 
-  it('throws what Node itself threw as it is', async () => {
+  it('rethrows errors from Node modules unchanged', async () => {
     work = () => readFile('/nowhere');
     await queue.enqueue(announce, { no: 'A1' });
     await expect(jobs.drain()).rejects.toMatchObject({ code: 'ENOENT' });
   });
 
-  it('throws what is no Error as one', async () => {
+  it('wraps a thrown non-Error value in an Error', async () => {
     work = () => Promise.reject('no such order');
     await queue.enqueue(report, { day: 1 });
     await expect(jobs.drain()).rejects.toThrow('no such order');
   });
 
-  it('with allowFailures leaves the job to be looked at', async () => {
+  it('does not throw with allowFailures, so the failed job can be inspected', async () => {
     work = () => Promise.reject(new Error('no such order'));
     await queue.enqueue(announce, { no: 'A1' });
     await jobs.drain({ allowFailures: true });
-    const again = new Date(jobs.now.getTime() + 60_000);
-    const failed = { status: 'PENDING', attempts: 1, last_error: 'no such order', next_run_at: again };
+    const retryAt = new Date(jobs.now.getTime() + 60_000);
+    const failed = { status: 'PENDING', attempts: 1, last_error: 'no such order', next_run_at: retryAt };
     expect(await jobs.enqueued(announce)).toMatchObject([failed]);
   });
 
-  it('ends where a handler enqueues its own target for ever, and names it', async () => {
+  it('stops at the round limit and names the target if a handler enqueues jobs forever', async () => {
     work = () => queue.enqueue(announce, { no: 'again' });
     await queue.enqueue(announce, { no: 'A1' });
     await expect(jobs.drain({ rounds: 3 })).rejects.toThrow(/^orders:announce: after 3 rounds/);
@@ -171,11 +171,11 @@ describe('drain', () => {
 });
 
 describe('advance', () => {
-  it('lets everything happen in its order and at its time', async () => {
+  it('runs retries, delayed jobs and schedules in order, each at its due time', async () => {
     work = ({ key, attempts }) => {
       if (key === 'A1' && attempts < 2) throw new Error('not yet');
     };
-    await queue.enqueue(announce, { no: 'A1' }, { key: 'A1' }); // again after 1 min, and after 2 more
+    await queue.enqueue(announce, { no: 'A1' }, { key: 'A1' }); // Retried after 1 min, then after 2 more.
     await queue.enqueue(report, { day: 1 }, { delay_ms: 2 * 60_000 });
     await queue.enqueue(announce, { no: 'A2' }, { delay_ms: 31 * 60_000 });
     await jobs.advance('31 min', { allowFailures: true });
@@ -188,7 +188,7 @@ describe('advance', () => {
     expect(time()).toBe('07:01:00');
   });
 
-  it('stands at the time at which a handler failed', async () => {
+  it('stops the clock at the time of a handler failure', async () => {
     const before = jobs.now.getTime();
     work = () => Promise.reject(new Error('no such order'));
     await queue.enqueue(announce, { no: 'A1' }, { delay_ms: 1_000 });
@@ -196,18 +196,18 @@ describe('advance', () => {
     expect(jobs.now.getTime() - before).toBe(1_000);
   });
 
-  it('runs a job of a pod that died once its claim is over', async () => {
+  it('runs the job of a crashed pod once its claim expires', async () => {
     await queue.enqueue(report, { day: 1 });
-    const { jobs: rows } = jobs.app.get<JobsCollections>(JOBS_COLLECTIONS);
+    const { jobs: collection } = jobs.app.get<JobsCollections>(JOBS_COLLECTIONS);
     const claim = { claimed_by: 'dead', claim_token: 'x', lease_until: new Date(jobs.now.getTime() + 60_000) };
-    await rows.updateOne({}, { $set: { status: 'RUNNING', started_at: jobs.now, ...claim } });
+    await collection.updateOne({}, { $set: { status: 'RUNNING', started_at: jobs.now, ...claim } });
     await jobs.advance('59 s');
     expect(ran).toEqual([]);
     await jobs.advance('1 s');
     expect(ran).toHaveLength(1);
   });
 
-  it('ends a handler that takes too long', async () => {
+  it('times out a hanging handler', async () => {
     let started!: () => void;
     const running = new Promise<void>((resolve) => (started = resolve));
     work = ({ target }) => target === report.name && new Promise(() => started());
@@ -221,37 +221,35 @@ describe('advance', () => {
 });
 
 describe('fail', () => {
-  it('lets a target fail as often as told, which fails no drain', async () => {
+  it('fails the target the given number of times without making drain throw', async () => {
     jobs.fail(announce, new TargetUnreachable('down'), { times: 2 });
     await queue.enqueue(announce, { no: 'A1' });
     await jobs.drain();
     await jobs.advance('30 s');
-    expect(await jobs.enqueued(announce)).toMatchObject([{ attempts: 0 }]); // a target that is away costs no attempt
+    // An unreachable target does not use up an attempt.
+    expect(await jobs.enqueued(announce)).toMatchObject([{ attempts: 0 }]);
     const before = time();
     await jobs.advance('30 s');
     expect(ran).toHaveLength(1);
     expect(time() > before).toBe(true);
   });
 
-  it.each([announce, report])(
-    'meets the probe in its time also where the pause is written slowly: $name',
-    async (target) => {
-      const { targets } = jobs.app.get<JobsCollections>(JOBS_COLLECTIONS);
-      const update = targets.updateOne.bind(targets);
-      targets.updateOne = async (...args: Parameters<typeof update>) => {
-        await setTimeout(100);
-        return update(...args);
-      };
-      jobs.fail(target, new TargetUnreachable('down'));
-      await queue.enqueue<object>(target, { no: 'A1' });
-      await jobs.drain();
-      await jobs.advance('30 s');
-      targets.updateOne = update;
-      expect(ran).toHaveLength(1);
-    },
-  );
+  it.each([announce, report])('probes the target on time even if writing the pause is slow: $name', async (target) => {
+    const { targets } = jobs.app.get<JobsCollections>(JOBS_COLLECTIONS);
+    const update = targets.updateOne.bind(targets);
+    targets.updateOne = async (...args: Parameters<typeof update>) => {
+      await setTimeout(100);
+      return update(...args);
+    };
+    jobs.fail(target, new TargetUnreachable('down'));
+    await queue.enqueue<object>(target, { no: 'A1' });
+    await jobs.drain();
+    await jobs.advance('30 s');
+    targets.updateOne = update;
+    expect(ran).toHaveLength(1);
+  });
 
-  it('works for targets that take batches, one order after the other', async () => {
+  it('applies injected failures to a batch target in order', async () => {
     jobs.fail(parcels, new Error('first'));
     jobs.fail(parcels, new Error('second'));
     await queue.enqueue(parcels, { no: 'A1' });
@@ -266,30 +264,30 @@ describe('fail', () => {
   it.each([
     ['invalid_error', 'down' as unknown as Error, 1],
     ['invalid_times', new Error('down'), 0],
-  ])('refuses bad input: %s', (code, error, times) => {
+  ])('rejects invalid input: %s', (code, error, times) => {
     expect(() => jobs.fail(announce, error, { times })).toThrow(expect.objectContaining({ code }));
   });
 });
 
 describe('runSlot', () => {
-  it('runs a schedule for any slot, however long ago', async () => {
+  it('runs a schedule for a slot in the distant past', async () => {
     await jobs.runSlot('hourly', '2020-02-29T07:00+07:00');
     expect(ran).toEqual(['slot 2020-02-29T00:00']);
   });
 
-  it('throws what the handler threw', async () => {
+  it('rethrows the handler error', async () => {
     work = () => Promise.reject(new Error('no numbers'));
     await expect(jobs.runSlot('hourly', '2020-02-29T07:00Z')).rejects.toThrow('no numbers');
   });
 
-  it('names the schedules that there are', async () => {
+  it('lists the declared schedules if the code is unknown', async () => {
     const message = 'schedule "daily" is not declared on this pod: it knows hourly';
     await expect(jobs.runSlot('daily', jobs.now)).rejects.toThrow(message);
   });
 });
 
 describe('clear', () => {
-  it("leaves the host's counters alone: its documents have versions already", async () => {
+  it('keeps the nextVersion counters', async () => {
     const next = () =>
       inTransaction(jobs.app.get<Connection>(getConnectionToken()), (tx) => queue.nextVersion('A1', tx));
     expect(await next()).toBe(1);
@@ -297,7 +295,7 @@ describe('clear', () => {
     expect(await next()).toBe(2);
   });
 
-  it('forgets jobs, pauses and ordered failures', async () => {
+  it('removes jobs, pauses and injected failures', async () => {
     jobs.fail(announce, new TargetUnreachable('down'), { times: Infinity });
     await queue.enqueue(announce, { no: 'A1' });
     await jobs.drain();
@@ -311,44 +309,44 @@ describe('clear', () => {
 
 describe('testJobs', () => {
   const other = testDatabase();
-  const builder = (providers: Type[] = [], options: JobsModuleOptions = {}, more: DynamicModule[] = []) => {
+  const builder = (providers: Type[] = [], options: JobsModuleOptions = {}, extraImports: DynamicModule[] = []) => {
     const engine = JobsModule.forRoot({ workers: 'on', partitions: 2, ...options });
-    const imports = [MongooseModule.forRoot(other.uri), engine, ...more];
+    const imports = [MongooseModule.forRoot(other.uri), engine, ...extraImports];
     return Test.createTestingModule({ imports, providers });
   };
   afterAll(() => other.drop());
 
-  it('starts an application of any kind, and never the loops', async () => {
+  it('starts a custom application with the test clock', async () => {
     const app = (module: TestingModule) => module.createNestApplication<NestExpressApplication>();
-    await using here = await testJobs(builder(), { app });
-    await here.app.listen(0, '127.0.0.1');
-    expect(await here.app.getUrl()).toMatch(/^http/);
-    expect(here.app.get(CLOCK).now()).toEqual(here.now);
-    expect(Math.abs(here.now.getTime() - Date.now())).toBeLessThan(60_000);
-    await expect(here.runSlot('hourly', here.now)).rejects.toMatchObject({ code: 'no_schedules' });
+    await using instance = await testJobs(builder(), { app });
+    await instance.app.listen(0, '127.0.0.1');
+    expect(await instance.app.getUrl()).toMatch(/^http/);
+    expect(instance.app.get(CLOCK).now()).toEqual(instance.now);
+    expect(Math.abs(instance.now.getTime() - Date.now())).toBeLessThan(60_000);
+    await expect(instance.runSlot('hourly', instance.now)).rejects.toMatchObject({ code: 'no_schedules' });
   });
 
-  it('finds all work, also where the lanes get no hints', async () => {
-    await using here = await testJobs(builder([Handlers], { hints: 'off' }));
-    const own = here.app.get(SideEffectService);
-    work = ({ payload: { day } }: Job<{ day?: number }>) => day === 9 && own.enqueue(other_report, { day: 10 });
-    for (let day = 0; day < 10; day++) await own.enqueue(report, { day });
-    await here.drain();
+  it('drains all jobs even if hints are off', async () => {
+    await using instance = await testJobs(builder([Handlers], { hints: 'off' }));
+    const sideEffect = instance.app.get(SideEffectService);
+    work = ({ payload: { day } }: Job<{ day?: number }>) => day === 9 && sideEffect.enqueue(other_report, { day: 10 });
+    for (let day = 0; day < 10; day++) await sideEffect.enqueue(report, { day });
+    await instance.drain();
     expect(ran).toHaveLength(11);
   });
 
-  it('closes although a handler hangs', async () => {
-    const here = await testJobs(builder([Handlers]));
+  it('closes even if a handler hangs', async () => {
+    const instance = await testJobs(builder([Handlers]));
     const started = new Promise<void>((resolve) => {
       work = () => new Promise(() => resolve());
     });
-    await here.app.get(SideEffectService).enqueue(announce, { no: 'A1' });
-    here.drain().catch(() => undefined); // fails when the handler's time is up: long after this test
+    await instance.app.get(SideEffectService).enqueue(announce, { no: 'A1' });
+    instance.drain().catch(() => undefined); // Rejects when the handler times out, long after this test.
     await started;
-    await here.close();
+    await instance.close();
   });
 
-  it('has all partitions, also those of a test that was killed on the same database', async () => {
+  it('takes over the partitions of a killed test on the same database', async () => {
     await using _killed = await testJobs(builder([Handlers]));
     await using next = await testJobs(builder([Handlers]));
     await next.clear();
@@ -361,30 +359,31 @@ describe('testJobs', () => {
   it.each([
     ['testJobs', async () => (await testJobs(builder())).close()],
     ['the application', async () => (await (await builder().compile()).init()).close()],
-  ])('is ready at once on a database that %s has set up, beside a transaction of a killed test', async (_, setUp) => {
+  ])('starts on a database set up by %s without waiting for an open transaction of a killed test', async (_, setUp) => {
     await other.drop();
     await setUp();
     const client = await new mongoose.mongo.MongoClient(other.uri).connect();
     const session = client.startSession();
     session.startTransaction();
     await client.db().collection('jobs').insertOne({ dedupe_key: 'one' }, { session });
-    await using here = await testJobs(builder([Handlers]));
-    await session.commitTransaction(); // the server has not ended it yet, as it does after a minute
+    await using instance = await testJobs(builder([Handlers]));
+    // Would fail if the startup had waited until MongoDB aborted the transaction (after a minute).
+    await session.commitTransaction();
     await client.close();
-    await here.clear();
+    await instance.clear();
   });
 
   it.each([
-    ['began at the same time', '2026-01-05T06:30Z', '07:00'],
-    ['had an earlier time', '2026-01-05T22:30Z', '23:00'],
-  ])('runs the slots of its own time, also after a test on the same database that %s', async (_, now, slot) => {
+    ['started at the same time', '2026-01-05T06:30Z', '07:00'],
+    ['used an earlier time', '2026-01-05T22:30Z', '23:00'],
+  ])('runs schedules by its own clock after a test on the same database that %s', async (_, now, slot) => {
     const start = (now: string) => testJobs(builder([Reports], {}, [SchedulesModule.forRoot()]), { now });
     const before = await start('2026-01-05T06:30Z');
     await before.advance('3 h');
     await before.close();
     ran = [];
-    await using here = await start(now);
-    await here.advance('1 h');
+    await using instance = await start(now);
+    await instance.advance('1 h');
     expect(ran).toEqual([`slot 2026-01-05T${slot}`]);
   });
 
@@ -392,7 +391,7 @@ describe('testJobs', () => {
     ['compiled', 'leave out the .compile()', () => builder().compile()],
     ['no_builder', 'expected Test.createTestingModule', () => AppModule],
     ['no_engine', 'does not import JobsModule', () => Test.createTestingModule({})],
-  ])('refuses misuse: %s', async (code, text, make) => {
+  ])('rejects incorrect usage: %s', async (code, text, make) => {
     const started = testJobs((await make()) as never);
     await expect(started).rejects.toMatchObject({ code, message: expect.stringContaining(text) });
   });

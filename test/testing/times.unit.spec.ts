@@ -8,18 +8,18 @@ it.each<[Duration, number]>([
   ['2 min', 120_000],
   ['1.5 h', 5_400_000],
   ['7 d', 604_800_000],
-])('a duration of %s is %s ms', (duration, ms) => expect(msOf(duration)).toBe(ms));
+])('parses the duration %s as %s ms', (duration, ms) => expect(msOf(duration)).toBe(ms));
 
-it.each(['2min', '2 minutes', '', -1, NaN, Infinity, undefined])('%s is no duration', (duration) =>
+it.each(['2min', '2 minutes', '', -1, NaN, Infinity, undefined])('rejects the duration %s', (duration) =>
   expect(() => msOf(duration as Duration)).toThrow(expect.objectContaining({ code: 'invalid_duration' })),
 );
 
-it.each(['2026-01-05T06:30+07:00', '2026-01-04T23:30Z', new Date('2026-01-04T23:30Z')])('%s is a time', (time) =>
+it.each(['2026-01-05T06:30+07:00', '2026-01-04T23:30Z', new Date('2026-01-04T23:30Z')])('parses the time %s', (time) =>
   expect(timeOf(time, 'slot')).toEqual(new Date(Date.UTC(2026, 0, 4, 23, 30))),
 );
 
 it.each(['2026-01-05T06:30', '2026-01-05', 'soon+07:00', new Date(NaN)])(
-  '%s is none: it has no zone, or no sense',
+  'rejects the time %s, which is invalid or has no time zone',
   (time) =>
     expect(() => timeOf(time, 'slot')).toThrow(expect.objectContaining({ code: 'invalid_time', field: 'slot' })),
 );
