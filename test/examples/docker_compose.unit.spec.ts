@@ -5,17 +5,17 @@ import { KAFKA_VERSION } from '../../scripts/services/kafka/kafka_jars.maven.js'
 import { AdminTokensGuard } from '../../src/examples/admin_auth/admin_tokens.guard.js';
 import { JOBS_DEFAULTS } from '../../src/index.js';
 
-/** How much later than the grace a pod ends at the latest (`endOnSignals`). */
-const REST_MS = 4_000;
+/** The longest time that `endOnSignals` needs to exit after the shutdown grace period. */
+const EXIT_MARGIN_MS = 4_000;
 const compose = readFileSync(fileURLToPath(new URL('../../docker-compose.yml', import.meta.url)), 'utf8');
 
-it('`docker compose stop` waits until a pod has ended: one that is killed in a send leaves DEAD rows', () => {
+it('sets stop_grace_period long enough for a graceful shutdown', () => {
   const pod = compose.slice(compose.indexOf('x-pod:'), compose.indexOf('x-pod-environment:'));
   const [, seconds] = /^ {2}stop_grace_period: (\d+)s$/m.exec(pod) ?? [];
-  expect(Number(seconds) * 1_000).toBeGreaterThan(JOBS_DEFAULTS.shutdown_grace_ms + REST_MS);
+  expect(Number(seconds) * 1_000).toBeGreaterThan(JOBS_DEFAULTS.shutdown_grace_ms + EXIT_MARGIN_MS);
 });
 
-it("passes the pods a token that the sample's guard accepts", () => {
+it('gives the pods a token that the example guard accepts', () => {
   process.env['ADMIN_TOKENS'] = /^ {2}ADMIN_TOKENS: \$\{ADMIN_TOKENS:-(.+)\}$/m.exec(compose)![1];
   const request = { headers: { authorization: `Bearer ${/with the token ([\w-]+)/.exec(compose)![1]}` } };
   const context = { switchToHttp: () => ({ getRequest: () => request }) };
@@ -23,6 +23,6 @@ it("passes the pods a token that the sample's guard accepts", () => {
   expect(request).toMatchObject({ user: { role: 'admin' } });
 });
 
-it('runs the Kafka version that the tests run', () => {
+it('uses the same Kafka version as the tests', () => {
   expect(new Set(compose.match(/(?<=apache\/kafka:)\S+/g))).toEqual(new Set([KAFKA_VERSION]));
 });

@@ -1,7 +1,9 @@
 /**
- * The sample's guard for admin routes: a bearer token that has one of the roles `view`, `operate` and `admin`. Tokens come
- * from the environment as `ADMIN_TOKENS=name:role:token,…`, e.g. `ada:admin:3f9c…`; without it nobody passes. Use it
- * together with `roleOfToken`: alone, it would let everybody do everything. Never logs a token.
+ * Example guard for admin routes. It accepts bearer tokens with the role `view`, `operate` or `admin`, configured as
+ * `ADMIN_TOKENS=name:role:token,…` (for example `ada:admin:3f9c…`). If the variable is not set, every request is
+ * rejected. Tokens are never logged.
+ *
+ * Use the guard together with `roleOfToken`. Otherwise every valid token has full access.
  */
 import { Injectable, UnauthorizedException, type CanActivate, type ExecutionContext } from '@nestjs/common';
 import { createHash, timingSafeEqual } from 'node:crypto';
@@ -13,14 +15,14 @@ interface Account {
   readonly digest: Buffer;
 }
 
-/** A request that has passed one of these guards. */
+/** A request that `AdminTokensGuard` or `OperatorGuard` has authenticated. */
 export interface WithUser {
   readonly user: { readonly name: string; readonly role: AdminRole };
 }
 
 const ROLES: readonly string[] = ['view', 'operate', 'admin'] satisfies AdminRole[];
 
-/** For the option `role` of `JobsAdminModule`. */
+/** Pass this function as the `role` option of `JobsAdminModule`. */
 export const roleOfToken = ({ user }: WithUser): AdminRole => user.role;
 
 /** Shorter tokens could be guessed. */
@@ -39,7 +41,7 @@ export class AdminTokensGuard implements CanActivate {
     return ROLES.includes(account.role);
   }
 
-  /** Digests are of one length and all are compared, so the time of an answer tells nothing about a token. */
+  /** Compares fixed-length digests against every account, so that response times reveal nothing about a token. */
   private find(token: string): Account | undefined {
     const digest = digestOf(token);
     return this.accounts.reduce<Account | undefined>(
@@ -49,7 +51,7 @@ export class AdminTokensGuard implements CanActivate {
   }
 }
 
-/** For routes of the application that take more than `view`. */
+/** Guards application routes that require the `operate` or `admin` role. */
 @Injectable()
 export class OperatorGuard extends AdminTokensGuard {
   override canActivate(context: ExecutionContext): boolean {

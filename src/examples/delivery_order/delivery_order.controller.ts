@@ -1,6 +1,6 @@
 /**
- * The sample's HTTP API. Translates requests and answers, nothing else. Nest finds a body's rules by the parameter's
- * type, which only a compiler such as `tsc` or swc emits: a runner that strips types would leave bodies unchecked.
+ * HTTP API for delivery orders. Nest finds the validation rules of a body through decorator metadata, which only a
+ * compiler such as `tsc` or swc emits. With a runner that just strips types, bodies would not be validated.
  */
 import { Body, Controller, Get, Inject, Param, Patch, Post } from '@nestjs/common';
 import { ApiBadRequestResponse, ApiBody, ApiConflictResponse, ApiCreatedResponse } from '@nestjs/swagger';
@@ -18,7 +18,7 @@ export class DeliveryOrderController {
   @ApiBody({ type: CreateDeliveryOrderDto })
   @ApiCreatedResponse({ type: DeliveryOrderDto })
   @ApiBadRequestResponse({ description: 'The body is not valid' })
-  @ApiConflictResponse({ description: 'An order of this number exists' })
+  @ApiConflictResponse({ description: 'An order with this number already exists' })
   async create(@Body() body: CreateDeliveryOrderDto): Promise<DeliveryOrderDto> {
     return toDto(await this.service.create(body));
   }
@@ -35,7 +35,7 @@ export class DeliveryOrderController {
   @ApiOkResponse({ type: DeliveryOrderDto })
   @ApiBadRequestResponse({ description: 'The body is not valid' })
   @ApiNotFoundResponse({ description: 'No order has this number' })
-  @ApiConflictResponse({ description: 'The order cannot take this status now' })
+  @ApiConflictResponse({ description: 'The order cannot change from its current status to this one' })
   async changeStatus(
     @Param('delivery_no') delivery_no: string,
     @Body() { status }: ChangeStatusDto,

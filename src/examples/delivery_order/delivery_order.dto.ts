@@ -1,4 +1,6 @@
-/** What the sample's HTTP API takes and gives. Types stand in the decorators, so no compiler has to emit them. */
+/**
+ * Request and response bodies. The decorators state each type explicitly, so they need no compiler-emitted metadata.
+ */
 import { ApiProperty } from '@nestjs/swagger';
 import { Type } from 'class-transformer';
 import { ArrayMaxSize, ArrayNotEmpty, IsArray, IsEnum, IsInt, IsObject, IsString, Length } from 'class-validator';
@@ -52,7 +54,7 @@ export class DeliveryOrderDto extends CreateDeliveryOrderDto {
   @ApiProperty({ enum: DeliveryStatus, enumName: 'DeliveryStatus' })
   status: DeliveryStatus;
 
-  @ApiProperty({ type: 'integer', description: 'Grows by one with every change' })
+  @ApiProperty({ type: 'integer', description: 'Increases by one with every change' })
   version: number;
 
   @ApiProperty({ type: Date })

@@ -1,7 +1,6 @@
 /**
- * The event of a changed delivery order: which topic, which key, which order. One change makes one event, whose
- * `dedupe_key` comes from the change itself: while its job is there, a replay of the change makes no second one. Later
- * receivers know it by its `event_id`.
+ * Builds the event for a change to a delivery order. The `dedupe_key` is derived from the change, so replaying the
+ * change creates no second event while the job is stored. After that, consumers can deduplicate by `event_id`.
  */
 import { DeliveryMode, type EnqueueItem } from '../../index.js';
 import { Channel, type DeliveryStatus } from './delivery_order.policy.js';
@@ -10,18 +9,18 @@ export interface DeliveryOrderChange {
   event_id: string;
   delivery_no: string;
   channel: Channel;
-  /** Missing for a new order. */
+  /** Not set for a new order. */
   previous_status?: DeliveryStatus;
   status: DeliveryStatus;
-  /** 1 for the new order, and one more for every change after it. */
+  /** Starts at 1 and increases with every change. */
   version: number;
   occurred_at: Date;
 }
 
-/** How long support finds an event that has arrived: "your order went out on Monday". */
+/** Delivered events are kept for a week, so that support staff can look up when one was sent. */
 const keep_done_ms = 7 * 24 * 3_600_000;
 
-/** For `KafkaModule`. Retail takes no event twice; wholesale would rather see one twice than miss one. */
+/** Topics for `KafkaModule`. Retail must never get a duplicate. Wholesale prefers a duplicate to a lost event. */
 export const DELIVERY_ORDER_TOPICS = [
   {
     event: 'delivery_order_changed_retail',

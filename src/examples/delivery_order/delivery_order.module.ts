@@ -1,5 +1,6 @@
 /**
- * The sample's business module. Injects `SideEffectService` from the global `JobsModule`, and knows no Kafka client.
+ * Example business module. It publishes through `SideEffectService` from the global `JobsModule` and needs no Kafka
+ * client.
  */
 import { Module } from '@nestjs/common';
 import { MongooseModule } from '@nestjs/mongoose';

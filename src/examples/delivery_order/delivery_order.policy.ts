@@ -1,4 +1,4 @@
-/** What a delivery order may become. Pure. Knows nothing of databases, HTTP or Kafka. */
+/** The statuses of a delivery order and the allowed transitions between them. */
 
 export const Channel = { retail: 'retail', wholesale: 'wholesale' } as const;
 export type Channel = (typeof Channel)[keyof typeof Channel];
@@ -12,7 +12,7 @@ export const DeliveryStatus = {
 } as const;
 export type DeliveryStatus = (typeof DeliveryStatus)[keyof typeof DeliveryStatus];
 
-const NEXT: Readonly<Record<DeliveryStatus, readonly DeliveryStatus[]>> = {
+const TRANSITIONS: Readonly<Record<DeliveryStatus, readonly DeliveryStatus[]>> = {
   created: ['picked'],
   picked: ['shipped'],
   shipped: ['delivered', 'cancelled'],
@@ -20,4 +20,4 @@ const NEXT: Readonly<Record<DeliveryStatus, readonly DeliveryStatus[]>> = {
   cancelled: [],
 };
 
-export const mayBecome = (from: DeliveryStatus, to: DeliveryStatus): boolean => NEXT[from].includes(to);
+export const mayBecome = (from: DeliveryStatus, to: DeliveryStatus): boolean => TRANSITIONS[from].includes(to);

@@ -1,4 +1,4 @@
-/** The sample's collections. The services rely on their unique indexes, and wait for them at the start. */
+/** Collections of the example application. The services rely on the unique indexes and wait for them at startup. */
 import { Prop, Schema, SchemaFactory } from '@nestjs/mongoose';
 import { Channel, DeliveryStatus } from './delivery_order.policy.js';
 
@@ -59,7 +59,7 @@ export class DeliveryActivityLog {
   occurred_at: Date;
 }
 
-/** How many changes there were in the 24 hours up to `until`. */
+/** The number of order changes in the 24 hours before `until`. */
 @Schema({ collection: 'delivery_summaries', versionKey: false })
 export class DeliverySummary {
   @Prop({ type: Date, required: true, unique: true })
@@ -74,5 +74,5 @@ export const DeliveryActivityLogSchema = SchemaFactory.createForClass(DeliveryAc
 export const DeliverySummarySchema = SchemaFactory.createForClass(DeliverySummary);
 
 DeliveryActivityLogSchema.index({ delivery_no: 1, version: 1 }, { unique: true });
-// So that the daily summary reads one day, not all.
+// Lets the daily summary read one day without scanning the whole collection.
 DeliveryActivityLogSchema.index({ occurred_at: 1 });

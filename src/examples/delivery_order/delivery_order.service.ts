@@ -1,6 +1,6 @@
 /**
- * Delivery orders. Every change writes the order, its activity log and its Kafka job in one transaction: all of them
- * exist afterwards, or none. Never sends anything itself; a broker that is down does not fail a request.
+ * Creates and updates delivery orders. Each change writes the order, an activity log entry and a Kafka job in one
+ * transaction. The service never calls Kafka itself, so a broker outage does not fail a request.
  */
 import { ConflictException, Inject, Injectable, NotFoundException, type OnModuleInit } from '@nestjs/common';
 import { InjectConnection, InjectModel } from '@nestjs/mongoose';
@@ -33,8 +33,8 @@ export class DeliveryOrderService implements OnModuleInit {
     return inTransaction(this.connection, async (tx) => {
       const version = await this.nextVersion(input.delivery_no, tx);
       const order = new this.orders(input).set({ status: DeliveryStatus.created, version });
-      await order.save({ session: tx.session }).catch(asConflict);
-      await this.record(order, undefined, tx);
+      await order.save({ session: tx.session }).catch(rethrowAsConflict);
+      await this.recordChange(order, undefined, tx);
       return order.toObject();
     });
   }
@@ -50,7 +50,7 @@ export class DeliveryOrderService implements OnModuleInit {
       order.status = status;
       order.version = await this.nextVersion(delivery_no, tx);
       await order.save({ session: tx.session });
-      await this.record(order, previous, tx);
+      await this.recordChange(order, previous, tx);
       return order.toObject();
     });
   }
@@ -65,7 +65,7 @@ export class DeliveryOrderService implements OnModuleInit {
     return this.sideEffect.nextVersion(`delivery_order:${delivery_no}`, tx);
   }
 
-  private async record(order: DeliveryOrder, previous_status: DeliveryStatus | undefined, tx: Tx): Promise<void> {
+  private async recordChange(order: DeliveryOrder, previous_status: DeliveryStatus | undefined, tx: Tx): Promise<void> {
     const { delivery_no, channel, status, version } = order;
     const change: DeliveryOrderChange = {
       event_id: randomUUID(),
@@ -84,8 +84,11 @@ export class DeliveryOrderService implements OnModuleInit {
 const unknownOrder = (delivery_no: string): NotFoundException =>
   new NotFoundException(`delivery order ${delivery_no} is unknown`);
 
-/** Only for the order's own write: a duplicate key anywhere else is our fault, not the caller's. */
-function asConflict(error: unknown): never {
+/**
+ * Maps a duplicate-key error to 409. Use it only for the order insert: a duplicate key in any other write is a server
+ * error.
+ */
+function rethrowAsConflict(error: unknown): never {
   if ((error as { code?: unknown }).code !== DUPLICATE_KEY) throw error;
-  throw new ConflictException('a delivery order of this delivery_no exists', { cause: error });
+  throw new ConflictException('a delivery order with this delivery_no already exists', { cause: error });
 }

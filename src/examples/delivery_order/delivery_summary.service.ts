@@ -1,6 +1,6 @@
 /**
- * The sample's schedule: once a day it counts the changes of the 24 hours before its slot. A slot runs again when its
- * pod died in the middle, so the summary is stored under the slot's time: the second run replaces it.
+ * Example schedule: once a day, counts the order changes of the 24 hours before the scheduled time. A run is repeated
+ * if its pod crashes, so the summary is upserted by scheduled time to keep the handler idempotent.
  */
 import { Injectable, type OnModuleInit } from '@nestjs/common';
 import { InjectModel } from '@nestjs/mongoose';
@@ -17,7 +17,7 @@ export class DeliverySummaryService implements OnModuleInit {
     @InjectModel(DeliverySummary.name) private readonly summaries: Model<DeliverySummary>,
   ) {}
 
-  /** Waits for the unique index: without it two runs of one slot could write two summaries. */
+  /** Waits for the unique index. Without it, two runs for the same scheduled time could write two summaries. */
   async onModuleInit(): Promise<void> {
     await this.summaries.init();
   }

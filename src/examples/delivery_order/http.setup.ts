@@ -1,4 +1,4 @@
-/** How the sample speaks HTTP: prefix, versions, validation, OpenAPI. The same for the process and for its tests. */
+/** Sets up the route prefix, versioning, validation and OpenAPI. Used by the example application and its tests. */
 import { ValidationPipe, VersioningType, type INestApplication } from '@nestjs/common';
 import { DocumentBuilder, SwaggerModule } from '@nestjs/swagger';
 import { ADMIN_SECURITY } from '../../entries/admin.js';

@@ -1,4 +1,4 @@
-/** Sends the sample's events to the HTTP endpoint `EVENTS_URL`. The sample uses it in place of `KafkaModule`. */
+/** An alternative to `KafkaModule` that sends the example's events to the HTTP endpoint `EVENTS_URL`. */
 import { Inject, Module, type OnModuleInit } from '@nestjs/common';
 import { JobTargetsRegistry, TargetOutcomeUnknown, TargetUnreachable, type Job } from '../../index.js';
 import { DELIVERY_ORDER_TOPICS, eventsUrl, targetOf } from './delivery_order.events.js';
@@ -26,7 +26,7 @@ function topicUrl(topic: string): URL {
   throw new Error('EVENTS_URL: expected a URL that begins with http:// or https://');
 }
 
-/** These occur before the request is written. After any other network error the event may have arrived. */
+/** These errors occur before the request is sent. After any other network error the event may have arrived. */
 const CONNECT_ERRORS: readonly unknown[] = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT'];
 
 async function post(url: URL, { payload }: Job, signal: AbortSignal): Promise<void> {
@@ -41,7 +41,7 @@ async function post(url: URL, { payload }: Job, signal: AbortSignal): Promise<vo
       throw new TargetUnreachable(`cannot connect to ${url.host}`, { cause });
     throw new TargetOutcomeUnknown(`no response from ${url.host}`, { cause });
   });
-  // The status decides: a connection that breaks within the body must not cause a retry.
+  // Only the status code matters. A connection error in the response body must not cause a retry.
   await response.body?.cancel().catch(() => undefined);
   if (!response.ok) throw new Error(`${url.host} responded with status ${response.status}`);
 }

@@ -1,6 +1,6 @@
 /**
- * Delivers notifications. The engine decides which one is next, waits after failures and within limits, and starts a job
- * again whose worker died; this file says what one delivery is, and what its end means.
+ * Delivers notifications and maps job outcomes to notification statuses. The engine handles priorities, retries, rate
+ * limits and recovery after a worker crash.
  */
 import { Inject, Injectable, Logger, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { createHmac } from 'node:crypto';
@@ -23,21 +23,21 @@ import { ProviderError, PROVIDERS, type Provider, type Providers } from './provi
 import { SETTINGS_TOKEN, type Settings } from './settings.js';
 import { WebhooksService } from './webhooks.service.js';
 
-/** All that a job says of its notification: rows of jobs are looked at by people who must not see a recipient. */
+/** The job payload. It leaves out the recipient, because operators who inspect jobs must not see personal data. */
 interface Delivery {
   id: string;
-  /** The same for all notifications of a recipient, and worth nothing without the secret. */
+  /** HMAC of the recipient, used as the rate-limit key. It cannot be linked to a person without the secret. */
   recipient_hash: string;
 }
 
-/** A channel has a target of its own: while nobody answers there, only its notifications wait. */
+/** Each channel has its own target, so a provider outage delays only that channel. */
 export const targetOf = (channel: Channel): string => `notify:${channel.toLowerCase()}`;
 export const DELIVERIES = CHANNELS.map(targetOf);
 
 const log = new Logger('notifications');
 const DAY_MS = 86_400_000;
-/** The engine grants a ticket up to a second before the start it is for. */
-const TICKET_MS = 1_000;
+/** Added to the rate-limit window, because the engine may grant a ticket up to a second before the job starts. */
+const TICKET_LEAD_MS = 1_000;
 
 @Injectable()
 export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
@@ -52,7 +52,7 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  /** By hand, because the settings decide: targets that are the same everywhere are declared with `@JobTarget`. */
+  /** Registers the targets at runtime because they depend on the settings. Static targets can use `@JobTarget`. */
   async onModuleInit(): Promise<void> {
     const { settings } = this;
     for (const channel of CHANNELS) {
@@ -60,43 +60,47 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
         name: targetOf(channel),
         lane: 'long',
         concurrency: settings.CONCURRENCY,
-        timeout_ms: settings.PROVIDER_TIMEOUT_MS + 20_000, // room to note what the provider has answered
+        timeout_ms: settings.PROVIDER_TIMEOUT_MS + 20_000, // Leaves time to store the provider's response.
         max_attempts: settings.MAX_ATTEMPTS,
         max_crashes: settings.MAX_CRASHES,
         retry: { base_ms: settings.BASE_RETRY_DELAY_MS, cap_ms: settings.MAX_RETRY_DELAY_MS },
         rate_limit: {
           key: ({ payload }) => payload.recipient_hash,
           limit: settings.RECIPIENT_LIMIT,
-          window_ms: settings.RECIPIENT_WINDOW_SECONDS * 1_000 + TICKET_MS,
-          scope: 'recipients', // over all channels
-          per: 'job', // within the window a retry keeps the place that the first try had
+          window_ms: settings.RECIPIENT_WINDOW_SECONDS * 1_000 + TICKET_LEAD_MS,
+          scope: 'recipients', // Shared by all channels.
+          per: 'job', // A retry within the window does not count against the limit again.
         },
         keep_dead_ms: settings.KEEP_DAYS * DAY_MS,
         handler: (job, ctx) => this.deliver(job, ctx),
-        on_end: (job, end, tx) => this.ended(job.payload.id, end, tx),
+        on_end: (job, end, tx) => this.onJobEnd(job.payload.id, end, tx),
       });
     }
-    if (settings.APP_ROLE !== 'api') await Promise.all(this.eachProvider((provider) => provider.verify()));
+    if (settings.APP_ROLE !== 'api') await Promise.all(this.mapProviders((provider) => provider.verify()));
   }
 
   onApplicationShutdown(): void {
-    this.eachProvider((provider) => provider.close());
+    this.mapProviders((provider) => provider.close());
   }
 
-  /** In the transaction that writes the notification. */
+  /** Enqueues the delivery job. Call it in the transaction that writes the notification. */
   async plan(notification: Notification, tx: ForeignTx): Promise<void> {
     const { _id: id, channel, recipient, priority, due_at: run_at, expires_at: start_before } = notification;
     if (!this.providers[channel]) {
-      throw new InvalidInputError('no_provider', `channel: nobody delivers ${channel} here`, 'channel');
+      throw new InvalidInputError('no_provider', `channel: no provider is configured for ${channel}`, 'channel');
     }
     const recipient_hash = createHmac('sha256', this.settings.RECIPIENT_SECRET).update(recipient).digest('hex');
     const options = { dedupe_key: id, priority: URGENCY[priority], run_at, start_before };
     await this.jobs.enqueue(targetOf(channel), { id, recipient_hash } satisfies Delivery, options, tx);
   }
 
-  /** Brings back what has failed. Its job is still there, unless it was the notification that expired, or an admin skipped it. */
+  /**
+   * Retries the dead job of a failed notification. Enqueues a new job if the old one no longer exists, because the
+   * notification expired or an admin skipped (deleted) the job.
+   */
   async again(id: string, channel: Channel, tx: ForeignTx): Promise<void> {
-    if ((await this.control.retry(targetOf(channel), id, tx)) !== 'gone') return; // `ended` heard of it
+    // If the job still exists, `onJobEnd` updates the notification.
+    if ((await this.control.retry(targetOf(channel), id, tx)) !== 'gone') return;
     const notification = await this.notifications.move(id, 'PENDING', { at: this.clock.now() }, tx);
     if (notification) await this.plan(notification, tx);
   }
@@ -104,53 +108,71 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
   private async deliver({ payload: { id }, crashes }: Job<Delivery>, ctx: JobContext): Promise<void> {
     const notification = await this.notifications.find(id).catch((error: unknown) => {
       log.warn(JSON.stringify({ msg: 'notification cannot be read', id, ...placeOf(error) }));
-      throw new JobPostponed({ delay_ms: 1_000 }); // nothing was sent: no attempt
+      throw new JobPostponed({ delay_ms: 1_000 }); // Nothing was sent, so no attempt is counted.
     });
     if (notification?.status !== 'PENDING') return;
-    ctx.signal.throwIfAborted(); // reading took so long that another worker has it
+    ctx.signal.throwIfAborted(); // After a slow read, another worker may already own the job.
     await this.send(notification, ctx);
-    // Whoever dies here has sent, and nobody knows: the job runs again, and the provider knows the delivery key.
-    await ctx.complete((tx) => this.end(id, 'SENT', { attempts: ctx.attempt + crashes }, tx));
+    // If the worker crashes here, the job runs again and the provider deduplicates by the delivery key.
+    await ctx.complete((tx) => this.changeStatus(id, 'SENT', { attempts: ctx.attempt + crashes }, tx));
   }
 
   private async send({ _id: delivery_key, channel, recipient, payload }: Notification, ctx: JobContext): Promise<void> {
     const provider = this.providers[channel];
-    if (!provider) throw new TargetUnreachable('no_provider'); // it had one when this was planned
+    // The provider was configured when the job was enqueued, so wait for it to return.
+    if (!provider) throw new TargetUnreachable('no_provider');
     const timeout = AbortSignal.timeout(this.settings.PROVIDER_TIMEOUT_MS);
     const signal = AbortSignal.any([ctx.signal, timeout]);
     const message = { delivery_key, channel, recipient, payload: JSON.parse(payload) as Record<string, unknown> };
     try {
-      await Promise.race([provider.send(message, signal), aborted(signal)]);
+      await Promise.race([provider.send(message, signal), rejectOnAbort(signal)]);
     } catch (error) {
       if (ctx.signal.aborted) throw ctx.signal.reason;
       throw timeout.aborted ? new Error('provider_timeout') : asJobError(error);
     }
   }
 
-  /** The job ended without a success, or a person brought it back: here, or in the console. */
-  private async ended(id: string, { why, error, attempts, crashes }: JobEnd, tx: Tx): Promise<void> {
+  /** Updates the notification when its job ends without success or is retried, through this service or the console. */
+  private async onJobEnd(id: string, { why, error, attempts, crashes }: JobEnd, tx: Tx): Promise<void> {
     const status = STATUS_AFTER[why];
-    if (status) await this.end(id, status, { attempts: attempts + crashes, error: reasons[why] ?? error }, tx);
+    if (status)
+      await this.changeStatus(
+        id,
+        status,
+        { attempts: attempts + crashes, error: ERROR_BY_END_REASON[why] ?? error },
+        tx,
+      );
   }
 
-  private async end(id: string, status: Stored, facts: { attempts: number; error?: string }, tx: Tx): Promise<void> {
-    const notification = await this.notifications.move(id, status, { at: this.clock.now(), ...facts }, tx);
+  private async changeStatus(
+    id: string,
+    status: Stored,
+    details: { attempts: number; error?: string },
+    tx: Tx,
+  ): Promise<void> {
+    const notification = await this.notifications.move(id, status, { at: this.clock.now(), ...details }, tx);
     if (notification) await this.webhooks.announce(notification, tx);
   }
 
-  private eachProvider<T>(work: (provider: Provider) => T): T[] {
+  private mapProviders<T>(work: (provider: Provider) => T): T[] {
     return [...new Set(Object.values(this.providers))].map(work);
   }
 }
 
-const reasons: Readonly<Partial<Record<JobEnd['why'], string>>> = { too_late: 'expired', pod_died: 'worker_died' };
+const ERROR_BY_END_REASON: Readonly<Partial<Record<JobEnd['why'], string>>> = {
+  too_late: 'expired',
+  pod_died: 'worker_died',
+};
 
-/** A provider that ignores its signal must not hold a worker. */
-function aborted(signal: AbortSignal): Promise<never> {
+/** Rejects when the signal aborts, so that a provider that ignores the signal cannot block a worker. */
+function rejectOnAbort(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason), { once: true }));
 }
 
-/** What the engine makes of it. It keeps the text and logs it, so that of foreign errors only a code gets there. */
+/**
+ * Maps a provider failure to a job error. The engine stores and logs the message, so it contains only an error code and
+ * never the provider's own text.
+ */
 function asJobError(error: unknown): Error {
   if (!(error instanceof ProviderError)) {
     log.error(JSON.stringify({ msg: 'provider failed', ...placeOf(error) }));

@@ -1,4 +1,4 @@
-/** What a log may hold of an error: where it happened. Its text may quote a recipient or a payload. */
+/** Returns an error's name, code and top stack frames. Omits the message, which may quote a recipient or a payload. */
 export function placeOf(error: unknown): { name?: string; code?: unknown; at: string[] } {
   const { name, code, stack = '' } = Object(error) as { name?: string; code?: unknown; stack?: string };
   const at = stack.split('\n').filter((line) => /^\s+at /.test(line));

@@ -1,6 +1,6 @@
 /**
- * One process of the notification service; `APP_ROLE` says which part (settings.ts has all it can be told). Prints
- * `listening <port>` once it answers.
+ * Entry point of the notification service. `APP_ROLE` selects the API, a worker or both; settings.ts lists all
+ * variables. Prints `listening <port>` when ready.
  */
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';

@@ -1,4 +1,4 @@
-/** What a notification is, and what may become of it. Pure. */
+/** Business rules for notifications: channels, statuses, transitions and send times. Does no I/O. */
 import { createHash } from 'node:crypto';
 import { InvalidInputError, type JobPriority, type WhyEnded } from '../../index.js';
 
@@ -8,12 +8,12 @@ export type Channel = (typeof CHANNELS)[number];
 export const URGENCY = { HIGH: 3, NORMAL: 2, LOW: 1 } as const satisfies Record<string, JobPriority>;
 export type Priority = keyof typeof URGENCY;
 
-/** `PROCESSING` is never stored: whether a pending notification is being delivered, its job knows. */
+/** `PROCESSING` is never stored. It is reported for a pending notification whose job is running. */
 export const STATUSES = ['PENDING', 'PROCESSING', 'SENT', 'FAILED', 'DEAD_LETTERED', 'CANCELLED'] as const;
 export type Status = (typeof STATUSES)[number];
 export type Stored = Exclude<Status, 'PROCESSING'>;
 
-/** The states that each state is reached from. The service never touches on its own what has ended: that takes a person. */
+/** For each status, the statuses that may precede it. Only an operator moves a notification back to `PENDING`. */
 export const REACHED_FROM: Readonly<Record<Stored, readonly Stored[]>> = {
   SENT: ['PENDING'],
   FAILED: ['PENDING'],
@@ -22,10 +22,10 @@ export const REACHED_FROM: Readonly<Record<Stored, readonly Stored[]>> = {
   PENDING: ['FAILED', 'DEAD_LETTERED'],
 };
 
-/** What the end of a job makes of its notification. Missing: it stays as it is. */
+/** The notification status for each reason that `on_end` reports. Other reasons leave the status unchanged. */
 export const STATUS_AFTER: Readonly<Partial<Record<WhyEnded, Stored>>> = {
-  rejected: 'FAILED', // the provider said no
-  too_late: 'FAILED', // it expired before its turn
+  rejected: 'FAILED', // The provider rejected the message.
+  too_late: 'FAILED', // The notification expired before it could be sent.
   attempts_used_up: 'DEAD_LETTERED',
   timed_out: 'DEAD_LETTERED',
   pod_died: 'DEAD_LETTERED',
@@ -33,7 +33,7 @@ export const STATUS_AFTER: Readonly<Partial<Record<WhyEnded, Stored>>> = {
   retried: 'PENDING',
 };
 
-const HORIZON_MS = 365 * 86_400_000;
+const MAX_DELAY_MS = 365 * 86_400_000;
 
 export interface Times {
   sendAt?: string;
@@ -41,37 +41,38 @@ export interface Times {
   expiresAt?: string;
 }
 
-/** When a notification is due, and until when it may be sent. A time that has passed: now. */
+/** Computes when a notification is due and when it expires. A `sendAt` in the past means now. */
 export function timesOf({ sendAt, delaySeconds, expiresAt }: Times, now: Date): { due: Date; expires?: Date } {
   if (sendAt !== undefined && delaySeconds !== undefined)
-    throw fault('delaySeconds', 'expected it or sendAt, not both');
-  const asked = sendAt === undefined ? now.getTime() + (delaySeconds ?? 0) * 1_000 : timeOf('sendAt', sendAt).getTime();
-  const due = new Date(Math.max(asked, now.getTime()));
-  if (due.getTime() > now.getTime() + HORIZON_MS) throw fault('sendAt', 'expected a time within 365 days');
+    throw invalidTime('delaySeconds', 'cannot be combined with sendAt');
+  const requested =
+    sendAt === undefined ? now.getTime() + (delaySeconds ?? 0) * 1_000 : parseTime('sendAt', sendAt).getTime();
+  const due = new Date(Math.max(requested, now.getTime()));
+  if (due.getTime() > now.getTime() + MAX_DELAY_MS) throw invalidTime('sendAt', 'expected a time within 365 days');
   if (expiresAt === undefined) return { due };
-  const expires = timeOf('expiresAt', expiresAt);
-  if (expires <= due) throw fault('expiresAt', 'expected a time after the notification is due');
+  const expires = parseTime('expiresAt', expiresAt);
+  if (expires <= due) throw invalidTime('expiresAt', 'expected a time after the notification is due');
   return { due, expires };
 }
 
-/** ISO 8601 has forms that JavaScript does not know: week dates, an hour alone, a comma before the fraction. */
-function timeOf(field: string, text: string): Date {
+/** Rejects valid ISO 8601 forms that JavaScript cannot parse: week dates, an hour without minutes, a decimal comma. */
+function parseTime(field: string, text: string): Date {
   const time = new Date(text);
-  if (Number.isNaN(time.getTime())) throw fault(field, 'expected a time such as 2026-02-01T09:30:00Z');
+  if (Number.isNaN(time.getTime())) throw invalidTime(field, 'expected a time such as 2026-02-01T09:30:00Z');
   return time;
 }
 
-const fault = (field: string, reason: string): InvalidInputError =>
+const invalidTime = (field: string, reason: string): InvalidInputError =>
   new InvalidInputError('invalid_time', `${field}: ${reason}`, field);
 
-/** Equal for requests that ask for the same, whatever the order of their fields or the zone of their times. */
+/** Hashes a request. Field order and the time zones of its timestamps do not affect the hash. */
 export function fingerprintOf({ sendAt, expiresAt, ...request }: Times & object): string {
-  const times = Object.entries({ sendAt, expiresAt }).map(([name, time]) => [name, time && timeOf(name, time)]);
-  const text = JSON.stringify({ ...request, ...Object.fromEntries(times) }, sorted);
+  const times = Object.entries({ sendAt, expiresAt }).map(([name, time]) => [name, time && parseTime(name, time)]);
+  const text = JSON.stringify({ ...request, ...Object.fromEntries(times) }, sortKeys);
   return createHash('sha256').update(text).digest('hex');
 }
 
-function sorted(_name: string, value: unknown): unknown {
+function sortKeys(_name: string, value: unknown): unknown {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
   return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
 }

@@ -1,4 +1,4 @@
-/** The notifications API. Translates requests and answers, nothing else. */
+/** HTTP routes for notifications. The logic is in `NotificationsService`. */
 import { Body, Controller, Delete, Get, HttpCode, Inject, Param, ParseUUIDPipe } from '@nestjs/common';
 import { Post, Query, Req, Res, UseGuards } from '@nestjs/common';
 import { ApiBadRequestResponse, ApiBearerAuth, ApiBody, ApiConflictResponse } from '@nestjs/swagger';
@@ -20,7 +20,7 @@ export class NotificationsController {
   @ApiBody({ type: ScheduleDto })
   @ApiCreatedResponse({ type: NotificationDto })
   @ApiOkResponse({ type: NotificationDto, description: 'This request was made before (`Idempotent-Replayed: true`)' })
-  @ApiConflictResponse({ description: 'The idempotencyKey stands for another notification' })
+  @ApiConflictResponse({ description: 'The idempotencyKey was already used for a different request' })
   async schedule(@Body() body: ScheduleDto, @Res({ passthrough: true }) response: Response): Promise<NotificationDto> {
     const { notification, replayed } = await this.service.schedule(body);
     if (replayed) response.status(200).setHeader('Idempotent-Replayed', 'true');
@@ -44,8 +44,8 @@ export class NotificationsController {
   @Delete(':id')
   @UseGuards(OperatorGuard)
   @ApiBearerAuth(ADMIN_SECURITY)
-  @ApiOkResponse({ type: NotificationDto, description: 'It will never be sent' })
-  @ApiConflictResponse({ description: 'It is being sent, or has ended' })
+  @ApiOkResponse({ type: NotificationDto, description: 'The notification is cancelled and will not be sent' })
+  @ApiConflictResponse({ description: 'The notification is being sent or has already finished' })
   cancel(@Param('id', ParseUUIDPipe) id: string): Promise<NotificationDto> {
     return this.service.cancel(id);
   }
@@ -66,7 +66,7 @@ export class NotificationsController {
   @ApiBearerAuth(ADMIN_SECURITY)
   @ApiBody({ type: RedriveDto })
   @ApiOkResponse({ type: NotificationDto })
-  @ApiConflictResponse({ description: 'It has not failed' })
+  @ApiConflictResponse({ description: 'The notification has not failed, or it has expired' })
   redrive(
     @Param('id', ParseUUIDPipe) id: string,
     @Body() { reason }: RedriveDto,

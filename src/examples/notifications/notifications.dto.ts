@@ -1,4 +1,4 @@
-/** What the notifications API takes and gives. */
+/** Request and response bodies of the notifications API. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { Type } from 'class-transformer';
 import { IsIn, IsInt, IsISO8601, IsObject, IsString, Length, Matches, Max, Min, ValidateIf } from 'class-validator';
@@ -6,13 +6,13 @@ import { CHANNELS, STATUSES, URGENCY, type Channel, type Priority, type Status }
 
 const PRIORITIES = Object.keys(URGENCY);
 const WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/;
-const zoned = { message: '$property must say its time zone, as 2026-02-01T09:30:00+01:00 does' };
-/** May be missing, but is not null. */
+const ZONE_REQUIRED = { message: '$property must include a time zone, for example 2026-02-01T09:30:00+01:00' };
+/** Allows a field to be omitted. Unlike `@IsOptional()`, it still rejects null. */
 const Optional = () => ValidateIf((_, value) => value !== undefined);
 const YEAR_S = 365 * 86_400;
 
 export class ScheduleDto {
-  /** Chosen by the client: a request that is sent again with it makes no second notification. */
+  /** Chosen by the client. Repeating a request with the same key creates no second notification. */
   @ApiProperty({ type: String, minLength: 1, maxLength: 200 })
   @IsString()
   @Length(1, 200)
@@ -35,10 +35,10 @@ export class ScheduleDto {
   @IsIn(PRIORITIES)
   priority: Priority = 'NORMAL';
 
-  @ApiPropertyOptional({ type: String, format: 'date-time', description: 'Not together with delaySeconds' })
+  @ApiPropertyOptional({ type: String, format: 'date-time', description: 'Cannot be combined with delaySeconds' })
   @Optional()
   @IsISO8601({ strict: true, strictSeparator: true })
-  @Matches(WITH_ZONE, zoned)
+  @Matches(WITH_ZONE, ZONE_REQUIRED)
   sendAt?: string;
 
   @ApiPropertyOptional({ type: 'integer', minimum: 0, maximum: YEAR_S })
@@ -48,10 +48,14 @@ export class ScheduleDto {
   @Max(YEAR_S)
   delaySeconds?: number;
 
-  @ApiPropertyOptional({ type: String, format: 'date-time', description: 'Rather not at all than from then on' })
+  @ApiPropertyOptional({
+    type: String,
+    format: 'date-time',
+    description: 'No delivery attempt starts at or after this time',
+  })
   @Optional()
   @IsISO8601({ strict: true, strictSeparator: true })
-  @Matches(WITH_ZONE, zoned)
+  @Matches(WITH_ZONE, ZONE_REQUIRED)
   expiresAt?: string;
 }
 
@@ -74,7 +78,7 @@ export class ListDto {
   @Max(100)
   limit: number = 20;
 
-  @ApiPropertyOptional({ type: String, description: 'The `nextCursor` of the page before' })
+  @ApiPropertyOptional({ type: String, description: 'The `nextCursor` of the previous page' })
   @Optional()
   @IsString()
   @Length(1, 200)
@@ -129,7 +133,7 @@ export class EntryDto {
   reason?: string;
 }
 
-/** Without the payload, which nobody gets back. */
+/** A notification as the API returns it. The payload is never included. */
 export class NotificationDto {
   @ApiProperty({ type: String, format: 'uuid' })
   id: string;
@@ -149,10 +153,10 @@ export class NotificationDto {
   @ApiProperty({ type: Date })
   scheduledAt: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'While it waits' })
+  @ApiPropertyOptional({ type: Date, description: 'Set while the notification is waiting' })
   nextAttemptAt?: Date | undefined;
 
-  @ApiProperty({ type: 'integer', description: 'Since it was made, or last sent again' })
+  @ApiProperty({ type: 'integer', description: 'Attempts since creation or the last manual retry' })
   attemptCount: number;
 
   @ApiPropertyOptional({ type: String, example: 'provider_timeout' })
@@ -161,7 +165,10 @@ export class NotificationDto {
   @ApiProperty({ type: 'integer' })
   redriveCount: number;
 
-  @ApiPropertyOptional({ enum: ['PENDING', 'DELIVERED', 'GIVEN_UP'], description: 'Whether its end was told' })
+  @ApiPropertyOptional({
+    enum: ['PENDING', 'DELIVERED', 'GIVEN_UP'],
+    description: 'Delivery state of the webhook that reports the result',
+  })
   webhook?: string | undefined;
 
   @ApiProperty({ type: Date })
@@ -178,7 +185,7 @@ export class PageDto {
   @ApiProperty({ type: [NotificationDto] })
   items: NotificationDto[];
 
-  @ApiPropertyOptional({ type: String, description: 'Missing on the last page' })
+  @ApiPropertyOptional({ type: String, description: 'Omitted on the last page' })
   nextCursor?: string;
 }
 
@@ -186,6 +193,6 @@ export class BulkRedriveResultDto {
   @ApiProperty({ type: 'integer' })
   retried: number;
 
-  @ApiProperty({ type: 'integer', description: 'Call again until it is 0' })
+  @ApiProperty({ type: 'integer', description: 'Matching notifications left. Repeat the request until this is 0' })
   remaining: number;
 }

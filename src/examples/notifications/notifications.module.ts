@@ -1,4 +1,4 @@
-/** The notification service: an API that takes requests, workers that deliver, and MongoDB between them. */
+/** Root module of the notification service. The API accepts requests, workers deliver them, and both share MongoDB. */
 import { Module, type DynamicModule } from '@nestjs/common';
 import { MongooseModule } from '@nestjs/mongoose';
 import { TerminusModule } from '@nestjs/terminus';
@@ -20,13 +20,13 @@ import { SETTINGS_TOKEN, type Settings } from './settings.js';
 import { SmtpProvider } from './smtp.provider.js';
 import { WebhooksService } from './webhooks.service.js';
 
-/** In the console. */
-const NAMES = { 'notify:email': 'e-mail', 'notify:sms': 'text message', 'notify:push': 'push message' };
+/** Display names of the targets in the console. */
+const DISPLAY_NAMES = { 'notify:email': 'e-mail', 'notify:sms': 'text message', 'notify:push': 'push message' };
 
 @Module({})
 export class NotificationsModule {
   static forRoot(settings: Settings): DynamicModule {
-    const api = settings.APP_ROLE !== 'worker';
+    const servesApi = settings.APP_ROLE !== 'worker';
     const lease_ms = settings.LEASE_SECONDS * 1_000;
     const long_lane = { lease_ms, renew_ms: lease_ms / 4, sweep_ms: lease_ms / 4 };
     const registry = new Registry();
@@ -37,17 +37,17 @@ export class NotificationsModule {
         JobsModule.forRoot({ workers: settings.APP_ROLE === 'api' ? 'off' : 'on', long_lane }),
         MetricsModule.forRoot({ registry }),
         TerminusModule,
-        ...(api ? [JobsAdminModule.forRoot({ guards: [AdminTokensGuard], role: roleOfToken })] : []),
-        ...(api ? [ConsoleModule.forRoot({ names: { ...NAMES, 'notify:webhook': 'webhook' } })] : []),
+        ...(servesApi ? [JobsAdminModule.forRoot({ guards: [AdminTokensGuard], role: roleOfToken })] : []),
+        ...(servesApi ? [ConsoleModule.forRoot({ names: { ...DISPLAY_NAMES, 'notify:webhook': 'webhook' } })] : []),
       ],
       controllers: [
         OperationsController,
-        ...(api ? [NotificationsController] : []),
+        ...(servesApi ? [NotificationsController] : []),
         ...(settings.DEMO === 'on' ? [MockReceiverController] : []),
       ],
       providers: [
         { provide: SETTINGS_TOKEN, useValue: settings },
-        { provide: PROVIDERS, useFactory: providersOf, inject: [SETTINGS_TOKEN, MockProvider] },
+        { provide: PROVIDERS, useFactory: createProviders, inject: [SETTINGS_TOKEN, MockProvider] },
         { provide: Registry, useValue: registry },
         MockProvider,
         NotificationsStore,
@@ -60,7 +60,7 @@ export class NotificationsModule {
   }
 }
 
-function providersOf(settings: Settings, mock: MockProvider): Providers {
+function createProviders(settings: Settings, mock: MockProvider): Providers {
   const mocked = settings.DEMO === 'on' ? { EMAIL: mock, SMS: mock, PUSH: mock } : {};
   return settings.SMTP_URL === '' ? mocked : { ...mocked, EMAIL: new SmtpProvider(settings) };
 }

@@ -1,36 +1,35 @@
-/** The service's one collection: what stands in it, what the database refuses, and how it is found. */
+/** The `notifications` collection: document type, validator and indexes. */
 import type { Connection, mongo } from 'mongoose';
 import { CHANNELS, STATUSES, URGENCY, type Channel, type Priority, type Stored } from './notification.policy.js';
 
 export interface Notification {
-  /** Also the delivery key, by which a provider knows a notification that it has had before. */
+  /** Also the delivery key, which providers use to detect duplicates. */
   _id: string;
   idempotency_key: string;
-  /** Of the request that made it. */
+  /** Hash of the request that created the notification. */
   fingerprint: string;
   channel: Channel;
   recipient: string;
-  /** JSON, as a text: the database takes no part in what clients name their fields. */
+  /** Stored as a JSON string, so that MongoDB's rules for field names do not apply to client data. */
   payload: string;
   priority: Priority;
   status: Stored;
   due_at: Date;
-  /** Rather never than from then on. */
+  /** No delivery attempt starts at or after this time. */
   expires_at?: Date;
-  /** Of the last round: starts, as far as they were answered. */
+  /** Delivery attempts since creation or the last manual retry. Written when the notification finishes. */
   attempts: number;
   last_error?: string;
   ended_at?: Date;
-  /** When the database removes it. */
+  /** When the TTL index deletes the notification. */
   delete_at?: Date;
-  /** How often a person had it sent again. Tells the webhooks of its rounds apart. */
+  /** The number of manual retries. Part of the webhook event id, so that each retry gets its own webhook. */
   redrives: number;
   webhook?: 'PENDING' | 'DELIVERED' | 'GIVEN_UP';
   timeline: Entry[];
   created_at: Date;
 }
 
-/** Something that happened to a notification. */
 export interface Entry {
   at: Date;
   event: Stored | 'REDRIVE' | 'WEBHOOK_DELIVERED' | 'WEBHOOK_GIVEN_UP';
@@ -39,7 +38,7 @@ export interface Entry {
   reason?: string;
 }
 
-/** Whatever the code does wrong: no notification is in a state nobody knows, or ended without a time. */
+/** Guards against bugs: MongoDB rejects an unknown status, and a finished notification without `ended_at`. */
 const VALIDATOR = {
   $and: [
     {
@@ -64,13 +63,13 @@ const VALIDATOR = {
 };
 
 const NEWEST_FIRST = { created_at: -1, _id: -1 } as const;
-const EXISTS_ALREADY = 48;
+const NAMESPACE_EXISTS = 48;
 
-/** Safe to call by many pods at once, and again after every deploy. */
+/** Creates or updates the collection and its indexes. Idempotent, and safe to call from several pods concurrently. */
 export async function prepareNotifications({ db }: Connection): Promise<mongo.Collection<Notification>> {
   const name = 'notifications';
   await db!.createCollection(name, { validator: VALIDATOR }).catch((error: { code?: unknown }) => {
-    if (error.code !== EXISTS_ALREADY) throw error;
+    if (error.code !== NAMESPACE_EXISTS) throw error;
     return db!.command({ collMod: name, validator: VALIDATOR });
   });
   const collection = db!.collection<Notification>(name);

@@ -1,4 +1,4 @@
-/** What clients and operators may ask of notifications. */
+/** Creates, lists, cancels and retries notifications. */
 import { ConflictException, Inject, Injectable, NotFoundException } from '@nestjs/common';
 import { InjectConnection } from '@nestjs/mongoose';
 import type { Connection } from 'mongoose';
@@ -10,8 +10,8 @@ import type { BulkRedriveDto, ListDto, NotificationDto, ScheduleDto } from './no
 import type { Notification } from './notifications.schema.js';
 import { NotificationsStore, type ListFilter, type Place } from './notifications.store.js';
 
-/** Notifications that a bulk redrive changes side by side. */
-const SIDE_BY_SIDE = 10;
+/** How many notifications a bulk retry updates concurrently. */
+const REDRIVE_CONCURRENCY = 10;
 
 @Injectable()
 export class NotificationsService {
@@ -23,21 +23,22 @@ export class NotificationsService {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  /** `replayed`: this very request was made before, and this is what it made. */
+  /** Creates a notification. For a repeated request, returns the existing notification with `replayed: true`. */
   async schedule(request: ScheduleDto): Promise<{ notification: NotificationDto; replayed: boolean }> {
     const fingerprint = fingerprintOf(request);
     try {
       return { notification: toDto(await this.create(request, fingerprint)), replayed: false };
     } catch (error) {
-      // The unique index decides, also between two requests at once. And what comes again may have expired meanwhile.
+      // The unique index detects repeated requests, including concurrent ones. Check after any error, because a
+      // repeated request also fails if its `expiresAt` has passed.
       const first = await this.notifications.findByKey(request.idempotencyKey);
       if (!first) throw error;
-      if (first.fingerprint === fingerprint) return { notification: await this.shown(first), replayed: true };
+      if (first.fingerprint === fingerprint) return { notification: await this.loadDto(first), replayed: true };
       throw new ConflictException('this idempotencyKey was used for another notification');
     }
   }
 
-  /** There is never a notification without its job, nor a job without its notification. */
+  /** Writes the notification and its job in one transaction. */
   private async create(request: ScheduleDto, fingerprint: string): Promise<Notification> {
     const now = this.clock.now();
     const { due, expires } = timesOf(request, now);
@@ -65,7 +66,7 @@ export class NotificationsService {
   }
 
   async get(id: string): Promise<NotificationDto> {
-    return this.shown(found(await this.notifications.find(id)));
+    return this.loadDto(orNotFound(await this.notifications.find(id)));
   }
 
   async list({
@@ -75,84 +76,85 @@ export class NotificationsService {
     cursor,
   }: ListDto): Promise<{ items: NotificationDto[]; nextCursor?: string }> {
     const filter: ListFilter = { status: status === 'PROCESSING' ? 'PENDING' : status, recipient };
-    if (status === 'PROCESSING') filter.ids = await this.running();
+    if (status === 'PROCESSING') filter.ids = await this.findRunningIds();
     const page = await this.notifications.list(filter, limit, cursor === undefined ? undefined : readCursor(cursor));
-    const items = await this.withJobs(page);
+    const items = await this.loadDtos(page);
     return {
       items: status === undefined ? items : items.filter((item) => item.status === status),
       ...(page.length === limit && { nextCursor: writeCursor(page.at(-1)!) }),
     };
   }
 
-  /** Either it is cancelled and never sent, or it is being sent and this says so. */
+  /** Cancels a pending notification so that it is never sent. Responds with 409 if sending has already started. */
   async cancel(id: string): Promise<NotificationDto> {
     return inTransaction(this.connection, async (tx) => {
-      const notification = found(await this.notifications.find(id, tx));
+      const notification = orNotFound(await this.notifications.find(id, tx));
       const { status, channel } = notification;
       if (status === 'CANCELLED') return toDto(notification);
       if (status !== 'PENDING') throw new ConflictException(`this notification is ${status}`);
-      const answer = await this.control.cancel(targetOf(channel), id, tx); // `ended` of the deliveries hears of it
-      if (answer !== 'cancelled') throw new ConflictException('this notification is being sent');
-      return toDto(found(await this.notifications.find(id, tx)));
+      // `DeliveriesService.onJobEnd` updates the notification in the same transaction.
+      const result = await this.control.cancel(targetOf(channel), id, tx);
+      if (result !== 'cancelled') throw new ConflictException('this notification is being sent');
+      return toDto(orNotFound(await this.notifications.find(id, tx)));
     });
   }
 
-  /** Sends again what has failed, with all its attempts. The timeline keeps who wanted it, and why. */
+  /** Retries a failed notification with its attempts reset. The timeline records the operator and the reason. */
   async redrive(id: string, by: string, reason: string, delay_ms = 0): Promise<NotificationDto> {
     return inTransaction(this.connection, async (tx) => {
-      const { status, channel, expires_at } = found(await this.notifications.find(id, tx));
+      const { status, channel, expires_at } = orNotFound(await this.notifications.find(id, tx));
       const now = this.clock.now();
       if (!REACHED_FROM.PENDING.includes(status)) throw new ConflictException(`this notification is ${status}`);
       if (expires_at && expires_at <= now) throw new ConflictException('this notification has expired');
       await this.notifications.tell(id, { at: now, event: 'REDRIVE', by, reason }, tx);
       await this.deliveries.again(id, channel, tx);
-      // One that expires before its turn goes at once.
+      // If the notification would expire during the delay, it is not rescheduled and is sent immediately.
       if (delay_ms > 0) await this.control.reschedule(targetOf(channel), id, { delay_ms }, tx);
-      return toDto(found(await this.notifications.find(id, tx)));
+      return toDto(orNotFound(await this.notifications.find(id, tx)));
     });
   }
 
-  /** The oldest first, `perSecond` of them a second. Two calls at once send nothing twice. */
+  /** Retries the oldest matching notifications at a rate of `perSecond`. Concurrent calls never retry one twice. */
   async redriveMany({ status, recipient, limit, perSecond, reason }: BulkRedriveDto, by: string) {
     const filter = { status, recipient, validAt: this.clock.now() };
     const chosen = await this.notifications.oldest(filter, limit);
     let retried = 0;
-    for (let first = 0; first < chosen.length; first += SIDE_BY_SIDE) {
-      const some = chosen.slice(first, first + SIDE_BY_SIDE).map(({ _id }, index) => {
+    for (let first = 0; first < chosen.length; first += REDRIVE_CONCURRENCY) {
+      const batch = chosen.slice(first, first + REDRIVE_CONCURRENCY).map(({ _id }, index) => {
         const delay_ms = Math.floor((first + index) / perSecond) * 1_000;
-        return this.redrive(_id, by, reason, delay_ms).catch(unlessRefused);
+        return this.redrive(_id, by, reason, delay_ms).catch(ignoreLostRace);
       });
-      retried += (await Promise.all(some)).filter(Boolean).length;
+      retried += (await Promise.all(batch)).filter(Boolean).length;
     }
     return { retried, remaining: await this.notifications.count(filter) };
   }
 
-  private async running(): Promise<string[]> {
+  private async findRunningIds(): Promise<string[]> {
     const pages = await Promise.all(
       DELIVERIES.map((target) => this.control.list(target, { state: 'running', limit: 1_000 })),
     );
     return pages.flatMap(({ jobs }) => jobs.map((job) => job.dedupe_key));
   }
 
-  private async shown(notification: Notification): Promise<NotificationDto> {
-    return (await this.withJobs([notification]))[0]!;
+  private async loadDto(notification: Notification): Promise<NotificationDto> {
+    return (await this.loadDtos([notification]))[0]!;
   }
 
-  /** Of what is pending only its job knows whether it runs, and when it runs next. */
-  private async withJobs(notifications: readonly Notification[]): Promise<NotificationDto[]> {
+  /** Converts to DTOs. For pending notifications, reads from the job whether it is running and when it runs next. */
+  private async loadDtos(notifications: readonly Notification[]): Promise<NotificationDto[]> {
     const pending = notifications.filter(({ status }) => status === 'PENDING');
     const jobs = await this.control.find(DELIVERIES, pending.map(({ _id }) => _id)); // prettier-ignore
-    return notifications.map((one) => toDto(one, jobs.get(one._id)));
+    return notifications.map((notification) => toDto(notification, jobs.get(notification._id)));
   }
 }
 
-function found(notification: Notification | null): Notification {
+function orNotFound(notification: Notification | null): Notification {
   if (!notification) throw new NotFoundException('no notification has this id');
   return notification;
 }
 
-/** Somebody else was faster. */
-function unlessRefused(error: unknown): undefined {
+/** Ignores the errors that mean a concurrent request changed the notification first. */
+function ignoreLostRace(error: unknown): undefined {
   if (!(error instanceof ConflictException || error instanceof NotFoundException)) throw error;
 }
 

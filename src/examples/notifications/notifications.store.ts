@@ -1,4 +1,4 @@
-/** Every read and write of notifications, one function each. */
+/** Database access for notifications. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { InjectConnection } from '@nestjs/mongoose';
 import type { Connection, mongo } from 'mongoose';
@@ -12,24 +12,24 @@ export interface ListFilter {
   recipient?: string | undefined;
   ids?: readonly string[];
   webhook?: Notification['webhook'];
-  /** Without those that have expired by then. */
+  /** Excludes notifications that have expired by this time. */
   validAt?: Date;
 }
 
-/** Where a page ended. */
+/** The last notification of a page. */
 export type Place = Pick<Notification, 'created_at' | '_id'>;
 
-/** More of one state are not counted: a scrape must not read a year of notifications. */
-const MOST_COUNTED = 10_000;
+/** Caps each count, so that a metrics scrape never scans the whole collection. */
+const MAX_COUNT = 10_000;
 const DAY_MS = 86_400_000;
-/** Old entries make way: a notification that is sent again and again must not grow for ever. */
-const MOST_ENTRIES = 100;
+/** Older timeline entries are dropped, so that repeated retries cannot grow a document without limit. */
+const MAX_TIMELINE_ENTRIES = 100;
 
-const withEntry = (entry: Entry) => ({ timeline: { $each: [entry], $slice: -MOST_ENTRIES } });
+const withEntry = (entry: Entry) => ({ timeline: { $each: [entry], $slice: -MAX_TIMELINE_ENTRIES } });
 
 @Injectable()
 export class NotificationsStore implements OnModuleInit {
-  private all: mongo.Collection<Notification>;
+  private collection: mongo.Collection<Notification>;
 
   constructor(
     @InjectConnection() private readonly connection: Connection,
@@ -37,22 +37,22 @@ export class NotificationsStore implements OnModuleInit {
   ) {}
 
   async onModuleInit(): Promise<void> {
-    this.all = await prepareNotifications(this.connection);
+    this.collection = await prepareNotifications(this.connection);
   }
 
   async insert(notification: Notification, { session }: ForeignTx): Promise<void> {
-    await this.all.insertOne(notification, { session });
+    await this.collection.insertOne(notification, { session });
   }
 
   find(_id: string, tx?: ForeignTx): Promise<Notification | null> {
-    return this.all.findOne({ _id }, { session: tx?.session });
+    return this.collection.findOne({ _id }, { session: tx?.session });
   }
 
   findByKey(idempotency_key: string): Promise<Notification | null> {
-    return this.all.findOne({ idempotency_key });
+    return this.collection.findOne({ idempotency_key });
   }
 
-  /** Changes the state where that is allowed, and answers what the notification has become; null: nothing was changed. */
+  /** Changes the status and returns the updated notification. Returns null if the transition is not allowed. */
   move(
     _id: string,
     status: Stored,
@@ -60,59 +60,61 @@ export class NotificationsStore implements OnModuleInit {
     { session }: ForeignTx,
   ): Promise<Notification | null> {
     const entry = { at, event: status, ...(error && { error }) };
-    const opened = {
+    const reopen = {
       $set: { status, attempts: 0 },
       $unset: { ended_at: 1, delete_at: 1, last_error: 1, webhook: 1 },
       $inc: { redrives: 1 },
     } as const;
     const delete_at = new Date(at.getTime() + this.settings.KEEP_DAYS * DAY_MS);
-    const facts = { ...(attempts !== undefined && { attempts }), ...(error && { last_error: error }) };
-    const ended = { $set: { status, ...facts, ended_at: at, delete_at } };
-    return this.all.findOneAndUpdate(
+    const details = { ...(attempts !== undefined && { attempts }), ...(error && { last_error: error }) };
+    const finish = { $set: { status, ...details, ended_at: at, delete_at } };
+    return this.collection.findOneAndUpdate(
       { _id, status: { $in: [...REACHED_FROM[status]] } },
-      { ...(status === 'PENDING' ? opened : ended), $push: withEntry(entry) },
+      { ...(status === 'PENDING' ? reopen : finish), $push: withEntry(entry) },
       { session, returnDocument: 'after' },
     );
   }
 
   async tell(_id: string, entry: Entry, tx?: ForeignTx): Promise<void> {
-    await this.all.updateOne({ _id }, { $push: withEntry(entry) }, { session: tx?.session });
+    await this.collection.updateOne({ _id }, { $push: withEntry(entry) }, { session: tx?.session });
   }
 
-  /** `redrives`: the round that the webhook told of. A later one has a webhook of its own. */
+  /** Filters on `redrives`, so that an old webhook cannot overwrite the webhook state of a later manual retry. */
   async setWebhook(
     { _id, redrives }: Pick<Notification, '_id' | 'redrives'>,
     webhook: Notification['webhook'],
     entry: Entry | undefined,
     { session }: ForeignTx,
   ): Promise<void> {
-    await this.all.updateOne(
+    await this.collection.updateOne(
       { _id, redrives },
       { $set: { webhook }, ...(entry && { $push: withEntry(entry) }) },
       { session },
     );
   }
 
-  /** Newest first, from `after` on. */
+  /** Lists notifications newest first, continuing from the cursor position `after`. */
   list(filter: ListFilter, limit: number, after?: Place): Promise<Notification[]> {
-    const place = after && {
-      created_at: { $lte: after.created_at }, // the index is read from here on
+    const afterCursor = after && {
+      created_at: { $lte: after.created_at }, // Bounds the index scan.
       $or: [{ created_at: { $lt: after.created_at } }, { _id: { $lt: after._id } }],
     };
-    return this.all.find({ ...matching(filter), ...place }, { sort: { created_at: -1, _id: -1 }, limit }).toArray();
+    return this.collection
+      .find({ ...toQuery(filter), ...afterCursor }, { sort: { created_at: -1, _id: -1 }, limit })
+      .toArray();
   }
 
   oldest(filter: ListFilter, limit: number): Promise<Pick<Notification, '_id'>[]> {
-    return this.all
-      .find(matching(filter), { sort: { created_at: 1, _id: 1 }, limit, projection: { _id: 1 } })
+    return this.collection
+      .find(toQuery(filter), { sort: { created_at: 1, _id: 1 }, limit, projection: { _id: 1 } })
       .toArray();
   }
 
   count(filter: ListFilter): Promise<number> {
-    return this.all.countDocuments(matching(filter), { limit: MOST_COUNTED });
+    return this.collection.countDocuments(toQuery(filter), { limit: MAX_COUNT });
   }
 
-  /** Those that have ended, by status, and all webhooks. */
+  /** Counts finished notifications by status, and webhooks by state. */
   async countAll() {
     const count = async (name: 'status' | 'webhook', values: readonly string[]): Promise<Record<string, number>> =>
       Object.fromEntries(await Promise.all(values.map(async (value) => [value, await this.count({ [name]: value })])));
@@ -123,7 +125,7 @@ export class NotificationsStore implements OnModuleInit {
   }
 }
 
-const matching = ({ status, recipient, ids, webhook, validAt }: ListFilter): mongo.Filter<Notification> => ({
+const toQuery = ({ status, recipient, ids, webhook, validAt }: ListFilter): mongo.Filter<Notification> => ({
   ...(status && { status }),
   ...(recipient !== undefined && { recipient }),
   ...(webhook && { webhook }),

@@ -1,4 +1,4 @@
-/** What probes and scrapers ask. The only routes of a worker. */
+/** The `/health` and `/metrics` routes, which both API and worker processes serve. */
 import { Controller, Get, Header, Inject, Injectable, Req, Res } from '@nestjs/common';
 import { ApiExcludeController } from '@nestjs/swagger';
 import { HealthCheck, HealthCheckService, MongooseHealthIndicator, type HealthCheckResult } from '@nestjs/terminus';
@@ -8,7 +8,7 @@ import { JobControl, JobsHealthIndicator } from '../../index.js';
 import { DELIVERIES } from './deliveries.service.js';
 import { NotificationsStore } from './notifications.store.js';
 
-const PING_MS = 1_500;
+const PING_TIMEOUT_MS = 1_500;
 
 @Injectable()
 export class NotificationMetrics {
@@ -17,7 +17,7 @@ export class NotificationMetrics {
   constructor(
     @Inject(NotificationsStore) private readonly notifications: NotificationsStore,
     @Inject(JobControl) private readonly control: JobControl,
-    /** The engine writes into it as well. */
+    /** Shared with the engine's metrics. */
     @Inject(Registry) private readonly registry: Registry,
   ) {
     const gauge = (name: string, help: string, ...labelNames: string[]) =>
@@ -61,17 +61,17 @@ export class OperationsController {
     @Inject(NotificationMetrics) private readonly metrics: NotificationMetrics,
   ) {}
 
-  /** 503 while the database is away. */
+  /** Responds with 503 while the database is unavailable. */
   @Get('health')
   @HealthCheck()
   check(): Promise<HealthCheckResult> {
     return this.health.check([
-      () => this.database.pingCheck('database', { timeout: PING_MS }),
+      () => this.database.pingCheck('database', { timeout: PING_TIMEOUT_MS }),
       () => this.jobs.check(),
     ]);
   }
 
-  /** JSON; for Prometheus its own text. */
+  /** Responds in the Prometheus text format if the `Accept` header asks for it, and with JSON otherwise. */
   @Get('metrics')
   @Header('Cache-Control', 'no-store')
   async scrape(@Req() request: Request, @Res() response: Response): Promise<void> {

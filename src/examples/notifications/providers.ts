@@ -1,8 +1,8 @@
-/** What delivers notifications in the end: one provider for each channel. */
+/** The interface to external delivery services (providers). Each channel has one provider. */
 import type { Channel } from './notification.policy.js';
 
 export interface Message {
-  /** The same however often a notification is sent: a provider that knows it sends nothing again. */
+  /** Stays the same across retries, so that the provider can deduplicate. */
   delivery_key: string;
   channel: Channel;
   recipient: string;
@@ -10,20 +10,21 @@ export interface Message {
 }
 
 export interface Provider {
-  /** Resolves once the provider has taken the message. Throws `ProviderError`; anything else counts as `failed`. */
+  /** Resolves when the provider accepts the message. An error other than `ProviderError` counts as `failed`. */
   send(message: Message, signal: AbortSignal): Promise<void>;
-  /** Whoever starts the service with a wrong password learns it now. Throws what only a person can mend. */
+  /** Checks the configuration at startup. Throws only for permanent problems, such as a wrong password. */
   verify(): Promise<void>;
   close(): void;
 }
 
-/** A channel that is missing takes no notifications. */
+/** Requests for a channel without a provider are rejected. */
 export type Providers = Readonly<Partial<Record<Channel, Provider>>>;
 export const PROVIDERS = Symbol('notifications.providers');
 
 /**
- * `refused`: it never takes this message. `failed`: it may take it later. `away`: nobody answers, whatever is sent.
- * The code goes into logs and lists: a word such as `unknown_recipient`, never the provider's own text.
+ * `kind` is `refused` for a permanent rejection, `failed` for a retryable failure, and `away` if the provider is
+ * unavailable for all messages. `code` appears in logs and API responses, so use an identifier such as
+ * `unknown_recipient` and never the provider's own text.
  */
 export class ProviderError extends Error {
   constructor(

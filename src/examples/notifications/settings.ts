@@ -1,45 +1,45 @@
 /**
- * What the service is told by its environment. Wrong values end the boot, all of them in one message. `ADMIN_TOKENS`, without
- * which nobody is an operator, is read by their guard (../admin_auth).
+ * Environment variables of the service. Invalid values fail the startup with one error that lists them all.
+ * `ADMIN_TOKENS`, which the operator routes require, is read by the guard in ../admin_auth.
  */
 import { z } from 'zod';
 
-const whole = (least: number, most: number) => z.coerce.number().int().min(least).max(most);
+const integer = (min: number, max: number) => z.coerce.number().int().min(min).max(max);
 const secret = z.string().min(16);
 
 const SETTINGS = z.object({
   MONGO_URI: z.string().min(1),
-  PORT: whole(0, 65_535).default(3_000),
+  PORT: integer(0, 65_535).default(3_000),
   HOST: z.string().default('127.0.0.1'),
-  /** `api` takes requests and delivers nothing; `worker` delivers, and answers `/health` and `/metrics` alone. */
+  /** `api` only accepts requests. `worker` only delivers, and serves `/health` and `/metrics`. `all` does both. */
   APP_ROLE: z.enum(['api', 'worker', 'all']).default('all'),
-  MAX_ATTEMPTS: whole(1, 100).default(6),
-  BASE_RETRY_DELAY_MS: whole(1, 3_600_000).default(1_000),
-  MAX_RETRY_DELAY_MS: whole(1, 86_400_000).default(600_000),
-  /** Workers that may die over a notification before it is given up. */
-  MAX_CRASHES: whole(1, 100).default(3),
-  /** How long a dead worker's notifications wait for another one. */
-  LEASE_SECONDS: whole(2, 3_600).default(30),
-  PROVIDER_TIMEOUT_MS: whole(10, 600_000).default(10_000),
-  /** Deliveries that one worker has open at a provider, for each channel. */
-  CONCURRENCY: whole(1, 1_000).default(20),
-  /** So many notifications a recipient gets in any window, over all channels and workers. */
-  RECIPIENT_LIMIT: whole(1, 100_000).default(10),
-  RECIPIENT_WINDOW_SECONDS: whole(1, 30 * 86_400).default(3_600),
-  /** Makes of a recipient the text that limits are counted by: without it nobody finds out whose it is. */
+  MAX_ATTEMPTS: integer(1, 100).default(6),
+  BASE_RETRY_DELAY_MS: integer(1, 3_600_000).default(1_000),
+  MAX_RETRY_DELAY_MS: integer(1, 86_400_000).default(600_000),
+  /** A notification is dead-lettered after this many workers have crashed while delivering it. */
+  MAX_CRASHES: integer(1, 100).default(3),
+  /** How long the notifications of a crashed worker wait before another worker takes them over. */
+  LEASE_SECONDS: integer(2, 3_600).default(30),
+  PROVIDER_TIMEOUT_MS: integer(10, 600_000).default(10_000),
+  /** Maximum concurrent deliveries per worker and channel. */
+  CONCURRENCY: integer(1, 1_000).default(20),
+  /** Maximum notifications per recipient in any window, across all channels and workers. */
+  RECIPIENT_LIMIT: integer(1, 100_000).default(10),
+  RECIPIENT_WINDOW_SECONDS: integer(1, 30 * 86_400).default(3_600),
+  /** HMAC key for hashing recipients, so that rate-limit keys do not identify a person. */
   RECIPIENT_SECRET: secret,
-  /** Where ends are told; empty: nowhere. */
+  /** Receives a webhook when a notification is sent or has failed. An empty value disables webhooks. */
   WEBHOOK_URL: z.union([z.url({ protocol: /^https?$/ }), z.literal('')]).default(''),
   WEBHOOK_SECRET: secret,
-  WEBHOOK_MAX_ATTEMPTS: whole(1, 100).default(10),
-  /** `smtps://user:password@host`. Empty: nobody delivers e-mails. */
+  WEBHOOK_MAX_ATTEMPTS: integer(1, 100).default(10),
+  /** Format: `smtps://user:password@host`. An empty value disables SMTP. */
   SMTP_URL: z.string().default(''),
   SMTP_FROM: z.string().default('notifications@localhost'),
-  /** Ended notifications are deleted after so many days. */
-  KEEP_DAYS: whole(1, 3_650).default(90),
+  /** Finished notifications are deleted after this many days. */
+  KEEP_DAYS: integer(1, 3_650).default(90),
   /**
-   * `on`: channels without a provider end at a mock one, and the service receives its own webhooks at `/webhooks/mock`. Not
-   * where strangers can send requests: a recipient's name tells the mock what to do wrong, up to killing its worker.
+   * If `on`, channels without a provider use the mock provider, and `/webhooks/mock` accepts webhooks. Never enable it
+   * for untrusted clients: a recipient's address can make the mock fail or kill its worker.
    */
   DEMO: z.enum(['on', 'off']).default('off'),
 });

@@ -1,6 +1,6 @@
 /**
- * E-mail by SMTP. The payload has `subject`, and `text` or `html`. SMTP knows no delivery keys: where the server's answer is not
- * heard, because it comes too late or the worker has died, the e-mail goes out twice, with the same Message-ID.
+ * Sends e-mail over SMTP. The payload has `subject`, and `text` or `html`. SMTP has no idempotency keys: if the
+ * server's response is lost to a timeout or a worker crash, the e-mail is sent twice with the same Message-ID.
  */
 import { createTransport } from 'nodemailer';
 import { ProviderError, type Message, type Provider } from './providers.js';
@@ -8,7 +8,7 @@ import type { Settings } from './settings.js';
 
 type SmtpSettings = Pick<Settings, 'SMTP_URL' | 'SMTP_FROM' | 'PROVIDER_TIMEOUT_MS'>;
 
-const text = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
+const asString = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
 
 export class SmtpProvider implements Provider {
   private readonly transport;
@@ -16,7 +16,7 @@ export class SmtpProvider implements Provider {
 
   constructor({ SMTP_URL, SMTP_FROM, PROVIDER_TIMEOUT_MS }: SmtpSettings) {
     this.from = SMTP_FROM;
-    // Whoever cannot connect in half the time is away; the other half is for the e-mail.
+    // Allow half of the timeout for the connection and greeting, which leaves the other half for sending.
     const connecting = { connectionTimeout: PROVIDER_TIMEOUT_MS / 4, greetingTimeout: PROVIDER_TIMEOUT_MS / 4 };
     const limits = { ...connecting, socketTimeout: PROVIDER_TIMEOUT_MS };
     this.transport = createTransport({ url: SMTP_URL, ...limits, disableFileAccess: true, disableUrlAccess: true });
@@ -24,8 +24,12 @@ export class SmtpProvider implements Provider {
 
   async send({ delivery_key, recipient, payload }: Message): Promise<void> {
     const messageId = `<${delivery_key}@${this.from.split('@').at(-1)}>`;
-    const content = { subject: text(payload['subject']), text: text(payload['text']), html: text(payload['html']) };
-    // As an object: a text could name many recipients.
+    const content = {
+      subject: asString(payload['subject']),
+      text: asString(payload['text']),
+      html: asString(payload['html']),
+    };
+    // Pass an object, because a string could be parsed as a list of recipients.
     const to = { name: '', address: recipient };
     await this.transport.sendMail({ from: this.from, to, messageId, ...content }).catch(asProviderError);
   }
@@ -35,7 +39,7 @@ export class SmtpProvider implements Provider {
       .verify()
       .catch(asProviderError)
       .catch((error: ProviderError) => {
-        if (error.code === 'smtp_login_refused') throw error; // a server that is away comes back
+        if (error.code === 'smtp_login_refused') throw error; // A temporary outage must not fail the startup.
       });
   }
 
@@ -44,12 +48,12 @@ export class SmtpProvider implements Provider {
   }
 }
 
-const NOBODY_ANSWERS = new Set(['ECONNECTION', 'EDNS', 'ESOCKET', 'ECONNREFUSED', 'ETIMEDOUT']);
+const CONNECTION_ERRORS = new Set(['ECONNECTION', 'EDNS', 'ESOCKET', 'ECONNREFUSED', 'ETIMEDOUT']);
 
-/** SMTP answers with 4xx what it may take later, and with 5xx what it never takes. */
+/** In SMTP, 4xx responses are temporary failures and 5xx responses are permanent. */
 function asProviderError({ responseCode, code }: { responseCode?: number; code?: string }): never {
   if (code === 'EAUTH') throw new ProviderError('away', 'smtp_login_refused');
-  if (code !== undefined && NOBODY_ANSWERS.has(code)) throw new ProviderError('away', 'smtp_away');
+  if (code !== undefined && CONNECTION_ERRORS.has(code)) throw new ProviderError('away', 'smtp_away');
   if (responseCode === undefined) throw new ProviderError('failed', 'smtp_failed');
   throw new ProviderError(responseCode >= 500 ? 'refused' : 'failed', `smtp_${responseCode}`);
 }

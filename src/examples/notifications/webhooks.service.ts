@@ -1,4 +1,4 @@
-/** Tells a notification's end to whoever wants to know. A receiver that is down delays webhooks, and nothing else. */
+/** Sends a webhook with the result of each notification. An unavailable receiver delays only the webhooks. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { createHmac } from 'node:crypto';
 import { CLOCK, JobTargetsRegistry, SideEffectService, TargetUnreachable } from '../../index.js';
@@ -13,7 +13,7 @@ interface Webhook {
   status: Notification['status'];
   attemptCount: number;
   timestamp: string;
-  /** Which round of the notification it tells of; not sent. */
+  /** The notification's `redrives` count when the webhook was created. Not sent to the receiver. */
   round: number;
 }
 
@@ -21,7 +21,7 @@ export const WEBHOOKS = 'notify:webhook';
 const TIMEOUT_MS = 5_000;
 const ANNOUNCED = new Set<Notification['status']>(['SENT', 'FAILED', 'DEAD_LETTERED']);
 
-/** What a receiver compares with `X-Webhook-Signature`. The time is signed too: an old webhook cannot be sent again. */
+/** Computes `X-Webhook-Signature`. The timestamp is signed too, so an old webhook cannot be replayed. */
 export const signatureOf = (secret: string, time: string, body: string): string =>
   createHmac('sha256', secret).update(`${time}.${body}`).digest('hex');
 
@@ -46,17 +46,19 @@ export class WebhooksService implements OnModuleInit {
       keep_dead_ms: this.settings.KEEP_DAYS * 86_400_000,
       handler: (job, ctx) => this.send(job, ctx),
       on_end: ({ payload }, { state }, tx) =>
-        state === 'waiting' ? this.note(payload, 'PENDING', tx) : this.note(payload, 'GIVEN_UP', tx),
+        state === 'waiting' ? this.recordState(payload, 'PENDING', tx) : this.recordState(payload, 'GIVEN_UP', tx),
     });
   }
 
-  /** In the transaction of the end itself: no end without its webhook, and none twice for one round. */
+  /**
+   * Enqueues the webhook in the transaction that finishes the notification, so each result has exactly one webhook job.
+   */
   async announce({ _id, status, attempts, redrives, ended_at }: Notification, tx: ForeignTx): Promise<void> {
     if (this.settings.WEBHOOK_URL === '' || !ANNOUNCED.has(status) || !ended_at) return;
     const eventId = `${_id}:${redrives}`;
-    const facts = { eventId, jobId: _id, status, attemptCount: attempts, timestamp: ended_at.toISOString() };
-    const webhook: Webhook = { ...facts, round: redrives };
-    await this.note(webhook, 'PENDING', tx);
+    const event = { eventId, jobId: _id, status, attemptCount: attempts, timestamp: ended_at.toISOString() };
+    const webhook: Webhook = { ...event, round: redrives };
+    await this.recordState(webhook, 'PENDING', tx);
     await this.jobs.enqueue(WEBHOOKS, webhook, { dedupe_key: eventId, key: _id, version: redrives }, tx);
   }
 
@@ -78,16 +80,20 @@ export class WebhooksService implements OnModuleInit {
       redirect: 'manual',
       signal: AbortSignal.any([ctx.signal, timeout]),
     };
-    const answer = await fetch(this.settings.WEBHOOK_URL, request as RequestInit).catch(() => {
+    const response = await fetch(this.settings.WEBHOOK_URL, request as RequestInit).catch(() => {
       if (ctx.signal.aborted) throw ctx.signal.reason;
       throw timeout.aborted ? new Error('webhook_timeout') : new TargetUnreachable('webhook_receiver_away');
     });
-    await answer.body?.cancel();
-    if (!answer.ok) throw new Error(`webhook_answered_${answer.status}`);
-    await ctx.complete((tx) => this.note(payload, 'DELIVERED', tx));
+    await response.body?.cancel();
+    if (!response.ok) throw new Error(`webhook_answered_${response.status}`);
+    await ctx.complete((tx) => this.recordState(payload, 'DELIVERED', tx));
   }
 
-  private note({ jobId, round }: Webhook, state: NonNullable<Notification['webhook']>, tx: ForeignTx): Promise<void> {
+  private recordState(
+    { jobId, round }: Webhook,
+    state: NonNullable<Notification['webhook']>,
+    tx: ForeignTx,
+  ): Promise<void> {
     const entry = state === 'PENDING' ? undefined : ({ at: this.clock.now(), event: `WEBHOOK_${state}` } as const);
     return this.notifications.setWebhook({ _id: jobId, redrives: round }, state, entry, tx);
   }

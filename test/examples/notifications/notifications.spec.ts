@@ -1,4 +1,4 @@
-/** The notification service in one process: its API, and what becomes of a notification. The clock is the test's. */
+/** Tests the API and delivery logic of the notification service in one process, with a fake clock. */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { getConnectionToken } from '@nestjs/mongoose';
 import type { NestExpressApplication } from '@nestjs/platform-express';
@@ -46,18 +46,18 @@ afterAll(async () => {
 
 const http = () => request(jobs.app.getHttpServer());
 let last = 0;
-const body = (more: object = {}) => {
+const body = (overrides: object = {}) => {
   const no = ++last;
   return {
     idempotencyKey: `key ${no}`,
     recipient: `user${no}@example.com`,
     channel: 'EMAIL',
     payload: { no },
-    ...more,
+    ...overrides,
   };
 };
-const make = async (more: object = {}): Promise<NotificationDto> =>
-  (await http().post('/notifications').send(body(more)).expect(201)).body as NotificationDto;
+const create = async (overrides: object = {}): Promise<NotificationDto> =>
+  (await http().post('/notifications').send(body(overrides)).expect(201)).body as NotificationDto;
 const get = async (id: string): Promise<NotificationDto> =>
   (await http().get(`/notifications/${id}`).expect(200)).body as NotificationDto;
 const asOperator = (test: request.Test, token = TOKENS.operate) => test.set('authorization', `Bearer ${token}`);
@@ -72,8 +72,8 @@ const jobOf = (id: string) => connection.collection<JobDoc>('jobs').findOne({ de
 const drain = () => jobs.drain({ allowFailures: true });
 
 describe('a request', () => {
-  it('makes a notification, which is delivered and told', async () => {
-    const { id, status, scheduledAt } = await make();
+  it('creates a notification, which is delivered and reported by webhook', async () => {
+    const { id, status, scheduledAt } = await create();
     expect([status, scheduledAt]).toEqual(['PENDING', '2026-02-01T08:00:00.000Z']);
     await drain();
     expect(await get(id)).toMatchObject({ status: 'SENT', attemptCount: 1, webhook: 'DELIVERED' });
@@ -81,7 +81,7 @@ describe('a request', () => {
     expect(await receipts(id)).toMatchObject([{ status: 'SENT', times: 1 }]);
   });
 
-  it('that comes again answers what it made: 200, and says so', async () => {
+  it('returns the existing notification with 200 and Idempotent-Replayed when repeated', async () => {
     const same = body({ sendAt: '2026-02-01T09:30:00+01:00' });
     const first = await http().post('/notifications').send(same).expect(201);
     const again = await http()
@@ -92,14 +92,14 @@ describe('a request', () => {
     expect((again.body as NotificationDto).id).toBe((first.body as NotificationDto).id);
   });
 
-  it('that comes again when it has expired answers what it made', async () => {
+  it('returns 200 when repeated after its expiry time', async () => {
     const same = body({ expiresAt: new Date(jobs.now.getTime() + 1_000).toISOString() });
     await http().post('/notifications').send(same).expect(201);
     await advance('2 s');
     await http().post('/notifications').send(same).expect(200);
   });
 
-  it('with the key of another one is refused: 409', async () => {
+  it('returns 409 if a different request used its idempotency key', async () => {
     const first = body();
     await http().post('/notifications').send(first).expect(201);
     await http()
@@ -108,12 +108,12 @@ describe('a request', () => {
       .expect(409);
   });
 
-  it('that comes 25 times at once makes one notification', async () => {
+  it('creates one notification when sent 25 times concurrently', async () => {
     const same = body();
-    const answers = await Promise.all(Array.from({ length: 25 }, () => http().post('/notifications').send(same)));
-    expect(answers.filter((answer) => answer.status === 201)).toHaveLength(1);
-    expect(answers.filter((answer) => answer.status === 200)).toHaveLength(24);
-    expect(new Set(answers.map((answer) => (answer.body as NotificationDto).id)).size).toBe(1);
+    const responses = await Promise.all(Array.from({ length: 25 }, () => http().post('/notifications').send(same)));
+    expect(responses.filter((response) => response.status === 201)).toHaveLength(1);
+    expect(responses.filter((response) => response.status === 200)).toHaveLength(24);
+    expect(new Set(responses.map((response) => (response.body as NotificationDto).id)).size).toBe(1);
   });
 
   it.each<[string, object, RegExp]>([
@@ -122,39 +122,39 @@ describe('a request', () => {
     ['a time without a zone', { sendAt: '2026-02-01T09:30:00' }, /zone/],
     ['a day that does not exist', { sendAt: '2026-02-30T09:30:00Z' }, /sendAt/],
     ['a week date', { sendAt: '2026-W05-7T09:30:00Z' }, /sendAt/],
-    ['an hour alone', { expiresAt: '2026-02-01T10Z' }, /expiresAt/],
-    ['a time and a delay', { sendAt: '2026-02-01T09:30:00Z', delaySeconds: 1 }, /delaySeconds/],
-    ['a time beyond a year', { sendAt: '2027-02-02T09:30:00Z' }, /365 days/],
-    ['an expiry before its time', { delaySeconds: 60, expiresAt: '2026-02-01T08:00:30Z' }, /expiresAt/],
-    ['null as its time', { sendAt: null }, /sendAt/],
-    ['a field nobody knows', { subject: 'x' }, /subject/],
-    ['NUL in a text', { recipient: 'a\0b' }, /NUL/],
+    ['an hour without minutes', { expiresAt: '2026-02-01T10Z' }, /expiresAt/],
+    ['both a send time and a delay', { sendAt: '2026-02-01T09:30:00Z', delaySeconds: 1 }, /delaySeconds/],
+    ['a send time more than a year ahead', { sendAt: '2027-02-02T09:30:00Z' }, /365 days/],
+    ['an expiry before its send time', { delaySeconds: 60, expiresAt: '2026-02-01T08:00:30Z' }, /expiresAt/],
+    ['a null send time', { sendAt: null }, /sendAt/],
+    ['an unknown field', { subject: 'x' }, /subject/],
+    ['NUL in a string', { recipient: 'a\0b' }, /NUL/],
     ['NUL in the payload', { payload: { a: [{ b: 'x\0' }] } }, /NUL/],
-  ])('with %s is refused: 400, and the field', async (_what, fault, message) => {
-    const answer = await http().post('/notifications').send(body(fault)).expect(400);
-    expect(JSON.stringify(answer.body)).toMatch(message);
-    expect(answer.body).toMatchObject({ statusCode: 400, requestId: answer.headers['x-request-id'] });
+  ])('with %s returns 400 and names the problem', async (_what, invalidFields, message) => {
+    const response = await http().post('/notifications').send(body(invalidFields)).expect(400);
+    expect(JSON.stringify(response.body)).toMatch(message);
+    expect(response.body).toMatchObject({ statusCode: 400, requestId: response.headers['x-request-id'] });
   });
 
-  it('for a channel that nobody delivers on is refused: 400, and nothing is made', async () => {
+  it('for a channel without a provider returns 400 and stores nothing', async () => {
     const providers = jobs.app.get<{ PUSH?: Provider }>(PROVIDERS);
     const { PUSH } = providers;
     delete providers.PUSH;
-    const answer = await http()
+    const response = await http()
       .post('/notifications')
       .send(body({ channel: 'PUSH', idempotencyKey: 'nobody' }));
     if (PUSH) providers.PUSH = PUSH;
-    expect([answer.status, answer.body]).toEqual([400, expect.objectContaining({ field: 'channel' })]);
+    expect([response.status, response.body]).toEqual([400, expect.objectContaining({ field: 'channel' })]);
     expect(await connection.collection('notifications').countDocuments({ idempotency_key: 'nobody' })).toBe(0);
   });
 
-  it('nested without end is refused, and so is what is no JSON: 400', async () => {
+  it('with very deep nesting or invalid JSON returns 400', async () => {
     const send = (text: string) => http().post('/notifications').type('json').send(text).expect(400);
     expect((await send('{"a":'.repeat(5_000) + '1' + '}'.repeat(5_000))).body).toMatchObject({ field: 'body' });
     await send('{"a":');
   });
 
-  it('of more than 64 KB is refused: 413', async () => {
+  it('larger than 64 KB returns 413', async () => {
     await http()
       .post('/notifications')
       .send(body({ payload: { text: 'x'.repeat(65_536) } }))
@@ -163,18 +163,18 @@ describe('a request', () => {
 });
 
 describe('a delivery', () => {
-  it('comes at its time, and by urgency among those that are due', async () => {
+  it('waits for its due time, for every priority', async () => {
     const order = ['LOW', 'HIGH', 'NORMAL'];
     const ids = [];
-    for (const priority of order) ids.push((await make({ priority, delaySeconds: 60, channel: 'PUSH' })).id);
+    for (const priority of order) ids.push((await create({ priority, delaySeconds: 60, channel: 'PUSH' })).id);
     await drain();
     expect(await delivery(ids[0]!)).toBeNull();
     await jobs.advance('1 min');
     for (const id of ids) expect(await get(id)).toMatchObject({ status: 'SENT' });
   });
 
-  it('that fails is tried again, ever later', async () => {
-    const { id } = await make({ recipient: 'flaky-2@a.example' });
+  it('is retried with backoff after a failure', async () => {
+    const { id } = await create({ recipient: 'flaky-2@a.example' });
     await drain();
     const waiting = await get(id);
     expect(waiting).toMatchObject({ status: 'PENDING', attemptCount: 1, lastError: 'provider_busy' });
@@ -183,33 +183,33 @@ describe('a delivery', () => {
     expect(await get(id)).toMatchObject({ status: 'SENT', attemptCount: 3 });
   });
 
-  it('that the provider refuses has failed at once', async () => {
-    const { id } = await make({ recipient: 'refused@a.example' });
+  it('fails immediately if the provider rejects it', async () => {
+    const { id } = await create({ recipient: 'refused@a.example' });
     await drain();
     expect(await get(id)).toMatchObject({ status: 'FAILED', attemptCount: 1, lastError: 'unknown_recipient' });
     expect(await receipts(id)).toMatchObject([{ status: 'FAILED' }]);
   });
 
-  it('that fails each time is dead-lettered, and told', async () => {
-    const { id } = await make({ recipient: 'broken@a.example' });
+  it('is dead-lettered and reported by webhook if every attempt fails', async () => {
+    const { id } = await create({ recipient: 'broken@a.example' });
     await advance('1 h');
     expect(await get(id)).toMatchObject({ status: 'DEAD_LETTERED', attemptCount: 4, lastError: 'provider_busy' });
     expect(await receipts(id)).toMatchObject([{ status: 'DEAD_LETTERED' }]);
   });
 
-  it('that gets no answer is given up in time, and tried again', async () => {
-    const { id } = await make({ recipient: 'hang-1@a.example' });
+  it('is retried after a provider timeout', async () => {
+    const { id } = await create({ recipient: 'hang-1@a.example' });
     await drain();
     expect(await get(id)).toMatchObject({ status: 'PENDING', lastError: 'provider_timeout' });
     await advance('10 s');
     expect(await get(id)).toMatchObject({ status: 'SENT' });
   });
 
-  it('is put off while its notification cannot be read, and spends no attempt', async () => {
+  it('is postponed without using an attempt if its notification cannot be read', async () => {
     const store = jobs.app.get(NotificationsStore);
-    const { id } = await make();
+    const { id } = await create();
     const find = store.find.bind(store);
-    store.find = () => Promise.reject(new Error('the database is away'));
+    store.find = () => Promise.reject(new Error('the database is unavailable'));
     await drain();
     store.find = find;
     expect(await get(id)).toMatchObject({ status: 'PENDING', attemptCount: 0 });
@@ -218,11 +218,11 @@ describe('a delivery', () => {
     expect(await get(id)).toMatchObject({ status: 'SENT', attemptCount: 1 });
   });
 
-  it('stays sent where the receiver of webhooks refuses each time: that is given up', async () => {
+  it('stays SENT if its webhook fails on every attempt', async () => {
     const settings = jobs.app.get<Settings>(SETTINGS_TOKEN);
     const url = settings.WEBHOOK_URL;
     settings.WEBHOOK_URL = `${url}/nobody`;
-    const { id } = await make();
+    const { id } = await create();
     await drain();
     expect(await get(id)).toMatchObject({ status: 'SENT', webhook: 'PENDING' });
     await advance('1 h');
@@ -230,11 +230,11 @@ describe('a delivery', () => {
     expect(await get(id)).toMatchObject({ status: 'SENT', webhook: 'GIVEN_UP' });
   });
 
-  it('waits while nobody answers on its channel, whatever the others do, and spends no attempt', async () => {
+  it('waits during a provider outage without using an attempt or blocking other channels', async () => {
     const outages = connection.collection<{ _id: string }>('mock_provider_outages');
     await outages.insertOne({ _id: 'SMS' });
-    const { id } = await make({ channel: 'SMS' });
-    const other = await make();
+    const { id } = await create({ channel: 'SMS' });
+    const other = await create();
     await advance('10 min');
     expect(await get(id)).toMatchObject({ status: 'PENDING', attemptCount: 0 });
     expect(await get(other.id)).toMatchObject({ status: 'SENT' });
@@ -243,12 +243,12 @@ describe('a delivery', () => {
     expect(await get(id)).toMatchObject({ status: 'SENT', attemptCount: 1 });
   });
 
-  it('that expires before its turn has failed, and is never sent', async () => {
+  it('fails and is never sent if it expires while waiting', async () => {
     const outages = connection.collection<{ _id: string }>('mock_provider_outages');
     await outages.insertOne({ _id: 'SMS' });
-    await make({ channel: 'SMS' });
+    await create({ channel: 'SMS' });
     const expiresAt = new Date(jobs.now.getTime() + 60_000).toISOString();
-    const { id } = await make({ channel: 'SMS', expiresAt });
+    const { id } = await create({ channel: 'SMS', expiresAt });
     await advance('2 min');
     await outages.deleteOne({ _id: 'SMS' });
     await advance('2 min');
@@ -256,22 +256,24 @@ describe('a delivery', () => {
     expect(await delivery(id)).toBeNull();
   });
 
-  it('beyond the limit of its recipient waits for a place, and spends no attempt', async () => {
+  it('waits without using an attempt if its recipient is over the rate limit', async () => {
     const recipient = 'often@a.example';
     const ids: string[] = [];
-    for (const channel of ['EMAIL', 'SMS', 'PUSH', 'EMAIL', 'SMS']) ids.push((await make({ recipient, channel })).id);
+    for (const channel of ['EMAIL', 'SMS', 'PUSH', 'EMAIL', 'SMS']) ids.push((await create({ recipient, channel })).id);
     await drain();
     const states = await Promise.all(ids.map(get));
     expect(states.map(({ status }) => status).sort()).toEqual(['PENDING', 'PENDING', 'SENT', 'SENT', 'SENT']);
-    expect(states.filter(({ status }) => status === 'PENDING').map((one) => one.attemptCount)).toEqual([0, 0]);
+    expect(
+      states.filter(({ status }) => status === 'PENDING').map((notification) => notification.attemptCount),
+    ).toEqual([0, 0]);
     await advance('62 min');
     expect((await Promise.all(ids.map(get))).map(({ status }) => status)).toEqual(ids.map(() => 'SENT'));
   });
 });
 
 describe('an operator', () => {
-  it('cancels what waits, twice if need be: it is never sent, and nobody is told', async () => {
-    const { id } = await make({ delaySeconds: 60 });
+  it('can cancel a waiting notification repeatedly, and no message or webhook is sent', async () => {
+    const { id } = await create({ delaySeconds: 60 });
     const cancel = () => asOperator(http().delete(`/notifications/${id}`));
     expect((await cancel().expect(200)).body).toMatchObject({ status: 'CANCELLED' });
     await cancel().expect(200);
@@ -280,14 +282,14 @@ describe('an operator', () => {
     expect(await receipts(id)).toEqual([]);
   });
 
-  it('cannot cancel what was sent', async () => {
-    const { id } = await make();
+  it('cannot cancel a sent notification', async () => {
+    const { id } = await create();
     await drain();
     await asOperator(http().delete(`/notifications/${id}`)).expect(409);
   });
 
-  it('has a dead letter sent again, which is told again when it dies again', async () => {
-    const { id } = await make({ recipient: 'broken@b.example' });
+  it('can retry a dead-lettered notification, which sends a new webhook if it fails again', async () => {
+    const { id } = await create({ recipient: 'broken@b.example' });
     await advance('1 h');
     const redrive = () => asOperator(http().post(`/notifications/${id}/retry`)).send({ reason: 'they say it works' });
     expect((await redrive().expect(200)).body).toMatchObject({ status: 'PENDING', redriveCount: 1, attemptCount: 0 });
@@ -308,30 +310,30 @@ describe('an operator', () => {
     expect(timeline[3]).toMatchObject({ by: 'olga', reason: 'they say it works' });
   });
 
-  it('has many sent again, at a rate; five calls at once send none twice', async () => {
+  it('can retry in bulk at a given rate, and five concurrent calls retry nothing twice', async () => {
     const ids: string[] = [];
     const failed = connection.collection('notifications').find({ status: 'FAILED', last_error: { $ne: 'expired' } });
     for await (const { _id } of failed) ids.push(String(_id));
-    while (ids.length < 50) ids.push((await make({ recipient: `refused@${ids.length}.example` })).id);
+    while (ids.length < 50) ids.push((await create({ recipient: `refused@${ids.length}.example` })).id);
     await drain();
-    // Its job is gone; it is sent again all the same.
+    // Delete the job of one notification. The bulk retry must still send that notification.
     await asOperator(
       http().post(`/sidelane/jobs/${(await jobOf(ids[7]!))!._id.toHexString()}/skip`),
       TOKENS.admin,
     ).expect(200);
-    // Each has read the same fifty before one of them writes.
+    // Make all five calls read the same 50 notifications before any of them writes.
     const store = jobs.app.get(NotificationsStore);
     const oldest = store.oldest.bind(store);
     let reading = 5;
-    let go = (): void => undefined;
-    const allHaveRead = new Promise<void>((resolve) => (go = resolve));
-    store.oldest = async (...wanted) => {
-      const chosen = await oldest(...wanted);
-      if (--reading === 0) go();
+    let release = (): void => undefined;
+    const allHaveRead = new Promise<void>((resolve) => (release = resolve));
+    store.oldest = async (...args) => {
+      const chosen = await oldest(...args);
+      if (--reading === 0) release();
       await allHaveRead;
       return chosen;
     };
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       Array.from({ length: reading }, () =>
         asOperator(http().post('/notifications/retry'))
           .send({ status: 'FAILED', reason: 'x', perSecond: 10 })
@@ -339,32 +341,32 @@ describe('an operator', () => {
       ),
     );
     store.oldest = oldest;
-    expect(answers.reduce((sum, { body: { retried } }) => sum + (retried as number), 0)).toBe(50);
+    expect(responses.reduce((sum, { body: { retried } }) => sum + (retried as number), 0)).toBe(50);
     const due = await Promise.all(ids.map(async (id) => (await jobOf(id))!.next_run_at.getTime() - jobs.now.getTime()));
     for (let second = 0; second < 5; second++) expect(due.filter((ms) => ms === second * 1_000)).toHaveLength(10);
-    const rounds = await Promise.all(ids.map(async (id) => (await get(id)).redriveCount));
-    expect(rounds).toEqual(ids.map(() => 1));
+    const redriveCounts = await Promise.all(ids.map(async (id) => (await get(id)).redriveCount));
+    expect(redriveCounts).toEqual(ids.map(() => 1));
   });
 
-  it('cannot send again what has expired', async () => {
+  it('cannot retry an expired notification', async () => {
     const expiresAt = new Date(jobs.now.getTime() + 60_000).toISOString();
-    const { id } = await make({ recipient: 'refused@a.example', expiresAt });
+    const { id } = await create({ recipient: 'refused@a.example', expiresAt });
     await advance('2 min');
     const retry = () => asOperator(http().post(`/notifications/${id}/retry`)).send({ reason: 'x' });
     expect((await retry().expect(409)).body).toMatchObject({ message: 'this notification has expired' });
   });
 
-  it('has to be one', async () => {
-    const { id } = await make({ delaySeconds: 60 });
+  it('needs a token with at least the operate role', async () => {
+    const { id } = await create({ delaySeconds: 60 });
     await http().delete(`/notifications/${id}`).expect(401);
     await asOperator(http().delete(`/notifications/${id}`), TOKENS.view).expect(403);
     await http().post('/notifications/retry').send({ reason: 'x' }).expect(401);
   });
 });
 
-it('a receiver of webhooks takes what is signed and new, and nothing else', async () => {
+it('the mock webhook receiver accepts only recent, correctly signed requests', async () => {
   const { WEBHOOK_SECRET } = jobs.app.get<Settings>(SETTINGS_TOKEN);
-  const text = '{ "status": "SENT" }'; // signed as it is sent, blanks included
+  const text = '{ "status": "SENT" }'; // The signature covers the raw body, including whitespace.
   const send = (age_s: number, signed = text) => {
     const time = String(Math.floor(jobs.now.getTime() / 1_000) - age_s);
     return http()
@@ -379,10 +381,10 @@ it('a receiver of webhooks takes what is signed and new, and nothing else', asyn
   await send(0, '{}').expect(401);
 });
 
-it('lists page by page, also what was made in the same millisecond', async () => {
+it('paginates notifications that were created in the same millisecond', async () => {
   const recipient = 'many@a.example';
   const ids: string[] = [];
-  for (let n = 0; n < 23; n++) ids.push((await make({ recipient, delaySeconds: 600 })).id);
+  for (let n = 0; n < 23; n++) ids.push((await create({ recipient, delaySeconds: 600 })).id);
   const seen: string[] = [];
   let cursor: string | undefined;
   do {
@@ -396,21 +398,21 @@ it('lists page by page, also what was made in the same millisecond', async () =>
   await http().get('/notifications').query({ cursor: 'nonsense' }).expect(400);
 });
 
-it('tells its health and its numbers, as JSON and for Prometheus', async () => {
-  // Its health is that of its database, which may be slow just then.
-  await waitFor('it is well', async () => {
+it('serves health, and metrics in JSON and Prometheus format', async () => {
+  // Poll, because a slow database ping can briefly fail the health check.
+  await waitFor('the service is healthy', async () => {
     const { status, body } = await http().get('/health');
     return status === 200 && (body as { status: string }).status === 'ok';
   });
-  const { body: numbers } = await http().get('/metrics').set('accept', 'application/json').expect(200);
-  expect(numbers).toMatchObject({ notifications: { PROCESSING: 0, SENT: expect.any(Number) } });
+  const { body: metrics } = await http().get('/metrics').set('accept', 'application/json').expect(200);
+  expect(metrics).toMatchObject({ notifications: { PROCESSING: 0, SENT: expect.any(Number) } });
   const { text } = await http().get('/metrics').set('accept', 'text/plain;version=0.0.4;q=0.5,*/*;q=0.1').expect(200);
   expect(text).toMatch(/^notifications\{status="SENT"\} \d+$/m);
   expect(text).toMatch(/^sidelane_jobs_enqueued_total/m);
   expect(text).not.toMatch(/example\.com/);
 });
 
-it('describes itself, and sets the headers of a careful server', async () => {
+it('serves an OpenAPI document and sets security headers', async () => {
   const { body: description, headers } = await http().get('/docs-json').expect(200);
   expect(Object.keys((description as { paths: object }).paths)).toContain('/notifications/{id}/retry');
   expect(headers).toMatchObject({ 'x-content-type-options': 'nosniff' });

@@ -1,4 +1,4 @@
-/** What the tests of the notification service have in common. */
+/** Shared helpers for the notification service tests. */
 import { readSettings, type Settings } from '../../../src/examples/notifications/settings.js';
 import { startChild, type Child } from '../../support/child.js';
 import type { TestDatabase } from '../../support/pod.js';
@@ -11,8 +11,11 @@ export const TOKENS = {
     'olga:operate:operator-token-for-tests,vera:view:viewer-token-for-tests,ada:admin:admin-token-for-the-tests',
 };
 
-/** As the environment of a process names them. */
-export const environmentFor = (database: TestDatabase, more: Record<string, string> = {}): Record<string, string> => {
+/** Returns the test settings as environment variables. */
+export const environmentFor = (
+  database: TestDatabase,
+  overrides: Record<string, string> = {},
+): Record<string, string> => {
   const uri = new URL(database.uri);
   uri.pathname = `/${database.name}`;
   uri.searchParams.set('appName', database.name);
@@ -22,15 +25,15 @@ export const environmentFor = (database: TestDatabase, more: Record<string, stri
     WEBHOOK_SECRET: 'secret of webhooks',
     DEMO: 'on',
     MAX_ATTEMPTS: '4',
-    KEEP_DAYS: '3650', // the clock of a test may stand in the past, and the server's does not
-    ...more,
+    KEEP_DAYS: '3650', // The test clock may be in the past, but MongoDB's TTL index uses real time.
+    ...overrides,
   };
 };
 
-export const settingsFor = (database: TestDatabase, more?: Record<string, string>): Settings =>
-  readSettings(environmentFor(database, more));
+export const settingsFor = (database: TestDatabase, overrides?: Record<string, string>): Settings =>
+  readSettings(environmentFor(database, overrides));
 
-/** A process of the service. Its `url` is known once it answers. */
+/** A child process that runs the service. `start` resolves once it is listening. */
 export class Process {
   private constructor(
     private readonly child: Child,

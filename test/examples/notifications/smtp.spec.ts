@@ -1,4 +1,4 @@
-/** E-mails through a real SMTP server, and what its answers mean. */
+/** Tests `SmtpProvider` and its error mapping against a local SMTP server. */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { createServer, type AddressInfo } from 'node:net';
 import { SMTPServer } from 'smtp-server';
@@ -14,16 +14,16 @@ const providerAt = (port: number, { login = '', PROVIDER_TIMEOUT_MS = 20_000 } =
     SMTP_FROM: 'shop@example.com',
     PROVIDER_TIMEOUT_MS,
   });
-const answer = (responseCode: number): Error => Object.assign(new Error('no'), { responseCode });
+const smtpError = (responseCode: number): Error => Object.assign(new Error('no'), { responseCode });
 
 beforeAll(async () => {
   server = new SMTPServer({
     authOptional: true,
     allowInsecureAuth: true,
-    onAuth: (_auth, _session, done) => done(answer(535)),
+    onAuth: (_auth, _session, done) => done(smtpError(535)),
     disabledCommands: ['STARTTLS'],
     onRcptTo: ({ address }, _session, done) =>
-      done(address.startsWith('nobody') ? answer(550) : address.startsWith('full') ? answer(452) : undefined),
+      done(address.startsWith('nobody') ? smtpError(550) : address.startsWith('full') ? smtpError(452) : undefined),
     onData: (stream, _session, done) => {
       const chunks: Buffer[] = [];
       stream.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -46,7 +46,7 @@ afterAll(async () => {
 const send = (recipient: string, payload: Record<string, unknown> = { subject: 'Hello', text: 'It is on its way.' }) =>
   provider.send({ delivery_key: 'key-1', channel: 'EMAIL', recipient, payload });
 
-it('sends an e-mail to one recipient, and names it by its delivery key', async () => {
+it('sends an e-mail to one recipient with the delivery key in its Message-ID', async () => {
   await send('ada@example.com');
   expect(mails).toHaveLength(1);
   expect(mails[0]).toMatch(/^Message-ID: <key-1@example\.com>\r$/m);
@@ -57,28 +57,28 @@ it('sends an e-mail to one recipient, and names it by its delivery key', async (
 it.each([
   ['nobody@example.com', { kind: 'refused', code: 'smtp_550' }],
   ['full@example.com', { kind: 'failed', code: 'smtp_452' }],
-])('%s: the server decides whether it is worth another try', (recipient, error) =>
+])('maps the SMTP response for %s to a permanent or retryable error', (recipient, error) =>
   expect(send(recipient)).rejects.toMatchObject(error),
 );
 
-it('tells that nobody answers', async () => {
-  const away = providerAt(1);
+it('reports the server as unavailable if the connection is refused', async () => {
+  const unavailable = providerAt(1);
   const message = { delivery_key: 'key-2', channel: 'EMAIL', recipient: 'ada@example.com', payload: {} } as const;
-  await expect(away.send(message)).rejects.toMatchObject({ kind: 'away' });
-  away.close();
+  await expect(unavailable.send(message)).rejects.toMatchObject({ kind: 'away' });
+  unavailable.close();
 });
 
-it('tells that nobody answers where a server takes the connection and says nothing', async () => {
+it('reports the server as unavailable if it sends no greeting', async () => {
   const silent = createServer((socket) => socket.resume());
   await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve));
-  const away = providerAt((silent.address() as AddressInfo).port, { PROVIDER_TIMEOUT_MS: 400 });
+  const unavailable = providerAt((silent.address() as AddressInfo).port, { PROVIDER_TIMEOUT_MS: 400 });
   const message = { delivery_key: 'key-3', channel: 'EMAIL', recipient: 'ada@example.com', payload: {} } as const;
-  await expect(away.send(message)).rejects.toMatchObject({ kind: 'away' });
-  away.close();
+  await expect(unavailable.send(message)).rejects.toMatchObject({ kind: 'away' });
+  unavailable.close();
   await new Promise<void>((resolve) => silent.close(() => resolve()));
 });
 
-it('a wrong password ends the boot; a server that is away does not', async () => {
+it('verify() rejects for a wrong password but not for an unavailable server', async () => {
   const { port } = server.server.address() as AddressInfo;
   await expect(providerAt(port, { login: 'ada:wrong@' }).verify()).rejects.toMatchObject({
     code: 'smtp_login_refused',

@@ -1,4 +1,4 @@
-/** The notification service as real processes, which die, stop, compete, and lose their database. */
+/** Runs the notification service as real processes to test crashes, shutdowns, races and database outages. */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { createServer, type Server } from 'node:http';
@@ -10,27 +10,27 @@ import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
 import { environmentFor, Process, TOKENS } from './service.js';
 
-const PATIENCE_MS = 60_000;
-/** Of a test: a wait that fails has to end first, and say what it waited for. */
-const TEST_MS = 2 * PATIENCE_MS;
+const WAIT_TIMEOUT_MS = 60_000;
+/** Longer than `WAIT_TIMEOUT_MS`, so that a failing `waitFor` reports its condition before the test times out. */
+const TEST_TIMEOUT_MS = 2 * WAIT_TIMEOUT_MS;
 
 const database = new TestDatabase();
 const processes: Process[] = [];
 const received: { id: string; status: string }[] = [];
-const answered = new Set<string>();
-/** What the receiver of the webhooks does with one before it answers. */
+const acknowledged = new Set<string>();
+/** The webhook receiver awaits this callback before it responds. */
 let onWebhook: (id: string) => Promise<void> = async () => undefined;
 let receiver: Server;
 let environment: Record<string, string>;
 let connection: Connection;
 let api: Process;
 
-const start = async (more: Record<string, string> = {}): Promise<Process> => {
-  const process = await Process.start({ ...environment, ...more });
+const start = async (overrides: Record<string, string> = {}): Promise<Process> => {
+  const process = await Process.start({ ...environment, ...overrides });
   processes.push(process);
   return process;
 };
-const worker = (more: Record<string, string> = {}) => start({ APP_ROLE: 'worker', ...more });
+const startWorker = (overrides: Record<string, string> = {}) => start({ APP_ROLE: 'worker', ...overrides });
 
 beforeAll(async () => {
   receiver = createServer((request, response) => {
@@ -39,23 +39,23 @@ beforeAll(async () => {
     request.on('end', () => {
       const id = String(request.headers['x-webhook-event-id']);
       received.push({ id, status: (JSON.parse(Buffer.concat(chunks).toString()) as { status: string }).status });
-      void onWebhook(id).then(() => (answered.add(id), response.writeHead(204).end()));
+      void onWebhook(id).then(() => (acknowledged.add(id), response.writeHead(204).end()));
     });
   });
   await new Promise<void>((resolve) => receiver.listen(0, '127.0.0.1', resolve));
   environment = environmentFor(database, {
     ADMIN_TOKENS: TOKENS.environment,
     WEBHOOK_URL: `http://127.0.0.1:${(receiver.address() as AddressInfo).port}`,
-    LEASE_SECONDS: '60', // a worker that a busy machine holds up for some seconds must keep its claims
+    LEASE_SECONDS: '60', // Long enough that a worker keeps its claims if a busy machine stalls it for a few seconds.
     MAX_CRASHES: '2',
     RECIPIENT_LIMIT: '3',
   });
   connection = await mongoose.createConnection(environment['MONGO_URI']!).asPromise();
   api = await start({ APP_ROLE: 'api' });
-}, TEST_MS);
+}, TEST_TIMEOUT_MS);
 afterEach(async () => {
   onWebhook = async () => undefined;
-  // These give their partitions back: a killed one's webhooks wait until its leases have run out.
+  // SIGTERM lets the workers release their partitions. After SIGKILL, webhooks would wait for the leases to expire.
   await Promise.all(processes.filter((one) => one !== api).map((one) => one.end('SIGTERM')));
 });
 afterAll(async () => {
@@ -66,10 +66,10 @@ afterAll(async () => {
 });
 
 let last = 0;
-const bodyOf = (more: object = {}) => {
+const bodyOf = (overrides: object = {}) => {
   const no = ++last;
-  const mine = { idempotencyKey: `key ${no}`, recipient: `user${no}@example.com`, payload: { no } };
-  return { channel: 'EMAIL', priority: 'NORMAL', ...mine, ...more };
+  const unique = { idempotencyKey: `key ${no}`, recipient: `user${no}@example.com`, payload: { no } };
+  return { channel: 'EMAIL', priority: 'NORMAL', ...unique, ...overrides };
 };
 const post = (body: object, url = api.url) =>
   fetch(`${url}/notifications`, {
@@ -77,34 +77,35 @@ const post = (body: object, url = api.url) =>
     headers: { 'content-type': 'application/json' },
     body: JSON.stringify(body),
   });
-const make = async (more: object = {}): Promise<string> => {
-  const answer = await post(bodyOf(more));
-  if (answer.status !== 201) throw new Error(`${answer.status} ${await answer.text()}\n${api.output}`);
-  return ((await answer.json()) as NotificationDto).id;
+const create = async (overrides: object = {}): Promise<string> => {
+  const response = await post(bodyOf(overrides));
+  if (response.status !== 201) throw new Error(`${response.status} ${await response.text()}\n${api.output}`);
+  return ((await response.json()) as NotificationDto).id;
 };
-/** Makes a notification. While its webhook is received, before that is answered, `then` happens. */
-const makeAndWhenTold = async (then: () => Promise<unknown>): Promise<string> => {
-  let made = (_: string): void => undefined;
-  const id = new Promise<string>((resolve) => (made = resolve));
+/** Creates a notification and runs `callback` when its webhook arrives, before the receiver responds. */
+const createAndInterceptWebhook = async (callback: () => Promise<unknown>): Promise<string> => {
+  let resolveId = (_: string): void => undefined;
+  const id = new Promise<string>((resolve) => (resolveId = resolve));
   onWebhook = async (event) => {
-    if (event !== `${await id}:0`) return; // of an earlier test
+    if (event !== `${await id}:0`) return; // Ignore webhooks from earlier tests.
     onWebhook = async () => undefined;
-    await then();
+    await callback();
   };
-  made(await make());
+  resolveId(await create());
   return id;
 };
-const makeMany = (count: number, more: object = {}) => Promise.all(Array.from({ length: count }, () => make(more)));
+const createMany = (count: number, overrides: object = {}) =>
+  Promise.all(Array.from({ length: count }, () => create(overrides)));
 const get = async (id: string) => (await (await fetch(`${api.url}/notifications/${id}`)).json()) as NotificationDto;
-const becomes = (id: string, status: string) =>
-  waitFor(`${id} is ${status}`, async () => (await get(id)).status === status, PATIENCE_MS);
+const waitForStatus = (id: string, status: string) =>
+  waitFor(`${id} is ${status}`, async () => (await get(id)).status === status, WAIT_TIMEOUT_MS);
 const deliveries = (ids: readonly string[]) =>
   connection
     .collection<MockDelivery>('mock_provider_deliveries')
     .find({ _id: { $in: [...ids] } })
     .toArray();
-/** The way to the database for one process alone. */
-const proxied = async (): Promise<{ proxy: TcpProxy; uri: string }> => {
+/** Opens a TCP proxy to MongoDB, so that a test can disconnect a single process. */
+const openDatabaseProxy = async (): Promise<{ proxy: TcpProxy; uri: string }> => {
   const uri = new URL(environment['MONGO_URI']!);
   const proxy = await TcpProxy.open(Number(uri.port));
   uri.host = `127.0.0.1:${proxy.port}`;
@@ -112,242 +113,255 @@ const proxied = async (): Promise<{ proxy: TcpProxy; uri: string }> => {
   return { proxy, uri: uri.href };
 };
 
-/** As if a minute had passed since the last worker was killed, or stalled: the next one may have its partitions and rows. */
-const forgetTheDead = async () => {
+/** Expires the leases of killed or stalled workers, so that the next worker can take over immediately. */
+const expireLeases = async () => {
   await database.abortLeft();
   await connection.collection('job_workers').updateMany({}, { $set: { heartbeat_at: new Date(0) } });
-  const over = { $set: { lease_until: new Date(0) } };
-  await connection.collection('job_partitions').updateMany({ owner: { $ne: null } }, over);
-  await connection.collection('jobs').updateMany({ status: 'RUNNING' }, over);
+  const expired = { $set: { lease_until: new Date(0) } };
+  await connection.collection('job_partitions').updateMany({ owner: { $ne: null } }, expired);
+  await connection.collection('jobs').updateMany({ status: 'RUNNING' }, expired);
 };
 
 it(
-  'a request whose API process dies before the commit has made nothing, and makes one notification when it is repeated',
+  'stores nothing if the API crashes before the commit, and accepts the repeated request',
   async () => {
     const dying = await start({ APP_ROLE: 'api', SIDELANE_CRASH_POINT: 'after_insert' });
     const body = bodyOf();
     await expect(post(body, dying.url)).rejects.toThrow();
     expect(await connection.collection('notifications').countDocuments({})).toBe(0);
-    await database.abortLeft(); // its key would be locked for a minute
+    await database.abortLeft(); // Otherwise the open transaction would lock the idempotency key for a minute.
     expect((await post(body)).status).toBe(201);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'a worker that dies in the last attempt, after the provider has taken it: another one finishes it, and it arrives once',
+  'delivers once if a worker crashes in the last attempt after the provider accepted the message',
   async () => {
-    const first = await worker({ MAX_ATTEMPTS: '1' });
-    const id = await make({ recipient: 'crash-1@a.example' });
-    await waitFor('the worker is dead', () => !first.alive, PATIENCE_MS);
+    const first = await startWorker({ MAX_ATTEMPTS: '1' });
+    const id = await create({ recipient: 'crash-1@a.example' });
+    await waitFor('the worker is dead', () => !first.alive, WAIT_TIMEOUT_MS);
     expect(await get(id)).toMatchObject({ status: 'PROCESSING' });
-    await forgetTheDead();
-    await worker({ MAX_ATTEMPTS: '1' });
-    await becomes(id, 'SENT');
+    await expireLeases();
+    await startWorker({ MAX_ATTEMPTS: '1' });
+    await waitForStatus(id, 'SENT');
     expect(await deliveries([id])).toMatchObject([{ calls: 2, delivered_at: expect.any(Date) }]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'a worker that stalls until another one has taken over: what it writes then changes nothing',
+  'ignores the writes of a stalled worker after another worker has taken over',
   async () => {
-    const first = await worker({ LEASE_SECONDS: '3' }); // so that it looks soon after it wakes up
-    const id = await make({ recipient: 'hang-1@a.example' });
-    await waitFor('the provider was asked', async () => (await deliveries([id])).length === 1, PATIENCE_MS);
+    // With a short lease, the worker notices the lost claim soon after it resumes.
+    const first = await startWorker({ LEASE_SECONDS: '3' });
+    const id = await create({ recipient: 'hang-1@a.example' });
+    await waitFor('the provider was called', async () => (await deliveries([id])).length === 1, WAIT_TIMEOUT_MS);
     first.signal('SIGSTOP');
-    await forgetTheDead();
-    const second = await worker();
-    await becomes(id, 'SENT');
+    await expireLeases();
+    const second = await startWorker();
+    await waitForStatus(id, 'SENT');
     first.signal('SIGCONT');
-    await waitFor('it knows', () => first.output.includes('claim lost'), PATIENCE_MS);
+    await waitFor('the first worker logs the lost claim', () => first.output.includes('claim lost'), WAIT_TIMEOUT_MS);
     expect(second.output).not.toContain('claim lost');
-    await waitFor('it is told', async () => (await get(id)).webhook === 'DELIVERED', PATIENCE_MS);
+    await waitFor('the webhook is delivered', async () => (await get(id)).webhook === 'DELIVERED', WAIT_TIMEOUT_MS);
     expect((await get(id)).timeline.filter(({ event }) => event === 'SENT')).toHaveLength(1);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it.each([
   ['before', 'PROCESSING', 2],
   ['after', 'SENT', 1],
 ])(
-  'a worker that dies %s the commit of an end: there is no end without its webhook',
+  'sends the webhook even if the worker crashes %s committing the result',
   async (when, status, calls) => {
-    const first = await worker({ SIDELANE_CRASH_POINT: `${when}_commit` });
-    const id = await make();
-    await waitFor('the worker is dead', () => !first.alive, PATIENCE_MS);
+    const first = await startWorker({ SIDELANE_CRASH_POINT: `${when}_commit` });
+    const id = await create();
+    await waitFor('the worker is dead', () => !first.alive, WAIT_TIMEOUT_MS);
     expect(await get(id)).toMatchObject({ status });
-    const mine = () => received.filter((one) => one.id === `${id}:0`);
-    expect(mine()).toEqual([]);
-    await forgetTheDead();
-    await worker();
-    await waitFor('it is told', () => mine().length === 1, PATIENCE_MS);
+    const webhooks = () => received.filter((one) => one.id === `${id}:0`);
+    expect(webhooks()).toEqual([]);
+    await expireLeases();
+    await startWorker();
+    await waitFor('the webhook arrives', () => webhooks().length === 1, WAIT_TIMEOUT_MS);
     expect(await deliveries([id])).toMatchObject([{ calls }]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'a notification that kills each worker is dead-lettered, and told',
+  'dead-letters a notification that crashes every worker, and sends its webhook',
   async () => {
-    const id = await make({ recipient: 'crash-99@a.example' });
+    const id = await create({ recipient: 'crash-99@a.example' });
     for (let crash = 0; crash < 2; crash++) {
-      const one = await worker();
-      await waitFor('the worker is dead', () => !one.alive, PATIENCE_MS);
-      await forgetTheDead();
+      const one = await startWorker();
+      await waitFor('the worker is dead', () => !one.alive, WAIT_TIMEOUT_MS);
+      await expireLeases();
     }
-    await worker();
-    await becomes(id, 'DEAD_LETTERED');
+    await startWorker();
+    await waitForStatus(id, 'DEAD_LETTERED');
     expect(await get(id)).toMatchObject({ lastError: 'worker_died' });
-    await waitFor('it is told', () => received.some((one) => one.id === `${id}:0`), PATIENCE_MS);
+    await waitFor('the webhook arrives', () => received.some((one) => one.id === `${id}:0`), WAIT_TIMEOUT_MS);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'a worker that dies while it tells an end: the event comes again with its id',
+  'resends a webhook with the same event id if the worker crashes while sending it',
   async () => {
-    const first = await worker();
-    const id = await makeAndWhenTold(() => first.end('SIGKILL'));
-    await waitFor('the worker is dead', () => !first.alive, PATIENCE_MS);
-    await forgetTheDead();
-    await worker();
-    const mine = () => received.filter((one) => one.id === `${id}:0`);
-    await waitFor('it is told again', () => mine().length === 2, PATIENCE_MS);
-    await waitFor('that is noted', async () => (await get(id)).webhook === 'DELIVERED', PATIENCE_MS);
+    const first = await startWorker();
+    const id = await createAndInterceptWebhook(() => first.end('SIGKILL'));
+    await waitFor('the worker is dead', () => !first.alive, WAIT_TIMEOUT_MS);
+    await expireLeases();
+    await startWorker();
+    const webhooks = () => received.filter((one) => one.id === `${id}:0`);
+    await waitFor('the webhook arrives again', () => webhooks().length === 2, WAIT_TIMEOUT_MS);
+    await waitFor(
+      'the webhook is recorded as delivered',
+      async () => (await get(id)).webhook === 'DELIVERED',
+      WAIT_TIMEOUT_MS,
+    );
     expect(await get(id)).toMatchObject({ status: 'SENT' });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'a webhook that arrives while the database is away is noted later',
+  'records a webhook that was delivered during a database outage once the database is back',
   async () => {
-    const { proxy, uri } = await proxied();
-    const one = await worker({ MONGO_URI: uri });
-    const id = await makeAndWhenTold(async () => {
+    const { proxy, uri } = await openDatabaseProxy();
+    const one = await startWorker({ MONGO_URI: uri });
+    const id = await createAndInterceptWebhook(async () => {
       proxy.become('refuse');
-      await waitFor('the database is away', async () => (await fetch(`${one.url}/health`)).status === 503, PATIENCE_MS);
+      await waitFor(
+        'the database is unavailable',
+        async () => (await fetch(`${one.url}/health`)).status === 503,
+        WAIT_TIMEOUT_MS,
+      );
     });
-    await waitFor('the answer is on its way', () => answered.has(`${id}:0`), PATIENCE_MS);
+    await waitFor('the receiver has responded', () => acknowledged.has(`${id}:0`), WAIT_TIMEOUT_MS);
     expect(await get(id)).toMatchObject({ webhook: 'PENDING' });
     proxy.become('pass');
-    await waitFor('that is noted', async () => (await get(id)).webhook === 'DELIVERED', PATIENCE_MS);
+    await waitFor(
+      'the webhook is recorded as delivered',
+      async () => (await get(id)).webhook === 'DELIVERED',
+      WAIT_TIMEOUT_MS,
+    );
     await one.end();
     await proxy.close();
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'a worker that is told to stop ends what it has begun; another one does the rest, and nothing is sent twice',
+  'finishes running deliveries on SIGTERM, and another worker sends the rest without duplicates',
   async () => {
-    const ids = await makeMany(100);
-    const first = await worker();
-    await waitFor('some are sent', async () => (await deliveries(ids)).length > 5, PATIENCE_MS);
+    const ids = await createMany(100);
+    const first = await startWorker();
+    await waitFor('some are sent', async () => (await deliveries(ids)).length > 5, WAIT_TIMEOUT_MS);
     expect(await first.end('SIGTERM')).toMatchObject({ code: 0 });
-    await worker();
-    await Promise.all(ids.map((id) => becomes(id, 'SENT')));
+    await startWorker();
+    await Promise.all(ids.map((id) => waitForStatus(id, 'SENT')));
     expect((await deliveries(ids)).map(({ calls }) => calls)).toEqual(ids.map(() => 1));
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'of 20 notifications for one recipient two workers send as many as the limit allows',
+  'enforces the per-recipient rate limit across two workers',
   async () => {
-    const ids = await makeMany(20, { recipient: 'often@a.example' });
-    await Promise.all([worker(), worker()]);
+    const ids = await createMany(20, { recipient: 'often@a.example' });
+    await Promise.all([startWorker(), startWorker()]);
     const settled = async () => {
       const all = await Promise.all(ids.map(get));
       return all.every((one) => one.status === 'SENT' || Date.parse(String(one.nextAttemptAt)) > Date.now() + 60_000);
     };
-    await waitFor('each is sent, or put off', settled, PATIENCE_MS);
+    await waitFor('each notification is sent or delayed', settled, WAIT_TIMEOUT_MS);
     expect(await deliveries(ids)).toHaveLength(3);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  '200 cancels while two workers claim the same notifications: each is cancelled and never sent, or sent',
+  'either cancels or sends each notification when 200 cancels race with two workers',
   async () => {
-    const ids = await makeMany(200);
-    const workers = Promise.all([worker(), worker()]);
+    const ids = await createMany(200);
+    const workers = Promise.all([startWorker(), startWorker()]);
     const headers = { authorization: `Bearer ${TOKENS.operate}` };
     const cancel = async (id: string) =>
       (await fetch(`${api.url}/notifications/${id}`, { method: 'DELETE', headers })).status;
-    // The workers are still starting when the first cancels arrive, and the last come when most is sent.
-    const answers: number[] = [];
-    for (const id of ids.slice(0, 20)) answers.push(await cancel(id));
+    // The first cancels arrive while the workers are starting. The rest race with the deliveries.
+    const statuses: number[] = [];
+    for (const id of ids.slice(0, 20)) statuses.push(await cancel(id));
     await workers;
-    answers.push(...(await Promise.all(ids.slice(20).map(cancel))));
+    statuses.push(...(await Promise.all(ids.slice(20).map(cancel))));
     await waitFor(
       'all have ended',
       async () => (await Promise.all(ids.map(get))).every((one) => one.endedAt),
-      PATIENCE_MS,
+      WAIT_TIMEOUT_MS,
     );
     const sent = new Set((await deliveries(ids)).map(({ _id }) => _id));
-    expect(new Set(answers)).toEqual(new Set([200, 409]));
-    expect(ids.map((id) => sent.has(id))).toEqual(answers.map((status) => status === 409));
+    expect(new Set(statuses)).toEqual(new Set([200, 409]));
+    expect(ids.map((id) => sent.has(id))).toEqual(statuses.map((status) => status === 409));
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'without its database the API answers 500 and 503 and tells nothing; once it is back, all goes on',
+  'returns 500 without details and a 503 health status during a database outage, then recovers',
   async () => {
-    const { proxy, uri } = await proxied();
+    const { proxy, uri } = await openDatabaseProxy();
     const all = await start({ APP_ROLE: 'all', MONGO_URI: uri });
     const health = async () => (await fetch(`${all.url}/health`)).status;
-    await waitFor('it is well', async () => (await health()) === 200, PATIENCE_MS);
+    await waitFor('the service is healthy', async () => (await health()) === 200, WAIT_TIMEOUT_MS);
     proxy.become('refuse');
-    await waitFor('its health is bad', async () => (await health()) === 503, PATIENCE_MS);
+    await waitFor('the service is unhealthy', async () => (await health()) === 503, WAIT_TIMEOUT_MS);
     const refused = await post(bodyOf(), all.url);
     expect([refused.status, await refused.json()]).toEqual([
       500,
       { statusCode: 500, message: 'something went wrong', requestId: refused.headers.get('x-request-id') },
     ]);
     proxy.become('pass');
-    await waitFor('its health is good', async () => (await health()) === 200, PATIENCE_MS);
-    const id = await make();
-    await becomes(id, 'SENT');
+    await waitFor('the service is healthy again', async () => (await health()) === 200, WAIT_TIMEOUT_MS);
+    const id = await create();
+    await waitForStatus(id, 'SENT');
     await all.end();
     await proxy.close();
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'a worker answers probes and scrapers alone',
+  'a worker serves only /health and /metrics',
   async () => {
-    const { url } = await worker();
+    const { url } = await startWorker();
     const status = async (path: string) => (await fetch(`${url}${path}`)).status;
-    // Its health is that of its database, which may be slow just then.
-    await waitFor('it is well', async () => (await status('/health')) === 200, PATIENCE_MS);
+    // Poll, because a slow database ping can briefly fail the health check.
+    await waitFor('the worker is healthy', async () => (await status('/health')) === 200, WAIT_TIMEOUT_MS);
     expect(await status('/metrics')).toBe(200);
     expect(await Promise.all(['/notifications', '/docs', '/jobs-console'].map(status))).toEqual([404, 404, 404]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 it(
-  'no log line holds a payload, a recipient or an idempotency key',
+  'never logs a payload, a recipient or an idempotency key',
   async () => {
     const secrets = {
       recipient: 'broken@secret.example',
       idempotencyKey: 'secret-key',
       payload: { text: 'secret text' },
     };
-    const one = await worker({ MAX_ATTEMPTS: '2', BASE_RETRY_DELAY_MS: '10' });
-    const id = await make(secrets);
+    const one = await startWorker({ MAX_ATTEMPTS: '2', BASE_RETRY_DELAY_MS: '10' });
+    const id = await create(secrets);
     await fetch(`${api.url}/notifications?recipient=${secrets.recipient}`);
     await fetch(`${api.url}/nothing/${secrets.recipient}`);
     await post({ ...bodyOf(), ...secrets, payload: {} });
-    await becomes(id, 'DEAD_LETTERED');
+    await waitForStatus(id, 'DEAD_LETTERED');
     const lines = processes.map(({ output }) => output).join('\n');
     expect(one.output).toContain(id);
     expect(lines).not.toMatch(/secret[-. ]/);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -1,10 +1,12 @@
 /**
- * Stands in for real providers. Like them it remembers what it has delivered, for all workers, and knows a delivery key
- * that it has had. What it does wrong is written in the recipient's name:
+ * A fake provider. Like a real one, it deduplicates by delivery key across all workers. The recipient's address selects
+ * a failure to simulate:
  *
- *     refused@…      is never taken               flaky-2@…   fails twice, then is taken
- *     broken@…       fails each time              hang-1@…    gets no answer the first time
- *     crash-1@…      is taken, and kills its worker before that knows, the first time
+ *     refused@…   is always rejected permanently
+ *     broken@…    always fails with a retryable error
+ *     flaky-2@…   fails twice, then succeeds
+ *     hang-1@…    gets no response on the first call
+ *     crash-1@…   is delivered, but the first call then kills the worker
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { InjectConnection } from '@nestjs/mongoose';
@@ -24,13 +26,14 @@ export class MockProvider implements Provider {
   async send({ delivery_key: key, channel, recipient, payload }: Message, signal: AbortSignal): Promise<void> {
     if (await isAway(this.connection, channel)) throw new ProviderError('away', 'provider_away');
     const calls = await called(this.connection, key, { recipient, channel, no: payload['no'] });
-    const [, script, times = Infinity] = /^([a-z]+)(?:-(\d+))?@/.exec(recipient) ?? [];
-    const now = calls <= Number(times);
-    if (script === 'refused') throw new ProviderError('refused', 'unknown_recipient');
-    if ((script === 'flaky' || script === 'broken') && now) throw new ProviderError('failed', 'provider_busy');
-    if (script === 'hang' && now) await once(signal, 'abort');
+    const [, scenario, times = Infinity] = /^([a-z]+)(?:-(\d+))?@/.exec(recipient) ?? [];
+    const shouldFail = calls <= Number(times);
+    if (scenario === 'refused') throw new ProviderError('refused', 'unknown_recipient');
+    if ((scenario === 'flaky' || scenario === 'broken') && shouldFail)
+      throw new ProviderError('failed', 'provider_busy');
+    if (scenario === 'hang' && shouldFail) await once(signal, 'abort');
     else await deliveredOnce(this.connection, key, this.clock.now());
-    if (script === 'crash' && now) process.kill(process.pid, 'SIGKILL');
+    if (scenario === 'crash' && shouldFail) process.kill(process.pid, 'SIGKILL');
   }
 
   async verify(): Promise<void> {}

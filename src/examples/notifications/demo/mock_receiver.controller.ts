@@ -1,4 +1,4 @@
-/** What a customer's endpoint for webhooks looks like: checks the signature, and knows an event that it has had. */
+/** An example of a customer's webhook endpoint. It verifies the signature and deduplicates by event id. */
 import { Controller, Headers, HttpCode, Inject, Post, Req, UnauthorizedException } from '@nestjs/common';
 import type { RawBodyRequest } from '@nestjs/common';
 import { InjectConnection } from '@nestjs/mongoose';
@@ -11,8 +11,8 @@ import { SETTINGS_TOKEN, type Settings } from '../settings.js';
 import { signatureOf } from '../webhooks.service.js';
 import { received } from './partners.store.js';
 
-/** Later, somebody may be sending again what was sent before. */
-const MOST_SECONDS = 300;
+/** Older webhooks are rejected to prevent replay attacks. */
+const MAX_AGE_SECONDS = 300;
 
 @ApiExcludeController()
 @Controller('webhooks/mock')
@@ -34,7 +34,7 @@ export class MockReceiverController {
     const expected = Buffer.from(signatureOf(this.settings.WEBHOOK_SECRET, time, String(rawBody)));
     const given = Buffer.from(String(signature));
     const seconds = Math.abs(this.clock.now().getTime() / 1_000 - Number(time));
-    if (given.length !== expected.length || !timingSafeEqual(given, expected) || !(seconds < MOST_SECONDS)) {
+    if (given.length !== expected.length || !timingSafeEqual(given, expected) || !(seconds < MAX_AGE_SECONDS)) {
       throw new UnauthorizedException();
     }
     await received(this.connection, _id, (body as { status: string }).status);

@@ -1,36 +1,40 @@
-/** What the mock provider and the mock receiver remember. Real ones have databases of their own. */
+/** Storage for the mock provider and the mock webhook receiver. Real ones would have their own databases. */
 import type { Connection } from 'mongoose';
 
-/** One for each delivery key. */
+/** One document per delivery key. */
 export interface MockDelivery {
   _id: string;
   recipient: string;
   channel: string;
-  /** How often workers have sent it. */
+  /** How many times workers sent this message. */
   calls: number;
-  /** When the provider took it, which happens once. */
+  /** When the provider first accepted the message. */
   delivered_at?: Date;
-  /** What the payload calls `no`: a demo finds out by it what arrived twice under different keys. */
+  /** The payload's `no` field. The demo uses it to detect a message that arrived under two delivery keys. */
   no?: unknown;
 }
 
-/** One for each event. */
+/** One document per webhook event. */
 export interface MockReceipt {
   _id: string;
   status: string;
-  /** 1, unless its sender died before it knew. */
+  /** How many times the event arrived. More than 1 if the sender crashed before it recorded the delivery. */
   times: number;
 }
 
 const deliveriesOf = (connection: Connection) => connection.collection<MockDelivery>('mock_provider_deliveries');
 
-/** While a document with a channel's name stands there, nobody answers on it. */
+/** To simulate an outage, insert a document with the channel name as `_id` into `mock_provider_outages`. */
 export const isAway = async (connection: Connection, channel: string): Promise<boolean> =>
   (await connection.collection<{ _id: string }>('mock_provider_outages').findOne({ _id: channel })) !== null;
 
-/** Answers how often this one has been sent by now. */
-export async function called(connection: Connection, _id: string, first: Partial<MockDelivery>): Promise<number> {
-  const update = { $inc: { calls: 1 }, $setOnInsert: first };
+/** Returns the number of calls for this delivery key, including this one. */
+export async function called(
+  connection: Connection,
+  _id: string,
+  initialFields: Partial<MockDelivery>,
+): Promise<number> {
+  const update = { $inc: { calls: 1 }, $setOnInsert: initialFields };
   const delivery = await deliveriesOf(connection).findOneAndUpdate({ _id }, update, {
     upsert: true,
     returnDocument: 'after',
