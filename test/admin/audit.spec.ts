@@ -1,4 +1,4 @@
-/** The audit row stands or falls with its change, and the change with its audit row. */
+/** An admin change and its audit entry are written atomically. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { AdminAudit } from '../../src/admin/services/audit.service.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
@@ -19,16 +19,16 @@ const TARGET = { name: 'orders:ship', lane: 'fast' as const, handler: async () =
 const start = (): Promise<TestPod> =>
   database.pod({}, [TARGET], new FakeClock(), { imports: [JobsAdminModule.forRoot()] });
 
-async function deadRow(pod: TestPod): Promise<string> {
+async function insertDeadJob(pod: TestPod): Promise<string> {
   await pod.sideEffect.enqueue('orders:ship', {});
-  const row = (await pod.jobs.findOneAndUpdate(
+  const job = (await pod.jobs.findOneAndUpdate(
     { status: 'PENDING' },
     { $set: { status: 'DEAD', closed_at: pod.now() } },
   ))!;
-  return row._id.toHexString();
+  return job._id.toHexString();
 }
 
-it('an abort leaves none', async () => {
+it('writes no audit entry if the transaction aborts', async () => {
   const pod = await start();
   const audit = pod.module.get(AdminAudit);
   const work = inTransaction(pod.connection, async (tx) => {
@@ -40,49 +40,49 @@ it('an abort leaves none', async () => {
   expect(await pod.collections.audit.countDocuments()).toBe(0);
 });
 
-it('has when, who, what, how many and why', async () => {
+it('records the time, actor, action, count and reason', async () => {
   const pod = await start();
   const audit = pod.module.get(AdminAudit);
   const id = audit.newId();
   const change = { actor: 'ada', action: 'jobs.skip', subject: '{}', reason: 'obsolete' };
   await inTransaction(pod.connection, (tx) => audit.record(tx, { actor: 'bob', action: 'job.skip', subject: 'x' }));
   for (const count of [100, 20]) await inTransaction(pod.connection, (tx) => audit.add(tx, id, { ...change, count }));
-  const rows = await pod.collections.audit.find({}, { projection: { _id: 0 }, sort: { actor: -1 } }).toArray();
-  expect(rows).toEqual([
+  const docs = await pod.collections.audit.find({}, { projection: { _id: 0 }, sort: { actor: -1 } }).toArray();
+  expect(docs).toEqual([
     { at: pod.now(), actor: 'bob', action: 'job.skip', subject: 'x', count: 1 },
     { at: pod.now(), ...change, count: 120, jobs: [] },
   ]);
 });
 
-it('tells what was removed, retried or cancelled: the row itself may be gone', async () => {
+it('stores a summary of each skipped, retried or cancelled job', async () => {
   const admin = await AdminApp.start(database);
   try {
-    const known = { key: 'DO-7', dedupe_key: 'order:7:3', version: 3, last_error: '422: unknown recipient' };
-    const dead = await admin.insert({ ...known, status: 'DEAD' });
-    const again = await admin.insert({ status: 'DEAD', last_error: 'x'.repeat(2_000) });
-    const waits = await admin.insert({});
-    const runs = await admin.insert({ status: 'RUNNING', lane: 'long' });
-    const ask = ({ _id }: JobDoc, action: string) => admin.post(`/jobs/${_id.toHexString()}/${action}`);
-    await ask(dead, 'skip').expect(200);
-    await ask(again, 'retry').expect(200);
-    await ask(waits, 'cancel').expect(200);
-    await ask(runs, 'cancel').expect(202);
+    const fields = { key: 'DO-7', dedupe_key: 'order:7:3', version: 3, last_error: '422: unknown recipient' };
+    const dead = await admin.insert({ ...fields, status: 'DEAD' });
+    const retried = await admin.insert({ status: 'DEAD', last_error: 'x'.repeat(2_000) });
+    const waiting = await admin.insert({});
+    const running = await admin.insert({ status: 'RUNNING', lane: 'long' });
+    const postAction = ({ _id }: JobDoc, action: string) => admin.post(`/jobs/${_id.toHexString()}/${action}`);
+    await postAction(dead, 'skip').expect(200);
+    await postAction(retried, 'retry').expect(200);
+    await postAction(waiting, 'cancel').expect(200);
+    await postAction(running, 'cancel').expect(202);
     const { body } = await admin.get('/audit').expect(200);
-    const of = ({ _id, target, code, dedupe_key, version, status }: JobDoc) => [
+    const summaryOf = ({ _id, target, code, dedupe_key, version, status }: JobDoc) => [
       { _id: _id.toHexString(), target, code, dedupe_key, version, status },
     ];
     expect(body.data.map(({ jobs }: AuditDoc) => jobs)).toEqual([
-      of(runs),
-      of(waits),
-      [{ ...of(again)[0], last_error: `${'x'.repeat(499)}…` }],
-      [{ ...of(dead)[0], key: 'DO-7', last_error: '422: unknown recipient' }],
+      summaryOf(running),
+      summaryOf(waiting),
+      [{ ...summaryOf(retried)[0], last_error: `${'x'.repeat(499)}…` }],
+      [{ ...summaryOf(dead)[0], key: 'DO-7', last_error: '422: unknown recipient' }],
     ]);
   } finally {
     await admin.close();
   }
 });
 
-it('is found by whatever a person has in hand: who, what, or a job among those of a bulk action', async () => {
+it('finds entries by actor, target, or the id or key of a job in a bulk action', async () => {
   const admin = await AdminApp.start(database, {
     targets: [TARGET],
   });
@@ -94,32 +94,32 @@ it('is found by whatever a person has in hand: who, what, or a job among those o
     const ids = [one!, other!].map(({ _id }) => _id.toHexString());
     await admin.post('/targets/orders:ship/pause', { reason: 'r' }).expect(200);
     await admin.post('/jobs/bulk/skip', { filter: { code: 'ship' } }).expect(200);
-    const found = async (about: string, more = ''): Promise<string[]> => {
+    const findActions = async (about: string, more = ''): Promise<string[]> => {
       const { body } = await admin.get(`/audit?about=${about}${more}`).expect(200);
       return body.data.map(({ action }: AuditDoc) => action);
     };
-    for (const text of ['DO-2', 'mails:send', ...ids]) expect(await found(text)).toEqual(['jobs.skip']);
-    for (const text of ['ada', 'orders:ship']) expect(await found(text)).toEqual(['jobs.skip', 'target.pause']);
-    expect(await found('orders:ship', '&action=target.pause')).toEqual(['target.pause']);
-    expect(await found('ada', '&actor=bob')).toEqual([]);
-    expect(await found('DO-3')).toEqual([]);
+    for (const text of ['DO-2', 'mails:send', ...ids]) expect(await findActions(text)).toEqual(['jobs.skip']);
+    for (const text of ['ada', 'orders:ship']) expect(await findActions(text)).toEqual(['jobs.skip', 'target.pause']);
+    expect(await findActions('orders:ship', '&action=target.pause')).toEqual(['target.pause']);
+    expect(await findActions('ada', '&actor=bob')).toEqual([]);
+    expect(await findActions('DO-3')).toEqual([]);
     const first = (await admin.get('/audit?about=ada&limit=1').expect(200)).body;
-    expect(await found('ada', `&cursor=${first.next_cursor}`)).toEqual(['target.pause']);
+    expect(await findActions('ada', `&cursor=${first.next_cursor}`)).toEqual(['target.pause']);
   } finally {
     await admin.close();
   }
 });
 
-it.each(['skip', 'retry'])('of a bulk %s names the first 100 jobs, over all its transactions', async (action) => {
+it.each(['skip', 'retry'])('records the first 100 jobs of a bulk %s across all its transactions', async (action) => {
   const admin = await AdminApp.start(database);
   try {
     const others = Array.from({ length: 60 }, () => ({ status: 'DEAD' as const }));
-    const rows = await admin.insertMany([...others, { status: 'PENDING', code: 'ship' }, ...others, ...others]);
+    const docs = await admin.insertMany([...others, { status: 'PENDING', code: 'ship' }, ...others, ...others]);
     await admin.post(`/jobs/bulk/${action}`, { filter: { code: 'ship' } }).expect(200);
     const { body } = await admin.get('/audit').expect(200);
     expect(body.data).toHaveLength(1);
     expect(body.data[0]).toMatchObject({ count: 180, subject: '{"code":"ship"}' });
-    const dead = rows.filter(({ status }) => status === 'DEAD').slice(0, 100);
+    const dead = docs.filter(({ status }) => status === 'DEAD').slice(0, 100);
     expect(body.data[0].jobs.map(({ _id }: { _id: string }) => _id)).toEqual(dead.map(({ _id }) => _id.toHexString()));
     expect(body.data[0].jobs[0]).toMatchObject({ status: 'DEAD', dedupe_key: dead[0]!.dedupe_key });
   } finally {
@@ -127,7 +127,7 @@ it.each(['skip', 'retry'])('of a bulk %s names the first 100 jobs, over all its 
   }
 });
 
-describe('a change whose audit row cannot be written does not happen:', () => {
+describe('rolls back the change if the audit entry cannot be written', () => {
   const actor = 'ada';
   it.each<[name: string, act: (pod: TestPod, id: string) => Promise<unknown>]>([
     ['retry', (pod, id) => pod.module.get(JobsAdminService).retry({ id, actor })],
@@ -137,10 +137,10 @@ describe('a change whose audit row cannot be written does not happen:', () => {
     ['pause', (pod) => pod.module.get(TargetStates).pause({ target: 'orders:ship', actor, reason: 'r' })],
   ])('%s', async (_, act) => {
     const pod = await start();
-    const id = await deadRow(pod);
+    const id = await insertDeadJob(pod);
     const before = await pod.jobs.find().toArray();
     pod.events.length = 0;
-    // Every write of the audit collides with a row that stands already: a real refusal by the database.
+    // A temporary unique index makes MongoDB reject every audit write by this actor.
     const blocker = await pod.collections.audit.createIndex({ actor: 1 }, { unique: true });
     await pod.collections.audit.insertOne({ actor } as AuditDoc);
     try {

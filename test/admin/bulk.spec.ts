@@ -1,4 +1,4 @@
-/** Retry and skip of many DEAD rows: what a filter means, its bounds, its audit, and that calls can be repeated. */
+/** Bulk retry and bulk skip of dead jobs: filters, limits, audit entries and repeated calls. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { errorKind } from '../../src/jobs/policy/deaths.js';
@@ -9,11 +9,11 @@ import { StuckTransactions } from '../support/stuck_transaction.js';
 const database = new TestDatabase();
 let admin: AdminApp;
 
-const idOf = (row: { _id: { toHexString(): string } }): string => row._id.toHexString();
-const dead = (count: number, more: object = {}) =>
-  Array.from({ length: count }, () => ({ status: 'DEAD' as const, ...more }));
+const idOf = (doc: { _id: { toHexString(): string } }): string => doc._id.toHexString();
+const dead = (count: number, overrides: object = {}) =>
+  Array.from({ length: count }, () => ({ status: 'DEAD' as const, ...overrides }));
 const none = { count: 0, at_least: false };
-/** The row of the audit that a bulk call stands under: its caller can ask for what became of the jobs. */
+/** The id of the bulk action's audit entry. Callers use it to look up what happened to the jobs. */
 const action_id: unknown = expect.any(String);
 const count = (filter: object): Promise<number> => admin.pod.jobs.countDocuments(filter);
 
@@ -31,7 +31,7 @@ afterAll(async () => {
 });
 
 describe('POST /jobs/bulk/retry', () => {
-  it('brings back what matches and nothing else, in small transactions, with one audit row and all hints', async () => {
+  it('retries only matching jobs in small transactions, with one audit entry and a wake-up hint per job', async () => {
     await admin.insertMany([
       ...dead(120, { partition: 1 }),
       ...dead(30, { partition: 2 }),
@@ -61,7 +61,7 @@ describe('POST /jobs/bulk/retry', () => {
     const revs = await admin.pod.collections.partitions.find({}, { sort: { partition: 1 } }).toArray();
     expect(revs.map(({ rev }) => rev > 0)).toEqual([false, true, true, false]);
     expect(admin.pod.eventsOf('hinted').flatMap(({ cells }): unknown[] => [cells].flat())).toHaveLength(150);
-    expect(admin.pod.eventsOf('retried').flatMap(({ rows }) => rows)).toHaveLength(150);
+    expect(admin.pod.eventsOf('retried').flatMap(({ rows: jobs }) => jobs)).toHaveLength(150);
     expect(admin.pod.eventsOf('enqueued')).toEqual([]);
   });
 
@@ -70,8 +70,12 @@ describe('POST /jobs/bulk/retry', () => {
     ['key and code', { key: 'K', code: 'b' }, 1],
     ['status and target', { status: 'DEAD', target: 'elsewhere:x' }, 1],
     ['from', { key: 'K', from: '2030-01-01T00:00:00.001Z' }, 2],
-    ['to, which is not included', { key: 'K', to: '2030-01-01T00:00:10Z' }, 1],
-    ['from and to, with a zone', { key: 'K', from: '2030-01-01T07:00:05+07:00', to: '2030-01-01T07:00:20+07:00' }, 1],
+    ['to (exclusive)', { key: 'K', to: '2030-01-01T00:00:10Z' }, 1],
+    [
+      'from and to with a time zone',
+      { key: 'K', from: '2030-01-01T07:00:05+07:00', to: '2030-01-01T07:00:20+07:00' },
+      1,
+    ],
   ])('selects by %s', async (_, filter, matches) => {
     const at = (ms: number) => ({ closed_at: new Date(Date.parse('2030-01-01T00:00:00Z') + ms) });
     await admin.insertMany([
@@ -86,9 +90,9 @@ describe('POST /jobs/bulk/retry', () => {
     expect(body).toMatchObject({ changed: matches, remaining: 0 });
   });
 
-  it('leaves out those that were to start before now, and says so', async () => {
-    const over = { start_before: new Date(admin.pod.now().getTime() - 1_000) };
-    const [late] = await admin.insertMany([...dead(2, over), ...dead(3)]);
+  it('excludes and reports jobs whose start_before has passed', async () => {
+    const expired = { start_before: new Date(admin.pod.now().getTime() - 1_000) };
+    const [late] = await admin.insertMany([...dead(2, expired), ...dead(3)]);
     const { body } = await admin.post('/jobs/bulk/retry', { filter: { target: 'orders:ship' } }).expect(200);
     expect(body).toMatchObject({ changed: 3, remaining: 0, too_late: { count: 2, at_least: false } });
     const soon = { start_before: new Date(admin.pod.now().getTime() + 60_000) };
@@ -100,7 +104,7 @@ describe('POST /jobs/bulk/retry', () => {
     expect(await count({ status: 'DEAD' })).toBe(2);
   });
 
-  it('at a pace brings back those whose turn comes in time, and counts the others apart: they can be retried faster', async () => {
+  it('reports jobs that would miss start_before at the given rate as too_slow, and retries the others', async () => {
     const in_ms = (ms: number): Date => new Date(admin.pod.now().getTime() + ms);
     await admin.insertMany([...dead(2), ...dead(10, { start_before: in_ms(5_000) }), ...dead(1)]);
     const filter = { target: 'orders:ship' };
@@ -113,35 +117,35 @@ describe('POST /jobs/bulk/retry', () => {
     expect(faster).toMatchObject({ changed: 7, remaining: 0 });
   });
 
-  it('by ids takes those that are DEAD, each once', async () => {
-    const rows = await admin.insertMany([...dead(3), { status: 'PENDING', attempts: 2 }]);
-    const ids = [...rows.map(idOf), idOf(rows[0]!), new mongoose.Types.ObjectId().toHexString()];
+  it('retries each listed id once and ignores jobs that are not DEAD', async () => {
+    const jobs = await admin.insertMany([...dead(3), { status: 'PENDING', attempts: 2 }]);
+    const ids = [...jobs.map(idOf), idOf(jobs[0]!), new mongoose.Types.ObjectId().toHexString()];
     const { body } = await admin.post('/jobs/bulk/retry', { filter: { ids } }).expect(200);
     expect(body).toMatchObject({ changed: 3, remaining: 0 });
     expect(await count({ attempts: 2 })).toBe(1);
   });
 
-  it('finds and counts a few rows among many that no index keeps apart, with bounded commands', async () => {
+  it('uses bounded scans to find and count jobs if no index covers the filter', async () => {
     await admin.insertMany([...dead(350), ...dead(2, { code: 'rare' }), ...dead(350), ...dead(3, { code: 'rare' })]);
-    const looks: number[] = [];
-    const note = ({ command }: { command: { aggregate?: string; pipeline?: { $limit?: number }[] } }): void => {
-      if (command.aggregate === 'jobs') looks.push(command.pipeline!.find((stage) => stage.$limit)!.$limit!);
+    const scanLimits: number[] = [];
+    const recordLimit = ({ command }: { command: { aggregate?: string; pipeline?: { $limit?: number }[] } }): void => {
+      if (command.aggregate === 'jobs') scanLimits.push(command.pipeline!.find((stage) => stage.$limit)!.$limit!);
     };
     const client = admin.pod.connection.getClient();
-    client.on('commandStarted', note);
+    client.on('commandStarted', recordLimit);
     const filter = { code: 'rare' };
     const { body: dry } = await admin.post('/jobs/bulk/retry', { filter, dry_run: true }).expect(200);
     expect(dry).toMatchObject({ changed: 0, remaining: 5, remaining_at_least: false });
     const { body } = await admin.post('/jobs/bulk/retry', { filter, limit: 4 }).expect(200);
     expect(body).toMatchObject({ changed: 4, remaining: 1, remaining_at_least: false });
-    client.off('commandStarted', note);
-    expect(looks.length).toBeGreaterThanOrEqual(3 * 3);
-    expect(Math.max(...looks)).toBeLessThanOrEqual(301);
+    client.off('commandStarted', recordLimit);
+    expect(scanLimits.length).toBeGreaterThanOrEqual(3 * 3);
+    expect(Math.max(...scanLimits)).toBeLessThanOrEqual(301);
     expect(await count({ status: 'PENDING', code: 'rare' })).toBe(4);
     expect(await count({ status: 'DEAD' })).toBe(701);
   });
 
-  it('leaves alone what dies after the call has begun: a row that it brings back is not retried twice', async () => {
+  it('ignores jobs that become DEAD after the call starts, so none is retried twice', async () => {
     const later = new Date(admin.clock.now().getTime() + 1);
     await admin.insertMany([...dead(2), ...dead(1, { closed_at: later })]);
     const { body } = await admin.post('/jobs/bulk/retry', { filter: { code: 'ship' } }).expect(200);
@@ -149,58 +153,58 @@ describe('POST /jobs/bulk/retry', () => {
     expect(await count({ status: 'DEAD' })).toBe(1);
   });
 
-  it('is bounded by limit and by bulk_limit, says what remains, and goes on when called again', async () => {
+  it('respects limit and bulk_limit, reports the remainder, and continues on the next call', async () => {
     await admin.insertMany(dead(620));
     const filter = { code: 'ship' };
-    const call = async (more: object = {}) =>
-      (await admin.post('/jobs/bulk/retry', { filter, ...more }).expect(200)).body;
+    const call = async (overrides: object = {}) =>
+      (await admin.post('/jobs/bulk/retry', { filter, ...overrides }).expect(200)).body;
     expect(await call({ limit: 7 })).toMatchObject({ changed: 7, remaining: 300, remaining_at_least: true });
     expect(await call()).toMatchObject({ changed: 250, remaining: 300, remaining_at_least: true });
     expect(await call({ limit: 200 })).toMatchObject({ changed: 200, remaining: 163, remaining_at_least: false });
     expect(await call()).toMatchObject({ changed: 163, remaining: 0 });
     expect(await call()).toMatchObject({ changed: 0, remaining: 0 });
-    const counts = (await admin.audit()).map((row) => row['count']);
+    const counts = (await admin.audit()).map((doc) => doc['count']);
     expect(counts).toEqual([7, 250, 200, 163]);
   });
 
-  it("leaves out a row that somebody else's transaction holds", async () => {
-    const rows = await admin.insertMany(dead(5));
+  it('excludes a job that another transaction has locked', async () => {
+    const jobs = await admin.insertMany(dead(5));
     const others = new StuckTransactions(database);
-    await others.hold('jobs', { _id: rows[1]!._id });
+    await others.hold('jobs', { _id: jobs[1]!._id });
     const { body } = await admin.post('/jobs/bulk/retry', { filter: { code: 'ship' } }).expect(200);
     expect(body).toMatchObject({ changed: 4, remaining: 1 });
     expect(await admin.audit()).toMatchObject([{ count: 4 }]);
     await others.end();
   });
 
-  it('of two calls at once changes every row once, and the audit tells so', async () => {
+  it('retries and audits each job once under concurrent calls', async () => {
     await admin.insertMany(dead(240));
     const call = () => admin.post('/jobs/bulk/retry', { filter: { code: 'ship' } }).expect(200);
-    const answers = await Promise.all([call(), call(), call()]);
-    const changed = answers.map(({ body }) => body.changed as number);
+    const responses = await Promise.all([call(), call(), call()]);
+    const changed = responses.map(({ body }) => body.changed as number);
     expect(changed.reduce((sum, each) => sum + each, 0)).toBe(240);
-    const audited = (await admin.audit()).map((row) => row['count'] as number);
+    const audited = (await admin.audit()).map((doc) => doc['count'] as number);
     expect(audited.reduce((sum, each) => sum + each, 0)).toBe(240);
     expect(await count({ status: 'PENDING' })).toBe(240);
   });
 });
 
-describe('rows that may have arrived', () => {
-  const by = (death: string, error = 'no answer') => ({ death: { class: death, error } });
-  const UNCLEAR = ['unknown', 'timed_out', 'taken_over', 'lease_expired'];
+describe('dead jobs that may have been delivered', () => {
+  const diedOf = (death: string, error = 'no answer') => ({ death: { class: death, error } });
+  const UNKNOWN_OUTCOME_CLASSES = ['unknown', 'timed_out', 'taken_over', 'lease_expired'];
   const waiting = async () =>
     (await admin.pod.jobs.find({ status: 'PENDING' }, { sort: { _id: 1 } }).toArray()).map(({ version }) => version);
   const filter = { target: 'orders:ship' };
 
   beforeEach(() =>
     admin.insertMany([
-      ...dead(1, { version: 1, ...by('answered') }),
-      ...dead(1, { version: 2, ...by('rejected') }),
-      ...UNCLEAR.flatMap((each, index) => dead(1, { version: 3 + index, ...by(each) })),
+      ...dead(1, { version: 1, ...diedOf('answered') }),
+      ...dead(1, { version: 2, ...diedOf('rejected') }),
+      ...UNKNOWN_OUTCOME_CLASSES.flatMap((each, index) => dead(1, { version: 3 + index, ...diedOf(each) })),
     ]),
   );
 
-  it('are not retried with the others, and counted apart, first in the dry run', async () => {
+  it('are excluded from a bulk retry and counted separately, also in a dry run', async () => {
     const left_out = { count: 4, at_least: false };
     const dry = await admin.post('/jobs/bulk/retry', { filter, dry_run: true }).expect(200);
     expect(dry.body).toMatchObject({ changed: 0, remaining: 2, left_out });
@@ -209,47 +213,49 @@ describe('rows that may have arrived', () => {
     expect(await waiting()).toEqual([1, 2]);
   });
 
-  it('are retried where the filter names their class, or them', async () => {
+  it('are retried if the filter names their class or id', async () => {
     const named = await admin.post('/jobs/bulk/retry', { filter: { ...filter, class: 'taken_over' } }).expect(200);
     expect(named.body).toEqual({ changed: 1, remaining: 0, remaining_at_least: false, dry_run: false, action_id });
     expect(await waiting()).toEqual([5]);
-    const row = (await admin.pod.jobs.findOne({ version: 3 }))!;
-    await admin.post('/jobs/bulk/retry', { filter: { ids: [idOf(row)] } }).expect(200);
+    const doc = (await admin.pod.jobs.findOne({ version: 3 }))!;
+    await admin.post('/jobs/bulk/retry', { filter: { ids: [idOf(doc)] } }).expect(200);
     expect(await waiting()).toEqual([3, 5]);
   });
 
-  it('are skipped like all others: that sends nothing', async () => {
+  it('are included in a bulk skip', async () => {
     const { body } = await admin.post('/jobs/bulk/skip', { filter }).expect(200);
     expect(body).toEqual({ changed: 6, remaining: 0, remaining_at_least: false, dry_run: false, action_id });
   });
 });
 
-it('selects by an error, whatever its numbers and ids', async () => {
-  const met = (error: string) => ({ death: { class: 'answered', error: errorKind(error) } });
+it('filters by error message, ignoring numbers and ids in it', async () => {
+  const failedWith = (error: string) => ({ death: { class: 'answered', error: errorKind(error) } });
   await admin.insertMany([
-    ...dead(2, met('order 17 of 65f1c0ffee65f1c0ffee65f1 is closed')),
-    ...dead(1, met('order 17 is unknown')),
+    ...dead(2, failedWith('order 17 of 65f1c0ffee65f1c0ffee65f1 is closed')),
+    ...dead(1, failedWith('order 17 is unknown')),
   ]);
-  const ask = (error: string) =>
+  const dryRun = (error: string) =>
     admin.post('/jobs/bulk/retry', { filter: { code: 'ship', error }, dry_run: true }).expect(200);
-  expect((await ask('order 4 of 1b9d6bcd-bbfd-4b2d-9b5d-ab8dfbbd4bed is closed')).body).toMatchObject({ remaining: 2 });
-  expect((await ask('order # is unknown')).body).toMatchObject({ remaining: 1 });
-  expect((await ask('order')).body).toMatchObject({ remaining: 0 });
+  expect((await dryRun('order 4 of 1b9d6bcd-bbfd-4b2d-9b5d-ab8dfbbd4bed is closed')).body).toMatchObject({
+    remaining: 2,
+  });
+  expect((await dryRun('order # is unknown')).body).toMatchObject({ remaining: 1 });
+  expect((await dryRun('order')).body).toMatchObject({ remaining: 0 });
 });
 
 describe('POST /jobs/bulk/skip', () => {
-  it('removes what matches, tells every row, and leaves the partitions alone', async () => {
-    const rows = await admin.insertMany([...dead(130), { status: 'PENDING' }]);
+  it('deletes matching jobs, reports each in an event, and does not change partitions', async () => {
+    const jobs = await admin.insertMany([...dead(130), { status: 'PENDING' }]);
     const { body } = await admin.post('/jobs/bulk/skip', { filter: { code: 'ship' }, reason: 'obsolete' }).expect(200);
     expect(body).toEqual({ changed: 130, remaining: 0, remaining_at_least: false, dry_run: false, action_id });
     expect(await count({})).toBe(1);
-    const skipped = admin.pod.eventsOf('skipped').flatMap((event) => event.rows.map((row) => row.id));
-    expect(skipped.sort()).toEqual(rows.slice(0, 130).map(idOf).sort());
+    const skipped = admin.pod.eventsOf('skipped').flatMap((event) => event.rows.map((doc) => doc.id));
+    expect(skipped.sort()).toEqual(jobs.slice(0, 130).map(idOf).sort());
     expect(await admin.audit()).toMatchObject([{ action: 'jobs.skip', count: 130, reason: 'obsolete' }]);
     expect(await admin.pod.collections.partitions.countDocuments({ rev: { $gt: 0 } })).toBe(0);
   });
 
-  it('against retry, both at once: every row ends one way', async () => {
+  it('either retries or deletes each job when it races with a bulk retry', async () => {
     await admin.insertMany(dead(200));
     const filter = { code: 'ship' };
     const [retried, skipped] = await Promise.all(
@@ -263,17 +269,17 @@ describe('POST /jobs/bulk/skip', () => {
 });
 
 it.each(['retry', 'skip'])(
-  '%s gets to jobs behind many others: each call goes on where the last stopped',
+  'bulk %s continues from the cursor to reach jobs behind many non-matching ones',
   async (action) => {
     await admin.insertMany([...dead(650), ...dead(5, { code: 'rare' })]);
     const slow = ({ commandName }: { commandName: string }): void => {
       if (['find', 'aggregate'].includes(commandName)) admin.clock.advance(6_000);
     };
     const client = admin.pod.connection.getClient().on('commandStarted', slow);
-    let answer = { remaining: 0, remaining_at_least: true, next_cursor: undefined as string | undefined };
-    for (let calls = 0; calls < 10 && (answer.remaining > 0 || answer.remaining_at_least); calls++) {
-      const wish = { filter: { code: 'rare' }, ...(answer.next_cursor && { cursor: answer.next_cursor }) };
-      answer = (await admin.post(`/jobs/bulk/${action}`, wish).expect(200)).body;
+    let response = { remaining: 0, remaining_at_least: true, next_cursor: undefined as string | undefined };
+    for (let calls = 0; calls < 10 && (response.remaining > 0 || response.remaining_at_least); calls++) {
+      const body = { filter: { code: 'rare' }, ...(response.next_cursor && { cursor: response.next_cursor }) };
+      response = (await admin.post(`/jobs/bulk/${action}`, body).expect(200)).body;
     }
     client.off('commandStarted', slow);
     expect(await count({ status: 'DEAD', code: 'rare' })).toBe(0);
@@ -281,7 +287,7 @@ it.each(['retry', 'skip'])(
   },
 );
 
-it.each(['retry', 'skip'])('a dry run of %s counts, and changes and audits nothing', async (action) => {
+it.each(['retry', 'skip'])('a dry run of %s counts jobs without changing or auditing anything', async (action) => {
   await admin.insertMany(dead(12));
   const before = await admin.pod.jobs.find().toArray();
   const { body } = await admin.post(`/jobs/bulk/${action}`, { filter: { code: 'ship' }, dry_run: true }).expect(200);
@@ -290,7 +296,7 @@ it.each(['retry', 'skip'])('a dry run of %s counts, and changes and audits nothi
   expect(await admin.audit()).toEqual([]);
 });
 
-it('nothing matches: nothing is written, not even an audit row', async () => {
+it('writes nothing, not even an audit entry, if no job matches', async () => {
   const names = await admin.pod.commandsOf(() =>
     admin.post('/jobs/bulk/skip', { filter: { key: 'none' } }).expect(200),
   );
@@ -298,12 +304,12 @@ it('nothing matches: nothing is written, not even an audit row', async () => {
 });
 
 it.each(['dry_run=true', 'reason=x', 'dry_run=true&dry_run=true', 'filter[key]=K', '=x'])(
-  'beside a body the query ?%s is refused: overlooked, it would let a call change what it was to count',
+  'rejects the query string ?%s on a POST instead of ignoring it',
   async (query) => {
     await admin.insertMany(dead(3));
     const body = { filter: { code: 'ship' } };
-    const answer = await admin.post(`/jobs/bulk/skip?${query}`, body).expect(400);
-    expect(answer.body).toMatchObject({ statusCode: 400, code: 'invalid_input' });
+    const response = await admin.post(`/jobs/bulk/skip?${query}`, body).expect(400);
+    expect(response.body).toMatchObject({ statusCode: 400, code: 'invalid_input' });
     expect(await count({ status: 'DEAD' })).toBe(3);
     await admin.post('/jobs/bulk/skip?', body).expect(200);
   },
@@ -317,7 +323,7 @@ it.each([
   ['2026-13-01T08:00:00Z', 400],
   ['2024-02-29T08:00:00Z', 200],
   ['2026-01-31T23:59:59.999-11:00', 200],
-])('the time %s is answered %s: a day that its month does not have is no other day', async (from, status) => {
+])('validates the calendar date: %s returns %s', async (from, status) => {
   const { body } = await admin.post('/jobs/bulk/retry', { filter: { key: 'none', from } }).expect(status);
   if (status === 400) expect(body).toMatchObject({ code: 'invalid_input' });
 });

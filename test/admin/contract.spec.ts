@@ -1,4 +1,4 @@
-/** Requests made from the OpenAPI document: whatever is asked, the answer is one that the document describes. */
+/** Generates random requests from the OpenAPI document and checks that every response matches the document. */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { DocumentBuilder, SwaggerModule, type OpenAPIObject } from '@nestjs/swagger';
 import fc from 'fast-check';
@@ -11,8 +11,8 @@ import { faultsIn, fields, routesIn, valueFor, type Known, type Route } from '..
 import { declares, Slots } from '../support/schedule_pod.js';
 import { TestDatabase } from '../support/pod.js';
 
-/** The same requests in every run: no build fails by chance. Another seed asks other things. */
-const ASKED = { seed: 1, numRuns: 200 };
+/** A fixed seed keeps the test deterministic. Change it to try other requests. */
+const PROPERTY_OPTIONS = { seed: 1, numRuns: 200 };
 const database = new TestDatabase();
 let admin: AdminApp;
 let document: OpenAPIObject;
@@ -20,7 +20,7 @@ let known: Known;
 
 beforeAll(async () => {
   const targets = [{ name: 'orders:ship', lane: 'fast' as const, handler: async () => undefined }];
-  // Each call changes a few rows only, so that there are some for all of them.
+  // A low bulk limit leaves enough jobs for later requests.
   admin = await AdminApp.start(database, {
     targets,
     jobs: { admin: { bulk_limit: 2 } },
@@ -31,7 +31,7 @@ beforeAll(async () => {
   document = SwaggerModule.createDocument(admin.app, new DocumentBuilder().build());
   const at = admin.clock.now();
   const entry = { at, pod: 'p', ms: 5, class: 'answered', error: 'no' };
-  const rows = await admin.insertMany(
+  const jobs = await admin.insertMany(
     Object.values(JobStatus).flatMap((status) =>
       Array.from({ length: 40 }, (_, index) => ({
         status,
@@ -48,7 +48,7 @@ beforeAll(async () => {
       })),
     ),
   );
-  const ids = rows.map(({ _id }) => _id.toHexString());
+  const ids = jobs.map(({ _id }) => _id.toHexString());
   known = {
     id: ids,
     ids,
@@ -60,7 +60,7 @@ beforeAll(async () => {
     key: ['DO-1'],
     error: ['no'],
     cron_override: ['*/5 * * * *'],
-    cursor: rows.slice(0, 9).map((row) => placeCursor({ _id: row._id })),
+    cursor: jobs.slice(0, 9).map((job) => placeCursor({ _id: job._id })),
   };
 });
 afterAll(async () => {
@@ -69,26 +69,26 @@ afterAll(async () => {
 });
 
 function requestFor({ parameters, body }: Route): fc.Arbitrary<{ path: object; query: object; body: unknown }> {
-  const of = (place: string) =>
-    Object.fromEntries(parameters.filter((each) => each.in === place).map(({ name, schema }) => [name, schema]));
-  const inPath = of('path');
+  const schemasIn = (location: string) =>
+    Object.fromEntries(parameters.filter((each) => each.in === location).map(({ name, schema }) => [name, schema]));
+  const inPath = schemasIn('path');
   const required = parameters.filter((each) => each.required).map(({ name }) => name);
   const names = Object.keys(inPath).map((name) => [name, fc.constantFrom(...known[name]!, 'nobody')]);
   return fc.record({
     path: fc.record(Object.fromEntries(names) as Record<string, fc.Arbitrary<string>>),
-    query: fields(document, of('query'), known, required),
+    query: fields(document, schemasIn('query'), known, required),
     body: body ? fc.option(valueFor(document, body, known), { nil: undefined }) : fc.constant(undefined),
   });
 }
 
-it('every answer is described, and is as it is described', async () => {
-  const asked = fc
-    .constantFrom(...routesIn(document).filter(({ path }) => !path.endsWith('/events'))) // its answer does not end
+it('every response has a documented status and matches its schema', async () => {
+  const requests = fc
+    .constantFrom(...routesIn(document).filter(({ path }) => !path.endsWith('/events'))) // The event stream never ends.
     .chain((route) => requestFor(route).map((parts) => ({ route, ...parts })));
-  const answered = new Set<string>();
-  const named = new Set<string>();
+  const succeededRoutes = new Set<string>();
+  const usedParameters = new Set<string>();
   await fc.assert(
-    fc.asyncProperty(asked, async ({ route: { method, path: template, answers }, path, query, body }) => {
+    fc.asyncProperty(requests, async ({ route: { method, path: template, answers }, path, query, body }) => {
       const names = path as Record<string, string>;
       const url = template.replace(/\{(\w+)\}/g, (_, name: string) => encodeURIComponent(names[name]!));
       const call = request(admin.app.getHttpServer())[method](url).set('x-role', 'admin').set('x-user', 'ada');
@@ -99,12 +99,12 @@ it('every answer is described, and is as it is described', async () => {
       const faults = schema ? faultsIn(document, schema, answer) : ['not described'];
       expect({ status, answer, faults }).toEqual({ status, answer, faults: [] });
       if (status >= 300) return;
-      answered.add(`${method} ${template}`);
-      for (const name of Object.keys(query)) named.add(name);
+      succeededRoutes.add(`${method} ${template}`);
+      for (const name of Object.keys(query)) usedParameters.add(name);
     }),
-    ASKED,
+    PROPERTY_OPTIONS,
   );
-  // Requests that are all refused would prove little.
-  expect(answered.size).toBeGreaterThan(routesIn(document).length / 2);
-  expect(named.size).toBeGreaterThan(5);
+  // Check that enough requests succeeded. Error responses alone would prove little.
+  expect(succeededRoutes.size).toBeGreaterThan(routesIn(document).length / 2);
+  expect(usedParameters.size).toBeGreaterThan(5);
 });

@@ -1,4 +1,4 @@
-/** Why jobs wait, what they died of, what runs, where order X is, what happened over time: each answered by one request. */
+/** Admin API tests for wait reasons, dead job groups, running jobs, search, bulk cancel, history and the overview. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { request, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -17,8 +17,12 @@ let admin: AdminApp;
 let work: () => Promise<void> = async () => undefined;
 
 const at = (ms: number): Date => new Date(admin.clock.now().getTime() + ms);
-const key = (name: string, more: Partial<JobDoc> = {}): Partial<JobDoc> => ({ key: name, order_key: name, ...more });
-const idOf = (row: Pick<JobDoc, '_id'>): string => row._id.toHexString();
+const key = (name: string, overrides: Partial<JobDoc> = {}): Partial<JobDoc> => ({
+  key: name,
+  order_key: name,
+  ...overrides,
+});
+const idOf = (job: Pick<JobDoc, '_id'>): string => job._id.toHexString();
 
 beforeAll(async () => {
   const handler = () => work();
@@ -44,7 +48,7 @@ afterAll(async () => {
   await database.drop();
 });
 
-describe('why jobs wait', () => {
+describe('wait reasons', () => {
   const soon = { next_run_at: new Date('2030-01-02') };
   const running = {
     lane: 'long',
@@ -54,7 +58,7 @@ describe('why jobs wait', () => {
     running_code: 'big',
   } as const;
 
-  it('is told of each job in a list, and how many wait for each reason', async () => {
+  it('lists the reason for each waiting job and counts jobs per reason', async () => {
     await admin.insertMany([
       { code: 'due' },
       key('A', { code: 'retry', attempts: 2, ...soon }),
@@ -100,7 +104,7 @@ describe('why jobs wait', () => {
     expect(one.reasons).toMatchObject({ target_paused: { count: 2, at_least: false }, due: { count: 0 } });
   });
 
-  it('names the DEAD job that a key waits for, and how many it holds up', async () => {
+  it('shows the dead job that blocks a key and the number of jobs behind it', async () => {
     const strict = { target: 'orders:strict' };
     const [dead] = await admin.insertMany([
       key('A', { ...strict, status: 'DEAD', holds_key: true, version: 1, attempts: 6, last_error: '422' }),
@@ -117,7 +121,7 @@ describe('why jobs wait', () => {
     expect(data[0]).not.toHaveProperty('until');
   });
 
-  it('ends with run_now: the job is due, and so is what waits behind it', async () => {
+  it('run_now makes the first job of a key due and releases the jobs behind it', async () => {
     const [head, follower] = await admin.insertMany([
       key('A', { version: 1, attempts: 2, ...soon }),
       key('A', { version: 2, ...soon }),
@@ -132,10 +136,10 @@ describe('why jobs wait', () => {
     await admin.post(`/jobs/${idOf(head!)}/run_now`).expect(404);
   });
 
-  it('run_now makes a job due that was to start next year', async () => {
+  it('run_now makes a job due that was scheduled for next year', async () => {
     const later = { run_at: new Date('2031-01-01'), next_run_at: new Date('2031-01-01') };
-    const row = await admin.insert({ lane: 'long', target: 'reports:build', ...later });
-    await admin.post(`/jobs/${idOf(row)}/run_now`).expect(200);
+    const job = await admin.insert({ lane: 'long', target: 'reports:build', ...later });
+    await admin.post(`/jobs/${idOf(job)}/run_now`).expect(200);
     expect(await admin.pod.longLane.runOnce()).toBe(1);
     const dead = await admin.insert({ status: 'DEAD' });
     expect((await admin.post(`/jobs/${idOf(dead)}/run_now`).expect(409)).body).toMatchObject({
@@ -145,18 +149,18 @@ describe('why jobs wait', () => {
 });
 
 describe('GET /jobs/dead/groups', () => {
-  const died = (last_error: string, seconds: number, more: Partial<JobDoc> = {}): Partial<JobDoc> => ({
+  const deadJob = (last_error: string, seconds: number, overrides: Partial<JobDoc> = {}): Partial<JobDoc> => ({
     status: 'DEAD',
     last_error,
     closed_at: at(-1_000 * seconds),
-    ...more,
+    ...overrides,
   });
 
-  it('has one line for all that met one error, whatever its numbers, and pages through them', async () => {
+  it('groups jobs by error message, ignoring numbers, and paginates the groups', async () => {
     await admin.insertMany([
-      ...[5, 3, 9].map((seconds) => died(`order ${seconds}17 refused`, seconds)),
-      died('order 1 refused', 1, { code: 'other' }),
-      died('no route', 2, { target: 'mails:send' }),
+      ...[5, 3, 9].map((seconds) => deadJob(`order ${seconds}17 refused`, seconds)),
+      deadJob('order 1 refused', 1, { code: 'other' }),
+      deadJob('no route', 2, { target: 'mails:send' }),
     ]);
     const { body } = await admin.get('/jobs/dead/groups').expect(200);
     expect(body).toMatchObject({ total: 3, total_at_least: false });
@@ -187,18 +191,18 @@ describe('GET /jobs/dead/groups', () => {
     await admin.get('/jobs/dead/groups?cursor=x').expect(400);
   });
 
-  it('names what the lists and the bulk routes take for a filter', async () => {
-    await admin.insertMany([died('order 1 refused', 1), died('order 2 refused', 2), died('other', 3)]);
-    const { error, code, target, class: how } = (await admin.get('/jobs/dead/groups')).body.data[0];
-    const query = new URLSearchParams({ status: 'DEAD', target, code, class: how, error }).toString();
+  it('returns fields that work as filters for the list and bulk routes', async () => {
+    await admin.insertMany([deadJob('order 1 refused', 1), deadJob('order 2 refused', 2), deadJob('other', 3)]);
+    const { error, code, target, class: failureClass } = (await admin.get('/jobs/dead/groups')).body.data[0];
+    const query = new URLSearchParams({ status: 'DEAD', target, code, class: failureClass, error }).toString();
     expect((await admin.get(`/jobs?${query}`).expect(200)).body).toMatchObject({ total: 2 });
-    const filter = { target, code, class: how, error };
+    const filter = { target, code, class: failureClass, error };
     const { body } = await admin.post('/jobs/bulk/retry', { filter, dry_run: true }).expect(200);
     expect(body).toMatchObject({ remaining: 2 });
   });
 });
 
-it('a list is narrowed by the time that it is sorted by', async () => {
+it('GET /jobs applies from and to to the sort field', async () => {
   await admin.insertMany(
     [5, 3, 1].map((minutes) => ({ status: 'DEAD' as const, version: minutes, closed_at: at(-60_000 * minutes) })),
   );
@@ -212,7 +216,7 @@ it('a list is narrowed by the time that it is sorted by', async () => {
 });
 
 describe('GET /jobs/running', () => {
-  it('shows both lanes: pod, since when, progress and time', async () => {
+  it('lists the running jobs of both lanes with pod, start time and timeout', async () => {
     let end = (): void => undefined;
     work = () => new Promise((resolve) => (end = resolve));
     await admin.insertMany([key('K'), { lane: 'long', target: 'reports:build' }]);
@@ -240,14 +244,14 @@ describe('GET /jobs/running', () => {
 });
 
 describe('GET /search', () => {
-  const found = async (q: string) => {
+  const search = async (q: string) => {
     const { body } = await admin.get(`/search?q=${encodeURIComponent(q)}`).expect(200);
     return (body.data as { code: string; found_by: string }[])
       .map(({ code, found_by }) => `${code} ${found_by}`)
       .sort();
   };
 
-  it('finds an order wherever its jobs are: waiting, running, DEAD, delivered', async () => {
+  it('finds waiting, running, dead and finished jobs', async () => {
     const trace_id = '4bf92f3577b34da6a3ce929d0e0e4736';
     const [dead] = await admin.insertMany([
       key('DO-1', { code: 'dead', status: 'DEAD', trace_id }),
@@ -257,39 +261,40 @@ describe('GET /search', () => {
       key('DO-2', { code: 'other', dedupe_key: 'invoice:7' }),
       key('DO-3', { code: 'long', lane: 'long' }),
     ]);
-    expect(await found('DO-1')).toEqual(['dead key', 'done key', 'runs key', 'waits key']);
-    expect(await found(idOf(dead!))).toEqual(['dead id']);
-    expect(await found('invoice:7')).toEqual(['other dedupe_key']);
-    expect(await found(trace_id)).toEqual(['dead trace_id', 'runs trace_id']);
-    expect(await found('DO-3')).toEqual(['long key']);
-    expect(await found('done')).toEqual(['done code']);
-    expect(await found('nothing')).toEqual([]);
+    expect(await search('DO-1')).toEqual(['dead key', 'done key', 'runs key', 'waits key']);
+    expect(await search(idOf(dead!))).toEqual(['dead id']);
+    expect(await search('invoice:7')).toEqual(['other dedupe_key']);
+    expect(await search(trace_id)).toEqual(['dead trace_id', 'runs trace_id']);
+    expect(await search('DO-3')).toEqual(['long key']);
+    expect(await search('done')).toEqual(['done code']);
+    expect(await search('nothing')).toEqual([]);
   });
 
-  it('leaves out no state: neither a long job that waits beside others, nor a DEAD one behind many that wait', async () => {
+  it('includes long-lane and dead jobs even if many other jobs of the key are waiting', async () => {
     await admin.insertMany([
       key('DO-1', { code: 'dead', status: 'DEAD', created_at: at(-60_000) }),
       ...Array.from({ length: 60 }, (_, version) => key('DO-1', { code: 'waits', version })),
       key('DO-1', { code: 'long', lane: 'long', target: 'reports:build' }),
     ]);
-    expect([...new Set(await found('DO-1'))]).toEqual(['dead key', 'long key', 'waits key']);
+    expect([...new Set(await search('DO-1'))]).toEqual(['dead key', 'long key', 'waits key']);
   });
 
-  it('finds a DEAD job, however many of its key or trace were delivered since, and one that waits by its trace', async () => {
+  it('finds dead and waiting jobs by key or trace id even if many finished jobs match', async () => {
     const trace_id = '4bf92f3577b34da6a3ce929d0e0e4736';
-    const of = (code: string, more: Partial<JobDoc>): Partial<JobDoc> => key('DO-1', { code, trace_id, ...more });
+    const jobWith = (code: string, overrides: Partial<JobDoc>): Partial<JobDoc> =>
+      key('DO-1', { code, trace_id, ...overrides });
     await admin.insertMany([
-      of('dead', { status: 'DEAD', closed_at: at(-60_000) }),
-      ...Array.from({ length: 50 }, () => of('done', { status: 'DONE', closed_at: at(0) })),
-      of('waits', {}),
+      jobWith('dead', { status: 'DEAD', closed_at: at(-60_000) }),
+      ...Array.from({ length: 50 }, () => jobWith('done', { status: 'DONE', closed_at: at(0) })),
+      jobWith('waits', {}),
     ]);
-    expect([...new Set(await found('DO-1'))]).toEqual(['dead key', 'done key', 'waits key']);
-    expect([...new Set(await found(trace_id))]).toEqual(['dead trace_id', 'done trace_id', 'waits trace_id']);
+    expect([...new Set(await search('DO-1'))]).toEqual(['dead key', 'done key', 'waits key']);
+    expect([...new Set(await search(trace_id))]).toEqual(['dead trace_id', 'done trace_id', 'waits trace_id']);
   });
 });
 
-describe('a bulk cancel', () => {
-  it('removes what waits, frees nothing that runs, and tells the audit', async () => {
+describe('bulk actions', () => {
+  it('cancel deletes waiting jobs, leaves in-flight jobs, and writes an audit entry', async () => {
     let end = (): void => undefined;
     work = () => new Promise((resolve) => (end = resolve));
     const [sent] = await admin.insertMany([key('A', { version: 1 })]);
@@ -301,9 +306,12 @@ describe('a bulk cancel', () => {
       { code: 'other' },
       { target: 'mails:send' },
     ]);
-    const cancel = async (more: object) =>
-      (await admin.post('/jobs/bulk/cancel', { filter: { target: 'orders:ship', code: 'ship' }, ...more }).expect(200))
-        .body;
+    const cancel = async (overrides: object) =>
+      (
+        await admin
+          .post('/jobs/bulk/cancel', { filter: { target: 'orders:ship', code: 'ship' }, ...overrides })
+          .expect(200)
+      ).body;
     expect(await cancel({ dry_run: true })).toMatchObject({ changed: 0, remaining: 152 });
     expect(await cancel({ limit: 100 })).toMatchObject({ remaining: 52 });
     const last = await cancel({ reason: 'a loop' });
@@ -324,40 +332,40 @@ describe('a bulk cancel', () => {
     await admin.post('/jobs/bulk/cancel', { filter: { code: 'ship' } }).expect(400);
   });
 
-  it.each(['cancel', 'retry', 'skip'])('%s ends a call in time, and says how many remain', async (action) => {
-    const dead = action === 'cancel' ? {} : { status: 'DEAD' as const, closed_at: at(-1) };
-    await admin.insertMany(Array.from({ length: 350 }, () => dead));
-    // Six seconds a slice; a cancel tells of each job.
-    const slow = admin.app.get(JobsEvents).on(({ type }) => {
-      if (type === 'cancelled') admin.clock.advance(60);
-      if (type === 'retried' || type === 'skipped') admin.clock.advance(6_000);
-    });
-    const call = async () =>
-      (await admin.post(`/jobs/bulk/${action}`, { filter: { target: 'orders:ship' } }).expect(200)).body;
-    expect(await call()).toMatchObject({ changed: 200, remaining: 150 });
-    expect(await call()).toMatchObject({ changed: 150, remaining: 0 });
-    slow();
-    await admin.pod.leases.heartbeat();
-  });
-
-  it.each(['cancel', 'retry'])(
-    '%s looks for a few jobs among millions no longer than a person waits',
+  it.each(['cancel', 'retry', 'skip'])(
+    '%s stops at its time limit and reports how many jobs remain',
     async (action) => {
-      const dead = action === 'cancel' ? {} : { status: 'DEAD' as const };
-      await admin.insertMany(Array.from({ length: 10_500 }, () => dead));
-      const slow = ({ commandName }: { commandName: string }): void => {
-        if (['find', 'aggregate'].includes(commandName)) admin.clock.advance(6_000);
-      };
-      const client = admin.pod.connection.getClient().on('commandStarted', slow);
-      const wish = { filter: { target: 'orders:ship', code: 'rare' }, dry_run: true };
-      const { body } = await admin.post(`/jobs/bulk/${action}`, wish).expect(200);
-      client.off('commandStarted', slow);
-      expect(body).toMatchObject({ changed: 0, remaining: 0, remaining_at_least: true });
+      const dead = action === 'cancel' ? {} : { status: 'DEAD' as const, closed_at: at(-1) };
+      await admin.insertMany(Array.from({ length: 350 }, () => dead));
+      // Make each batch of 100 jobs take 6 s. Cancel emits one event per job; retry and skip emit one per batch.
+      const slow = admin.app.get(JobsEvents).on(({ type }) => {
+        if (type === 'cancelled') admin.clock.advance(60);
+        if (type === 'retried' || type === 'skipped') admin.clock.advance(6_000);
+      });
+      const call = async () =>
+        (await admin.post(`/jobs/bulk/${action}`, { filter: { target: 'orders:ship' } }).expect(200)).body;
+      expect(await call()).toMatchObject({ changed: 200, remaining: 150 });
+      expect(await call()).toMatchObject({ changed: 150, remaining: 0 });
+      slow();
       await admin.pod.leases.heartbeat();
     },
   );
 
-  it('gets to jobs behind many others: each call goes on where the one before had to stop', async () => {
+  it.each(['cancel', 'retry'])('%s stops scanning a large backlog at its time limit', async (action) => {
+    const dead = action === 'cancel' ? {} : { status: 'DEAD' as const };
+    await admin.insertMany(Array.from({ length: 10_500 }, () => dead));
+    const slow = ({ commandName }: { commandName: string }): void => {
+      if (['find', 'aggregate'].includes(commandName)) admin.clock.advance(6_000);
+    };
+    const client = admin.pod.connection.getClient().on('commandStarted', slow);
+    const input = { filter: { target: 'orders:ship', code: 'rare' }, dry_run: true };
+    const { body } = await admin.post(`/jobs/bulk/${action}`, input).expect(200);
+    client.off('commandStarted', slow);
+    expect(body).toMatchObject({ changed: 0, remaining: 0, remaining_at_least: true });
+    await admin.pod.leases.heartbeat();
+  });
+
+  it('cancel continues from the cursor to reach jobs behind many non-matching ones', async () => {
     await admin.insertMany(Array.from({ length: 2_000 }, () => ({ code: 'other' })));
     await admin.insertMany(Array.from({ length: 10 }, () => ({ code: 'rare' })));
     const slow = ({ commandName }: { commandName: string }): void => {
@@ -365,31 +373,34 @@ describe('a bulk cancel', () => {
     };
     const client = admin.pod.connection.getClient().on('commandStarted', slow);
     const filter = { target: 'orders:ship', code: 'rare' };
-    let answer = { changed: 0, remaining: 0, remaining_at_least: true, next_cursor: undefined as string | undefined };
-    for (let calls = 0; calls < 10 && (answer.remaining > 0 || answer.remaining_at_least); calls++) {
-      const wish = { filter, cursor: answer.next_cursor };
-      answer = (await admin.post('/jobs/bulk/cancel', wish).expect(200)).body;
+    let result = { changed: 0, remaining: 0, remaining_at_least: true, next_cursor: undefined as string | undefined };
+    for (let calls = 0; calls < 10 && (result.remaining > 0 || result.remaining_at_least); calls++) {
+      const input = { filter, cursor: result.next_cursor };
+      result = (await admin.post('/jobs/bulk/cancel', input).expect(200)).body;
     }
     client.off('commandStarted', slow);
-    expect(answer).toMatchObject({ remaining: 0, remaining_at_least: false });
+    expect(result).toMatchObject({ remaining: 0, remaining_at_least: false });
     expect(await admin.pod.jobs.distinct('code')).toEqual(['other']);
     await admin.pod.leases.heartbeat();
   });
 
-  it.each(['fast', 'long'] as const)('goes on behind what it left alone, also inside a page: %s lane', async (lane) => {
-    const [held] = await admin.insertMany(Array.from({ length: 5 }, () => ({ lane })));
-    const others = new StuckTransactions(database);
-    await others.hold('jobs', { _id: held!._id });
-    const cancel = async (more: object) =>
-      (await admin.post('/jobs/bulk/cancel', { filter: { target: 'orders:ship' }, ...more }).expect(200)).body;
-    const first = await cancel({ limit: 2 });
-    expect(first).toMatchObject({ changed: 1, remaining: 3, in_flight_ids: [idOf(held!)] });
-    await others.end();
-    expect(await cancel({ cursor: first.next_cursor })).toMatchObject({ changed: 3, remaining: 0, in_flight: 0 });
-    expect((await admin.pod.jobs.find().toArray()).map(idOf)).toEqual([idOf(held!)]);
-  });
+  it.each(['fast', 'long'] as const)(
+    'cancel continues after a locked job in the middle of a page: %s lane',
+    async (lane) => {
+      const [locked] = await admin.insertMany(Array.from({ length: 5 }, () => ({ lane })));
+      const others = new StuckTransactions(database);
+      await others.hold('jobs', { _id: locked!._id });
+      const cancel = async (overrides: object) =>
+        (await admin.post('/jobs/bulk/cancel', { filter: { target: 'orders:ship' }, ...overrides }).expect(200)).body;
+      const first = await cancel({ limit: 2 });
+      expect(first).toMatchObject({ changed: 1, remaining: 3, in_flight_ids: [idOf(locked!)] });
+      await others.end();
+      expect(await cancel({ cursor: first.next_cursor })).toMatchObject({ changed: 3, remaining: 0, in_flight: 0 });
+      expect((await admin.pod.jobs.find().toArray()).map(idOf)).toEqual([idOf(locked!)]);
+    },
+  );
 
-  it('removes jobs that were being sent when their pod died, if no live pod knows their target', async () => {
+  it('cancel deletes jobs left in flight by a crashed pod if no live pod has their target', async () => {
     const { partitions } = admin.pod.collections;
     const [gone, known] = await admin.insertMany([{ target: 'orders:gone' }, {}]);
     const inflight = [gone!, known!].map(({ _id, target }) => {
@@ -402,7 +413,7 @@ describe('a bulk cancel', () => {
     await partitions.updateOne({ partition: 0 }, { $set: { inflight: [] } });
   });
 
-  it('that is frozen at a time takes nothing that came later, or was brought back later', async () => {
+  it('cancel with `to` ignores jobs that were created or retried later', async () => {
     const seen_at = at(-1_000);
     await admin.insertMany([
       { code: 'before', created_at: at(-2_000) },
@@ -416,18 +427,18 @@ describe('a bulk cancel', () => {
   });
 });
 
-describe('a bulk retry at a pace', () => {
-  it('brings jobs back one after the other, also over several calls', async () => {
+describe('a bulk retry with rate_per_s', () => {
+  it('spreads the due times at that rate, also across several calls', async () => {
     await admin.insertMany(
       Array.from({ length: 7 }, () => ({ status: 'DEAD' as const, run_at: at(-1), next_run_at: at(-1) })),
     );
-    const retry = (more: object) =>
-      admin.post('/jobs/bulk/retry', { filter: { target: 'orders:ship' }, rate_per_s: 2, ...more }).expect(200);
+    const retry = (overrides: object) =>
+      admin.post('/jobs/bulk/retry', { filter: { target: 'orders:ship' }, rate_per_s: 2, ...overrides }).expect(200);
     const first = (await retry({ limit: 5 })).body;
     expect(first).toMatchObject({ changed: 5, remaining: 2, until: at(2_000).toISOString() });
     await retry({ start_at: at(3_000).toISOString() });
-    const rows = await admin.pod.jobs.find({}, { sort: { next_run_at: 1 } }).toArray();
-    const seconds = rows.map(({ next_run_at }) => (next_run_at.getTime() - at(0).getTime()) / 1_000);
+    const jobs = await admin.pod.jobs.find({}, { sort: { next_run_at: 1 } }).toArray();
+    const seconds = jobs.map(({ next_run_at }) => (next_run_at.getTime() - at(0).getTime()) / 1_000);
     expect(seconds).toEqual([0, 0, 1, 1, 2, 3, 3]);
     const { body } = await admin.get('/jobs?status=PENDING').expect(200);
     expect(new Set(body.data.map(({ wait_reason }: { wait_reason: string }) => wait_reason))).toEqual(
@@ -436,8 +447,8 @@ describe('a bulk retry at a pace', () => {
   });
 });
 
-describe('what happened', () => {
-  it('is kept per minute and per hour, for each target and for all, and costs one command a minute', async () => {
+describe('job history', () => {
+  it('is stored per minute and hour, per target and in total, with one write per minute', async () => {
     const { history } = admin.pod;
     await history.write();
     await admin.pod.collections.history.deleteMany({});
@@ -471,16 +482,16 @@ describe('what happened', () => {
     await admin.get(`/stats/history?from=${before}&to=${before}`).expect(400);
   });
 
-  it('is seen ten seconds after a pod started, not a minute', async () => {
+  it('is first written ten seconds after a pod starts', async () => {
     const { history, sideEffect, collections } = admin.pod;
     history.start();
     await sideEffect.enqueue('orders:ship', {});
     admin.clock.advance(10_000);
-    await waitFor('it is written', async () => (await collections.history.countDocuments({ target: '' })) > 0);
+    await waitFor('the history is written', async () => (await collections.history.countDocuments({ target: '' })) > 0);
     await history.stop();
   });
 
-  it('on two pods at once adds up', async () => {
+  it('adds up concurrent writes from two pods', async () => {
     const target = { name: 'orders:ship', lane: 'fast' as const, handler: async () => undefined };
     const other = await database.pod({}, [target], admin.clock);
     for (const pod of [admin.pod, other]) await pod.sideEffect.enqueueMany([{ target: 'orders:ship', payload: {} }]);
@@ -491,7 +502,7 @@ describe('what happened', () => {
   });
 });
 
-it('GET /targets/:name tells all of one target', async () => {
+it('GET /targets/:name returns the state, settings, wait reasons and pods of a target', async () => {
   await admin.insertMany([{ next_run_at: at(-9_000) }, key('A', { attempts: 1, next_run_at: at(9_000) })]);
   const { body } = await admin.get('/targets/orders:ship').expect(200);
   expect(body).toMatchObject({
@@ -506,9 +517,9 @@ it('GET /targets/:name tells all of one target', async () => {
 });
 
 describe('GET /overview', () => {
-  const look = () => admin.get('/overview').set('cache-control', 'max-age=15').expect(200);
+  const getCached = () => admin.get('/overview').set('cache-control', 'max-age=15').expect(200);
 
-  it('tells what needs a person, what does not, and asks once in five seconds', async () => {
+  it('separates issues that need attention from handled ones, and caches the response', async () => {
     const dead: Partial<JobDoc> = { status: 'DEAD', last_error: '422: no tax number' };
     await admin.insertMany([
       dead,
@@ -548,12 +559,12 @@ describe('GET /overview', () => {
     ]);
     expect(body.pods).toMatchObject([{ live: true, partitions: 4, running: 0 }]);
     expect(body.partitions).toHaveLength(4);
-    expect(await admin.pod.commandsOf(look)).toEqual([]);
+    expect(await admin.pod.commandsOf(getCached)).toEqual([]);
   });
 
-  it('gives jobs that a pause has held up the time to run, before it calls somebody', async () => {
+  it('gives a backlog time to clear after a pause before it needs attention', async () => {
     await admin.insert({ next_run_at: at(-600_000) });
-    const told = async (): Promise<object> => {
+    const readIssues = async (): Promise<object> => {
       await admin.pod.leases.heartbeat();
       const { needs, handled } = (await admin.get('/overview').expect(200)).body;
       return { needs, handled };
@@ -562,15 +573,15 @@ describe('GET /overview', () => {
     admin.clock.advance(15_000);
     await admin.post('/targets/orders:ship/resume', { reason: 'done' }).expect(200);
     const backlog = { kind: 'backlog', target: 'orders:ship', oldest_due_at: at(-615_000).toISOString() };
-    expect(await told()).toMatchObject({ needs: [], handled: [backlog] });
+    expect(await readIssues()).toMatchObject({ needs: [], handled: [backlog] });
     admin.clock.advance(300_000);
-    expect(await told()).toMatchObject({ needs: [backlog], handled: [] });
+    expect(await readIssues()).toMatchObject({ needs: [backlog], handled: [] });
   });
 
-  it('calls nobody for a short outage after a long pause, nor when it is over', async () => {
+  it('does not flag a short outage after a long pause, during or after the outage', async () => {
     const target = 'orders:ship';
     const { collections, leases } = admin.pod;
-    const told = async (): Promise<object> => {
+    const readIssues = async (): Promise<object> => {
       await leases.heartbeat();
       const { needs, handled } = (await admin.get('/overview').expect(200)).body;
       return { needs, handled };
@@ -583,16 +594,16 @@ describe('GET /overview', () => {
     const down = { token: 'a', reason: 'ECONNREFUSED', cause: 'row', now: at(0), probe_at: at(30_000) };
     await pauseByEngine(collections, target, at(0), down);
     admin.clock.advance(20_000);
-    expect(await told()).toMatchObject({ needs: [], handled: [{ kind: 'target_down', target }] });
+    expect(await readIssues()).toMatchObject({ needs: [], handled: [{ kind: 'target_down', target }] });
     await openAfterProbe(collections, target, 'a', { reason: 'answered', now: at(0) });
-    expect(await told()).toMatchObject({ needs: [], handled: [{ kind: 'backlog', target }] });
+    expect(await readIssues()).toMatchObject({ needs: [], handled: [{ kind: 'backlog', target }] });
     admin.clock.advance(300_000);
-    expect(await told()).toMatchObject({ needs: [{ kind: 'backlog', target }], handled: [] });
+    expect(await readIssues()).toMatchObject({ needs: [{ kind: 'backlog', target }], handled: [] });
   });
 
-  it('goes on calling for a target that is still down when an admin resumes it', async () => {
+  it('keeps flagging a target that is still down after an admin resumes it', async () => {
     const target = 'orders:ship';
-    const findDown = (token: string): Promise<unknown> =>
+    const recordOutage = (token: string): Promise<unknown> =>
       pauseByEngine(admin.pod.collections, target, at(0), {
         token,
         reason: 'ECONNREFUSED',
@@ -601,38 +612,38 @@ describe('GET /overview', () => {
         probe_at: at(30_000),
       });
     await admin.insert({});
-    await findDown('a');
+    await recordOutage('a');
     admin.clock.advance(3_600_000);
     await admin.post(`/targets/${target}/resume`, { reason: 'it should be back' }).expect(200);
-    await findDown('b');
+    await recordOutage('b');
     await admin.pod.leases.heartbeat();
     const { needs } = (await admin.get('/overview').expect(200)).body;
     expect(needs).toMatchObject([{ kind: 'target_down', target }]);
   });
 
-  it('is read anew when a job died or somebody changed something, and otherwise four times a minute', async () => {
+  it('reloads after a new dead job or an admin action, and otherwise every 15 seconds', async () => {
     const dead = async (): Promise<number> =>
-      (await look()).body.targets
+      (await getCached()).body.targets
         .map((target: { dead: { count: number } }) => target.dead.count)
         .reduce((all: number, count: number) => all + count, 0);
-    const costs = async (): Promise<number> => (await admin.pod.commandsOf(dead)).length;
+    const countCommands = async (): Promise<number> => (await admin.pod.commandsOf(dead)).length;
     admin.clock.advance(15_000);
     expect(await dead()).toBe(0);
     admin.clock.advance(5_000);
-    expect(await costs()).toBe(1);
+    expect(await countCommands()).toBe(1);
     await admin.insert({ status: 'DEAD' });
     expect(await dead()).toBe(1);
     admin.clock.advance(5_000);
     await admin.post('/targets/mails:send/pause', { reason: 'r' }).expect(200);
-    expect(await costs()).toBeGreaterThan(1);
+    expect(await countCommands()).toBeGreaterThan(1);
     admin.clock.advance(14_000);
-    expect(await costs()).toBe(1);
+    expect(await countCommands()).toBe(1);
     admin.clock.advance(1_000);
-    expect(await costs()).toBeGreaterThan(1);
+    expect(await countCommands()).toBeGreaterThan(1);
     await admin.post('/targets/mails:send/resume', { reason: 'r' }).expect(200);
   });
 
-  it('misses no target with dead jobs, though each job of another met an error of its own', async () => {
+  it('lists every target with dead jobs even if one target has many distinct errors', async () => {
     const words = Array.from({ length: 130 }, (_, index) => String.fromCodePoint(0x4e00 + index));
     const targets = Array.from({ length: 8 }, (_, index) => `partner:${index}`);
     await admin.insertMany([
@@ -646,16 +657,16 @@ describe('GET /overview', () => {
     admin.clock.advance(15_000);
     const { body } = await admin.get('/overview').expect(200);
     const deadJobs = body.needs.filter(({ kind }: { kind: string }) => kind === 'dead_jobs');
-    const matters = new Map(deadJobs.map((matter: { target: string }) => [matter.target, matter]));
-    expect(new Set(matters.keys())).toEqual(new Set(['mails:send', ...targets]));
-    const cut = { count: expect.objectContaining({ at_least: true }) };
-    expect(matters.get('mails:send')).toMatchObject(cut);
+    const issues = new Map(deadJobs.map((issue: { target: string }) => [issue.target, issue]));
+    expect(new Set(issues.keys())).toEqual(new Set(['mails:send', ...targets]));
+    const truncated = { count: expect.objectContaining({ at_least: true }) };
+    expect(issues.get('mails:send')).toMatchObject(truncated);
     const dead = body.targets.map(({ name, dead }: { name: string; dead: object }) => ({ name, count: dead }));
-    expect(dead).toContainEqual({ name: 'mails:send', ...cut });
+    expect(dead).toContainEqual({ name: 'mails:send', ...truncated });
     expect(dead).toContainEqual({ name: 'partner:7', count: { count: 1, at_least: false } });
   });
 
-  it('takes fifteen commands, and one for each target that no pod knows', async () => {
+  it('needs at most 15 commands, plus one per unknown target', async () => {
     const names = Array.from({ length: 12 }, (_, index) => `a:${index}`);
     await admin.insertMany(names.flatMap((target) => Array.from({ length: 3 }, () => ({ target }))));
     await admin.insertMany(names.map((target) => ({ target, status: 'DEAD' as const })));
@@ -665,63 +676,63 @@ describe('GET /overview', () => {
     expect(commands.length).toBeLessThanOrEqual(15 + names.length);
   });
 
-  describe('knows what became of the jobs of one action', () => {
+  describe('the results of a bulk retry', () => {
     const none = { waiting: 0, running: 0, dead: 0, done: 0, removed: 0, gone: 0, at_least: false };
-    const retry = async (rows: readonly JobDoc[]): Promise<() => Promise<object>> => {
-      const filter = { ids: rows.map(idOf) };
+    const retry = async (jobs: readonly JobDoc[]): Promise<() => Promise<object>> => {
+      const filter = { ids: jobs.map(idOf) };
       const { action_id } = (await admin.post('/jobs/bulk/retry', { filter }).expect(200)).body;
       return async () => (await admin.get(`/audit/${action_id}/outcome`).expect(200)).body;
     };
-    const dead = (count: number, more: Partial<JobDoc> = {}): Promise<JobDoc[]> =>
-      admin.insertMany(Array.from({ length: count }, () => ({ status: 'DEAD' as const, ...more })));
-    const pass = async (ms: number): Promise<void> => {
+    const dead = (count: number, overrides: Partial<JobDoc> = {}): Promise<JobDoc[]> =>
+      admin.insertMany(Array.from({ length: count }, () => ({ status: 'DEAD' as const, ...overrides })));
+    const advanceAndDrain = async (ms: number): Promise<void> => {
       admin.clock.advance(ms);
       await admin.pod.leases.heartbeat();
       await admin.pod.leases.heartbeat();
       await admin.pod.pause.refresh();
       await admin.pod.drain();
     };
-    beforeEach(() => pass(0));
+    beforeEach(() => advanceAndDrain(0));
 
-    it('while they wait, and when they are over', async () => {
-      const rows = await dead(3);
-      const outcome = await retry(rows);
+    it('count waiting, finished and cancelled jobs', async () => {
+      const jobs = await dead(3);
+      const outcome = await retry(jobs);
       expect(await outcome()).toEqual({ ...none, waiting: 3 });
-      await admin.post(`/jobs/${idOf(rows[0]!)}/cancel`).expect(200);
+      await admin.post(`/jobs/${idOf(jobs[0]!)}/cancel`).expect(200);
       await admin.pod.drain();
       expect(await outcome()).toEqual({ ...none, done: 2, removed: 1 });
-      await admin.get(`/audit/${idOf(rows[0]!)}/outcome`).expect(404);
+      await admin.get(`/audit/${idOf(jobs[0]!)}/outcome`).expect(404);
     });
 
-    it('and does not take those for done that came too late', async () => {
+    it('count a job that missed its start deadline as gone', async () => {
       await admin.post('/targets/orders:ship/pause', { reason: 'r' }).expect(200);
       const outcome = await retry(await dead(1, { start_before: at(60_000) }));
-      await pass(61_000);
+      await advanceAndDrain(61_000);
       await admin.post('/targets/orders:ship/resume', { reason: 'r' }).expect(200);
-      await pass(0);
+      await advanceAndDrain(0);
       expect(await outcome()).toEqual({ ...none, gone: 1 });
     });
 
-    it('nor those that business code has cancelled', async () => {
-      const [row] = await dead(1);
-      const outcome = await retry([row!]);
-      expect(await admin.pod.module.get(JobControl).cancel('orders:ship', row!.dedupe_key)).toBe('cancelled');
+    it('count a job that the application cancelled as removed', async () => {
+      const [job] = await dead(1);
+      const outcome = await retry([job!]);
+      expect(await admin.pod.module.get(JobControl).cancel('orders:ship', job!.dedupe_key)).toBe('cancelled');
       expect(await outcome()).toEqual({ ...none, removed: 1 });
-      const { body } = await admin.get(`/audit?subject=${idOf(row!)}`).expect(200);
+      const { body } = await admin.get(`/audit?subject=${idOf(job!)}`).expect(200);
       expect(body.data).toMatchObject([
         { actor: 'the application', action: 'job.cancel', jobs: [{ status: 'PENDING' }] },
       ]);
     });
 
-    it('nor those that died again, and expired', async () => {
+    it('count a job as gone if it may have failed again and expired', async () => {
       const outcome = await retry(await dead(1, { target: 'mails:brief' }));
       await admin.pod.drain();
       expect(await outcome()).toEqual({ ...none, done: 1 });
-      await pass(60_000);
+      await advanceAndDrain(60_000);
       expect(await outcome()).toEqual({ ...none, gone: 1 });
     });
 
-    it('nor slots of a schedule that died again, behind ten newer ones', async () => {
+    it('count a scheduled job as gone if ten newer dead jobs may have displaced it', async () => {
       const target = 'schedule:nightly';
       const outcome = await retry(await dead(1, { target, lane: 'long' }));
       await admin.pod.drain();
@@ -731,7 +742,7 @@ describe('GET /overview', () => {
       expect(await outcome()).toEqual({ ...none, gone: 1 });
     });
 
-    it('nor any where more were removed since than the audit names', async () => {
+    it('count jobs as gone if a later action deleted more jobs than its audit entry lists', async () => {
       const outcome = await retry(await dead(2));
       await admin.pod.drain();
       await dead(101, { target: 'mails:send' });
@@ -751,24 +762,24 @@ describe('GET /events', () => {
     const response = await new Promise<IncomingMessage>((resolve) =>
       request({ port, path: `${ADMIN_PATH}/events`, headers }, resolve).end(),
     );
-    let said = '';
-    response.on('data', (chunk: Buffer) => (said += chunk.toString()));
-    return { response, text: () => said };
+    let received = '';
+    response.on('data', (chunk: Buffer) => (received += chunk.toString()));
+    return { response, text: () => received };
   };
-  const until = async (isSo: () => boolean): Promise<void> => {
-    while (!isSo()) await new Promise(setImmediate);
+  const until = async (condition: () => boolean): Promise<void> => {
+    while (!condition()) await new Promise(setImmediate);
   };
 
-  it('asks the database once a second, however many listen, and speaks when something has changed', async () => {
+  it('polls the database once a second for all listeners and sends an event on each change', async () => {
     const listeners = [await listen(), await listen()];
     await until(() => listeners.every(({ text }) => text().includes('event: pulse')));
     const pulses = (): number => listeners[0]!.text().split('event: pulse').length - 1;
     expect(pulses()).toBe(1);
-    const asked = await admin.pod.commandsOf(async () => {
+    const commands = await admin.pod.commandsOf(async () => {
       admin.clock.advance(1_000);
       await admin.pod.jobs.findOne({});
     });
-    expect(asked.filter((name) => name === 'aggregate').length).toBeLessThanOrEqual(1);
+    expect(commands.filter((name) => name === 'aggregate').length).toBeLessThanOrEqual(1);
     await admin.insert({ status: 'DEAD' });
     while (pulses() < 2) {
       admin.clock.advance(1_000);

@@ -1,4 +1,4 @@
-/** The OpenAPI document of the admin API: every route that is served is described, with parameters, answers and examples. */
+/** The OpenAPI document must describe every admin route with its parameters, responses and examples. */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { DocumentBuilder, SwaggerModule, type OpenAPIObject } from '@nestjs/swagger';
 import { ADMIN_SECURITY } from '../../src/entries/admin.js';
@@ -6,7 +6,7 @@ import { ADMIN_PATH, AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/pod.js';
 
 type Operation = NonNullable<OpenAPIObject['paths'][string]['get']>;
-interface Answer {
+interface ResponseObject {
   description: string;
   content?: Record<string, { schema?: object; example?: unknown; examples?: object }>;
 }
@@ -21,7 +21,7 @@ const database = new TestDatabase();
 let admin: AdminApp;
 let document: OpenAPIObject;
 
-const served = (): string[] => {
+const servedRoutes = (): string[] => {
   const { router } = admin.app.getHttpAdapter().getInstance() as {
     router: { stack: { route?: { path: string; methods: Record<string, boolean> } }[] };
   };
@@ -29,14 +29,14 @@ const served = (): string[] => {
     route ? Object.keys(route.methods).map((method) => `${method} ${route.path.replace(/:(\w+)/g, '{$1}')}`) : [],
   );
 };
-const described = (): [string, Operation][] =>
+const documentedRoutes = (): [string, Operation][] =>
   Object.entries(document.paths).flatMap(([path, item]) =>
     (['get', 'post', 'put', 'delete'] as const).flatMap((method): [string, Operation][] => {
       const operation = item[method];
       return operation ? [[`${method} ${path}`, operation]] : [];
     }),
   );
-const of = (route: string): Operation => described().find(([name]) => name === route)![1];
+const operationFor = (route: string): Operation => documentedRoutes().find(([name]) => name === route)![1];
 
 beforeAll(async () => {
   admin = await AdminApp.start(database);
@@ -50,51 +50,51 @@ afterAll(async () => {
   await database.drop();
 });
 
-it('has exactly the routes that are served', () => {
+it('documents exactly the routes that are served', () => {
   expect(
-    described()
+    documentedRoutes()
       .map(([name]) => name)
       .sort(),
-  ).toEqual(served().sort());
+  ).toEqual(servedRoutes().sort());
 });
 
 describe('every route', () => {
-  it('asks for the security scheme that the host has described', () => {
+  it('requires the security scheme that the application defines', () => {
     expect(document.components?.securitySchemes).toHaveProperty(ADMIN_SECURITY);
-    for (const [route, { security }] of described())
+    for (const [route, { security }] of documentedRoutes())
       expect({ route, security }).toEqual({ route, security: [{ [ADMIN_SECURITY]: [] }] });
   });
 
-  it('has a summary, a tag, and its answers: success, 400, 401 and 403, each with an example', () => {
-    for (const [route, operation] of described()) {
-      const answers = operation.responses as Record<string, Answer>;
+  it('has a summary, a tag, and 200, 400, 401 and 403 responses with examples', () => {
+    for (const [route, operation] of documentedRoutes()) {
+      const responses = operation.responses as Record<string, ResponseObject>;
       expect({ route, summary: operation.summary, tags: operation.tags?.length }).toEqual({
         route,
         summary: expect.stringMatching(/\w{3}/),
         tags: 1,
       });
-      expect(Object.keys(answers)).toEqual(expect.arrayContaining(['200', '400', '401', '403']));
-      expect(Object.keys(answers)).not.toContain('201');
-      for (const [status, answer] of Object.entries(answers)) {
-        const [content] = Object.values(answer.content ?? {});
+      expect(Object.keys(responses)).toEqual(expect.arrayContaining(['200', '400', '401', '403']));
+      expect(Object.keys(responses)).not.toContain('201');
+      for (const [status, response] of Object.entries(responses)) {
+        const [content] = Object.values(response.content ?? {});
         const shown = content?.example ?? content?.examples;
         expect({ route, status, shown: shown !== undefined }).toEqual({ route, status, shown: true });
       }
     }
   });
 
-  it('that names one thing says what 404 means, and one that changes it what 409 means', () => {
-    for (const [route, { responses }] of described().filter(([name]) => name.includes('{'))) {
+  it('with a path parameter documents 404, and also 409 if it is a POST', () => {
+    for (const [route, { responses }] of documentedRoutes().filter(([name]) => name.includes('{'))) {
       const statuses = Object.keys(responses);
       expect({ route, statuses }).toEqual({ route, statuses: expect.arrayContaining(['404']) });
-      // One more run is in nobody's way.
+      // `run_now` is exempt, because an extra run of a schedule does not conflict with other runs.
       if (route.startsWith('post') && !route.endsWith('run_now'))
         expect({ route, statuses }).toEqual({ route, statuses: expect.arrayContaining(['409']) });
     }
   });
 
-  it('describes its path parameters, and a change its body', () => {
-    for (const [route, operation] of described()) {
+  it('documents its path parameters, and its body if it is a POST', () => {
+    for (const [route, operation] of documentedRoutes()) {
       const inPath = (operation.parameters as Parameter[]).filter((parameter) => parameter.in === 'path');
       expect(inPath.map(({ name }) => `{${name}}`)).toEqual(route.match(/\{\w+\}/g) ?? []);
       if (route.startsWith('post'))
@@ -103,8 +103,8 @@ describe('every route', () => {
   });
 });
 
-it('describes what a list may be narrowed by, with bounds and examples', () => {
-  const parameters = of(`get ${ADMIN_PATH}/jobs`).parameters as Parameter[];
+it('documents the list filters with bounds and examples', () => {
+  const parameters = operationFor(`get ${ADMIN_PATH}/jobs`).parameters as Parameter[];
   const names = 'class code cursor error from key lane limit page sort status target to'.split(' ');
   expect(parameters.map(({ name }) => name).sort()).toEqual(['Cache-Control', ...names]);
   for (const parameter of parameters) {
@@ -124,18 +124,18 @@ it('describes what a list may be narrowed by, with bounds and examples', () => {
 it.each([
   ['jobs', 'sort', ['created_at', 'closed_at']],
   ['stats/history', 'step', ['minute', 'hour']],
-])('says which values a parameter takes that takes few: %s, %s', (path, name, values) => {
-  const parameters = of(`get ${ADMIN_PATH}/${path}`).parameters as Parameter[];
+])('lists the allowed values of an enum parameter: %s, %s', (path, name, values) => {
+  const parameters = operationFor(`get ${ADMIN_PATH}/${path}`).parameters as Parameter[];
   const { allOf } = parameters.find((parameter) => parameter.name === name)!.schema as { allOf?: { $ref: string }[] };
   const schema = allOf?.[0]?.$ref.split('/').at(-1);
   expect(document.components?.schemas?.[schema!]).toMatchObject({ enum: values });
 });
 
-it('says that running jobs are cancelled with 202', () => {
-  expect(Object.keys(of(`post ${ADMIN_PATH}/jobs/{id}/cancel`).responses)).toContain('202');
+it('documents the 202 response for cancelling a running job', () => {
+  expect(Object.keys(operationFor(`post ${ADMIN_PATH}/jobs/{id}/cancel`).responses)).toContain('202');
 });
 
-it('shows payloads nowhere but on the detail route', () => {
+it('includes payloads only in the job detail schema', () => {
   const schemas = document.components?.schemas as Record<string, { properties?: Record<string, unknown> }>;
   const withPayload = Object.entries(schemas).filter(
     ([, schema]) => schema.properties && 'payload' in schema.properties,

@@ -7,6 +7,6 @@ it.each([
     { origins: ['ops.example.com'] },
     'admin.origins: expected a list of origins such as https://ops.example.com, got ["ops.example.com"]',
   ],
-])('%j is refused by its path, with what was expected and what came', (raw, message) => {
+])('rejects %j with the option path, the expected value and the actual value', (raw, message) => {
   expect(() => resolveAdminOptions(raw)).toThrow(message);
 });

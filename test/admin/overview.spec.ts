@@ -1,4 +1,4 @@
-/** Counts, targets, blocked keys, partitions, pods and the audit through the admin API; and what they may cost. */
+/** The admin routes for counts, targets, blocked keys, partitions, pods and the audit log, and their database cost. */
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { AdminApp } from '../support/admin_app.js';
@@ -12,9 +12,9 @@ const TARGETS = [
   { name: 'reports:build', lane: 'long' as const, handler: async () => undefined },
   { name: 'a/b:c d'.replace(' ', '_'), lane: 'fast' as const, handler: async () => undefined },
 ];
-const idOf = (row: { _id: { toHexString(): string } }): string => row._id.toHexString();
+const idOf = (doc: { _id: { toHexString(): string } }): string => doc._id.toHexString();
 const none = { count: 0, at_least: false };
-const some = (count: number) => ({ count, at_least: false });
+const exactly = (count: number) => ({ count, at_least: false });
 
 beforeAll(async () => {
   admin = await AdminApp.start(database, { targets: TARGETS, jobs: { admin: { count_limit: 20 } } });
@@ -42,25 +42,28 @@ describe('GET /jobs/stats', () => {
       { target: 'unknown:dead', status: 'DEAD' },
     ]);
     const names = await admin.pod.commandsOf(() => admin.get('/jobs/stats').expect(200));
-    // Pauses, pods and partitions; then all counts.
+    // Three finds read pauses, pods and partitions. One aggregate computes all counts.
     expect(names).toEqual(['find', 'find', 'find', 'aggregate']);
     const { body } = await admin.get('/jobs/stats').expect(200);
     expect(body).toMatchObject({ at: admin.clock.now().toISOString() });
-    expect(body.statuses).toEqual({ PENDING: some(5), RUNNING: some(1), DEAD: some(2), DONE: some(1) });
+    expect(body.statuses).toEqual({ PENDING: exactly(5), RUNNING: exactly(1), DEAD: exactly(2), DONE: exactly(1) });
     const byName = Object.fromEntries(body.targets.map((each: { name: string }) => [each.name, each]));
     expect(byName['orders:ship']).toEqual({
       name: 'orders:ship',
       known: true,
-      counts: { PENDING: some(2), RUNNING: none, DEAD: some(1), DONE: some(1) },
+      counts: { PENDING: exactly(2), RUNNING: none, DEAD: exactly(1), DONE: exactly(1) },
     });
-    expect(byName['reports:build']).toMatchObject({ known: true, counts: { PENDING: some(1), RUNNING: some(1) } });
-    expect(byName['unknown:long']).toMatchObject({ known: false, counts: { PENDING: some(1) } });
-    expect(byName['unknown:fast']).toMatchObject({ known: false, counts: { PENDING: some(1) } });
-    expect(byName['unknown:dead']).toMatchObject({ known: false, counts: { DEAD: some(1) } });
+    expect(byName['reports:build']).toMatchObject({
+      known: true,
+      counts: { PENDING: exactly(1), RUNNING: exactly(1) },
+    });
+    expect(byName['unknown:long']).toMatchObject({ known: false, counts: { PENDING: exactly(1) } });
+    expect(byName['unknown:fast']).toMatchObject({ known: false, counts: { PENDING: exactly(1) } });
+    expect(byName['unknown:dead']).toMatchObject({ known: false, counts: { DEAD: exactly(1) } });
     expect(byName['a/b:c_d']).toMatchObject({ known: true, counts: { PENDING: none } });
   });
 
-  it('counts target by target where a backlog was cut, up to count_limit, and says so', async () => {
+  it('counts each target separately up to count_limit if the backlog exceeds it', async () => {
     await admin.insertMany([
       ...Array.from({ length: 40 }, () => ({ status: 'DEAD' as const })),
       ...Array.from({ length: 40 }, () => ({})),
@@ -69,17 +72,18 @@ describe('GET /jobs/stats', () => {
     ]);
     let body: { statuses: object; targets: { name: string; counts: object }[] } | undefined;
     const names = await admin.pod.commandsOf(async () => ({ body } = await admin.get('/jobs/stats').expect(200)));
-    // The newest of each status, names of waiting and of DEAD rows, and a count for each.
+    // The four aggregates read the newest jobs per status, the targets of waiting jobs, the targets of dead jobs, and
+    // the counts per target.
     expect(names.filter((name) => name === 'aggregate')).toHaveLength(4);
-    const cut = { count: 20, at_least: true };
-    expect(body!.statuses).toEqual({ PENDING: cut, RUNNING: none, DEAD: cut, DONE: cut });
+    const capped = { count: 20, at_least: true };
+    expect(body!.statuses).toEqual({ PENDING: capped, RUNNING: none, DEAD: capped, DONE: capped });
     const counts = Object.fromEntries(body!.targets.map((each) => [each.name, each.counts]));
-    expect(counts['orders:ship']).toEqual({ PENDING: cut, RUNNING: none, DEAD: cut, DONE: cut });
-    expect(counts['reports:build']).toMatchObject({ PENDING: some(20), DEAD: none });
+    expect(counts['orders:ship']).toEqual({ PENDING: capped, RUNNING: none, DEAD: capped, DONE: capped });
+    expect(counts['reports:build']).toMatchObject({ PENDING: exactly(20), DEAD: none });
   });
 });
 
-describe('a target whose rows are older than the newest ones that are looked at', () => {
+describe('a target whose jobs are too old to be in the scanned range', () => {
   const newer = { target: 'orders:ship' };
   const countsOf = async (path: string, name: string): Promise<object | undefined> => {
     const { body } = await admin.get(path).expect(200);
@@ -87,23 +91,26 @@ describe('a target whose rows are older than the newest ones that are looked at'
     return all.find((each) => each.name === name)?.counts;
   };
 
-  it.each(['/jobs/stats', '/targets'])('has no exact zero of what was never counted: %s', async (path) => {
+  it.each(['/jobs/stats', '/targets'])('reports "at least 0" for a status that was not counted: %s', async (path) => {
     await admin.insertMany(Array.from({ length: 5 }, () => ({ target: 'reports:build', status: 'DONE' as const })));
     await admin.insertMany(Array.from({ length: 40 }, () => ({ ...newer, status: 'DONE' as const })));
     const counts = await countsOf(path, 'reports:build');
     expect(counts).toEqual({ PENDING: none, RUNNING: none, DEAD: none, DONE: { count: 0, at_least: true } });
   });
 
-  it.each(['/jobs/stats', '/targets'])('is listed while rows of it wait, though no pod knows it: %s', async (path) => {
-    await admin.insertMany([{ target: 'gone:fast' }, { target: 'gone:long', lane: 'long' as const }]);
-    await admin.insertMany(Array.from({ length: 40 }, () => newer));
-    expect(await countsOf(path, 'gone:fast')).toMatchObject({ PENDING: some(1) });
-    expect(await countsOf(path, 'gone:long')).toMatchObject({ PENDING: some(1) });
-    expect(await countsOf(path, 'reports:build')).toMatchObject({ PENDING: none });
-  });
+  it.each(['/jobs/stats', '/targets'])(
+    'is listed while it has waiting jobs, even if no pod has registered it: %s',
+    async (path) => {
+      await admin.insertMany([{ target: 'gone:fast' }, { target: 'gone:long', lane: 'long' as const }]);
+      await admin.insertMany(Array.from({ length: 40 }, () => newer));
+      expect(await countsOf(path, 'gone:fast')).toMatchObject({ PENDING: exactly(1) });
+      expect(await countsOf(path, 'gone:long')).toMatchObject({ PENDING: exactly(1) });
+      expect(await countsOf(path, 'reports:build')).toMatchObject({ PENDING: none });
+    },
+  );
 });
 
-it('GET /search says if more wait than it looks at: an older job of the long lane may wait as well', async () => {
+it('GET /search sets only_newest if it could not scan all waiting jobs', async () => {
   const search = async () => (await admin.get('/search?q=DO-1').expect(200)).body;
   await admin.insert({ lane: 'long', target: 'reports:build', key: 'DO-1' });
   await admin.insertMany(Array.from({ length: 18 }, () => ({})));
@@ -113,7 +120,7 @@ it('GET /search says if more wait than it looks at: an older job of the long lan
   expect(await search()).toEqual({ data: [], more: false, only_newest: 20 });
 });
 
-it('GET /search that finds more than it answers does not say that it looked at a few only', async () => {
+it('GET /search sets more, but not only_newest, if only the results are truncated', async () => {
   const other = await AdminApp.start(database, { jobs: { admin: { count_limit: 100 } } });
   await other.insertMany(Array.from({ length: 60 }, () => ({ key: 'DO-1' })));
   const { body } = await other.get('/search?q=DO-1').expect(200);
@@ -123,73 +130,70 @@ it('GET /search that finds more than it answers does not say that it looked at a
 });
 
 describe('targets', () => {
-  const of = async (name: string) =>
+  const findTarget = async (name: string) =>
     ((await admin.get('/targets').expect(200)).body.data as { name: string }[]).find((target) => target.name === name);
 
-  it('are listed with lane, mode, state and counts; names only rows or pauses have are there too', async () => {
+  it('are listed with lane, mode, state and counts, including unregistered targets with jobs', async () => {
     await admin.insertMany([{ target: 'gone:x' }, { status: 'DEAD' }]);
     const names = await admin.pod.commandsOf(() => admin.get('/targets').expect(200));
-    const finds = ['pauses', 'pods', 'partitions', 'the last hour', 'the oldest rows'].map(() => 'find');
-    const counts = ['names', 'behind the unknown one', 'counts', 'due rows that are older'].map(() => 'aggregate');
+    const finds = ['pauses', 'pods', 'partitions', 'the last hour', 'the oldest jobs'].map(() => 'find');
+    const counts = ['names', 'names after the unknown target', 'counts', 'older due jobs'].map(() => 'aggregate');
     expect(names.sort()).toEqual([...counts, ...finds]);
-    expect(await of('orders:ship')).toEqual({
+    expect(await findTarget('orders:ship')).toEqual({
       name: 'orders:ship',
       known: true,
       lane: 'fast',
       delivery_mode: 'at_most_once',
       state: 'open',
-      counts: { PENDING: none, RUNNING: none, DEAD: some(1), DONE: none },
+      counts: { PENDING: none, RUNNING: none, DEAD: exactly(1), DONE: none },
       last_hour: { enqueued: 0, succeeded: 0, failed: 0, dead: 0 },
     });
-    expect(await of('gone:x')).toMatchObject({
+    expect(await findTarget('gone:x')).toMatchObject({
       known: false,
       state: 'open',
       oldest_due_at: admin.clock.now().toISOString(),
-      counts: { PENDING: some(1) },
+      counts: { PENDING: exactly(1) },
     });
-    expect(await of('gone:x')).not.toHaveProperty('lane');
+    expect(await findTarget('gone:x')).not.toHaveProperty('lane');
   });
 
-  it('that another live pod knows are known to every pod, and may be paused', async () => {
+  it('registered on another live pod count as known and can be paused', async () => {
     const target = { name: 'mails:send', lane: 'long' as const, handler: async () => undefined };
     const other = await database.pod({}, [target], admin.clock);
     await other.leases.heartbeat();
-    expect(await of('mails:send')).toMatchObject({ known: true, lane: 'long' });
+    expect(await findTarget('mails:send')).toMatchObject({ known: true, lane: 'long' });
     await admin.post('/targets/mails:send/pause', { reason: 'r' }).expect(200);
     await other.close();
   });
 
-  it.each(['orders:ship', 'a/b:c_d'])(
-    '%s is paused and resumed with a reason, each once, and both are audited',
-    async (name) => {
-      const path = `/targets/${encodeURIComponent(name)}`;
-      const { body } = await admin.post(`${path}/pause`, { reason: 'maintenance' }).expect(200);
-      const since = admin.clock.now().toISOString();
-      expect(body).toMatchObject({ name, state: 'paused', paused_by: 'admin', reason: 'maintenance', since });
-      expect(await of(name)).toMatchObject({ state: 'paused', reason: 'maintenance' });
-      const again = await admin.post(`${path}/pause`, { reason: 'more' }).expect(409);
-      expect(again.body).toMatchObject({ code: 'invalid_status' });
+  it.each(['orders:ship', 'a/b:c_d'])('%s can be paused and resumed once each, with audit entries', async (name) => {
+    const path = `/targets/${encodeURIComponent(name)}`;
+    const { body } = await admin.post(`${path}/pause`, { reason: 'maintenance' }).expect(200);
+    const since = admin.clock.now().toISOString();
+    expect(body).toMatchObject({ name, state: 'paused', paused_by: 'admin', reason: 'maintenance', since });
+    expect(await findTarget(name)).toMatchObject({ state: 'paused', reason: 'maintenance' });
+    const again = await admin.post(`${path}/pause`, { reason: 'more' }).expect(409);
+    expect(again.body).toMatchObject({ code: 'invalid_status' });
 
-      expect((await admin.post(`${path}/resume`, { reason: 'done' }).expect(200)).body).toMatchObject({
-        state: 'open',
-      });
-      await admin.post(`${path}/resume`, { reason: 'done' }).expect(409);
-      expect(await admin.audit()).toEqual([
-        { actor: 'ada', action: 'target.pause', subject: name, count: 1, reason: 'maintenance' },
-        { actor: 'ada', action: 'target.resume', subject: name, count: 1, reason: 'done' },
-      ]);
-    },
-  );
+    expect((await admin.post(`${path}/resume`, { reason: 'done' }).expect(200)).body).toMatchObject({
+      state: 'open',
+    });
+    await admin.post(`${path}/resume`, { reason: 'done' }).expect(409);
+    expect(await admin.audit()).toEqual([
+      { actor: 'ada', action: 'target.pause', subject: name, count: 1, reason: 'maintenance' },
+      { actor: 'ada', action: 'target.resume', subject: name, count: 1, reason: 'done' },
+    ]);
+  });
 
-  it('of 10 pauses at once one wins', async () => {
+  it('are paused by exactly one of 10 concurrent requests', async () => {
     const pause = () => admin.post('/targets/orders%3Aship/pause', { reason: 'r' });
-    const answers = await Promise.all(Array.from({ length: 10 }, pause));
-    const statuses = answers.map(({ status }) => status).sort((a, b) => a - b);
+    const responses = await Promise.all(Array.from({ length: 10 }, pause));
+    const statuses = responses.map(({ status }) => status).sort((a, b) => a - b);
     expect(statuses).toEqual([200, ...Array.from({ length: 9 }, () => 409)]);
     expect(await admin.audit()).toHaveLength(1);
   });
 
-  it('nobody knows are 404, so a misspelt name is not paused silently; one that rows name can be', async () => {
+  it('return 404 on pause if they are unregistered and have no jobs', async () => {
     for (const name of ['orders:shipp', 'a%00b', 'x'.repeat(600)]) {
       const { body } = await admin.post(`/targets/${name}/pause`, { reason: 'r' }).expect(404);
       expect(body).toMatchObject({ statusCode: 404, code: 'not_found' });
@@ -197,10 +201,10 @@ describe('targets', () => {
     expect(await admin.pod.collections.targets.countDocuments()).toBe(0);
     await admin.insert({ target: 'other:pod', status: 'DEAD' });
     await admin.post('/targets/other%3Apod/pause', { reason: 'r' }).expect(200);
-    expect(await of('other:pod')).toMatchObject({ known: false, state: 'paused' });
+    expect(await findTarget('other:pod')).toMatchObject({ known: false, state: 'paused' });
   });
 
-  it('paused by the engine are shown with its reason, and an admin may open them', async () => {
+  it('show the reason for an automatic pause and can be resumed by an admin', async () => {
     const since = admin.clock.now();
     await admin.pod.collections.targets.insertOne({
       _id: 'orders:ship',
@@ -209,11 +213,15 @@ describe('targets', () => {
       reason: 'ECONNREFUSED',
       since,
     });
-    expect(await of('orders:ship')).toMatchObject({ state: 'paused', paused_by: 'engine', reason: 'ECONNREFUSED' });
+    expect(await findTarget('orders:ship')).toMatchObject({
+      state: 'paused',
+      paused_by: 'engine',
+      reason: 'ECONNREFUSED',
+    });
     await admin.post('/targets/orders%3Aship/resume', { reason: 'it is back' }).expect(200);
   });
 
-  it('are not opened by who saw another pause: somebody has paused it by hand since', async () => {
+  it('are not resumed if another admin has paused them after the given `since`', async () => {
     const path = '/targets/orders%3Aship';
     const since = admin.clock.now();
     const down = { state: 'paused', by: 'engine', reason: 'ECONNREFUSED', since } as const;
@@ -224,7 +232,7 @@ describe('targets', () => {
 
     const { body } = await admin.post(`${path}/resume`, { reason: 'it is back', since }).expect(409);
     expect(body).toMatchObject({ code: 'invalid_status', message: [`ben has paused it: ${reason}`] });
-    expect(await of('orders:ship')).toMatchObject({ state: 'paused', actor: 'ben' });
+    expect(await findTarget('orders:ship')).toMatchObject({ state: 'paused', actor: 'ben' });
     expect(await admin.audit()).toHaveLength(1);
     await admin.post(`${path}/resume`, { reason: 'the restore is over', since: paused.since }).expect(200);
   });
@@ -232,18 +240,18 @@ describe('targets', () => {
 
 describe('GET /jobs/blocked', () => {
   const at = (ms: number): Date => new Date(admin.clock.now().getTime() + ms);
-  const key = (name: string, more: object = {}) => ({ key: name, order_key: name, ...more });
+  const key = (name: string, overrides: object = {}) => ({ key: name, order_key: name, ...overrides });
 
-  it('shows keys whose head waits: the head, until when, why, and how many wait behind it', async () => {
-    const rows = await admin.insertMany([
+  it('lists keys whose first job is waiting, with the due time, reason and number of jobs behind it', async () => {
+    const jobs = await admin.insertMany([
       key('A', { version: 1, attempts: 2, next_run_at: at(60_000), last_error: '503' }),
       key('A', { version: 2, next_run_at: at(60_000) }),
       key('A', { version: 3 }),
-      key('B', { version: 1 }), // due: it does not wait
+      key('B', { version: 1 }), // Due, so the key is not blocked.
       key('B', { version: 2, attempts: 1, next_run_at: at(60_000) }),
       key('C', { version: 9, run_at: at(5_000), next_run_at: at(5_000) }),
-      { attempts: 1, next_run_at: at(60_000) }, // no key: nobody can wait behind it
-      key('CC', { next_run_at: at(7_000) }), // put off by its rate limit
+      { attempts: 1, next_run_at: at(60_000) }, // Has no key, so it blocks no other job.
+      key('CC', { next_run_at: at(7_000) }), // Delayed by a rate limit.
       key('D', { status: 'DEAD' }),
       key('E', { lane: 'long', next_run_at: at(60_000) }),
     ]);
@@ -254,7 +262,7 @@ describe('GET /jobs/blocked', () => {
           target: 'orders:ship',
           key: 'A',
           partition: 0,
-          head: { _id: idOf(rows[0]!), code: 'ship', version: 1, attempts: 2, crashes: 0 },
+          head: { _id: idOf(jobs[0]!), code: 'ship', version: 1, attempts: 2, crashes: 0 },
           until: at(60_000).toISOString(),
           reason: 'retry',
           last_error: '503',
@@ -268,8 +276,9 @@ describe('GET /jobs/blocked', () => {
     });
   });
 
-  it('looks at count_limit rows a request at most, and goes on by cursor over partitions and targets', async () => {
-    const blocked = (name: string, more: object) => key(name, { attempts: 1, next_run_at: at(1_000), ...more });
+  it('scans at most count_limit jobs per request and continues by cursor across partitions and targets', async () => {
+    const blocked = (name: string, overrides: object) =>
+      key(name, { attempts: 1, next_run_at: at(1_000), ...overrides });
     await admin.insertMany([
       ...Array.from({ length: 30 }, (_, version) => blocked('hot', { version })),
       ...Array.from({ length: 15 }, (_, index) => key(`open-${index}`)),
@@ -299,34 +308,34 @@ describe('GET /jobs/blocked', () => {
   });
 });
 
-describe('a backlog in which nothing differs', () => {
+describe('a uniform backlog', () => {
   const paths = { blocked: '/jobs/blocked?target=orders:ship', reasons: '/jobs/wait_reasons?target=orders:ship' };
   const commandsOf = (path: string) => admin.pod.commandsOf(() => admin.get(path).expect(200));
 
-  it('of due jobs has no blocked key: one look at what comes later tells', async () => {
+  it('of due jobs needs one query to show that no key is blocked', async () => {
     await admin.insertMany(Array.from({ length: 40 }, (_, index) => ({ key: `K${index}`, order_key: `K${index}` })));
     expect(await commandsOf(paths.blocked)).toEqual(['find']);
     expect((await admin.get(paths.blocked).expect(200)).body).toEqual({ data: [], total: 0, total_at_least: false });
   });
 
-  it('of a paused target is counted, not read', async () => {
+  it('of a paused target is counted without reading its jobs', async () => {
     await admin.pod.leases.heartbeat();
     await admin.insertMany(Array.from({ length: 40 }, () => ({ attempts: 1 })));
     await admin.post('/targets/orders:ship/pause', { reason: 'r' }).expect(200);
-    // Partitions, pods and pauses; then a count for both lanes.
+    // Three finds read partitions, pods and pauses. One aggregate counts both lanes.
     expect(await commandsOf(paths.reasons)).toEqual(['find', 'find', 'find', 'aggregate']);
     const { reasons } = (await admin.get(paths.reasons).expect(200)).body;
     expect(reasons).toMatchObject({ target_paused: { count: 20, at_least: true }, retry: none });
   });
 });
 
-it('GET /jobs/dead/groups asks once, however many errors a few jobs met', async () => {
+it('GET /jobs/dead/groups needs one query for many small groups', async () => {
   const errors = Array.from({ length: 30 }, (_, index) => `no ${'x'.repeat(index + 1)}`);
   await admin.insertMany(errors.flatMap((last_error) => [last_error, last_error].map(dead)));
   const commands = await admin.pod.commandsOf(async () => {
     const { body } = await admin.get('/jobs/dead/groups').expect(200);
     expect(body.data).toHaveLength(errors.length);
-    for (const { count } of body.data) expect(count).toEqual(some(2));
+    for (const { count } of body.data) expect(count).toEqual(exactly(2));
   });
   expect(commands).toEqual(['find']);
 
@@ -336,7 +345,7 @@ it('GET /jobs/dead/groups asks once, however many errors a few jobs met', async 
 });
 
 describe('a cursor of GET /jobs/blocked', () => {
-  const waits = (target: string, name: string) => ({
+  const waitingJob = (target: string, name: string) => ({
     target,
     key: name,
     order_key: name,
@@ -344,8 +353,8 @@ describe('a cursor of GET /jobs/blocked', () => {
     next_run_at: new Date(admin.clock.now().getTime() + 60_000),
   });
 
-  it('in another target than the one asked for is refused: it would list keys of the other', async () => {
-    await admin.insertMany([waits('a:a', '1'), waits('a:a', '2'), waits('b:b', '1')]);
+  it('is rejected if it belongs to a different target than the filter', async () => {
+    await admin.insertMany([waitingJob('a:a', '1'), waitingJob('a:a', '2'), waitingJob('b:b', '1')]);
     const { body } = await admin.get('/jobs/blocked?target=a:a&limit=1').expect(200);
     const cursor = body.next_cursor as string;
     const refused = await admin.get(`/jobs/blocked?target=b:b&cursor=${cursor}`).expect(400);
@@ -356,28 +365,28 @@ describe('a cursor of GET /jobs/blocked', () => {
     }
   });
 
-  it('is taken back, however long the texts of its place become on the way', async () => {
+  it('is accepted even if escaping makes its target and key very long', async () => {
     const target = '\u0001'.repeat(200);
-    await admin.insertMany([waits(target, '\u0001'.repeat(500)), waits(target, '\u0002'.repeat(500))]);
+    await admin.insertMany([waitingJob(target, '\u0001'.repeat(500)), waitingJob(target, '\u0002'.repeat(500))]);
     const { body } = await admin.get('/jobs/blocked?limit=1').expect(200);
     const next = await admin.get(`/jobs/blocked?limit=1&cursor=${body.next_cursor as string}`).expect(200);
     expect(next.body.data).toMatchObject([{ key: '\u0002'.repeat(500) }]);
   });
 });
 
-it('GET /partitions shows owners, leases and what is in flight, and no lease token', async () => {
+it('GET /partitions shows owners, leases and in-flight jobs, but no tokens', async () => {
   await admin.pod.leases.heartbeat();
-  const [row, done] = await admin.insertMany([{}, { outcome_token: 'secret' }]);
-  const mark = {
-    target: row!.target,
+  const [doc, done] = await admin.insertMany([{}, { outcome_token: 'secret' }]);
+  const marker = {
+    target: doc!.target,
     mode: 'at_most_once' as const,
     token: 'secret',
-    ids: [row!._id, done!._id, new mongoose.Types.ObjectId()],
+    ids: [doc!._id, done!._id, new mongoose.Types.ObjectId()],
     at: admin.clock.now(),
   };
   await admin.pod.collections.partitions.updateOne(
     { partition: 0 },
-    { $set: { inflight: [mark, { ...mark, target: 'a:a', ids: [done!._id] }] } },
+    { $set: { inflight: [marker, { ...marker, target: 'a:a', ids: [done!._id] }] } },
   );
   const { body } = await admin.get('/partitions').expect(200);
   expect(body).toMatchObject({ total: 4, total_at_least: false });
@@ -396,7 +405,7 @@ it('GET /partitions shows owners, leases and what is in flight, and no lease tok
 });
 
 describe('pods', () => {
-  it('are listed, and which of them live', async () => {
+  it('are listed with their liveness', async () => {
     await admin.pod.leases.heartbeat();
     const pod = { pod: expect.any(String), host: expect.any(String), node: process.version, live: true };
     const { body } = await admin.get('/pods').expect(200);
@@ -406,14 +415,14 @@ describe('pods', () => {
     expect((await admin.get('/pods').expect(200)).body.data).toMatchObject([{ live: false }]);
   });
 
-  it('that are to be quiet give their partitions to others and start nothing, until they are woken', async () => {
+  it('release their partitions and start no jobs while they are drained', async () => {
     const other = await database.pod({ partitions: 4 }, [], admin.clock);
     for (const pod of [admin.pod, other, admin.pod, other]) await pod.leases.heartbeat();
     const { body } = await admin.get('/pods').expect(200);
-    const mine = (body.data as { pod: string; targets: string[] }[]).find(({ targets }) => targets.length > 0)!.pod;
-    const quiet = (wish: object) => admin.post(`/pods/${encodeURIComponent(mine)}/quiet`, wish);
+    const podId = (body.data as { pod: string; targets: string[] }[]).find(({ targets }) => targets.length > 0)!.pod;
+    const quiet = (input: object) => admin.post(`/pods/${encodeURIComponent(podId)}/quiet`, input);
     expect((await quiet({ reason: 'a heap dump' }).expect(200)).body).toMatchObject({
-      pod: mine,
+      pod: podId,
       quiet: { actor: 'ada', reason: 'a heap dump' },
     });
     await admin.insert({ lane: 'long', target: 'reports:build' });
@@ -425,17 +434,17 @@ describe('pods', () => {
     expect([admin.pod, other].map((pod) => pod.leases.readable().length)).toEqual([2, 2]);
     expect(await admin.pod.longLane.runOnce()).toBe(1);
     expect((await admin.audit()).map(({ action, subject }) => [action, subject])).toEqual([
-      ['pod.quiet', mine],
-      ['pod.wake', mine],
+      ['pod.quiet', podId],
+      ['pod.wake', podId],
     ]);
     await admin.post('/pods/nobody/quiet', {}).expect(404);
     await other.close();
   });
 });
 
-it('GET /audit tells who did what, newest first, by pages', async () => {
-  const rows = await admin.insertMany(Array.from({ length: 5 }, () => ({ status: 'DEAD' as const })));
-  for (const row of rows) await admin.post(`/jobs/${idOf(row)}/skip`, { reason: `r${rows.indexOf(row)}` }).expect(200);
+it('GET /audit lists entries newest first, with pagination', async () => {
+  const jobs = await admin.insertMany(Array.from({ length: 5 }, () => ({ status: 'DEAD' as const })));
+  for (const doc of jobs) await admin.post(`/jobs/${idOf(doc)}/skip`, { reason: `r${jobs.indexOf(doc)}` }).expect(200);
   const reasons: string[] = [];
   let cursor: string | undefined;
   do {
@@ -447,21 +456,22 @@ it('GET /audit tells who did what, newest first, by pages', async () => {
   expect(reasons).toEqual(['r4', 'r3', 'r2', 'r1', 'r0']);
 });
 
-it('GET /audit is narrowed by who, what, of what and when', async () => {
-  const rows = await admin.insertMany(Array.from({ length: 3 }, () => ({ status: 'DEAD' as const })));
-  for (const row of rows) await admin.post(`/jobs/${idOf(row)}/skip`).expect(200);
+it('GET /audit filters by actor, action, subject and time', async () => {
+  const jobs = await admin.insertMany(Array.from({ length: 3 }, () => ({ status: 'DEAD' as const })));
+  for (const doc of jobs) await admin.post(`/jobs/${idOf(doc)}/skip`).expect(200);
   await admin.post('/targets/orders:ship/pause', { reason: 'r' }).expect(200);
   const later = new Date(admin.clock.now().getTime() + 60_000).toISOString();
-  const found = async (query: string) => (await admin.get(`/audit?${query}`).expect(200)).body.data.length as number;
-  expect(await found('actor=ada')).toBe(4);
-  expect(await found('actor=bob')).toBe(0);
-  expect(await found('action=job.skip&actor=ada')).toBe(3);
-  expect(await found(`subject=${idOf(rows[0]!)}`)).toBe(1);
-  expect(await found(`to=${later}`)).toBe(4);
-  expect(await found(`from=${later}`)).toBe(0);
+  const countEntries = async (query: string) =>
+    (await admin.get(`/audit?${query}`).expect(200)).body.data.length as number;
+  expect(await countEntries('actor=ada')).toBe(4);
+  expect(await countEntries('actor=bob')).toBe(0);
+  expect(await countEntries('action=job.skip&actor=ada')).toBe(3);
+  expect(await countEntries(`subject=${idOf(jobs[0]!)}`)).toBe(1);
+  expect(await countEntries(`to=${later}`)).toBe(4);
+  expect(await countEntries(`from=${later}`)).toBe(0);
 });
 
-it('a backlog of hundreds of targets is seen whole', async () => {
+it('GET /overview counts the backlog of hundreds of targets', async () => {
   const targets = Array.from({ length: 230 }, (_, index) => `t${index + 100}`);
   const handler = async (): Promise<void> => undefined;
   const many = new TestDatabase();
@@ -469,26 +479,26 @@ it('a backlog of hundreds of targets is seen whole', async () => {
   await app.pod.leases.heartbeat();
   await app.insertMany(targets.map((target) => ({ target })));
   const { body } = await app.get('/overview').expect(200);
-  const waiting = body.targets.flatMap((row: { waiting: object }) => row.waiting);
-  expect(waiting).toEqual(targets.map(() => some(1)));
+  const waiting = body.targets.flatMap((doc: { waiting: object }) => doc.waiting);
+  expect(waiting).toEqual(targets.map(() => exactly(1)));
   await app.close();
   await many.drop();
 });
 
-it('a list that fails fails alone: no count that it began is left to itself', async () => {
-  const lost: unknown[] = [];
-  const note = (error: unknown): void => void lost.push(error);
-  process.on('unhandledRejection', note);
+it('a failed list query leaves no unhandled rejection from its count query', async () => {
+  const unhandled: unknown[] = [];
+  const onUnhandled = (error: unknown): void => void unhandled.push(error);
+  process.on('unhandledRejection', onUnhandled);
   const { jobs } = admin.pod.host;
-  const away = (): never => {
-    throw new Error('the database is away');
+  const throwUnavailable = (): never => {
+    throw new Error('the database is unavailable');
   };
   const { find, countDocuments } = jobs;
-  jobs.find = away;
-  jobs.countDocuments = async () => away();
+  jobs.find = throwUnavailable;
+  jobs.countDocuments = async () => throwUnavailable();
   await admin.get('/jobs?status=PENDING&target=orders:ship').expect(500);
   Object.assign(jobs, { find, countDocuments });
   await new Promise(setImmediate);
-  process.off('unhandledRejection', note);
-  expect(lost).toEqual([]);
+  process.off('unhandledRejection', onUnhandled);
+  expect(unhandled).toEqual([]);
 });

@@ -1,6 +1,6 @@
 /**
- * What the admin's reads cost with a backlog behind them: each branch follows an index and looks at no more documents
- * than its limit. The commands are taken from the wire and explained by the database.
+ * With a large backlog, each admin query must use an index and examine no more documents than its limit. The tests
+ * capture the commands that the driver sends and run `explain` on them.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { countByTarget } from '../../src/admin/store/counts.store.js';
@@ -12,13 +12,13 @@ import mongoose from 'mongoose';
 import { plansOf, record, type Command } from '../../scripts/bench/query_plans.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
 
-const MOST = 20;
-/** Enough for the planner to prefer an index to reading and sorting everything. */
+const LIMIT = 20;
+/** Large enough that the query planner prefers an index to a collection scan and sort. */
 const BACKLOG = 4_000;
 const database = new TestDatabase();
 let pod: TestPod;
 
-async function sent(work: () => Promise<unknown>): Promise<Command[]> {
+async function captureCommands(work: () => Promise<unknown>): Promise<Command[]> {
   const commands: Command[] = [];
   await work().finally(record(pod.connection, commands));
   return commands;
@@ -27,7 +27,7 @@ async function sent(work: () => Promise<unknown>): Promise<Command[]> {
 beforeAll(async () => {
   pod = await database.pod();
   const now = pod.now();
-  const row = (index: number, more: Partial<JobDoc>): object => ({
+  const makeJob = (index: number, overrides: Partial<JobDoc>): object => ({
     code: 'c',
     target: 'a:a',
     lane: 'fast',
@@ -35,17 +35,18 @@ beforeAll(async () => {
     key: `k${index % 50}`,
     partition: index % 4,
     version: index,
-    dedupe_key: `${more.status}-${more.lane}-${more.target}-${index}`,
+    dedupe_key: `${overrides.status}-${overrides.lane}-${overrides.target}-${index}`,
     status: 'PENDING',
     attempts: 0,
     crashes: 0,
     priority: 2,
     run_at: now,
     next_run_at: now,
-    ...(more.status === 'DEAD' && { closed_at: new Date(now.getTime() - index) }),
-    ...more,
+    ...(overrides.status === 'DEAD' && { closed_at: new Date(now.getTime() - index) }),
+    ...overrides,
   });
-  const many = (more: Partial<JobDoc>): object[] => Array.from({ length: BACKLOG }, (_, index) => row(index, more));
+  const makeBacklog = (overrides: Partial<JobDoc>): object[] =>
+    Array.from({ length: BACKLOG }, (_, index) => makeJob(index, overrides));
   const backlogs: Partial<JobDoc>[] = [
     { status: 'DEAD' },
     { status: 'DEAD', target: 'b:b' },
@@ -53,46 +54,50 @@ beforeAll(async () => {
     {},
     { lane: 'long', target: 'l:l' },
   ];
-  for (const backlog of backlogs) await pod.jobs.insertMany(many(backlog) as JobDoc[]);
+  for (const backlog of backlogs) await pod.jobs.insertMany(makeBacklog(backlog) as JobDoc[]);
 }, 120_000);
 afterAll(async () => {
   await database.drop();
 });
 
-describe('of a backlog, no more documents than the limit are looked at', () => {
+describe('examines no more documents than the limit in a large backlog', () => {
   const targets = [
     { name: 'a:a', lane: 'fast' as const },
     { name: 'b:b', lane: undefined },
     { name: 'l:l', lane: 'long' as const },
   ];
   it.each<[name: string, work: () => Promise<unknown>, limit: number]>([
-    ['counts by status and target', () => countByTarget(pod.collections, targets, MOST), 4 * (MOST + 1)],
-    ['the total of a status', () => countJobs(pod.collections, { status: 'DEAD' }, MOST), MOST + 1],
-    ['the total of a DEAD target', () => countJobs(pod.collections, { status: 'DEAD', target: 'a:a' }, MOST), MOST + 1],
-    ['the total of a key', () => countJobs(pod.collections, { status: 'DEAD', key: 'k1' }, MOST), MOST + 1],
-    ['the total of everything', () => countJobs(pod.collections, {}, MOST), MOST + 1],
+    ['counts by status and target', () => countByTarget(pod.collections, targets, LIMIT), 4 * (LIMIT + 1)],
+    ['the count for a status', () => countJobs(pod.collections, { status: 'DEAD' }, LIMIT), LIMIT + 1],
     [
-      'a page of a status',
-      () => listJobs(pod.collections, { status: 'DEAD' }, { skip: 0, limit: MOST, look: MOST }),
-      MOST,
+      'the count of dead jobs for a target',
+      () => countJobs(pod.collections, { status: 'DEAD', target: 'a:a' }, LIMIT),
+      LIMIT + 1,
+    ],
+    ['the count for a key', () => countJobs(pod.collections, { status: 'DEAD', key: 'k1' }, LIMIT), LIMIT + 1],
+    ['the count of all jobs', () => countJobs(pod.collections, {}, LIMIT), LIMIT + 1],
+    [
+      'a page filtered by status',
+      () => listJobs(pod.collections, { status: 'DEAD' }, { skip: 0, limit: LIMIT, look: LIMIT }),
+      LIMIT,
     ],
     [
-      'a page of a DEAD target, however many newer rows others have',
-      () => listJobs(pod.collections, { status: 'DEAD', target: 'a:a' }, { skip: 0, limit: MOST, look: MOST }),
-      MOST,
+      'a page of dead jobs for a target, regardless of newer jobs of other targets',
+      () => listJobs(pod.collections, { status: 'DEAD', target: 'a:a' }, { skip: 0, limit: LIMIT, look: LIMIT }),
+      LIMIT,
     ],
     [
-      'a slice of a bulk action',
+      'a batch of a bulk action',
       () =>
         readSlice(
           pod.collections,
           { target: 'a:a', to: new Date(pod.now().getTime() + 1) },
-          { limit: MOST, look: MOST },
+          { limit: LIMIT, look: LIMIT },
         ),
-      MOST,
+      LIMIT,
     ],
     [
-      'a page of all DEAD rows by their death, behind a place',
+      'a page of dead jobs by failure time, after a cursor',
       () =>
         listJobs(
           pod.collections,
@@ -100,27 +105,27 @@ describe('of a backlog, no more documents than the limit are looked at', () => {
           {
             before: { _id: new mongoose.Types.ObjectId(), closed_at: new Date(pod.now().getTime() - 2_000) },
             skip: 0,
-            limit: MOST,
-            look: MOST,
+            limit: LIMIT,
+            look: LIMIT,
           },
         ),
-      MOST + 2, // two targets have rows that died at this very moment
+      LIMIT + 2, // Two jobs, one per target, have the same `closed_at` as the cursor.
     ],
     [
-      'the waiting rows of one key',
+      'the waiting jobs of one key',
       () =>
         listWaitingOf(
           pod.collections,
           { key: 'k13', partition: 1, targets: ['a:a', 'b:b', 'n:n'] },
-          { skip: 0, limit: MOST },
+          { skip: 0, limit: LIMIT },
         ),
-      MOST + 3, // and a seek for each target
+      LIMIT + 3, // One extra index seek per target.
     ],
-    ['keys in order', () => readKeysBehind(pod.collections, { limit: MOST }), MOST],
+    ['keys in order', () => readKeysBehind(pod.collections, { limit: LIMIT }), LIMIT],
     [
-      'keys behind a place',
-      () => readKeysBehind(pod.collections, { after: { target: 'a:a', partition: 1, order_key: 'k13' }, limit: MOST }),
-      MOST,
+      'keys after a cursor',
+      () => readKeysBehind(pod.collections, { after: { target: 'a:a', partition: 1, order_key: 'k13' }, limit: LIMIT }),
+      LIMIT,
     ],
   ])('%s', async (_, work, limit) => {
     const plans = await plansOf(pod.connection, work);
@@ -133,7 +138,7 @@ describe('of a backlog, no more documents than the limit are looked at', () => {
   });
 });
 
-it('counts what it says', async () => {
+it('returns exact counts below the limit', async () => {
   const { statuses, targets } = await countByTarget(
     pod.collections,
     [
@@ -149,21 +154,21 @@ it('counts what it says', async () => {
   expect(targets.get('PENDING')?.has('n:n')).toBe(false);
 });
 
-it('counts target by target only what is more than its limit', async () => {
-  const asked = [
+it('counts per target only if a status exceeds the limit', async () => {
+  const requested = [
     { name: 'a:a', lane: 'fast' as const },
     { name: 'n:n', lane: undefined },
   ];
-  const count = async (most: number): Promise<number> => {
-    const commands = await sent(async () => {
-      const { targets } = await countByTarget(pod.collections, asked, most);
-      const expected = { count: Math.min(BACKLOG, most), at_least: most < BACKLOG };
+  const count = async (limit: number): Promise<number> => {
+    const commands = await captureCommands(async () => {
+      const { targets } = await countByTarget(pod.collections, requested, limit);
+      const expected = { count: Math.min(BACKLOG, limit), at_least: limit < BACKLOG };
       expect(targets.get('PENDING')?.get('a:a')).toEqual(expected);
       expect(targets.get('DEAD')?.get('a:a')).toEqual(expected);
     });
     return commands.length;
   };
-  expect(await count(100_000)).toBe(4); // one command for each: none may look at so many rows for all
-  // All statuses; names of waiting rows and of DEAD ones, and behind those that nobody expected; then all counts.
-  expect(await count(MOST)).toBe(1 + 2 + 2 + 1);
+  expect(await count(100_000)).toBe(4); // One command per status, because a combined command could scan too many jobs.
+  // 1 for all statuses, 2 for the targets of waiting and dead jobs, 2 to continue past unexpected targets, 1 to count.
+  expect(await count(LIMIT)).toBe(1 + 2 + 2 + 1);
 });

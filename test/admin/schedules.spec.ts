@@ -1,4 +1,4 @@
-/** The admin routes of schedules over HTTP, with a real guard: shapes, states, errors, the audit, and what reaches the database. */
+/** The admin routes for schedules, tested over HTTP with a real guard: responses, errors, audit entries and writes. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { z } from 'zod';
 import type { AdminList } from '../../src/admin/http/list.dto.js';
@@ -67,7 +67,7 @@ afterAll(async () => {
 });
 
 describe('GET /schedules', () => {
-  it('answers every row by code, with what this pod thinks of it', async () => {
+  it('lists schedules by code and flags orphaned and invalid ones', async () => {
     await collections.schedules.insertOne({
       ...(await collections.schedules.findOne({ code: 'hourly' }, { projection: { _id: 0 } }))!,
       code: 'abandoned',
@@ -95,7 +95,7 @@ describe('GET /schedules', () => {
     expect(data[2]).not.toHaveProperty('error');
   });
 
-  it('tells the slots of the next day, none of one that is off, and since when one runs', async () => {
+  it('returns running_since and the slots of the next day, but no slots for a disabled schedule', async () => {
     await disable('daily');
     await admin.insert({
       target: 'schedule:hourly',
@@ -113,25 +113,25 @@ describe('GET /schedules', () => {
 });
 
 describe('GET /schedules/:code', () => {
-  it('answers one, also of those from data, which the list leaves out', async () => {
-    const row = await collections.schedules.findOne({ code: 'hourly' }, { projection: { _id: 0 } });
-    const fromData = { code: 'mails:send/customer 17', target: 'mails:send', name: 'customer 17', payload: { n: 1 } };
-    await collections.schedules.insertOne({ ...row!, ...fromData } as never);
+  it('returns a dynamic schedule, which the default list omits', async () => {
+    const doc = await collections.schedules.findOne({ code: 'hourly' }, { projection: { _id: 0 } });
+    const dynamic = { code: 'mails:send/customer 17', target: 'mails:send', name: 'customer 17', payload: { n: 1 } };
+    await collections.schedules.insertOne({ ...doc!, ...dynamic } as never);
     expect((await admin.get('/schedules').expect(200)).body.total).toBe(2);
-    const { body } = await admin.get(`/schedules/${encodeURIComponent(fromData.code)}`).expect(200);
-    expect(body).toMatchObject({ code: fromData.code, name: 'customer 17', next_run_at: hoursLater(1) });
+    const { body } = await admin.get(`/schedules/${encodeURIComponent(dynamic.code)}`).expect(200);
+    expect(body).toMatchObject({ code: dynamic.code, name: 'customer 17', next_run_at: hoursLater(1) });
     expect(body).not.toHaveProperty('payload');
     await admin.get('/schedules/none').expect(404);
   });
 });
 
 describe('GET /schedules?target=', () => {
-  it('answers those from data a page at a time, by code, and no payload', async () => {
-    const like = (await collections.schedules.findOne({ code: 'hourly' }, { projection: { _id: 0 } }))!;
+  it('paginates the dynamic schedules of a target by code, without payloads', async () => {
+    const template = (await collections.schedules.findOne({ code: 'hourly' }, { projection: { _id: 0 } }))!;
     const names = ['a', 'b', 'c'];
-    const rows = [...names.map((name) => ({ target: 'mail:send', name })), { target: 'mail:send/x', name: 'd' }];
+    const docs = [...names.map((name) => ({ target: 'mail:send', name })), { target: 'mail:send/x', name: 'd' }];
     await collections.schedules.insertMany(
-      rows.map(({ target, name }) => ({ ...like, code: `${target}/${name}`, target, name, payload: 1 })) as never,
+      docs.map(({ target, name }) => ({ ...template, code: `${target}/${name}`, target, name, payload: 1 })) as never,
     );
     const page = async (more = '') =>
       (await admin.get(`/schedules?target=mail:send&limit=2${more}`).expect(200)).body as AdminList<object>;
@@ -146,11 +146,11 @@ describe('GET /schedules?target=', () => {
 });
 
 describe('GET /schedules/:code/runs', () => {
-  it('tells how the last slots ended, the newest first, and who switched it off', async () => {
+  it('returns recent runs newest first, and who disabled the schedule', async () => {
     const slot = (hour: number): Date => new Date(hoursLater(hour));
-    const note = { started_at: slot(-3), ms: 5, attempts: 1 };
-    await recordRun(collections, 'hourly', { ...note, slot: slot(-3), result: 'success' });
-    await recordRun(collections, 'hourly', { ...note, slot: slot(-1), result: 'failure', error: '$no: disk full' });
+    const run = { started_at: slot(-3), ms: 5, attempts: 1 };
+    await recordRun(collections, 'hourly', { ...run, slot: slot(-3), result: 'success' });
+    await recordRun(collections, 'hourly', { ...run, slot: slot(-1), result: 'failure', error: '$no: disk full' });
     await recordSkip(collections, 'hourly', slot(-2), 'late');
     await admin.post('/schedules/hourly/disable', { reason: 'no disk' }).expect(200);
     const { body } = await admin.get('/schedules/hourly/runs').expect(200);
@@ -168,13 +168,13 @@ describe('GET /schedules/:code/runs', () => {
     expect((await admin.get('/schedules/hourly/runs')).body).not.toHaveProperty('disabled');
   });
 
-  it('of a schedule that nobody knows: 404', async () => {
+  it('returns 404 for an unknown schedule', async () => {
     await admin.get('/schedules/none/runs').expect(404);
   });
 });
 
 describe('POST /schedules/:code/disable and enable', () => {
-  it('switch new slots off and on; the first slot is the next after now, missed ones are dropped', async () => {
+  it('stop and restart a schedule without running the missed slots', async () => {
     const off = await disable('hourly').expect(200);
     expect(off.body).toMatchObject({ code: 'hourly', enabled: false });
     admin.clock.advance(5 * HOUR);
@@ -188,7 +188,7 @@ describe('POST /schedules/:code/disable and enable', () => {
     ]);
   });
 
-  it('change nothing and audit nothing when it is so already; enabling an enabled one keeps what is due', async () => {
+  it('change and audit nothing if the schedule is already in that state', async () => {
     await disable('daily');
     await disable('daily').expect(200);
     const due = new Date(admin.clock.now().getTime() - 1000);
@@ -198,7 +198,7 @@ describe('POST /schedules/:code/disable and enable', () => {
     expect(await changes()).toEqual([['ada', 'schedule.disable', 'daily', 1]]);
   });
 
-  it('of a schedule whose expression cannot be read answer invalid_cron and leave it off', async () => {
+  it('return invalid_cron and leave the schedule disabled if its expression is invalid', async () => {
     await collections.schedules.updateOne({ code: 'hourly' }, { $set: { enabled: false, cron_override: 'whenever' } });
     const { body } = await enable('hourly').expect(400);
     expect(body).toMatchObject({ statusCode: 400, code: 'invalid_cron' });
@@ -206,18 +206,18 @@ describe('POST /schedules/:code/disable and enable', () => {
     expect(await changes()).toEqual([]);
   });
 
-  it('twenty at once: one change, one row in the audit, every answer says disabled', async () => {
-    const answers = await Promise.all(Array.from({ length: 20 }, () => disable('hourly')));
-    const won = answers.filter(({ status }) => status === 200);
-    expect(won.length).toBeGreaterThan(0);
-    expect(won.every(({ body }) => (body as { enabled: boolean }).enabled === false)).toBe(true);
-    expect(answers.filter(({ status }) => ![200, 409].includes(status))).toEqual([]);
+  it('make one change and one audit entry for 20 concurrent requests', async () => {
+    const responses = await Promise.all(Array.from({ length: 20 }, () => disable('hourly')));
+    const succeeded = responses.filter(({ status }) => status === 200);
+    expect(succeeded.length).toBeGreaterThan(0);
+    expect(succeeded.every(({ body }) => (body as { enabled: boolean }).enabled === false)).toBe(true);
+    expect(responses.filter(({ status }) => ![200, 409].includes(status))).toEqual([]);
     expect(await changes()).toHaveLength(1);
   });
 });
 
 describe('PUT and DELETE /schedules/:code/cron_override', () => {
-  it('the next slot follows the override, and goes back with it', async () => {
+  it('update the next slot when the override is set and cleared', async () => {
     const set = await override('hourly', { cron_override: '30 */6 * * *' }).expect(200);
     const next = new Date(set.body.next_run_at as string);
     expect([next.getUTCHours() % 6, next.getUTCMinutes()]).toEqual([0, 30]);
@@ -231,19 +231,19 @@ describe('PUT and DELETE /schedules/:code/cron_override', () => {
     ]);
   });
 
-  it('taking away what is not there changes nothing', async () => {
+  it('change nothing if there is no override to clear', async () => {
     await clearOverride('hourly').expect(200);
     expect(await changes()).toEqual([]);
   });
 
-  it('are read in the zone of the schedule', async () => {
+  it('evaluate the override in the time zone of the schedule', async () => {
     await collections.schedules.updateOne({ code: 'hourly' }, { $set: { timezone: '+07:00' } });
     const { body } = await override('hourly', { cron_override: '0 12 * * *' }).expect(200);
     expect(new Date(body.next_run_at as string).getUTCHours()).toBe(5);
   });
 
   it.each(['', '   ', '* * * *', '61 * * * *', '@daily', '0 0 30 2 *', 'a\0b * * * *', 'x'.repeat(10_000)])(
-    'of the expression %j answers 400 invalid_cron and writes nothing',
+    'return 400 invalid_cron for the expression %j and write nothing',
     async (cron_override) => {
       const { body } = await override('hourly', { cron_override }).expect(400);
       expect(body).toMatchObject({ statusCode: 400, code: 'invalid_cron', message: [expect.any(String)] });
@@ -259,17 +259,17 @@ describe('PUT and DELETE /schedules/:code/cron_override', () => {
     [{ cron_override: { $ne: '' } }],
     [{ cron_override: ['* * * * *'] }],
     [{ cron_override: '0 * * * *', enabled: false }],
-  ])('with the body %j answers 400, and no command reaches the database', async (body) => {
+  ])('return 400 for the body %j without querying the database', async (body) => {
     const commands = await admin.pod.commandsOf(async () => {
-      const answer = await override('hourly', body).expect(400);
-      expect(answer.body).toMatchObject({ statusCode: 400, code: 'invalid_input' });
+      const response = await override('hourly', body).expect(400);
+      expect(response.body).toMatchObject({ statusCode: 400, code: 'invalid_input' });
     });
     expect(commands).toEqual([]);
   });
 });
 
 describe('POST /schedules/:code/run_now', () => {
-  it('enqueues one extra row beside the slots, also while disabled, and audits it', async () => {
+  it('enqueues and audits one extra job, even if the schedule is disabled', async () => {
     await disable('hourly');
     const { body } = await admin.post('/schedules/hourly/run_now').expect(200);
     expect(body).toEqual({
@@ -287,29 +287,29 @@ describe('POST /schedules/:code/run_now', () => {
     expect(slots.runs.length - before).toBe(1);
   });
 
-  it('settles a slot that failed once it went well, and raises no alarm of its own', async () => {
-    const needs = async (): Promise<string[]> => {
+  it('clears a schedule_failed issue if it succeeds, and raises none if it fails', async () => {
+    const readIssueKinds = async (): Promise<string[]> => {
       admin.clock.advance(15_000);
       const { body } = await admin.get('/overview').expect(200);
-      const known = (body.needs as { kind: string; code?: string }[]).filter(({ code }) => code === 'hourly');
-      return known.map(({ kind }) => kind);
+      const issues = (body.needs as { kind: string; code?: string }[]).filter(({ code }) => code === 'hourly');
+      return issues.map(({ kind }) => kind);
     };
-    const ended = (hour: number, result: 'success' | 'failure', run_now?: true): Promise<void> => {
+    const recordResult = (hour: number, result: 'success' | 'failure', run_now?: true): Promise<void> => {
       const slot = new Date(hoursLater(hour));
       return recordRun(collections, 'hourly', { slot, started_at: slot, ms: 5, attempts: 9, result, run_now });
     };
-    await ended(-5, 'failure', true);
-    expect(await needs()).toEqual([]);
-    await ended(-4, 'failure');
-    await ended(-3, 'failure', true);
-    expect(await needs()).toEqual(['schedule_failed']);
-    await ended(-2, 'success', true);
-    expect(await needs()).toEqual([]);
-    await ended(-1, 'failure');
-    expect(await needs()).toEqual(['schedule_failed']);
+    await recordResult(-5, 'failure', true);
+    expect(await readIssueKinds()).toEqual([]);
+    await recordResult(-4, 'failure');
+    await recordResult(-3, 'failure', true);
+    expect(await readIssueKinds()).toEqual(['schedule_failed']);
+    await recordResult(-2, 'success', true);
+    expect(await readIssueKinds()).toEqual([]);
+    await recordResult(-1, 'failure');
+    expect(await readIssueKinds()).toEqual(['schedule_failed']);
   });
 
-  it('is not asked for by a slot that was only postponed', async () => {
+  it('is not suggested by the overview for a postponed slot', async () => {
     slots.work = () => {
       throw new JobPostponed({ delay_ms: HOUR });
     };
@@ -323,11 +323,11 @@ describe('POST /schedules/:code/run_now', () => {
     await other.pod.drain();
     slots.work = () => undefined;
     const { body } = await admin.get('/overview').expect(200);
-    expect((body.needs as object[]).filter((need) => 'code' in need && need.code === 'patient')).toEqual([]);
+    expect((body.needs as object[]).filter((issue) => 'code' in issue && issue.code === 'patient')).toEqual([]);
     await other.pod.close();
   });
 
-  it('is taken by every pod, as a pause is, if a live one declares the schedule', async () => {
+  it('works on any pod if some live pod declares the schedule', async () => {
     const other = await schedulePod(database, {
       clock: admin.clock,
       declare: [slots.declaration('monthly', '0 0 1 * *')],
@@ -339,14 +339,15 @@ describe('POST /schedules/:code/run_now', () => {
     await admin.post('/targets/schedule:monthly/resume', { reason: 'r' }).expect(200);
     await admin.post('/schedules/monthly/run_now').expect(200);
     await admin.pod.drain();
-    expect(await admin.pod.jobs.countDocuments({ status: 'PENDING' })).toBe(1); // not here
+    // This pod does not declare the schedule, so the job is still waiting.
+    expect(await admin.pod.jobs.countDocuments({ status: 'PENDING' })).toBe(1);
     const before = slots.runs.length;
     await other.pod.drain();
     expect(slots.runs.length - before).toBe(1);
     await other.pod.close();
   });
 
-  it('of a schedule from data is refused by a pod that does not know its target, which names those that do', async () => {
+  it('returns 409 for a dynamic schedule whose target is on another pod, and names that pod', async () => {
     const ran: unknown[] = [];
     const schema = z.object({ customer: z.string(), tone: z.string().default('kind') });
     const handler = async ({ payload }: Job): Promise<void> => void ran.push(payload);
@@ -368,32 +369,32 @@ describe('POST /schedules/:code/run_now', () => {
     await other.pod.close();
   });
 
-  it('of a schedule that no live pod declares answers 404', async () => {
-    const row = await collections.schedules.findOne({ code: 'hourly' }, { projection: { _id: 0 } });
-    await collections.schedules.insertOne({ ...row!, code: 'elsewhere', target: 'schedule:elsewhere' } as never);
+  it('returns 404 if no live pod declares the schedule', async () => {
+    const doc = await collections.schedules.findOne({ code: 'hourly' }, { projection: { _id: 0 } });
+    await collections.schedules.insertOne({ ...doc!, code: 'elsewhere', target: 'schedule:elsewhere' } as never);
     await admin.post('/schedules/elsewhere/run_now').expect(404);
     expect(await admin.pod.jobs.countDocuments()).toBe(0);
     expect(await changes()).toEqual([]);
   });
 });
 
-describe('a reason', () => {
+describe('the request body', () => {
   it.each([
     ['post', 'disable', {}, 'schedule.disable', {}],
     ['put', 'cron_override', { cron_override: '5 * * * *' }, 'schedule.override', { detail: '5 * * * *' }],
     ['delete', 'cron_override', {}, 'schedule.clear_override', {}],
     ['post', 'run_now', {}, 'schedule.run_now', {}],
     ['post', 'enable', {}, 'schedule.enable', {}],
-  ] as const)('of %s %s is kept in the audit, with what was set', async (method, path, more, action, kept) => {
+  ] as const)('of %s %s is audited with its reason and new value', async (method, path, more, action, kept) => {
     const before = {
       ...(action === 'schedule.enable' && { enabled: false }),
       ...(action === 'schedule.clear_override' && { cron_override: '1 * * * *' }),
     };
     await collections.schedules.updateOne({ code: 'hourly' }, { $set: { timezone: 'UTC', ...before } });
-    const answer = await admin.call(method, `/schedules/hourly/${path}`, { ...more, reason: 'stock-taking' });
-    expect(answer.status).toBe(200);
-    const row = { actor: expect.any(String), action, subject: 'hourly', count: 1, reason: 'stock-taking', ...kept };
-    expect(await admin.audit()).toEqual([row]);
+    const response = await admin.call(method, `/schedules/hourly/${path}`, { ...more, reason: 'stock-taking' });
+    expect(response.status).toBe(200);
+    const doc = { actor: expect.any(String), action, subject: 'hourly', count: 1, reason: 'stock-taking', ...kept };
+    expect(await admin.audit()).toEqual([doc]);
   });
 
   it.each([
@@ -401,7 +402,7 @@ describe('a reason', () => {
     ['post', 'disable', { reason: 5 }],
     ['delete', 'cron_override', { reason: '' }],
     ['post', 'run_now', { reason: 'x', slot: '2030-01-01T00:00:00Z' }],
-  ] as const)('of %s %s that is none (%j) answers 400 and changes nothing', async (method, path, body) => {
+  ] as const)('of %s %s is rejected with 400 if it is invalid (%j)', async (method, path, body) => {
     const { code } = (await admin.call(method, `/schedules/hourly/${path}`, body).expect(400)).body as {
       code: string;
     };
@@ -411,7 +412,7 @@ describe('a reason', () => {
 });
 
 describe('GET /schedules/:code/preview', () => {
-  it('answers the next slots; ten unless asked otherwise', async () => {
+  it('returns the next slots, ten by default', async () => {
     const { body } = await admin.get('/schedules/hourly/preview?count=3').expect(200);
     expect(body).toEqual({
       code: 'hourly',
@@ -422,20 +423,20 @@ describe('GET /schedules/:code/preview', () => {
     expect((await admin.get('/schedules/hourly/preview')).body.slots).toHaveLength(10);
   });
 
-  it('says where date and weekday do not both have to fit, and in which zone an override is read', async () => {
+  it('notes that either the day of month or the weekday may match, and returns the time zone of the override', async () => {
     await override('daily', { cron_override: '0 0 13 * 5' }).expect(200);
     await collections.schedules.updateOne({ code: 'daily' }, { $set: { timezone: '+07:00' } });
     const { body } = await admin.get('/schedules/daily/preview?count=1').expect(200);
-    const note = expect.stringMatching(/a day counts if either fits/);
-    expect(body).toMatchObject({ cron: '0 0 13 * 5', timezone: 'UTC', note });
+    const expectedNote = expect.stringMatching(/a day counts if either fits/);
+    expect(body).toMatchObject({ cron: '0 0 13 * 5', timezone: 'UTC', note: expectedNote });
   });
 
-  it.each(['0', '-1', '101', '1e9', '', 'x', '1.5'])('with count=%s answers 400', async (count) => {
+  it.each(['0', '-1', '101', '1e9', '', 'x', '1.5'])('returns 400 for count=%s', async (count) => {
     const { body } = await admin.get(`/schedules/hourly/preview?count=${count}`).expect(400);
     expect(body).toMatchObject({ statusCode: 400, code: 'invalid_input' });
   });
 
-  it.each(['count[$gt]=1', 'count=1&count=2', 'limit=5'])('with ?%s answers 400', async (query) => {
+  it.each(['count[$gt]=1', 'count=1&count=2', 'limit=5'])('returns 400 for ?%s', async (query) => {
     await admin.get(`/schedules/hourly/preview?${query}`).expect(400);
   });
 });
@@ -448,15 +449,15 @@ describe('every route', () => {
     ['delete', 'cron_override', undefined],
     ['post', 'run_now', undefined],
     ['get', 'preview', undefined],
-  ] as const)('%s %s answers 404 for a code nobody has', async (method, action, body) => {
+  ] as const)('%s %s returns 404 for an unknown code', async (method, action, body) => {
     for (const code of ['unknown', '%24ne', 'x%00y', 'a'.repeat(600)]) {
-      const answer = await admin.call(method, `/schedules/${code}/${action}`, body).expect(404);
-      expect(answer.body).toMatchObject({ statusCode: 404, code: 'not_found', message: [expect.any(String)] });
+      const response = await admin.call(method, `/schedules/${code}/${action}`, body).expect(404);
+      expect(response.body).toMatchObject({ statusCode: 404, code: 'not_found', message: [expect.any(String)] });
     }
     expect(await changes()).toEqual([]);
   });
 
-  it('a failed audit undoes the change', async () => {
+  it('rolls back the change if the audit write fails', async () => {
     const { audit } = admin.pod.host;
     const insertOne = audit.insertOne.bind(audit);
     audit.insertOne = (() => Promise.reject(new Error('full'))) as typeof audit.insertOne;

@@ -1,6 +1,6 @@
 /**
- * Who may use the admin API, and what its input can do to the database: nothing. Every refusal is asserted over HTTP,
- * together with the commands that reached the database meanwhile: none.
+ * Authorization and input validation of the admin API. The tests send HTTP requests and check that rejected ones cause
+ * no database commands.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { ValidationPipe, type CanActivate, type ExecutionContext } from '@nestjs/common';
@@ -22,7 +22,7 @@ async function start(options: AdminAppOptions = {}): Promise<AdminApp> {
   return app;
 }
 
-/** Every route that the application really serves. */
+/** Returns all routes that are registered with Express. */
 function routesOf({ app }: AdminApp): { method: Method; path: string }[] {
   const { router } = app.getHttpAdapter().getInstance() as {
     router: { stack: { route?: { path: string; methods: Record<string, boolean> } }[] };
@@ -51,7 +51,7 @@ afterAll(async () => {
 });
 
 describe('the routes', () => {
-  it('are these, so a new one is met by the tests below', async () => {
+  it('match this list, so that new routes are added to the security tests', async () => {
     const routes = routesOf(await start()).map(({ method, path }) => `${method} ${path.replace(ADMIN_PATH, '')}`);
     expect(routes.sort()).toEqual([
       'delete /schedules/:code/cron_override',
@@ -95,15 +95,15 @@ describe('the routes', () => {
   });
 });
 
-const refuses: CanActivate = { canActivate: () => Promise.resolve(false) };
-const admits: CanActivate = { canActivate: () => of(true) };
+const denyAll: CanActivate = { canActivate: () => Promise.resolve(false) };
+const allowAll: CanActivate = { canActivate: () => of(true) };
 
 describe.each<{ name: string; options: AdminAppOptions; role: string }>([
-  { name: 'somebody who is not an administrator', options: {}, role: 'system_admin' },
-  { name: 'an administrator, where no guard is configured', options: { guards: [] }, role: 'admin' },
-  { name: 'an administrator whom the second guard refuses', options: { guards: [admits, refuses] }, role: 'admin' },
-])('to $name', ({ options, role }) => {
-  it('every route answers 403, and asks the database nothing', async () => {
+  { name: 'a user who is not an administrator', options: {}, role: 'system_admin' },
+  { name: 'an administrator when no guard is configured', options: { guards: [] }, role: 'admin' },
+  { name: 'an administrator whom the second guard rejects', options: { guards: [allowAll, denyAll] }, role: 'admin' },
+])('for $name', ({ options, role }) => {
+  it('every route returns 403 without querying the database', async () => {
     const admin = await start(options);
     const routes = routesOf(admin);
     expect(routes.length).toBeGreaterThan(0);
@@ -124,7 +124,7 @@ describe.each<{ name: string; options: AdminAppOptions; role: string }>([
 describe('roles', () => {
   const roleOf = (request: object) =>
     (request as { user: { id?: string } }).user.id as ReturnType<NonNullable<AdminAppOptions['role']>>;
-  const NEEDED: Readonly<Record<string, string>> = {
+  const REQUIRED_ROLES: Readonly<Record<string, string>> = {
     'delete /schedules/:code/cron_override': 'admin',
     'post /jobs/:id/cancel': 'admin',
     'post /jobs/:id/retry': 'operate',
@@ -142,22 +142,25 @@ describe('roles', () => {
     'put /schedules/:code/cron_override': 'admin',
   };
 
-  it.each(['view', 'operate', 'admin'])('%s may do what needs this role or less', async (role) => {
-    const admin = await start({ role: roleOf });
-    const order = ['view', 'operate', 'admin'];
-    for (const { method, path } of routesOf(admin)) {
-      if (path.endsWith('/events')) continue;
-      const needed = NEEDED[`${method} ${path.replace(ADMIN_PATH, '')}`] ?? 'view';
-      if (method !== 'get') expect({ path, needed }).not.toEqual({ path, needed: 'view' });
-      const { status } = await call(admin, method, path, 'admin').set('x-user', role);
-      const may = order.indexOf(role) >= order.indexOf(needed);
-      expect({ path, role, refused: status === 403 }).toEqual({ path, role, refused: !may });
-    }
-    const { body } = await admin.get('/me').set('x-user', role).expect(200);
-    expect(body).toEqual({ actor: role, role, at: admin.clock.now().toISOString() });
-  });
+  it.each(['view', 'operate', 'admin'])(
+    '%s can use only the routes that require this role or a lower one',
+    async (role) => {
+      const admin = await start({ role: roleOf });
+      const order = ['view', 'operate', 'admin'];
+      for (const { method, path } of routesOf(admin)) {
+        if (path.endsWith('/events')) continue;
+        const needed = REQUIRED_ROLES[`${method} ${path.replace(ADMIN_PATH, '')}`] ?? 'view';
+        if (method !== 'get') expect({ path, needed }).not.toEqual({ path, needed: 'view' });
+        const { status } = await call(admin, method, path, 'admin').set('x-user', role);
+        const isAllowed = order.indexOf(role) >= order.indexOf(needed);
+        expect({ path, role, refused: status === 403 }).toEqual({ path, role, refused: !isAllowed });
+      }
+      const { body } = await admin.get('/me').set('x-user', role).expect(200);
+      expect(body).toEqual({ actor: role, role, at: admin.clock.now().toISOString() });
+    },
+  );
 
-  it('that are none open nothing', async () => {
+  it('an unknown role gets 403', async () => {
     const admin = await start({ role: roleOf });
     await admin.get('/jobs').set('x-user', 'owner').expect(403);
   });
@@ -165,38 +168,41 @@ describe('roles', () => {
 
 describe('guards', () => {
   it('let an administrator pass on every route', async () => {
-    const admin = await start({ guards: [admits] });
+    const admin = await start({ guards: [allowAll] });
     for (const { method, path } of routesOf(admin)) {
-      if (path.endsWith('/events')) continue; // its answer does not end
+      if (path.endsWith('/events')) continue; // The event stream never ends.
       const { status } = await call(admin, method, path, 'admin');
       expect({ path, passed: [200, 404].includes(status) }).toEqual({ path, passed: true });
     }
   });
 
-  it('missing: the boot warns once, and says how to configure one', async () => {
+  it('log one startup warning with instructions if none is configured', async () => {
     const warnings: string[] = [];
     const logger = { log: () => undefined, error: () => undefined, warn: (text: string) => void warnings.push(text) };
     await start({ guards: [], logger });
-    const about = warnings.filter((text) => text.includes('admin'));
-    expect(about).toHaveLength(1);
-    expect(about[0]).toContain('JobsAdminModule.forRoot({ guards: [YourAdminGuard] })');
+    const adminWarnings = warnings.filter((text) => text.includes('admin'));
+    expect(adminWarnings).toHaveLength(1);
+    expect(adminWarnings[0]).toContain('JobsAdminModule.forRoot({ guards: [YourAdminGuard] })');
   });
 
-  it('that cannot be built end the boot, not the protection', async () => {
-    class Needy implements CanActivate {
+  it('fail the startup if they cannot be instantiated', async () => {
+    class GuardWithMissingDependency implements CanActivate {
       constructor(readonly missing: Map<string, string>) {}
       canActivate = (): boolean => true;
     }
-    Reflect.defineMetadata('design:paramtypes', [Map], Needy);
-    await expect(start({ guards: [Needy] })).rejects.toMatchObject({ code: 'admin_guard', field: 'admin.guards' });
+    Reflect.defineMetadata('design:paramtypes', [Map], GuardWithMissingDependency);
+    await expect(start({ guards: [GuardWithMissingDependency] })).rejects.toMatchObject({
+      code: 'admin_guard',
+      field: 'admin.guards',
+    });
   });
 
-  it('of the sample: 401 without a token, 403 with another role, 200 with the role admin', async () => {
+  it('the example guard returns 401 without a valid token, 403 for an unknown role and 200 for admin', async () => {
     process.env['ADMIN_TOKENS'] =
       'ada:admin:token-of-ada-0001, bob:operator:token-of-bob-0001,eve:admin:with:two:colons-0001';
     const admin = await start({ guards: [AdminTokensGuard], role: roleOfToken as AdminAppOptions['role'] });
     delete process.env['ADMIN_TOKENS'];
-    const ask = (token?: string) => {
+    const send = (token?: string) => {
       const get = admin.get('/jobs');
       return token === undefined ? get : get.set('authorization', token);
     };
@@ -207,22 +213,22 @@ describe('guards', () => {
       'Basic token-of-ada-0001',
       'Bearer '.repeat(9),
     ]) {
-      const { body } = await ask(wrong).expect(401);
+      const { body } = await send(wrong).expect(401);
       expect(body).toEqual({ statusCode: 401, code: 'unauthorized', message: ['a bearer token is needed'] });
     }
-    await ask('Bearer token-of-bob-0001').expect(403);
-    await ask('Bearer token-of-ada-0001').expect(200);
-    await ask('Bearer with:two:colons-0001').expect(200);
-    await ask('Bearer with').expect(401);
-    const row = await admin.insert({ status: 'DEAD' });
+    await send('Bearer token-of-bob-0001').expect(403);
+    await send('Bearer token-of-ada-0001').expect(200);
+    await send('Bearer with:two:colons-0001').expect(200);
+    await send('Bearer with').expect(401);
+    const job = await admin.insert({ status: 'DEAD' });
     await admin
-      .post(`/jobs/${row._id.toHexString()}/skip`)
+      .post(`/jobs/${job._id.toHexString()}/skip`)
       .set('authorization', 'Bearer token-of-ada-0001')
       .expect(200);
     expect((await admin.audit()).at(-1)).toMatchObject({ actor: 'ada', action: 'job.skip' });
   });
 
-  it('of the sample refuse to start with a token that can be guessed', async () => {
+  it('the example guard fails the startup if a token is too short', async () => {
     process.env['ADMIN_TOKENS'] = 'ada:admin:short';
     await expect(Test.createTestingModule({ providers: [AdminTokensGuard] }).compile()).rejects.toThrow('ADMIN_TOKENS');
     delete process.env['ADMIN_TOKENS'];
@@ -384,10 +390,10 @@ describe.each<{ host: string; setUp: NonNullable<AdminAppOptions['setUp']> }>([
     await admin.insertMany([{ status: 'DEAD', code: 'c' }, { code: 'c' }]);
   });
 
-  const expect400 = async (ask: () => ReturnType<AdminApp['get']>): Promise<void> => {
+  const expect400 = async (send: () => ReturnType<AdminApp['get']>): Promise<void> => {
     const before = await admin.pod.jobs.find().toArray();
     const commands = await admin.pod.commandsOf(async () => {
-      const { status, body } = await ask();
+      const { status, body } = await send();
       expect({ status, body }).toEqual({
         status: 400,
         body: { statusCode: 400, code: expect.stringMatching(/^invalid_(input|cursor)$/), message: expect.any(Array) },
@@ -401,21 +407,21 @@ describe.each<{ host: string; setUp: NonNullable<AdminAppOptions['setUp']> }>([
   };
 
   it.each(QUERIES.map(([path, query]) => ({ path, query, shown: query.slice(0, 60) })))(
-    'GET $path?$shown: 400, and no command',
+    'GET $path?$shown returns 400 without querying the database',
     async ({ path, query }) => expect400(() => admin.get(`${path}?${query}`)),
   );
 
   it.each(BODIES.map(([path, body]) => ({ path, body, shown: JSON.stringify(body)?.slice(0, 60) })))(
-    'POST $path $shown: 400, and no command',
+    'POST $path $shown returns 400 without querying the database',
     async ({ path, body }) => expect400(() => admin.post(path, body as object)),
   );
 
   it.each(['a%00b', 'nonsense', '%7B%22$ne%22:1%7D', ID.slice(1), `${ID}0`, LONG])(
-    'an id that cannot be one is 404, and no command: %s',
+    'returns 404 for a malformed id without querying the database: %s',
     async (id) => {
       const commands = await admin.pod.commandsOf(async () => {
-        for (const ask of [() => admin.get(`/jobs/${id}`), () => admin.post(`/jobs/${id}/retry`)]) {
-          const { body } = await ask().expect(404);
+        for (const send of [() => admin.get(`/jobs/${id}`), () => admin.post(`/jobs/${id}/retry`)]) {
+          const { body } = await send().expect(404);
           expect(body).toMatchObject({ statusCode: 404, code: 'not_found' });
         }
       });
@@ -423,7 +429,7 @@ describe.each<{ host: string; setUp: NonNullable<AdminAppOptions['setUp']> }>([
     },
   );
 
-  it('takes operator texts for what they are: texts', async () => {
+  it('treats strings that look like MongoDB operators as literals', async () => {
     for (const text of ['{"$ne":null}', '$ne', '.*', '$code']) {
       const { body } = await admin.get(`/jobs?code=${encodeURIComponent(text)}`).expect(200);
       expect(body).toMatchObject({ total: 0, data: [] });
@@ -431,16 +437,19 @@ describe.each<{ host: string; setUp: NonNullable<AdminAppOptions['setUp']> }>([
   });
 });
 
-describe('a page of somebody else, with the admin cookie that the browser adds,', () => {
-  const refused = async (ask: (admin: AdminApp) => ReturnType<AdminApp['get']>, status: number): Promise<void> => {
+describe('a cross-site request with admin credentials (CSRF)', () => {
+  const expectRejected = async (
+    send: (admin: AdminApp) => ReturnType<AdminApp['get']>,
+    status: number,
+  ): Promise<void> => {
     const admin = await start();
-    const row = await admin.insert({ status: 'DEAD', code: 'c' });
+    const job = await admin.insert({ status: 'DEAD', code: 'c' });
     const commands = await admin.pod.commandsOf(async () => {
-      const { body } = await ask(admin).expect(status);
+      const { body } = await send(admin).expect(status);
       expect(body).toEqual({ statusCode: status, code: expect.any(String), message: [expect.any(String)] });
     });
     expect(commands).toEqual([]);
-    expect(await admin.find(row)).toEqual(row);
+    expect(await admin.find(job)).toEqual(job);
   };
 
   it.each([
@@ -448,23 +457,23 @@ describe('a page of somebody else, with the admin cookie that the browser adds,'
     ['text/plain', '{"filter":{"code":"c"}}'],
     ['multipart/form-data; boundary=x', '--x--'],
     ['application/jsonp', '{"filter":{"code":"c"}}'],
-  ])('sends no %s', (type, body) =>
-    refused((admin) => admin.post('/jobs/bulk/skip').set('content-type', type).send(body), 415),
+  ])('is rejected with 415 for the content type %s', (type, body) =>
+    expectRejected((admin) => admin.post('/jobs/bulk/skip').set('content-type', type).send(body), 415),
   );
 
-  it.each(['/jobs/bulk/skip', `/jobs/${ID}/skip`])('changes nothing: %s', (path) =>
-    refused((admin) => admin.post(path, { filter: { code: 'c' } }).set('origin', 'https://evil.example'), 403),
+  it.each(['/jobs/bulk/skip', `/jobs/${ID}/skip`])('is rejected with 403: %s', (path) =>
+    expectRejected((admin) => admin.post(path, { filter: { code: 'c' } }).set('origin', 'https://evil.example'), 403),
   );
 
-  it('may be a console of the host, where the options name its origin', async () => {
+  it('is accepted if its origin is in the origins option', async () => {
     const origin = 'https://ops.example.com';
     const admin = await start({ origins: [origin] });
-    const row = await admin.insert({ status: 'DEAD' });
-    await admin.post(`/jobs/${row._id.toHexString()}/skip`, {}).set('origin', origin).expect(200);
+    const job = await admin.insert({ status: 'DEAD' });
+    await admin.post(`/jobs/${job._id.toHexString()}/skip`, {}).set('origin', origin).expect(200);
   });
 });
 
-it('no answer is kept by a cache or taken for a page, a refusal neither', async () => {
+it('sets no-store and nosniff on success and error responses', async () => {
   const admin = await start();
   for (const [role, status] of [
     ['admin', 200],
@@ -475,7 +484,7 @@ it('no answer is kept by a cache or taken for a page, a refusal neither', async 
   }
 });
 
-it('a failure inside is answered 500 without a word of it', async () => {
+it('returns 500 for an internal error without revealing its message', async () => {
   const broken: CanActivate = {
     canActivate: (_: ExecutionContext) => {
       throw new Error('mongodb://admin:secret@db failed');

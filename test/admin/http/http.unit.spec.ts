@@ -1,4 +1,4 @@
-/** The pure parts of the admin HTTP layer: who acts, what an error looks like, places in lists. */
+/** Unit tests for the admin HTTP layer: actor names, error bodies and pagination cursors. */
 import { describe, expect, it } from '@jest/globals';
 import { BadRequestException, ForbiddenException, HttpException, NotFoundException } from '@nestjs/common';
 import fc from 'fast-check';
@@ -18,7 +18,7 @@ import * as cursors from '../../../src/admin/services/cursor.js';
 
 const { keyCursor, placeCursor, readKeyCursor, readPlaceCursor, readRowCursor, rowCursor } = cursors;
 
-describe('who acts', () => {
+describe('the actor name', () => {
   const id = new mongoose.Types.ObjectId();
   it.each<[user: unknown, actor: Record<string, unknown> | undefined, name: string]>([
     [{ id: 'u1', sub: 's' }, { id: 'c' }, 'u1'],
@@ -35,12 +35,12 @@ describe('who acts', () => {
     ['ada', undefined, 'unknown'],
     [undefined, undefined, 'unknown'],
     [{ id: 'x'.repeat(999) }, undefined, 'x'.repeat(200)],
-  ])('%j in the context %j is %s', (user, actor, name) => {
+  ])('for user %j and context actor %j is %s', (user, actor, name) => {
     expect(actorName(user, actor && { actor })).toBe(name);
   });
 });
 
-describe('an error is answered', () => {
+describe('the error response', () => {
   it.each<[error: unknown, statusCode: number, code: string, message: unknown[]]>([
     [adminError(409, 'in_flight', 'wait'), 409, 'in_flight', ['wait']],
     [
@@ -66,7 +66,7 @@ describe('an error is answered', () => {
     expect(adminErrorBody(error)).toEqual({ statusCode, code, message });
   });
 
-  it('with a bounded number of short texts', () => {
+  it('limits the number and length of messages', () => {
     const { message } = adminErrorBody(
       adminError(
         400,
@@ -79,7 +79,7 @@ describe('an error is answered', () => {
 });
 
 describe('a cursor', () => {
-  it('of a row comes back as it was', () => {
+  it('round-trips a job position', () => {
     const _id = new mongoose.Types.ObjectId();
     const dead = { _id, closed_at: new Date(1_893_456_000_123) };
     const waiting = { target: 'orders:ship', version: 7, _id };
@@ -89,25 +89,25 @@ describe('a cursor', () => {
     expect(readPlaceCursor(undefined)).toBeUndefined();
   });
 
-  it('of a list in another order is refused', () => {
+  it('is rejected by a list with a different sort order', () => {
     const _id = new mongoose.Types.ObjectId();
     expect(() => readPlaceCursor(placeCursor({ _id }), 'closed_at')).toThrow('cursor');
     expect(() => readPlaceCursor(placeCursor({ _id, closed_at: new Date(0) }))).toThrow('cursor');
   });
 
-  it('of a key comes back as it was, whatever the key', () => {
+  it('round-trips any key', () => {
     const text = fc
       .string({ minLength: 1, maxLength: 500, unit: 'grapheme' })
       .filter((s) => s.length <= 500 && !s.includes('\0'));
     fc.assert(
       fc.property(text, fc.nat(4096), text, (target, partition, order_key) => {
-        const place = { target, partition, order_key };
-        expect(readKeyCursor(keyCursor(place))).toEqual(place);
+        const position = { target, partition, order_key };
+        expect(readKeyCursor(keyCursor(position))).toEqual(position);
       }),
     );
   });
 
-  it('of the longest texts is no longer than what a request may carry', () => {
+  it('stays within the length limit for the longest target and key', () => {
     for (const unit of ['\u0001', '\uffff', '"', '\ud83d\ude00']) {
       const text = unit.repeat(500 / unit.length);
       const cursor = keyCursor({ target: text, partition: Number.MAX_SAFE_INTEGER, order_key: text });
@@ -115,7 +115,7 @@ describe('a cursor', () => {
     }
   });
 
-  it('that nobody made is refused', () => {
+  it('is rejected with invalid_cursor if it is malformed', () => {
     fc.assert(
       fc.property(fc.string({ maxLength: 60 }), (text) => {
         for (const read of [readPlaceCursor, readKeyCursor, readRowCursor]) {

@@ -5,21 +5,21 @@ const HOST = { host: 'jobs.example.com' };
 const CONSOLE = 'https://ops.example.com';
 
 it.each<[foreign: boolean, who: string, headers: Record<string, string>]>([
-  [false, 'no browser', {}],
-  [false, 'a page of the same origin', { 'sec-fetch-site': 'same-origin', origin: 'https://jobs.example.com' }],
+  [false, 'a non-browser client', {}],
+  [false, 'a same-origin page', { 'sec-fetch-site': 'same-origin', origin: 'https://jobs.example.com' }],
   [
     false,
-    'the same behind a proxy that has another name',
+    'a same-origin page behind a proxy with another host name',
     { 'sec-fetch-site': 'same-origin', origin: 'https://x.org' },
   ],
   [false, 'the address bar', { 'sec-fetch-site': 'none' }],
-  [false, 'a page of an origin that the options name', { 'sec-fetch-site': 'same-site', origin: CONSOLE }],
+  [false, 'a page from an allowed origin', { 'sec-fetch-site': 'same-site', origin: CONSOLE }],
   [false, 'an old browser, same origin', { origin: 'https://jobs.example.com' }],
-  [true, 'a foreign page', { 'sec-fetch-site': 'cross-site', origin: 'https://evil.org' }],
-  [true, 'a sister domain', { 'sec-fetch-site': 'same-site', origin: 'https://shop.example.com' }],
-  [true, 'an old browser, foreign page', { origin: 'https://evil.org' }],
+  [true, 'a cross-site page', { 'sec-fetch-site': 'cross-site', origin: 'https://evil.org' }],
+  [true, 'another subdomain', { 'sec-fetch-site': 'same-site', origin: 'https://shop.example.com' }],
+  [true, 'an old browser, cross-site page', { origin: 'https://evil.org' }],
   [true, 'a sandboxed page', { origin: 'null' }],
   [true, 'another port', { origin: 'https://jobs.example.com:8443' }],
-])('is %s: %s', (foreign, _, headers) => {
+])('the cross-origin check returns %s for %s', (foreign, _, headers) => {
   expect(isForeign({ ...HOST, ...headers }, [CONSOLE])).toBe(foreign);
 });

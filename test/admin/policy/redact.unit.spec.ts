@@ -8,46 +8,56 @@ const X = '[redacted]';
 it.each<[name: string, payload: JsonValue, paths: string[], shown: JsonValue]>([
   ['nothing without paths', { a: 1 }, [], { a: 1 }],
   ['a property', { a: 1, b: 2 }, ['a'], { a: X, b: 2 }],
-  ['a nested one', { a: { b: 1, c: 2 } }, ['a.b'], { a: { b: X, c: 2 } }],
+  ['a nested property', { a: { b: 1, c: 2 } }, ['a.b'], { a: { b: X, c: 2 } }],
   ['a whole branch', { a: { b: { c: 1 } } }, ['a'], { a: X }],
-  ['a list as a whole', { a: [1, 2] }, ['a'], { a: X }],
-  ['in every item, by star', { a: [{ s: 1 }, { s: 2, t: 3 }] }, ['a.*.s'], { a: [{ s: X }, { s: X, t: 3 }] }],
-  ['in every item, without a star', { a: [{ s: 1 }, { s: 2 }] }, ['a.s'], { a: [{ s: X }, { s: X }] }],
-  ['in lists of lists', { a: [[{ s: 1 }]] }, ['a.s'], { a: [[{ s: X }]] }],
-  ['one item by its number', { a: ['x', 'y'] }, ['a.1'], { a: ['x', X] }],
-  ['every property, by star', { a: { b: 1, c: 2 } }, ['a.*'], { a: { b: X, c: X } }],
-  ['several paths', { a: 1, b: { c: 2 } }, ['a', 'b.c'], { a: X, b: { c: X } }],
-  ['what is there already masked', { a: { b: 1 } }, ['a', 'a.b'], { a: X }],
-  ['null and false too', { a: null, b: false }, ['a', 'b'], { a: X, b: X }],
-  ['nothing where the path leads nowhere', { a: 1, c: 'text' }, ['b', 'a.b', 'c.length'], { a: 1, c: 'text' }],
-  ['nothing of a payload that is no object', 'text', ['a'], 'text'],
-  ['a bare text, by star', 'text', ['*'], X],
-  ['what has no names below it, by star', { a: 'text', b: { c: 1 } }, ['*.*'], { a: X, b: { c: X } }],
+  ['a whole array', { a: [1, 2] }, ['a'], { a: X }],
   [
-    'a property whose name holds a dot',
+    'a property of every item, with a wildcard',
+    { a: [{ s: 1 }, { s: 2, t: 3 }] },
+    ['a.*.s'],
+    { a: [{ s: X }, { s: X, t: 3 }] },
+  ],
+  ['a property of every item, without a wildcard', { a: [{ s: 1 }, { s: 2 }] }, ['a.s'], { a: [{ s: X }, { s: X }] }],
+  ['a property in nested arrays', { a: [[{ s: 1 }]] }, ['a.s'], { a: [[{ s: X }]] }],
+  ['one item by index', { a: ['x', 'y'] }, ['a.1'], { a: ['x', X] }],
+  ['every property, with a wildcard', { a: { b: 1, c: 2 } }, ['a.*'], { a: { b: X, c: X } }],
+  ['several paths', { a: 1, b: { c: 2 } }, ['a', 'b.c'], { a: X, b: { c: X } }],
+  ['overlapping paths', { a: { b: 1 } }, ['a', 'a.b'], { a: X }],
+  ['null and false', { a: null, b: false }, ['a', 'b'], { a: X, b: X }],
+  ['nothing if the path does not exist', { a: 1, c: 'text' }, ['b', 'a.b', 'c.length'], { a: 1, c: 'text' }],
+  ['nothing if the payload is not an object', 'text', ['a'], 'text'],
+  ['a string payload, with a wildcard', 'text', ['*'], X],
+  ['a primitive value above the depth of a wildcard path', { a: 'text', b: { c: 1 } }, ['*.*'], { a: X, b: { c: X } }],
+  [
+    'a property whose name contains a dot',
     { 'card.number': 1, card: { number: 2 } },
     ['card.number'],
     { 'card.number': X, card: { number: X } },
   ],
-  ['below such a property', { 'a.b': { c: 1, d: 2 } }, ['a.b.c'], { 'a.b': { c: X, d: 2 } }],
-  ['such a property by star', { 'a.b': 1, c: [{ 'd.e': 2 }] }, ['*.b', 'c.*.d.e'], { 'a.b': X, c: [{ 'd.e': X }] }],
-  ['a list at the top', [{ s: 1 }], ['s'], [{ s: X }]],
-])('masks %s', (_, payload, paths, shown) => {
+  ['a child of a property with a dot', { 'a.b': { c: 1, d: 2 } }, ['a.b.c'], { 'a.b': { c: X, d: 2 } }],
+  [
+    'a property with a dot, with a wildcard',
+    { 'a.b': 1, c: [{ 'd.e': 2 }] },
+    ['*.b', 'c.*.d.e'],
+    { 'a.b': X, c: [{ 'd.e': X }] },
+  ],
+  ['items of a top-level array', [{ s: 1 }], ['s'], [{ s: X }]],
+])('masks %s', (_, payload, paths, redacted) => {
   const before = JSON.stringify(payload);
-  expect(redact(payload, paths)).toEqual(shown);
+  expect(redact(payload, paths)).toEqual(redacted);
   expect(JSON.stringify(payload)).toBe(before);
 });
 
-it('masks headers by their names, in any case', () => {
+it('masks headers by name, ignoring case', () => {
   const headers = { Authorization: 'Bearer x', event_id: 'e-1' };
   expect(redactHeaders(headers, ['authorization', 'none'])).toEqual({ Authorization: X, event_id: 'e-1' });
   expect(redactHeaders(headers, ['*'])).toEqual({ Authorization: X, event_id: X });
   expect(redactHeaders(headers, [])).toEqual(headers);
 });
 
-it('keeps a property named __proto__ a property', () => {
+it('treats __proto__ as an ordinary property', () => {
   const payload = JSON.parse('{"__proto__":{"s":1},"a":2}') as JsonValue;
-  const shown = redact(payload, ['a']);
-  expect(JSON.stringify(shown)).toBe('{"__proto__":{"s":1},"a":"[redacted]"}');
+  const redacted = redact(payload, ['a']);
+  expect(JSON.stringify(redacted)).toBe('{"__proto__":{"s":1},"a":"[redacted]"}');
   expect(JSON.stringify(redact(payload, ['__proto__.s']))).toBe('{"__proto__":{"s":"[redacted]"},"a":2}');
 });

@@ -1,4 +1,4 @@
-/** A slice of a bulk action is read outside of its transaction: what changed since is left alone. */
+/** A bulk action reads each batch before its transaction starts, so it must ignore jobs that changed in between. */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { readSlice, removeSlice, reviveSlice } from '../../../src/admin/store/bulk.store.js';
@@ -9,26 +9,26 @@ afterAll(() => database.drop());
 
 afterEach(() => database.reset());
 
-it.each(['retry', 'skip'])('%s leaves rows alone that are not DEAD any more, or died again', async (action) => {
+it.each(['retry', 'skip'])('%s ignores jobs that are no longer DEAD or became DEAD again', async (action) => {
   const pod = await database.pod({}, [{ name: 'a:a', lane: 'fast', handler: async () => undefined }]);
-  for (let row = 0; row < 4; row++) await pod.sideEffect.enqueue('a:a', {});
+  for (let job = 0; job < 4; job++) await pod.sideEffect.enqueue('a:a', {});
   await pod.jobs.updateMany({}, { $set: { status: 'DEAD', attempts: 6, closed_at: pod.now() } });
   const to = new Date(pod.now().getTime() + 1);
   const { rows } = await readSlice(pod.collections, { target: 'a:a', to }, { limit: 10, look: 10 });
-  const ids = rows.map((row) => row._id);
+  const ids = rows.map((job) => job._id);
   expect(ids).toHaveLength(4);
 
   await pod.jobs.updateOne({ _id: ids[0]! }, { $set: { status: 'PENDING', attempts: 2 } });
   await pod.jobs.updateOne({ _id: ids[1]! }, { $set: { status: 'RUNNING', attempts: 2 } });
-  // Somebody retried it, and nobody knows whether it arrived.
+  // Simulate a job that was retried and became DEAD again, this time with an unknown outcome.
   const again = { closed_at: new Date(to.getTime() + 1_000), 'death.class': 'unknown' };
   await pod.jobs.updateOne({ _id: ids[2]! }, { $set: { ...again, attempts: 1 } });
   const changed = await inTransaction(pod.connection, ({ session }) =>
     action === 'skip' ? removeSlice(session, pod.host, rows) : reviveSlice(session, pod.host, rows, pod.now()),
   );
-  expect(changed.map((row) => row._id)).toEqual([ids[3]]);
-  const left = await pod.jobs.find({ _id: { $in: ids.slice(0, 3) } }, { sort: { _id: 1 } }).toArray();
-  expect(left).toMatchObject([
+  expect(changed.map((job) => job._id)).toEqual([ids[3]]);
+  const remaining = await pod.jobs.find({ _id: { $in: ids.slice(0, 3) } }, { sort: { _id: 1 } }).toArray();
+  expect(remaining).toMatchObject([
     { status: 'PENDING', attempts: 2 },
     { status: 'RUNNING', attempts: 2 },
     { status: 'DEAD', attempts: 1 },

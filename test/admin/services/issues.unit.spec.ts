@@ -1,4 +1,4 @@
-/** The overview tells of each schedule with a DEAD slot, and of none twice. */
+/** The overview reports exactly one issue for each schedule that has a dead job. */
 import { expect, it } from '@jest/globals';
 import { mattersOf, type Facts, type ScheduleFacts } from '../../../src/admin/services/status/issues.js';
 
@@ -31,9 +31,9 @@ function kindsFor(nightly: Partial<ScheduleFacts>): string[] {
 }
 
 it.each<[string, string, Partial<ScheduleFacts>]>([
-  ['schedule_failed', 'whose runs are used up', { runs: [failure] }],
-  ['dead_jobs', 'that was rejected before', { runs: [{ ...failure, attempts: 1 }] }],
-  ['dead_jobs', 'that killed its pods, and has noted no run', {}],
-  ['dead_jobs', 'that an admin asked for', { runs: [{ ...failure, run_now: true }] }],
-  ['dead_jobs', 'of a schedule that is off', { enabled: false, runs: [failure] }],
-])('%s: a DEAD slot %s', (kind, _, nightly) => expect(kindsFor(nightly)).toEqual([kind]));
+  ['schedule_failed', 'that used all its attempts', { runs: [failure] }],
+  ['dead_jobs', 'that was rejected before its last attempt', { runs: [{ ...failure, attempts: 1 }] }],
+  ['dead_jobs', 'that crashed its pods and recorded no run', {}],
+  ['dead_jobs', 'that an admin started with run now', { runs: [{ ...failure, run_now: true }] }],
+  ['dead_jobs', 'of a disabled schedule', { enabled: false, runs: [failure] }],
+])('reports %s for a dead scheduled job %s', (kind, _, nightly) => expect(kindsFor(nightly)).toEqual([kind]));
