@@ -1,7 +1,3 @@
-/**
- * The admin API over HTTP, of jobs and schedules. Import it where the routes are wanted; it runs without the lanes, so an
- * API-only process works.
- */
 import { Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { RouterModule } from '@nestjs/core';
 import { AdminEdges } from './http/unrouted_errors.js';
@@ -69,8 +65,9 @@ export const ADMIN_SERVICES: Provider[] = [
   },
 ];
 
+/** Serves the admin HTTP API for jobs and schedules. Also works in an API-only process that runs no lanes. */
 @Module({
-  // Fixed paths before `/jobs/:id`: routes are matched in this order.
+  // Routes match in this order, so fixed paths must come before `/jobs/:id`.
   controllers: [
     JobsBulkController,
     JobsOverviewController,
@@ -89,6 +86,7 @@ export const ADMIN_SERVICES: Provider[] = [
   providers: ADMIN_SERVICES,
 })
 export class JobsAdminModule {
+  /** Registers the admin routes. They all return 403 unless you configure `guards`. */
   static forRoot(options: JobsAdminModuleOptions = {}): DynamicModule {
     const admin = resolveAdminOptions(options);
     return {
@@ -98,7 +96,7 @@ export class JobsAdminModule {
         {
           provide: ADMIN_HTTP,
           useFactory: ({ context }: JobsConfig, { databaseTime }: JobsCollections): AdminHttpConfig => {
-            return { ...admin, context, askDatabase: databaseTime };
+            return { ...admin, context, pingDatabase: databaseTime };
           },
           inject: [JOBS_CONFIG, JOBS_COLLECTIONS],
         },

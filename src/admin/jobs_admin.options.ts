@@ -1,21 +1,22 @@
-/** Options of `JobsAdminModule.forRoot()`. */
+/** Defines and validates the options of `JobsAdminModule.forRoot()`. */
 import type { CanActivate, Type } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
 import type { RoleChoice } from './http/config.js';
 import { checkOptions, type Rules } from '../common/setup/options_check.js';
 
-/** A class (resolved through Nest, so it may inject what the host provides) or an instance. */
+/** A Nest guard instance or class. A class is resolved through Nest, so it can inject your providers. */
 export type AdminGuardOption = Type<CanActivate> | CanActivate;
 
 export interface JobsAdminConfig extends RoleChoice {
-  /** What all admin routes begin with, behind the host's global prefix. Empty: nothing more than that. */
+  /** The path prefix of all admin routes, after your global prefix and version. May be empty. Default: `sidelane`. */
   readonly path: string;
-  /** Nest guards in front of every admin route. None: every admin route answers 403. */
+  /** Nest guards that every admin request must pass. Default: none, so every admin route returns 403. */
   readonly guards: readonly AdminGuardOption[];
-  /** Origins of other servers whose pages may use the admin API for changes: `https://ops.example.com`. */
+  /** Origins that may send cross-origin write requests, such as `https://ops.example.com`. Default: none. */
   readonly origins: readonly string[];
 }
 
+/** Options of `JobsAdminModule.forRoot()`. */
 export type JobsAdminModuleOptions = Partial<JobsAdminConfig>;
 
 export const JOBS_ADMIN_DEFAULTS: JobsAdminConfig = { path: 'sidelane', guards: [], origins: [] };
@@ -27,7 +28,7 @@ const RULES: Rules = {
   origins: { texts: [/^https?:\/\/[^/\s]+$/, 'a list of origins such as https://ops.example.com'] },
 };
 
-/** Throws `BootError('invalid_options')` that lists every fault. */
+/** Applies the defaults. Throws a `BootError('invalid_options')` that lists every invalid option. */
 export function resolveAdminOptions(raw: JobsAdminModuleOptions): JobsAdminConfig {
   const { value, errors } = checkOptions<JobsAdminConfig>('admin', raw, JOBS_ADMIN_DEFAULTS, RULES);
   if (errors.length > 0) throw new BootError('invalid_options', errors.join('\n'), errors[0]?.split(':')[0]);

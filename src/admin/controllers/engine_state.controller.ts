@@ -1,4 +1,4 @@
-/** `/partitions`, `/pods`, `/audit`: the engine itself. */
+/** Admin routes for the engine's own state: `/partitions`, `/pods` and `/audit`. */
 import { Get, HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import { AdminActor } from '../http/actor.js';
@@ -16,7 +16,7 @@ export class PartitionsController {
   constructor(@Inject(EngineState) private readonly state: EngineState) {}
 
   @Get()
-  @ApiOperation({ summary: 'Lists the partitions of the fast lane: owner, lease, what is being sent' })
+  @ApiOperation({ summary: 'List the fast-lane partitions with their owner, lease and in-flight jobs' })
   @ApiOkResponse({ type: ListOf(dto.PartitionDto), example: whole([dto.PARTITION_EXAMPLE]) })
   async list(): Promise<AdminList<PartitionState>> {
     return whole(await this.state.partitions());
@@ -28,7 +28,7 @@ export class PodsController {
   constructor(@Inject(EngineState) private readonly state: EngineState) {}
 
   @Get()
-  @ApiOperation({ summary: 'Lists the pods that run lanes, latest heartbeat first' })
+  @ApiOperation({ summary: 'List the worker pods, most recent heartbeat first' })
   @ApiOkResponse({ type: ListOf(dto.PodDto), example: whole([dto.POD_EXAMPLE]) })
   async list(): Promise<AdminList<PodState>> {
     return whole(await this.state.pods());
@@ -37,10 +37,12 @@ export class PodsController {
   @Post(':pod/quiet')
   @HttpCode(200)
   @Needs('operate')
-  @ApiOperation({ summary: 'Lets a pod take no new work, or some again; what runs there, runs on' })
+  @ApiOperation({
+    summary: 'Drain a pod, or stop draining it. A draining pod finishes its running jobs and takes no new ones',
+  })
   @ApiOkResponse({ type: dto.PodDto, example: dto.POD_EXAMPLE })
   @ApiUnknown('No pod has this id')
-  @ApiLost('Somebody else changes it right now')
+  @ApiLost('A concurrent request is changing the pod')
   async quiet(
     @AdminParam('pod', { example: dto.POD_EXAMPLE.pod }) pod: string,
     @AdminBody(dto.QuietBody) { quiet, reason }: dto.QuietBody,
@@ -54,26 +56,26 @@ export class PodsController {
 export class AuditController {
   constructor(
     @Inject(EngineState) private readonly state: EngineState,
-    @Inject(Outcomes) private readonly outcomes: Outcomes,
+    @Inject(Outcomes) private readonly actionResults: Outcomes,
   ) {}
 
   @Get()
-  @ApiOperation({ summary: 'Lists what admins changed, newest first: who, what, how many, why' })
+  @ApiOperation({ summary: 'List the audit log of admin actions, newest first' })
   @ApiOkResponse({ type: ListOf(dto.AuditRowDto), example: whole([dto.AUDIT_EXAMPLE]) })
   async list(@AdminQuery(dto.AuditQueryDto) query: dto.AuditQueryDto): Promise<AdminList<AuditDoc>> {
     return this.state.changes(query);
   }
 
   @Get(':id/outcome')
-  @ApiOperation({ summary: 'What became of the jobs of one change: of a bulk retry, say' })
+  @ApiOperation({ summary: 'Count the jobs of an admin action, such as a bulk retry, by their current state' })
   @ApiOkResponse({
     type: dto.OutcomeDto,
     example: { waiting: 3, running: 0, dead: 1, done: 34, removed: 0, gone: 0, at_least: false },
   })
-  @ApiUnknown('No change has this id')
+  @ApiUnknown('No audit entry has this id')
   async outcome(
     @AdminParam('id', { pattern: /^[0-9a-f]{24}$/i, example: dto.AUDIT_EXAMPLE._id }) id: string,
   ): Promise<ActionOutcome> {
-    return this.outcomes.of(id);
+    return this.actionResults.of(id);
   }
 }

@@ -1,4 +1,7 @@
-/** Looks at many jobs at once. Registered before `/jobs`, whose `:id` would match these paths too. */
+/**
+ * Read-only admin routes that summarize or search jobs. Register them before `JobsController`, whose `/jobs/:id` would
+ * also match their paths.
+ */
 import { Get, Inject } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import { AdminApi } from '../http/admin_api.decorator.js';
@@ -29,7 +32,7 @@ export class JobsOverviewController {
 
   @Get('stats')
   @Shared()
-  @ApiOperation({ summary: 'Counts jobs per status and target; a count that stopped at its limit says so' })
+  @ApiOperation({ summary: 'Count jobs by status and target. `at_least` is set on a count that reached its limit' })
   @ApiOkResponse({ type: StatsDto, example: STATS_EXAMPLE })
   async stats(): Promise<Stats> {
     return this.targets.stats();
@@ -37,7 +40,7 @@ export class JobsOverviewController {
 
   @Get('wait_reasons')
   @Shared()
-  @ApiOperation({ summary: 'Why jobs wait, and how many for each reason' })
+  @ApiOperation({ summary: 'Count waiting jobs by the reason why they wait' })
   @ApiOkResponse({ type: dto.WaitReasonsDto, example: dto.WAIT_REASONS_EXAMPLE })
   async waiting(@AdminQuery(dto.OneTargetDto) { target }: dto.OneTargetDto): Promise<ReasonCounts> {
     return this.reasons.count(target);
@@ -45,7 +48,7 @@ export class JobsOverviewController {
 
   @Get('blocked')
   @Shared()
-  @ApiOperation({ summary: 'Lists keys whose head waits, so that nothing of them runs' })
+  @ApiOperation({ summary: 'List the ordering keys that are blocked because their first job is delayed or dead' })
   @ApiOkResponse({ type: ListOf(dto.BlockedKeyDto), example: whole([dto.BLOCKED_EXAMPLE]) })
   async blocked(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<AdminList<BlockedKey>> {
     return this.keys.list(query);
@@ -53,7 +56,7 @@ export class JobsOverviewController {
 
   @Get('dead/groups')
   @Shared()
-  @ApiOperation({ summary: 'Lists what DEAD jobs died of: those of one target, code, class and error are one line' })
+  @ApiOperation({ summary: 'List dead jobs, grouped by target, code, failure class and error' })
   @ApiOkResponse({ type: ListOf(dto.DeadGroupDto), example: whole([dto.DEAD_GROUP_EXAMPLE]) })
   async dead(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<AdminList<DeadGroup>> {
     return this.groups.list(query);
@@ -61,7 +64,7 @@ export class JobsOverviewController {
 
   @Get('running')
   @Shared()
-  @ApiOperation({ summary: 'Lists what runs at this moment, in both lanes, the longest first' })
+  @ApiOperation({ summary: 'List the running jobs of both lanes, longest-running first' })
   @ApiOkResponse({ type: ListOf(dto.RunningJobDto), example: whole([dto.RUNNING_EXAMPLE]) })
   async runs(@AdminQuery(dto.RunningQueryDto) query: dto.RunningQueryDto): Promise<AdminList<RunningJob>> {
     return this.running.list(query);
@@ -73,7 +76,7 @@ export class SearchController {
   constructor(@Inject(Search) private readonly search: Search) {}
 
   @Get()
-  @ApiOperation({ summary: 'Where is order X? Finds jobs by id, key, dedupe key, trace id or code' })
+  @ApiOperation({ summary: 'Find jobs by id, key, dedupe key, trace id or code' })
   @ApiOkResponse({ type: dto.FoundDto, example: dto.FOUND_EXAMPLE })
   async find(@AdminQuery(dto.SearchDto) { q }: dto.SearchDto): Promise<FoundJobs> {
     return this.search.find(q);
@@ -82,14 +85,14 @@ export class SearchController {
 
 @AdminApi({ path: 'stats', tag: 'jobs' })
 export class HistoryController {
-  constructor(@Inject(Recent) private readonly recent: Recent) {}
+  constructor(@Inject(Recent) private readonly historyReader: Recent) {}
 
   @Get('history')
   @ApiOperation({
-    summary: 'What happened over time: enqueued, succeeded, failed, DEAD, how long runs took and jobs waited',
+    summary: 'Get time series of enqueued, succeeded, failed and dead jobs, with histograms of run and wait times',
   })
   @ApiOkResponse({ type: HistoryDto, example: HISTORY_EXAMPLE })
   async history(@AdminQuery(HistoryQueryDto) query: HistoryQueryDto): Promise<HistoryAnswer> {
-    return this.recent.history(query);
+    return this.historyReader.history(query);
   }
 }

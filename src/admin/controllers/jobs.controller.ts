@@ -1,4 +1,4 @@
-/** `/jobs`: the list, one job, and what an admin may do with one. */
+/** Admin routes under `/jobs`: list jobs, and show, run, retry, skip or cancel a single job. */
 import { Get, HttpCode, Inject, Post, Res } from '@nestjs/common';
 import { ApiAcceptedResponse, ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import { AdminActor } from '../http/actor.js';
@@ -38,18 +38,20 @@ export class JobsController {
   @Shared()
   @ApiOperation({
     summary:
-      'Lists jobs, newest first, DEAD ones by their death; of a `key` first those that wait, as they will run; what waits for a `target` by key or priority',
+      'List jobs, newest first (dead jobs by `closed_at`). With `key`, waiting jobs come first, in run order. The waiting jobs of a `target` are sorted by key or priority',
   })
   @ApiOkResponse({
     type: JobPageDto,
     example: { data: [JOB_EXAMPLE], total: 1, total_at_least: false, page: 1, limit: 100 },
   })
-  async list(@AdminQuery(JobsQueryDto) { page, cursor, limit, class: one, ...filter }: JobsQueryDto): Promise<JobPage> {
-    return this.reader.list({ ...filter, classes: one && [one] }, { page, cursor, limit });
+  async list(
+    @AdminQuery(JobsQueryDto) { page, cursor, limit, class: deathClass, ...filter }: JobsQueryDto,
+  ): Promise<JobPage> {
+    return this.reader.list({ ...filter, classes: deathClass && [deathClass] }, { page, cursor, limit });
   }
 
   @Get(':id')
-  @ApiOperation({ summary: 'Shows one job with its payload (secret parts masked), headers, progress and history' })
+  @ApiOperation({ summary: 'Get a job with its redacted payload, headers, progress and run history' })
   @ApiOkResponse({ type: JobDetailDto, example: { ...JOB_EXAMPLE, payload: { delivery_no: 'DO-0001' }, history: [] } })
   @ApiUnknown(NO_SUCH_JOB)
   async detail(@Id() id: string): Promise<JobDetail> {
@@ -59,10 +61,12 @@ export class JobsController {
   @Post(':id/run_now')
   @HttpCode(200)
   @Needs('operate')
-  @ApiOperation({ summary: 'Makes a waiting job due now; one that is behind another of its key stays there' })
+  @ApiOperation({ summary: 'Run a waiting job now. The job cannot overtake an earlier job with the same key' })
   @ApiOkResponse({ type: JobDto, example: { ...JOB_EXAMPLE, status: 'PENDING', wait_reason: 'due' } })
   @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost('The job does not wait (`invalid_status`), or another of its key comes first (`behind_key`)')
+  @ApiLost(
+    'The job is not waiting (`invalid_status`), or an earlier job with the same key must run first (`behind_key`)',
+  )
   async runNow(
     @Id() id: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
@@ -75,10 +79,10 @@ export class JobsController {
   @Post(':id/retry')
   @HttpCode(200)
   @Needs('operate')
-  @ApiOperation({ summary: 'Brings a DEAD job back with a fresh budget of attempts' })
+  @ApiOperation({ summary: 'Retry a dead job and reset its attempts' })
   @ApiOkResponse({ type: JobDto, example: { ...JOB_EXAMPLE, status: 'PENDING', attempts: 0 } })
   @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost('The job is not DEAD (`invalid_status`), or has died again since `closed_at` (`died_again`)')
+  @ApiLost('The job is not DEAD (`invalid_status`), or became DEAD again after `closed_at` (`died_again`)')
   async retry(
     @Id() id: string,
     @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
@@ -90,10 +94,10 @@ export class JobsController {
   @Post(':id/skip')
   @HttpCode(200)
   @Needs('admin')
-  @ApiOperation({ summary: 'Removes a DEAD job' })
-  @ApiOkResponse({ type: SkippedDto, description: 'It is gone', example: { _id: JOB_ID, skipped: true } })
+  @ApiOperation({ summary: 'Skip a dead job. This deletes the job' })
+  @ApiOkResponse({ type: SkippedDto, description: 'The job was deleted', example: { _id: JOB_ID, skipped: true } })
   @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost('The job is not DEAD (`invalid_status`), or has died again since `closed_at` (`died_again`)')
+  @ApiLost('The job is not DEAD (`invalid_status`), or became DEAD again after `closed_at` (`died_again`)')
   async skip(
     @Id() id: string,
     @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
@@ -105,19 +109,21 @@ export class JobsController {
   @Post(':id/cancel')
   @HttpCode(200)
   @Needs('admin')
-  @ApiOperation({ summary: 'Cancels a job that waits (removed at once) or runs (told to stop, then removed)' })
+  @ApiOperation({
+    summary: 'Cancel a job. A waiting job is deleted immediately; a running job is aborted, then deleted',
+  })
   @ApiOkResponse({
     type: CancelledDto,
-    description: 'It waited and is gone',
+    description: 'The job was waiting and has been deleted',
     example: { _id: JOB_ID, cancelled: true, state: 'deleted' },
   })
   @ApiAcceptedResponse({
     type: CancelledDto,
-    description: 'It runs and was told to stop',
+    description: 'The job is running, and cancellation has been requested',
     example: { _id: JOB_ID, cancelled: true, state: 'cancel_requested' },
   })
   @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost('The job neither waits nor runs (`invalid_status`), or is being sent right now (`in_flight`)')
+  @ApiLost('The job is neither waiting nor running (`invalid_status`), or is being sent right now (`in_flight`)')
   async cancel(
     @Id() id: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,

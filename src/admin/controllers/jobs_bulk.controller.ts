@@ -1,4 +1,7 @@
-/** `/jobs/bulk`: many jobs at once. Registered before `/jobs`, whose `:id/retry` would match these paths too. */
+/**
+ * Admin routes that retry, skip or cancel jobs in bulk. Register them before `JobsController`, whose `/jobs/:id/retry`
+ * would also match their paths.
+ */
 import { HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import { AdminActor } from '../http/actor.js';
@@ -16,13 +19,15 @@ const RETRY_EXAMPLE = { ...EXAMPLE, left_out: { count: 12, at_least: false } };
 export class JobsBulkController {
   constructor(
     @Inject(JobsBulkService) private readonly service: JobsBulkService,
-    @Inject(JobsBulkCancel) private readonly cancels: JobsBulkCancel,
+    @Inject(JobsBulkCancel) private readonly bulkCancel: JobsBulkCancel,
   ) {}
 
   @Post('retry')
   @HttpCode(200)
   @Needs('admin')
-  @ApiOperation({ summary: 'Brings DEAD jobs back, but none that may have arrived; a bounded number per call' })
+  @ApiOperation({
+    summary: 'Retry dead jobs, up to a limit per request. By default, excludes jobs that may have been delivered',
+  })
   @ApiOkResponse({ type: BulkAnswerDto, example: RETRY_EXAMPLE })
   async retry(@AdminBody(BulkRetryDto) body: BulkRetryDto, @AdminActor() actor: string): Promise<BulkAnswer> {
     return this.service.run('retry', body, actor);
@@ -31,7 +36,7 @@ export class JobsBulkController {
   @Post('skip')
   @HttpCode(200)
   @Needs('admin')
-  @ApiOperation({ summary: 'Removes DEAD jobs, a bounded number per call; call again while some remain' })
+  @ApiOperation({ summary: 'Skip (delete) dead jobs, up to a limit per request. Repeat the request while jobs remain' })
   @ApiOkResponse({ type: BulkAnswerDto, example: EXAMPLE })
   async skip(@AdminBody(BulkDto) body: BulkDto, @AdminActor() actor: string): Promise<BulkAnswer> {
     return this.service.run('skip', body, actor);
@@ -40,9 +45,11 @@ export class JobsBulkController {
   @Post('cancel')
   @HttpCode(200)
   @Needs('admin')
-  @ApiOperation({ summary: 'Cancels waiting jobs of a target, a bounded number per call; what runs is left alone' })
+  @ApiOperation({
+    summary: 'Cancel the waiting jobs of a target, up to a limit per request. Running jobs are not affected',
+  })
   @ApiOkResponse({ type: BulkCancelAnswerDto, example: { ...EXAMPLE, in_flight: 1 } })
   async cancel(@AdminBody(BulkCancelDto) body: BulkCancelDto, @AdminActor() actor: string): Promise<BulkCancelAnswer> {
-    return this.cancels.run(body, actor);
+    return this.bulkCancel.run(body, actor);
   }
 }

@@ -1,8 +1,9 @@
 /**
- * One answer for all who look at the same: ten people in an incident cost the database what one of them does.
+ * Caches the responses of expensive GET routes for a few seconds, so that ten admins who watch the same incident cause
+ * the database load of one.
  *
- * Only who says that an older answer will do (`Cache-Control: max-age=15`) is given one. The console does not say so for 15 s
- * after each change: on no pod an admin is shown what was read before it.
+ * A client opts in with `Cache-Control: max-age=15`. The console omits that header for 15 s after each admin action, so
+ * no pod shows the admin a response from before the action.
  */
 import {
   applyDecorators,
@@ -20,31 +21,31 @@ import { from, lastValueFrom, type Observable } from 'rxjs';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { Pulse } from '../services/status/change_feed.service.js';
 
-interface Rule {
+interface CachePolicy {
   readonly fresh_ms: number;
-  /** So old it may be while nothing dies and nobody changes anything. */
-  readonly calm_ms?: number;
+  /** A longer cache lifetime that applies while the change feed reports no new dead job, admin action or pause. */
+  readonly idle_ms?: number;
 }
 
-/** A page asks every three seconds at most: somebody who is alone gets no answer twice. */
+/** Default cache lifetime. Shorter than the console's 3 s polling interval, so a single user always gets fresh data. */
 const FRESH_MS = 2_500;
-/** Nothing older is given to anybody. */
-const KEPT_MS = 15_000;
-/** Most questions whose answers are kept; a page of jobs has some 100 kB. */
-const MOST_KEPT = 50;
+/** Cached responses are never served beyond this age. */
+const MAX_AGE_MS = 15_000;
+/** Limits the cache's memory use: a page of jobs takes about 100 kB. */
+const MAX_ENTRIES = 50;
 
-/** Milliseconds between the reading of an answer and the question that gets it. Missing: it was read for this question. */
+/** Response header with the age of a cached response. Absent on a cache miss. */
 const AGE_HEADER = 'Sidelane-Age-Ms';
-const RULE = 'sidelane:shared';
+const POLICY_METADATA = 'sidelane:shared';
 
-interface Known {
-  readonly answer: Promise<unknown>;
-  /** Of the moment before it was read. */
-  readonly marks: Promise<string> | undefined;
+interface CacheEntry {
+  readonly response: Promise<unknown>;
+  /** The change tokens, read just before the response was computed. */
+  readonly tokens: Promise<string> | undefined;
   readonly at: number;
 }
 
-interface Asking {
+interface HttpRequest {
   readonly url: string;
   readonly originalUrl?: string;
   readonly headers: Readonly<Record<string, string | undefined>>;
@@ -52,69 +53,69 @@ interface Asking {
 
 @Injectable()
 export class SharedAnswers implements NestInterceptor {
-  /** By path and query, the newest last. */
-  private readonly known = new Map<string, Known>();
+  /** Keyed by URL path and query string. The oldest entry comes first. */
+  private readonly entries = new Map<string, CacheEntry>();
 
   constructor(
     @Inject(CLOCK) private readonly clock: Clock,
-    @Inject(Pulse) private readonly pulse: Pulse,
+    @Inject(Pulse) private readonly changeFeed: Pulse,
     @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
   ) {}
 
   async intercept(context: ExecutionContext, next: CallHandler): Promise<Observable<unknown>> {
     const http = context.switchToHttp();
-    const { url, originalUrl: question = url, headers } = http.getRequest<Asking>();
-    const rule = Reflect.getMetadata(RULE, context.getHandler()) as Rule;
-    const asked_at = this.clock.monotonic();
-    const last = this.known.get(question);
-    if (last && asked_at - last.at < maxAgeOf(headers) && (await this.holds(last, rule))) {
-      this.host.httpAdapter.setHeader(http.getResponse(), AGE_HEADER, String(Math.ceil(asked_at - last.at)));
-      return from(last.answer);
+    const { url, originalUrl: cacheKey = url, headers } = http.getRequest<HttpRequest>();
+    const policy = Reflect.getMetadata(POLICY_METADATA, context.getHandler()) as CachePolicy;
+    const requested_at = this.clock.monotonic();
+    const cached = this.entries.get(cacheKey);
+    if (cached && requested_at - cached.at < maxAgeOf(headers) && (await this.isFresh(cached, policy))) {
+      this.host.httpAdapter.setHeader(http.getResponse(), AGE_HEADER, String(Math.ceil(requested_at - cached.at)));
+      return from(cached.response);
     }
-    const newer = this.known.get(question);
-    if (newer && newer !== last) return from(newer.answer); // somebody else has asked meanwhile
-    return from(this.ask(question, rule, next));
+    const newer = this.entries.get(cacheKey);
+    if (newer && newer !== cached) return from(newer.response); // a concurrent request has refreshed the entry
+    return from(this.load(cacheKey, policy, next));
   }
 
-  private async holds({ at, marks }: Known, { fresh_ms, calm_ms = 0 }: Rule): Promise<boolean> {
+  private async isFresh({ at, tokens }: CacheEntry, { fresh_ms, idle_ms = 0 }: CachePolicy): Promise<boolean> {
     const age = this.clock.monotonic() - at;
-    return age < fresh_ms || (age < calm_ms && (await this.marks()) === (await marks));
+    return age < fresh_ms || (age < idle_ms && (await this.readTokens()) === (await tokens));
   }
 
-  private ask(question: string, { calm_ms }: Rule, next: CallHandler): Promise<unknown> {
+  private load(cacheKey: string, { idle_ms }: CachePolicy, next: CallHandler): Promise<unknown> {
     const at = this.clock.monotonic();
-    const marks = calm_ms === undefined ? undefined : this.marks();
+    const tokens = idle_ms === undefined ? undefined : this.readTokens();
     const read = (): Promise<unknown> => lastValueFrom(next.handle());
-    const asked: Known = { at, marks, answer: marks ? marks.then(read) : read() };
-    this.known.delete(question);
-    this.known.set(question, asked);
-    for (const [old, { at: then }] of this.known) {
-      if (at - then >= KEPT_MS || this.known.size > MOST_KEPT) this.known.delete(old);
+    const entry: CacheEntry = { at, tokens, response: tokens ? tokens.then(read) : read() };
+    this.entries.delete(cacheKey);
+    this.entries.set(cacheKey, entry);
+    for (const [key, { at: cached_at }] of this.entries) {
+      if (at - cached_at >= MAX_AGE_MS || this.entries.size > MAX_ENTRIES) this.entries.delete(key);
     }
-    // The next one asks again.
-    asked.answer.catch(() => this.known.get(question) === asked && this.known.delete(question));
-    return asked.answer;
+    // Do not cache errors.
+    entry.response.catch(() => this.entries.get(cacheKey) === entry && this.entries.delete(cacheKey));
+    return entry.response;
   }
 
-  private async marks(): Promise<string> {
-    const { dead, changes } = await this.pulse.marks();
+  private async readTokens(): Promise<string> {
+    const { dead, changes } = await this.changeFeed.currentTokens();
     return `${dead} ${changes}`;
   }
 }
 
-function maxAgeOf({ 'cache-control': said = '' }: Asking['headers']): number {
-  return Number(/(?:^|[\s,])max-age=(\d+)/i.exec(said)?.[1] ?? 0) * 1_000;
+function maxAgeOf({ 'cache-control': cacheControl = '' }: HttpRequest['headers']): number {
+  return Number(/(?:^|[\s,])max-age=(\d+)/i.exec(cacheControl)?.[1] ?? 0) * 1_000;
 }
 
-/** For a GET that costs the database much and whose answer is the same for everybody who may ask. */
-export const Shared = (rule: Rule = { fresh_ms: FRESH_MS }): MethodDecorator =>
+/** Enables the response cache on an expensive GET route. The response must not depend on the caller. */
+export const Shared = (policy: CachePolicy = { fresh_ms: FRESH_MS }): MethodDecorator =>
   applyDecorators(
-    SetMetadata(RULE, rule),
+    SetMetadata(POLICY_METADATA, policy),
     UseInterceptors(SharedAnswers),
     ApiHeader({
       name: 'Cache-Control',
       required: false,
-      description: `\`max-age=15\`: what was read for somebody else some seconds ago will do; \`${AGE_HEADER}\` says how old it is. Missing: it is read now`,
+      description: `Send \`max-age=15\` to accept a response that was cached a few seconds ago; \`${AGE_HEADER}\` gives its age. Without this header the cache is bypassed`,
       schema: { type: 'string', example: 'max-age=15' },
     }),
   );

@@ -1,4 +1,4 @@
-/** Admin routes of schedules: HTTP only, `SchedulesAdmin` does the work. */
+/** Admin routes under `/schedules`. The logic is in `SchedulesAdmin`. */
 import { Delete, Get, HttpCode, Inject, Post, Put } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import { notFound } from '../http/error.js';
@@ -14,8 +14,9 @@ import { RUN_NOW_EXAMPLE, RunNowBody, SCHEDULE_EXAMPLE, ScheduleBody, ScheduleRu
 import { SchedulesAdmin, type ScheduleRuns, type ScheduleView } from '../services/schedules_admin.service.js';
 
 const CODE = { description: 'Code of the schedule', example: 'nightly_report' };
-const UNKNOWN = 'No schedule has this code';
-const Contended = (): MethodDecorator => ApiLost('Others keep changing it: try again', 'conflict');
+const NO_SUCH_SCHEDULE = 'No schedule has this code';
+const ApiScheduleConflict = (): MethodDecorator =>
+  ApiLost('Concurrent changes to the schedule kept conflicting; try again', 'conflict');
 
 @AdminApi({ path: 'schedules', tag: 'schedules' })
 export class SchedulesController {
@@ -27,30 +28,34 @@ export class SchedulesController {
   }
 
   @Get()
-  @ApiOperation({ summary: 'All schedules that code declares; with `target` those from data that have it. By code' })
+  @ApiOperation({
+    summary: 'List the declared schedules or, with `target`, the dynamic schedules of that target. Sorted by code',
+  })
   @ApiOkResponse({ type: ListOf(ScheduleBody), example: whole([SCHEDULE_EXAMPLE]) })
   @ApiUnknown('This application does not import SchedulesModule')
   async list(
     @AdminQuery(TargetPagingDto) { target, cursor, limit }: TargetPagingDto,
   ): Promise<AdminList<ScheduleView>> {
     if (target === undefined) return whole(await this.admin.list());
-    const data = await this.admin.listOf(target, { after: cursor && codeIn(cursor, target), limit });
+    const data = await this.admin.listOf(target, { after: cursor && decodeScheduleCursor(cursor, target), limit });
     const last = data.length === limit ? data.at(-1) : undefined;
     return pageOf(data, last && Buffer.from(last.code).toString('base64url'));
   }
 
   @Get(':code')
-  @ApiOperation({ summary: 'One schedule, also one from data' })
+  @ApiOperation({ summary: 'Get a declared or dynamic schedule' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(UNKNOWN)
+  @ApiUnknown(NO_SUCH_SCHEDULE)
   one(@AdminParam('code', CODE) code: string): Promise<ScheduleView> {
     return this.admin.one(code);
   }
 
   @Get(':code/runs')
-  @ApiOperation({ summary: 'The last slots and how each ended, the last success, and who switched it off' })
+  @ApiOperation({
+    summary: 'Get the results of recent slots, the time of the last success, and who disabled the schedule',
+  })
   @ApiOkResponse({ type: ScheduleRunsBody, example: { code: SCHEDULE_EXAMPLE.code, data: SCHEDULE_EXAMPLE.runs } })
-  @ApiUnknown(UNKNOWN)
+  @ApiUnknown(NO_SUCH_SCHEDULE)
   runs(@AdminParam('code', CODE) code: string): Promise<ScheduleRuns> {
     return this.admin.runs(code);
   }
@@ -58,10 +63,10 @@ export class SchedulesController {
   @Post(':code/enable')
   @Needs('operate')
   @HttpCode(200)
-  @ApiOperation({ summary: 'Enable: the next slot after now comes first, missed ones do not' })
+  @ApiOperation({ summary: 'Enable a schedule. It continues with the next slot; missed slots do not run' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(UNKNOWN)
-  @Contended()
+  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiScheduleConflict()
   enable(
     @AdminParam('code', CODE) code: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
@@ -73,10 +78,10 @@ export class SchedulesController {
   @Post(':code/disable')
   @Needs('operate')
   @HttpCode(200)
-  @ApiOperation({ summary: 'Disable: no new slots; one already enqueued still runs' })
+  @ApiOperation({ summary: 'Disable a schedule. A slot that is already enqueued still runs' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(UNKNOWN)
-  @Contended()
+  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiScheduleConflict()
   disable(
     @AdminParam('code', CODE) code: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
@@ -87,10 +92,10 @@ export class SchedulesController {
 
   @Put(':code/cron_override')
   @Needs('admin')
-  @ApiOperation({ summary: 'Run by another expression than the code says' })
+  @ApiOperation({ summary: 'Override the cron expression of a schedule' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(UNKNOWN)
-  @Contended()
+  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiScheduleConflict()
   override(
     @AdminParam('code', CODE) code: string,
     @AdminBody(CronOverrideBody) { cron_override, reason }: CronOverrideBody,
@@ -101,10 +106,10 @@ export class SchedulesController {
 
   @Delete(':code/cron_override')
   @Needs('admin')
-  @ApiOperation({ summary: "Back to the code's expression" })
+  @ApiOperation({ summary: 'Clear the override and restore the original cron expression' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(UNKNOWN)
-  @Contended()
+  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiScheduleConflict()
   clearOverride(
     @AdminParam('code', CODE) code: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
@@ -116,11 +121,11 @@ export class SchedulesController {
   @Post(':code/run_now')
   @Needs('operate')
   @HttpCode(200)
-  @ApiOperation({ summary: 'One extra run beside the slots' })
+  @ApiOperation({ summary: 'Run a schedule now, in addition to its regular slots' })
   @ApiOkResponse({ type: RunNowBody, example: RUN_NOW_EXAMPLE })
-  @ApiUnknown('No live pod declares a schedule of this code')
+  @ApiUnknown('No live pod declares a schedule with this code')
   @ApiLost(
-    'It is one from data, and this pod does not know its target: ask one of the pods that are named',
+    'This pod has not registered the target of this dynamic schedule. Send the request to a pod that the message lists',
     'other_pod',
   )
   runNow(
@@ -132,9 +137,9 @@ export class SchedulesController {
   }
 
   @Get(':code/preview')
-  @ApiOperation({ summary: 'The next slots' })
+  @ApiOperation({ summary: 'Preview the next slots of a schedule' })
   @ApiOkResponse({ type: PreviewBody, example: PREVIEW_EXAMPLE })
-  @ApiUnknown(UNKNOWN)
+  @ApiUnknown(NO_SUCH_SCHEDULE)
   preview(
     @AdminParam('code', CODE) code: string,
     @AdminQuery(PreviewQuery) { count }: PreviewQuery,
@@ -143,8 +148,8 @@ export class SchedulesController {
   }
 }
 
-/** The code where a page of this target ended. */
-function codeIn(cursor: string, target: string): string {
+/** Returns the code of the last schedule on the previous page. Rejects a cursor from another target's list. */
+function decodeScheduleCursor(cursor: string, target: string): string {
   const code = Buffer.from(cursor, 'base64url').toString();
   if (!code.startsWith(`${target}/`)) throw invalidCursor();
   return code;

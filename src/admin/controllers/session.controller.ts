@@ -1,4 +1,7 @@
-/** `/me`: who asks, and what they may do. `/overview`: does anything need them? `/events`: tells when to look again. */
+/**
+ * Admin routes that every console session uses: `/me` (the caller and their role), `/overview` (current issues) and
+ * `/events` (the change feed).
+ */
 import { Get, Inject, Sse } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation, ApiProduces, ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import type { Observable } from 'rxjs';
@@ -15,13 +18,17 @@ import { Shared } from './response_cache.js';
 const TIME = '2026-01-31T08:00:00.000Z';
 
 class MeDto {
-  @ApiProperty({ type: String, description: 'As the audit names them', example: 'ada' })
+  @ApiProperty({ type: String, description: "The caller's name in the audit log", example: 'ada' })
   actor: string;
 
-  @ApiProperty({ enum: ADMIN_ROLES, description: 'Each includes those before it', example: 'operate' })
+  @ApiProperty({
+    enum: ADMIN_ROLES,
+    description: 'Each role includes the permissions of the previous roles',
+    example: 'operate',
+  })
   role: AdminRole;
 
-  @ApiProperty({ type: Date, description: "The database's time" })
+  @ApiProperty({ type: Date, description: 'Current time of the database' })
   at: Date;
 }
 
@@ -32,10 +39,14 @@ class PulseDto {
   @ApiPropertyOptional({ type: String, description: 'Changes when a job is enqueued', example: JOB_ID })
   jobs?: string;
 
-  @ApiPropertyOptional({ type: String, description: 'Changes when a job goes DEAD', example: TIME })
+  @ApiPropertyOptional({ type: String, description: 'Changes when a job becomes DEAD', example: TIME })
   dead?: string;
 
-  @ApiPropertyOptional({ type: String, description: 'Changes when an admin acts, or a target rests', example: JOB_ID })
+  @ApiPropertyOptional({
+    type: String,
+    description: 'Changes after an admin action, or when a target is paused or resumed',
+    example: JOB_ID,
+  })
   changes?: string;
 }
 
@@ -44,7 +55,7 @@ export class MeController {
   constructor(@Inject(CLOCK) private readonly clock: Clock) {}
 
   @Get()
-  @ApiOperation({ summary: 'Who asks, and what they may do' })
+  @ApiOperation({ summary: "Get the caller's name and role" })
   @ApiOkResponse({ type: MeDto, example: { actor: 'ada', role: 'operate', at: TIME } })
   me(@AdminActor() actor: string, @AdminRoleOf() role: AdminRole): MeDto {
     return { actor, role, at: this.clock.now() };
@@ -56,9 +67,9 @@ export class OverviewController {
   constructor(@Inject(OverviewReader) private readonly overview: OverviewReader) {}
 
   @Get()
-  // A page that is open all day costs about a command a second.
-  @Shared({ fresh_ms: 5_000, calm_ms: 15_000 })
-  @ApiOperation({ summary: 'What needs a person, what the engine deals with, and how targets and pods are' })
+  // With these cache lifetimes, an open console costs about one database command per second.
+  @Shared({ fresh_ms: 5_000, idle_ms: 15_000 })
+  @ApiOperation({ summary: 'Get the current issues and a summary of targets, pods and partitions' })
   @ApiOkResponse({ type: OverviewDto, example: OVERVIEW_EXAMPLE })
   async now(): Promise<Overview> {
     return this.overview.read();
@@ -67,13 +78,13 @@ export class OverviewController {
 
 @AdminApi({ path: 'events', tag: 'session' })
 export class EventsController {
-  constructor(@Inject(Pulse) private readonly pulse: Pulse) {}
+  constructor(@Inject(Pulse) private readonly changeFeed: Pulse) {}
 
   @Sse()
-  @ApiOperation({ summary: 'Server-sent events `pulse`: something has changed. At most one a second' })
+  @ApiOperation({ summary: 'Stream change notifications as server-sent `pulse` events, at most one per second' })
   @ApiProduces('text/event-stream')
   @ApiOkResponse({ type: PulseDto, example: { at: TIME, jobs: JOB_ID, dead: TIME, changes: JOB_ID } })
   events(): Observable<PulseEvent> {
-    return this.pulse.watch();
+    return this.changeFeed.watch();
   }
 }

@@ -1,4 +1,4 @@
-/** `/targets`: lists, pauses and resumes targets. Clients percent-encode names with a colon or a slash. */
+/** Admin routes that list, pause and resume targets. Clients must percent-encode colons and slashes in target names. */
 import { Get, HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import { AdminActor } from '../http/actor.js';
@@ -24,7 +24,7 @@ export class TargetsController {
 
   @Get()
   @Shared()
-  @ApiOperation({ summary: 'Lists targets: state, reason and counts' })
+  @ApiOperation({ summary: 'List targets with their pause state and job counts' })
   @ApiOkResponse({ type: ListOf(TargetDto), example: whole([TARGET_EXAMPLE]) })
   async list(): Promise<AdminList<TargetState>> {
     return whole(await this.targets.list());
@@ -32,7 +32,7 @@ export class TargetsController {
 
   @Get(':name')
   @Shared()
-  @ApiOperation({ summary: 'One target: state, settings, the pods that run it, why its jobs wait, the last hour' })
+  @ApiOperation({ summary: 'Get a target with its state, settings, pods, wait reasons and totals for the last hour' })
   @ApiOkResponse({ type: TargetDetailDto, example: TARGET_DETAIL_EXAMPLE })
   @ApiUnknown(NO_SUCH_TARGET)
   async detail(@Name() target: string): Promise<TargetDetail> {
@@ -42,10 +42,10 @@ export class TargetsController {
   @Post(':name/pause')
   @Needs('operate')
   @HttpCode(200)
-  @ApiOperation({ summary: 'Lets a target rest until it is resumed; its jobs wait and spend no attempts' })
+  @ApiOperation({ summary: 'Pause a target until it is resumed. Its jobs wait without using attempts' })
   @ApiOkResponse({ type: TargetDto, example: TARGET_EXAMPLE })
   @ApiUnknown(NO_SUCH_TARGET)
-  @ApiLost('An admin has paused it already')
+  @ApiLost('An admin has already paused the target')
   async pause(
     @Name() target: string,
     @AdminBody(RequiredReasonDto) { reason }: RequiredReasonDto,
@@ -57,10 +57,10 @@ export class TargetsController {
   @Post(':name/resume')
   @Needs('operate')
   @HttpCode(200)
-  @ApiOperation({ summary: 'Opens a target, whoever paused it' })
+  @ApiOperation({ summary: 'Resume a target after an admin pause or an automatic pause' })
   @ApiOkResponse({ type: TargetDto, example: { ...TARGET_EXAMPLE, state: 'open', reason: 'maintenance is over' } })
   @ApiUnknown(NO_SUCH_TARGET)
-  @ApiLost('It is open already, or has been paused anew since `since`; the message says by whom, and why')
+  @ApiLost('The target is not paused, or was paused again after `since`. The message says by whom and why')
   async resume(
     @Name() target: string,
     @AdminBody(ResumeBody) { reason, since }: ResumeBody,

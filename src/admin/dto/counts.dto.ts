@@ -1,4 +1,4 @@
-/** Counts, as all routes show them. */
+/** OpenAPI schemas of the job counts that several admin routes return. */
 import { ApiProperty } from '@nestjs/swagger';
 import { WAIT_REASONS, type WaitReason } from '../policy/wait_reason.js';
 
@@ -8,7 +8,7 @@ export class CountDto {
 
   @ApiProperty({
     type: Boolean,
-    description: 'There may be more: the count stopped at `admin.count_limit`',
+    description: 'True if `count` is a lower bound, because counting stopped at `admin.count_limit`',
     example: false,
   })
   at_least: boolean;

@@ -1,4 +1,4 @@
-/** What the routes of partitions, pods and the audit take and give. */
+/** Request and response schemas of `/partitions`, `/pods` and `/audit`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsBoolean, IsOptional } from 'class-validator';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
@@ -18,11 +18,11 @@ export class InflightDto {
   @ApiPropertyOptional({
     enum: ['at_most_once', 'at_least_once'],
     example: 'at_most_once',
-    description: 'Missing in a mark of the system before Sidelane: the target says it',
+    description: "Absent if the legacy engine wrote the in-flight marker. The target's delivery mode applies then",
   })
   mode?: string;
 
-  @ApiProperty({ type: 'integer', description: 'Jobs that are being sent', example: 1 })
+  @ApiProperty({ type: 'integer', description: 'Number of jobs in flight', example: 1 })
   jobs: number;
 
   @ApiProperty({ type: Date })
@@ -39,7 +39,7 @@ export class PartitionDto {
   @ApiProperty({ type: Date, nullable: true })
   lease_until: Date | null;
 
-  @ApiProperty({ type: Boolean, description: 'Owned by a pod whose lease runs', example: true })
+  @ApiProperty({ type: Boolean, description: 'True if a pod holds an unexpired lease', example: true })
   owned: boolean;
 
   @ApiProperty({ type: [InflightDto] })
@@ -53,7 +53,7 @@ export class QuietDto {
   @ApiProperty({ type: String, example: 'ada' })
   actor: string;
 
-  @ApiPropertyOptional({ type: String, example: 'its memory grows: I want a heap dump' })
+  @ApiPropertyOptional({ type: String, example: 'taking a heap dump' })
   reason?: string;
 }
 
@@ -64,7 +64,7 @@ export class PodDto {
   @ApiProperty({ type: String, example: 'host-1' })
   host: string;
 
-  @ApiProperty({ type: String, description: 'Its version of Node', example: 'v20.19.0' })
+  @ApiProperty({ type: String, description: 'Node.js version', example: 'v20.19.0' })
   node: string;
 
   @ApiProperty({ type: [String], example: ['fast', 'long'] })
@@ -76,21 +76,30 @@ export class PodDto {
   @ApiProperty({ type: Date })
   heartbeat_at: Date;
 
-  @ApiPropertyOptional({ type: [String], description: 'The targets it knows', example: ['orders:announce'] })
+  @ApiPropertyOptional({ type: [String], description: 'Targets registered on the pod', example: ['orders:announce'] })
   targets?: string[];
 
-  @ApiPropertyOptional({ type: [String], description: 'Those in the long lane', example: ['reports:build'] })
+  @ApiPropertyOptional({
+    type: [String],
+    description: 'Long-lane targets registered on the pod',
+    example: ['reports:build'],
+  })
   long_targets?: string[];
 
-  @ApiProperty({ type: Boolean, description: 'Its heartbeat is new enough', example: true })
+  @ApiProperty({ type: Boolean, description: 'True if the pod sent a heartbeat recently', example: true })
   live: boolean;
 
-  @ApiPropertyOptional({ type: QuietDto, description: 'An admin has asked it to take no new work' })
+  @ApiPropertyOptional({ type: QuietDto, description: 'Set while an admin drains the pod' })
   quiet?: QuietDto;
 }
 
 export class QuietBody extends ReasonDto {
-  @ApiPropertyOptional({ type: Boolean, default: true, description: '`false`: it takes new work again', example: true })
+  @ApiPropertyOptional({
+    type: Boolean,
+    default: true,
+    description: '`true` drains the pod; `false` lets it take new jobs again',
+    example: true,
+  })
   @IsOptional()
   @IsBoolean()
   quiet: boolean = true;
@@ -138,7 +147,11 @@ export class AuditRowDto {
   @ApiProperty({ type: String, example: 'job.retry' })
   action: string;
 
-  @ApiProperty({ type: String, description: 'Id, target, schedule; the filter of a bulk action', example: JOB_ID })
+  @ApiProperty({
+    type: String,
+    description: 'Job id, target, schedule or pod. For a bulk action, its filter as JSON',
+    example: JOB_ID,
+  })
   subject: string;
 
   @ApiProperty({ type: 'integer', example: 1 })
@@ -147,12 +160,16 @@ export class AuditRowDto {
   @ApiPropertyOptional({ type: String, example: 'the customer withdrew the order' })
   reason?: string;
 
-  @ApiPropertyOptional({ type: String, description: 'The expression of an override', example: '0 3 * * MON-FRI' })
+  @ApiPropertyOptional({
+    type: String,
+    description: 'The new cron expression of an override',
+    example: '0 3 * * MON-FRI',
+  })
   detail?: string;
 
   @ApiPropertyOptional({
     type: [AuditedJobDto],
-    description: 'The jobs as they were before; of a bulk action the first 100',
+    description: 'The jobs before the action. For a bulk action, only the first 100',
   })
   jobs?: AuditedJobDto[];
 }
@@ -161,7 +178,7 @@ export class AuditQueryDto extends PagingDto {
   @ApiPropertyOptional({
     type: String,
     maxLength: 500,
-    description: 'Who or what: as `actor` or `subject`, or target, key or id of a job, of the newest 1,000 changes',
+    description: "Searches the newest 1,000 entries by `actor`, by `subject`, or by a job's target, key or id",
     example: 'DO-0001',
   })
   @IsOptional()
@@ -178,7 +195,12 @@ export class AuditQueryDto extends PagingDto {
   @IsPlainText()
   action?: string;
 
-  @ApiPropertyOptional({ type: String, maxLength: 10_000, description: 'Id, target, schedule or pod', example: JOB_ID })
+  @ApiPropertyOptional({
+    type: String,
+    maxLength: 10_000,
+    description: 'Job id, target, schedule or pod',
+    example: JOB_ID,
+  })
   @IsOptional()
   @IsPlainText(10_000)
   subject?: string;
@@ -198,7 +220,7 @@ export class OutcomeDto {
   @ApiProperty({ type: 'integer', example: 3 })
   waiting: number;
 
-  @ApiProperty({ type: 'integer', description: 'Long jobs', example: 0 })
+  @ApiProperty({ type: 'integer', description: 'Counts long-lane jobs only', example: 0 })
   running: number;
 
   @ApiProperty({ type: 'integer', example: 1 })
@@ -207,17 +229,26 @@ export class OutcomeDto {
   @ApiProperty({ type: 'integer', example: 34 })
   done: number;
 
-  @ApiProperty({ type: 'integer', description: 'Cancelled or removed, by people or the application', example: 0 })
+  @ApiProperty({
+    type: 'integer',
+    description: 'Jobs that an admin or the application cancelled or skipped',
+    example: 0,
+  })
   removed: number;
 
   @ApiProperty({
     type: 'integer',
-    description: 'No longer there, and nobody knows why: done, too late (`start_before`), or removed since',
+    description:
+      'Jobs that were deleted for an unknown reason: they succeeded, missed their `start_before`, or were removed',
     example: 0,
   })
   gone: number;
 
-  @ApiProperty({ type: Boolean, description: 'There were more jobs than the 100 that are looked at', example: false })
+  @ApiProperty({
+    type: Boolean,
+    description: 'True if the action affected more than the 100 jobs that are counted',
+    example: false,
+  })
   at_least: boolean;
 }
 

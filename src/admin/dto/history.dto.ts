@@ -1,4 +1,4 @@
-/** What `/stats/history` takes and gives. */
+/** Request and response schemas of `/stats/history`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsIn, IsOptional } from 'class-validator';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
@@ -12,7 +12,7 @@ export class HistoryQueryDto {
   @ApiPropertyOptional({
     type: String,
     maxLength: 500,
-    description: 'Default: all targets together',
+    description: 'Default: the sum of all targets',
     example: 'kafka:delivery-orders-retail',
   })
   @IsOptional()
@@ -23,13 +23,17 @@ export class HistoryQueryDto {
     enum: STEPS,
     enumName: 'HistoryStep',
     default: 'minute',
-    description: 'Minutes of a day, hours of 14 days',
+    description: 'Resolution. Minutes are kept for one day, hours for 14 days',
   })
   @IsOptional()
   @IsIn(STEPS)
   step: HistoryStep = 'minute';
 
-  @ApiPropertyOptional({ type: Date, description: 'Default: 6 hours, or 14 days, before `to`', example: TIME })
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'Default: 6 hours (step `minute`) or 14 days (step `hour`) before `to`',
+    example: TIME,
+  })
   @IsOptional()
   @IsTime()
   from?: Date;
@@ -55,7 +59,7 @@ export class HistoryPointDto {
   @ApiProperty({
     type: 'object',
     additionalProperties: { type: 'integer' },
-    description: 'Runs by how they ended',
+    description: 'Number of failed runs by failure class',
     example: { answered: 1 },
   })
   failed: Record<string, number>;
@@ -65,12 +69,12 @@ export class HistoryPointDto {
 
   @ApiProperty({
     ...BUCKETS,
-    description: 'How long runs took: how many up to each of `bounds_ms`, and beyond',
+    description: 'Histogram of run durations: one bucket per entry of `bounds_ms`, plus an overflow bucket',
     example: [47, 1],
   })
   run_ms: number[];
 
-  @ApiProperty({ ...BUCKETS, description: 'How long jobs had been due when they ran', example: [47, 1] })
+  @ApiProperty({ ...BUCKETS, description: 'Histogram of the delay between due time and start', example: [47, 1] })
   wait_ms: number[];
 }
 
@@ -84,10 +88,14 @@ export class HistoryDto {
   @ApiProperty({ type: Date })
   to: Date;
 
-  @ApiProperty({ ...BUCKETS, description: 'Of the histograms, which add up', example: HISTORY_BOUNDS_MS })
+  @ApiProperty({
+    ...BUCKETS,
+    description: 'Upper bucket bounds. All histograms share them, so histograms can be summed',
+    example: HISTORY_BOUNDS_MS,
+  })
   bounds_ms: readonly number[];
 
-  @ApiProperty({ type: [HistoryPointDto], description: 'Steps in which nothing happened are missing' })
+  @ApiProperty({ type: [HistoryPointDto], description: 'Intervals without activity are omitted' })
   data: HistoryPointDto[];
 }
 

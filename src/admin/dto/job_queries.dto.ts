@@ -1,4 +1,7 @@
-/** What `/jobs/wait_reasons`, `/jobs/blocked`, `/jobs/dead/groups`, `/jobs/running` and `/search` take and give. */
+/**
+ * Request and response schemas of `/jobs/wait_reasons`, `/jobs/blocked`, `/jobs/dead/groups`, `/jobs/running` and
+ * `/search`.
+ */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
 import { IsPlainText, IsWholeNumber } from '../http/field_validators.js';
@@ -59,19 +62,21 @@ export class BlockedKeyDto {
   @ApiProperty({ type: 'integer', example: 17 })
   partition: number;
 
-  @ApiProperty({ type: BlockedHeadDto, description: 'The job that all others of the key wait for' })
+  @ApiProperty({ type: BlockedHeadDto, description: 'The first job of the key, which blocks the later ones' })
   head: BlockedHeadDto;
 
   @ApiPropertyOptional({
     type: Date,
-    description: 'Nothing of the key starts before. Missing: before somebody decides about its DEAD head',
+    description:
+      'No job of the key starts before this time. Absent if the first job is DEAD: retry or skip it to unblock the key',
   })
   until?: Date;
 
   @ApiProperty({
     enum: WAIT_REASONS,
     enumName: 'WaitReason',
-    description: 'The head failed, its caller asked for a later start, its rate limit is used up, or it is DEAD',
+    description:
+      'Why the first job is not running: it awaits a retry, is scheduled for later, is rate limited, or is DEAD',
     example: 'retry',
   })
   reason: WaitReason;
@@ -93,19 +98,27 @@ export class DeadGroupDto {
   @ApiProperty({ enum: DEATH_CLASSES, enumName: 'DeathClass', example: 'answered' })
   class: DeathClass;
 
-  @ApiProperty({ type: String, description: 'The error without its numbers and ids', example: '#: unknown recipient' })
+  @ApiProperty({
+    type: String,
+    description: 'The error message with numbers and ids replaced by `#`',
+    example: '#: unknown recipient',
+  })
   error: string;
 
-  @ApiPropertyOptional({ type: String, description: 'What the last of them met', example: '422: unknown recipient' })
+  @ApiPropertyOptional({
+    type: String,
+    description: 'The error message of the most recent dead job',
+    example: '422: unknown recipient',
+  })
   last_error?: string;
 
   @ApiProperty({ type: CountDto })
   count: CountDto;
 
-  @ApiProperty({ type: Date, description: 'When the first of them went DEAD' })
+  @ApiProperty({ type: Date, description: 'When the earliest job in the group became DEAD' })
   first: Date;
 
-  @ApiProperty({ type: Date, description: 'When the last of them went DEAD' })
+  @ApiProperty({ type: Date, description: 'When the latest job in the group became DEAD' })
   last: Date;
 }
 
@@ -128,7 +141,12 @@ export class RunningJobDto {
   @ApiProperty({ enum: ['fast', 'long'], enumName: 'JobLane', example: 'long' })
   lane: 'fast' | 'long';
 
-  @ApiProperty({ type: String, nullable: true, description: 'Null: its pod has gone', example: 'host-1:4242:1b9d6bcd' })
+  @ApiProperty({
+    type: String,
+    nullable: true,
+    description: 'Null if the pod is gone and no other pod has taken over yet',
+    example: 'host-1:4242:1b9d6bcd',
+  })
   pod: string | null;
 
   @ApiProperty({ type: Date })
@@ -137,7 +155,11 @@ export class RunningJobDto {
   @ApiProperty({ type: 'integer', description: 'Failed runs before this one', example: 0 })
   attempts: number;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'Where the answering pod knows the target', example: 3_600_000 })
+  @ApiPropertyOptional({
+    type: 'integer',
+    description: 'Absent if the target is not registered on the responding pod',
+    example: 3_600_000,
+  })
   timeout_ms?: number;
 
   @ApiPropertyOptional({ type: ProgressDto })
@@ -166,16 +188,16 @@ export class FoundJobDto extends JobDto {
 }
 
 export class FoundDto {
-  @ApiProperty({ type: [FoundJobDto], description: 'The newest first' })
+  @ApiProperty({ type: [FoundJobDto], description: 'Newest first' })
   data: FoundJobDto[];
 
-  @ApiProperty({ type: Boolean, description: 'There are more of them', example: false })
+  @ApiProperty({ type: Boolean, description: 'True if more jobs may match than were returned', example: false })
   more: boolean;
 
   @ApiPropertyOptional({
     type: 'integer',
     description:
-      'Where more jobs wait than are looked at: so many were, the newest. An older one may be missing if it is of the long lane, or asked for by its trace id',
+      'Set if only this many of the newest waiting jobs were scanned. An older job may be missed if it is in the long lane, or if you search by trace id',
     example: 10_000,
   })
   only_newest?: number;

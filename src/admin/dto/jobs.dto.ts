@@ -1,4 +1,4 @@
-/** What the routes of one job and of the list take and give. */
+/** Request and response schemas of `/jobs` and `/jobs/:id`. */
 import { ApiProperty, ApiPropertyOptional, OmitType } from '@nestjs/swagger';
 import { IsIn, IsOptional } from 'class-validator';
 import { IsPlainText, IsTime, IsWholeNumber } from '../http/field_validators.js';
@@ -42,7 +42,7 @@ export class JobsQueryDto extends PagingDto {
   @ApiPropertyOptional({
     enum: DEATH_CLASSES,
     enumName: 'DeathClass',
-    description: 'Of DEAD jobs: how the last run ended',
+    description: 'Filters dead jobs by the failure class of their last run',
     example: 'answered',
   })
   @IsOptional()
@@ -52,7 +52,7 @@ export class JobsQueryDto extends PagingDto {
   @ApiPropertyOptional({
     type: String,
     maxLength: LAST_ERROR_CHARS,
-    description: 'Of DEAD jobs: a `last_error`; its numbers and ids may differ',
+    description: 'Filters dead jobs by `last_error`, ignoring numbers and ids',
     example: '422: unknown recipient',
   })
   @IsOptional()
@@ -61,22 +61,26 @@ export class JobsQueryDto extends PagingDto {
 
   @ApiPropertyOptional({
     type: Date,
-    description: 'Of the time that the list is sorted by',
+    description: 'Inclusive lower bound on the `sort` field',
     example: '2026-01-31T08:00:00Z',
   })
   @IsOptional()
   @IsTime()
   from?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'Before this time', example: '2026-01-31T09:00:00Z' })
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'Exclusive upper bound on the `sort` field',
+    example: '2026-01-31T09:00:00Z',
+  })
   @IsOptional()
   @IsTime()
   to?: Date;
 
   @ApiPropertyOptional({
     enum: ['created_at', 'closed_at'],
-    enumName: 'JobSort', // without a name the document leaves out the values of a parameter
-    description: 'Newest first. `closed_at`, the default of DEAD jobs, is for these alone',
+    enumName: 'JobSort', // without a name, the OpenAPI document omits the allowed values
+    description: 'Sort field, newest first. `closed_at` requires `status=DEAD` and is the default for that status',
     example: 'created_at',
   })
   @IsOptional()
@@ -88,7 +92,7 @@ export class JobsQueryDto extends PagingDto {
     minimum: 1,
     maximum: 10_000,
     default: 1,
-    description: 'Instead of `cursor`',
+    description: 'Page number. Cannot be combined with `cursor`',
     example: 1,
   })
   @IsOptional()
@@ -106,7 +110,7 @@ export class RunDto {
   @ApiProperty({ type: 'integer', example: 120 })
   ms: number;
 
-  @ApiProperty({ type: String, description: 'How the run ended', example: 'answered' })
+  @ApiProperty({ type: String, description: 'Failure class of the run', example: 'answered' })
   class: string;
 
   @ApiPropertyOptional({ type: String, maxLength: 500, example: '422: unknown recipient' })
@@ -139,7 +143,11 @@ export class DeathDto {
   @ApiProperty({ enum: DEATH_CLASSES, enumName: 'DeathClass', example: 'answered' })
   class: DeathClass;
 
-  @ApiProperty({ type: String, description: 'The error without its numbers and ids', example: '#: unknown recipient' })
+  @ApiProperty({
+    type: String,
+    description: 'The error message with numbers and ids replaced by `#`',
+    example: '#: unknown recipient',
+  })
   error: string;
 }
 
@@ -181,7 +189,7 @@ export class JobDetailDto {
 
   @ApiProperty({
     ...ANY_JSON,
-    description: 'Any JSON value; what the target calls secret is masked',
+    description: "Any JSON value. The target's `redact` paths are masked",
     example: { delivery_no: 'DO-0001' },
   })
   payload: unknown;
@@ -189,19 +197,24 @@ export class JobDetailDto {
   @ApiProperty({ type: String, example: 'delivery_order_changed_retail:DO-0001:3' })
   dedupe_key: string;
 
-  @ApiPropertyOptional({ type: Boolean, description: 'The `dedupe_key` was made up: nobody gave one', example: true })
+  @ApiPropertyOptional({ type: Boolean, description: 'True if the engine generated the `dedupe_key`', example: true })
   generated_key?: boolean;
 
   @ApiProperty({ enum: STATUSES, enumName: 'JobStatus', example: 'DEAD' })
   status: JobStatus;
 
-  @ApiPropertyOptional({ enum: WAIT_REASONS, enumName: 'WaitReason', description: 'While it waits', example: 'retry' })
+  @ApiPropertyOptional({
+    enum: WAIT_REASONS,
+    enumName: 'WaitReason',
+    description: 'Set only on waiting jobs',
+    example: 'retry',
+  })
   wait_reason?: WaitReason;
 
   @ApiProperty({ type: 'integer', example: 6 })
   attempts: number;
 
-  @ApiProperty({ type: 'integer', description: 'Runs that ended with their pod', example: 0 })
+  @ApiProperty({ type: 'integer', description: 'Number of runs during which the pod was lost', example: 0 })
   crashes: number;
 
   @ApiProperty({ enum: [1, 2, 3], example: 2 })
@@ -216,13 +229,17 @@ export class JobDetailDto {
   @ApiPropertyOptional({ type: String, maxLength: 2000, example: '422: unknown recipient' })
   last_error?: string;
 
-  @ApiPropertyOptional({ type: String, description: 'Pod that runs it (long lane)', example: 'host-1:4242:1b9d6bcd' })
+  @ApiPropertyOptional({
+    type: String,
+    description: 'The pod that runs the job (long lane)',
+    example: 'host-1:4242:1b9d6bcd',
+  })
   claimed_by?: string;
 
   @ApiPropertyOptional({ type: Date })
   lease_until?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'When its run began (long lane)' })
+  @ApiPropertyOptional({ type: Date, description: 'When the run started (long lane)' })
   started_at?: Date;
 
   @ApiPropertyOptional({ type: ProgressDto })
@@ -231,19 +248,26 @@ export class JobDetailDto {
   @ApiPropertyOptional({ type: CancelRequestDto })
   cancel_requested?: CancelRequestDto;
 
-  @ApiPropertyOptional({ type: Date, description: 'When an admin last brought it back from DEAD' })
+  @ApiPropertyOptional({ type: Date, description: 'When an admin last retried the dead job' })
   retried_at?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'When a run last broke off at no charge (long lane)' })
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'When a run was last interrupted without using an attempt (long lane)',
+  })
   interrupted_at?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'When it went DEAD or DONE' })
+  @ApiPropertyOptional({ type: Date, description: 'When the job became DEAD or DONE' })
   closed_at?: Date;
 
-  @ApiPropertyOptional({ type: DeathDto, description: 'How it went DEAD' })
+  @ApiPropertyOptional({ type: DeathDto, description: 'Why the job became DEAD' })
   death?: DeathDto;
 
-  @ApiPropertyOptional({ type: Boolean, description: 'While it is DEAD, later jobs of its key wait', example: true })
+  @ApiPropertyOptional({
+    type: Boolean,
+    description: 'True if this dead job blocks later jobs with the same key',
+    example: true,
+  })
   holds_key?: boolean;
 
   @ApiPropertyOptional({ type: Date })
@@ -261,26 +285,34 @@ export class JobDetailDto {
   @ApiPropertyOptional({ type: 'object', additionalProperties: { type: 'string' }, example: { event_id: 'e-1' } })
   headers?: Record<string, string>;
 
-  @ApiPropertyOptional({ type: [RunDto], description: 'The last runs that did not succeed' })
+  @ApiPropertyOptional({ type: [RunDto], description: 'The most recent failed runs' })
   history?: RunDto[];
 
-  @ApiPropertyOptional({ type: RunDto, description: 'The first run of all that did not succeed' })
+  @ApiPropertyOptional({ type: RunDto, description: 'The first failed run' })
   first_failure?: RunDto;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'Where the answering pod knows the target', example: 6 })
+  @ApiPropertyOptional({
+    type: 'integer',
+    description: 'Absent if the target is not registered on the responding pod',
+    example: 6,
+  })
   max_attempts?: number;
 
   @ApiPropertyOptional({
     enum: ['at_most_once', 'at_least_once'],
-    description: 'Where the answering pod knows the target',
+    description: 'Absent if the target is not registered on the responding pod',
     example: 'at_most_once',
   })
   delivery_mode?: string;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'Where the answering pod knows the target', example: 15_000 })
+  @ApiPropertyOptional({
+    type: 'integer',
+    description: 'Absent if the target is not registered on the responding pod',
+    example: 15_000,
+  })
   timeout_ms?: number;
 
-  @ApiProperty({ type: 'integer', description: 'Its size in the database', example: 640 })
+  @ApiProperty({ type: 'integer', description: 'Size of the stored job in bytes', example: 640 })
   bytes: number;
 
   @ApiProperty({ type: Date })
@@ -290,7 +322,7 @@ export class JobDetailDto {
   updated_at: Date;
 }
 
-const OF_ONE = [
+const DETAIL_ONLY_FIELDS = [
   'payload',
   'headers',
   'history',
@@ -300,12 +332,13 @@ const OF_ONE = [
   'timeout_ms',
 ] as const;
 
-export class JobDto extends OmitType(JobDetailDto, OF_ONE) {}
+export class JobDto extends OmitType(JobDetailDto, DETAIL_ONLY_FIELDS) {}
 
 export class DeadJobBody extends ReasonDto {
   @ApiPropertyOptional({
     type: Date,
-    description: 'The `closed_at` that was read with the job: if it has died again since, nothing is changed',
+    description:
+      "The job's `closed_at` as you last read it. The request is rejected if the job has become DEAD again since then",
   })
   @IsOptional()
   @IsTime()

@@ -1,4 +1,4 @@
-/** What the bulk routes take and give. */
+/** Request and response schemas of `/jobs/bulk`. */
 import { ApiProperty, ApiPropertyOptional, OmitType, PickType } from '@nestjs/swagger';
 import { Type } from 'class-transformer';
 import { ArrayMaxSize, ArrayNotEmpty, IsArray, IsBoolean, IsIn, IsInt, IsObject } from 'class-validator';
@@ -11,11 +11,15 @@ import { LAST_ERROR_CHARS } from '../../jobs/policy/failure_text.js';
 import { JOB_ID } from './jobs.dto.js';
 import { CountDto } from './counts.dto.js';
 
-/** Ids of one call. */
+/** Maximum number of job ids in one request. */
 const MAX_IDS = 1_000;
 
 export class BulkFilterDto {
-  @ApiPropertyOptional({ enum: ['DEAD'], description: 'Bulk actions touch DEAD jobs only', example: 'DEAD' })
+  @ApiPropertyOptional({
+    enum: ['DEAD'],
+    description: 'Bulk retry and bulk skip apply only to dead jobs',
+    example: 'DEAD',
+  })
   @IsOptional()
   @IsIn(['DEAD'])
   status?: 'DEAD';
@@ -39,7 +43,7 @@ export class BulkFilterDto {
     enum: DEATH_CLASSES,
     enumName: 'DeathClass',
     description:
-      'How the last run ended. A retry takes only `answered` and `rejected` where neither this nor `ids` is given',
+      'Failure class of the last run. Without `class` or `ids`, a retry includes only `answered` and `rejected`',
     example: 'answered',
   })
   @IsOptional()
@@ -49,7 +53,7 @@ export class BulkFilterDto {
   @ApiPropertyOptional({
     type: String,
     maxLength: LAST_ERROR_CHARS,
-    description: 'A `last_error`; its numbers and ids may differ',
+    description: 'Matches `last_error`, ignoring numbers and ids',
     example: '422: unknown recipient',
   })
   @IsOptional()
@@ -64,19 +68,27 @@ export class BulkFilterDto {
   @Matches(/^[0-9a-f]{24}$/i, { each: true })
   ids?: string[];
 
-  @ApiPropertyOptional({ type: Date, description: 'Went DEAD at or after', example: '2026-01-31T08:00:00Z' })
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'Only jobs that became DEAD at or after this time',
+    example: '2026-01-31T08:00:00Z',
+  })
   @IsOptional()
   @IsTime()
   from?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'Went DEAD before', example: '2026-01-31T09:00:00Z' })
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'Only jobs that became DEAD before this time',
+    example: '2026-01-31T09:00:00Z',
+  })
   @IsOptional()
   @IsTime()
   to?: Date;
 }
 
 export class BulkDto extends ReasonDto {
-  @ApiProperty({ type: BulkFilterDto, description: 'Names at least one of target, code, key and ids' })
+  @ApiProperty({ type: BulkFilterDto, description: 'Must contain at least one of `target`, `code`, `key` and `ids`' })
   @IsObject()
   @ValidateNested()
   @Type(() => BulkFilterDto)
@@ -85,7 +97,7 @@ export class BulkDto extends ReasonDto {
   @ApiPropertyOptional({
     type: 'integer',
     minimum: 1,
-    description: 'Most jobs to change; default: `admin.bulk_limit`',
+    description: 'Maximum number of jobs to change. Default: `admin.bulk_limit`',
     example: 500,
   })
   @IsOptional()
@@ -94,14 +106,14 @@ export class BulkDto extends ReasonDto {
   @Max(1_000_000)
   limit?: number;
 
-  @ApiPropertyOptional({ type: Boolean, description: 'Counts and changes nothing', example: true })
+  @ApiPropertyOptional({ type: Boolean, description: 'Count the matching jobs without changing them', example: true })
   @IsOptional()
   @IsBoolean()
   dry_run?: boolean;
 
   @ApiPropertyOptional({
     type: String,
-    description: 'The `next_cursor` of the call before, with the same filter: this one goes on there',
+    description: 'To continue a previous request, pass its `next_cursor` and the same filter',
     example: 'ZfHA_-5l8cD_7mXxAAABm_ZYSAA',
   })
   @IsOptional()
@@ -110,14 +122,18 @@ export class BulkDto extends ReasonDto {
 }
 
 export class BulkCancelFilterDto extends PickType(BulkFilterDto, ['target', 'code', 'key', 'ids'] as const) {
-  @ApiPropertyOptional({ type: Date, description: 'Waits since before this time', example: '2026-01-31T09:00:00Z' })
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'Only jobs that were enqueued, or last retried by an admin, before this time',
+    example: '2026-01-31T09:00:00Z',
+  })
   @IsOptional()
   @IsTime()
   to?: Date;
 }
 
 export class BulkCancelDto extends OmitType(BulkDto, ['filter'] as const) {
-  @ApiProperty({ type: BulkCancelFilterDto, description: 'Names a target or ids' })
+  @ApiProperty({ type: BulkCancelFilterDto, description: 'Must contain `target` or `ids`' })
   @IsObject()
   @ValidateNested()
   @Type(() => BulkCancelFilterDto)
@@ -129,7 +145,7 @@ export class BulkRetryDto extends BulkDto {
     type: 'integer',
     minimum: 1,
     maximum: 10_000,
-    description: 'So many come due in a second. Default: all at once',
+    description: 'Number of jobs that become due per second. Default: all at once',
     example: 20,
   })
   @IsOptional()
@@ -140,7 +156,8 @@ export class BulkRetryDto extends BulkDto {
 
   @ApiPropertyOptional({
     type: Date,
-    description: 'With `rate_per_s`: not before. The `until` of the call before keeps the pace over several calls',
+    description:
+      'With `rate_per_s`: when the first job becomes due. Pass the previous `until` to keep the rate across requests',
     example: '2026-01-31T08:00:00Z',
   })
   @IsOptional()
@@ -152,45 +169,52 @@ export class BulkAnswerDto {
   @ApiProperty({ type: 'integer', example: 500 })
   changed: number;
 
-  @ApiProperty({ type: 'integer', description: 'Jobs that match now: call again until none are left', example: 1200 })
+  @ApiProperty({
+    type: 'integer',
+    description: 'Number of jobs that still match. Repeat the request until none remain',
+    example: 1200,
+  })
   remaining: number;
 
-  @ApiProperty({ type: Boolean, description: 'There are more than `remaining`', example: false })
+  @ApiProperty({ type: Boolean, description: 'True if `remaining` is a lower bound', example: false })
   remaining_at_least: boolean;
 
   @ApiPropertyOptional({
     type: CountDto,
     description:
-      'Of a retry: jobs that match too, but may have arrived, so that a retry may double them. Name their `class` or `ids`',
+      'Retry only: matching jobs that were excluded because they may have been delivered. To retry them and risk duplicates, filter by `class` or `ids`',
   })
   left_out?: CountDto;
 
   @ApiPropertyOptional({
     type: CountDto,
-    description: 'Of a retry: jobs that match too, but whose `start_before` is over. They can only be removed',
+    description: 'Retry only: matching jobs whose `start_before` has passed. They can only be skipped',
   })
   too_late?: CountDto;
 
   @ApiPropertyOptional({
     type: CountDto,
     description:
-      'Of a paced retry: jobs that match too, but whose `start_before` would be over when their turn comes. A faster one brings them back',
+      'Retry with `rate_per_s` only: matching jobs that would become due after their `start_before`. Use a higher rate to retry them',
   })
   too_slow?: CountDto;
 
-  @ApiPropertyOptional({ type: Date, description: 'Of a paced retry: when the last of them comes due' })
+  @ApiPropertyOptional({
+    type: Date,
+    description: 'Retry with `rate_per_s` only: when the last retried job becomes due',
+  })
   until?: Date;
 
   @ApiPropertyOptional({
     type: String,
-    description: 'For `/audit/:id/outcome`; where something was changed',
+    description: 'The id for `/audit/:id/outcome`. Absent if no job was changed',
     example: JOB_ID,
   })
   action_id?: string;
 
   @ApiPropertyOptional({
     type: String,
-    description: 'Where jobs remain: the `cursor` of the next call, which then does not begin at the front',
+    description: 'If jobs remain, pass this as `cursor` so that the next request does not start from the beginning',
   })
   next_cursor?: string;
 
@@ -204,9 +228,17 @@ export class BulkCancelAnswerDto extends OmitType(BulkAnswerDto, [
   'too_slow',
   'until',
 ] as const) {
-  @ApiProperty({ type: 'integer', description: 'Were being sent at that moment, and left alone', example: 1 })
+  @ApiProperty({
+    type: 'integer',
+    description: 'Number of jobs that were not cancelled because they were in flight or locked',
+    example: 1,
+  })
   in_flight: number;
 
-  @ApiPropertyOptional({ type: [String], description: 'The first 100 of them', example: [JOB_ID] })
+  @ApiPropertyOptional({
+    type: [String],
+    description: 'Ids of the first 100 jobs counted in `in_flight`',
+    example: [JOB_ID],
+  })
   in_flight_ids?: string[];
 }

@@ -1,4 +1,4 @@
-/** What `/overview` gives. */
+/** Response schemas of `/overview`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import type { Matter } from '../../jobs/policy/needs.js';
 import { CountDto } from './counts.dto.js';
@@ -22,7 +22,7 @@ const KINDS: readonly Matter['kind'][] = [
   'rate_limited',
 ];
 
-/** Which fields there are depends on the kind. */
+/** An issue on the overview. `kind` determines which of the optional fields are set. */
 export class MatterDto {
   @ApiProperty({ enum: KINDS, enumName: 'MatterKind', example: 'dead_jobs' })
   kind: Matter['kind'];
@@ -30,31 +30,39 @@ export class MatterDto {
   @ApiPropertyOptional({ type: String, example: TARGET })
   target?: string;
 
-  @ApiPropertyOptional({ type: String, description: 'Of a schedule', example: 'nightly_report' })
+  @ApiPropertyOptional({ type: String, description: 'Code of the schedule', example: 'nightly_report' })
   code?: string;
 
   @ApiPropertyOptional({ type: String, example: POD })
   pod?: string;
 
-  @ApiPropertyOptional({ type: 'integer', isArray: true, description: 'That no pod serves', example: [17] })
+  @ApiPropertyOptional({
+    type: 'integer',
+    isArray: true,
+    description: 'Partitions that have due jobs but no owner',
+    example: [17],
+  })
   partitions?: number[];
 
   @ApiPropertyOptional({ type: Date })
   since?: Date;
 
-  @ApiPropertyOptional({ type: CountDto, description: 'DEAD jobs' })
+  @ApiPropertyOptional({ type: CountDto, description: 'Number of dead jobs' })
   count?: CountDto;
 
-  @ApiPropertyOptional({ type: CountDto, description: 'Of these, a retry of which may double something' })
+  @ApiPropertyOptional({
+    type: CountDto,
+    description: 'Number of dead jobs that may have been delivered, so a retry could duplicate them',
+  })
   may_have_arrived?: CountDto;
 
-  @ApiPropertyOptional({ type: String, description: 'The most frequent one', example: '422: unknown recipient' })
+  @ApiPropertyOptional({ type: String, description: 'The most frequent error', example: '422: unknown recipient' })
   error?: string;
 
-  @ApiPropertyOptional({ type: CountDto, description: 'DEAD jobs that met it' })
+  @ApiPropertyOptional({ type: CountDto, description: 'Number of dead jobs with that error' })
   error_count?: CountDto;
 
-  @ApiPropertyOptional({ type: CountDto, description: 'Jobs that wait' })
+  @ApiPropertyOptional({ type: CountDto, description: 'Number of waiting jobs' })
   waiting?: CountDto;
 
   @ApiPropertyOptional({ type: String, example: 'broker maintenance until 18:00' })
@@ -63,7 +71,7 @@ export class MatterDto {
   @ApiPropertyOptional({ type: String, example: 'ada' })
   actor?: string;
 
-  @ApiPropertyOptional({ type: Date, description: 'When the last pause of an admin ended' })
+  @ApiPropertyOptional({ type: Date, description: 'When the last admin pause ended' })
   resumed_at?: Date;
 
   @ApiPropertyOptional({ type: Date })
@@ -75,7 +83,7 @@ export class MatterDto {
   @ApiPropertyOptional({ type: Date })
   slot?: Date;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'Of the slot', example: 3 })
+  @ApiPropertyOptional({ type: 'integer', description: 'Number of attempts of the failed slot', example: 3 })
   runs?: number;
 
   @ApiPropertyOptional({ type: Date })
@@ -112,13 +120,13 @@ export class PodGlanceDto {
   @ApiProperty({ type: Date })
   heartbeat_at: Date;
 
-  @ApiProperty({ type: 'integer', description: 'That it serves', example: 32 })
+  @ApiProperty({ type: 'integer', description: 'Number of partitions that the pod owns', example: 32 })
   partitions: number;
 
-  @ApiProperty({ type: 'integer', description: 'Long jobs', example: 2 })
+  @ApiProperty({ type: 'integer', description: 'Number of running long-lane jobs', example: 2 })
   running: number;
 
-  @ApiProperty({ type: Boolean, description: 'It takes no new work', example: false })
+  @ApiProperty({ type: Boolean, description: 'True while the pod is draining', example: false })
   quiet: boolean;
 }
 
@@ -126,10 +134,15 @@ export class PartitionGlanceDto {
   @ApiProperty({ type: 'integer', example: 17 })
   partition: number;
 
-  @ApiProperty({ type: String, nullable: true, description: 'Null: nobody serves it', example: POD })
+  @ApiProperty({
+    type: String,
+    nullable: true,
+    description: 'The owner, or null if the partition has none',
+    example: POD,
+  })
   pod: string | null;
 
-  @ApiProperty({ type: 'integer', description: 'Jobs that are being sent', example: 1 })
+  @ApiProperty({ type: 'integer', description: 'Number of jobs in flight', example: 1 })
   sending: number;
 }
 
@@ -137,10 +150,10 @@ export class OverviewDto {
   @ApiProperty({ type: Date })
   at: Date;
 
-  @ApiProperty({ type: [MatterDto], description: 'Needs a person, the most urgent first' })
+  @ApiProperty({ type: [MatterDto], description: 'Issues that need attention, most urgent first' })
   needs: MatterDto[];
 
-  @ApiProperty({ type: [MatterDto], description: 'The engine deals with it' })
+  @ApiProperty({ type: [MatterDto], description: 'Issues that the engine handles automatically' })
   handled: MatterDto[];
 
   @ApiProperty({ type: [TargetGlanceDto] })

@@ -1,4 +1,4 @@
-/** What the schedule routes take and answer. */
+/** Request and response schemas of `/schedules`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional, IsString } from 'class-validator';
 import { IsWholeNumber } from '../http/field_validators.js';
@@ -30,22 +30,22 @@ export class LastRunBody {
 }
 
 export class SlotRunBody {
-  @ApiProperty({ type: Date, description: 'The time that the handler was told' })
+  @ApiProperty({ type: Date, description: 'The scheduled time, as passed to the handler' })
   slot: Date;
 
-  @ApiProperty({ enum: ['success', 'failure', 'skipped'], description: '`skipped`: it got no run' })
+  @ApiProperty({ enum: ['success', 'failure', 'skipped'], description: '`skipped` means that the slot did not run' })
   result: string;
 
-  @ApiPropertyOptional({ enum: [true], description: 'An admin asked for it: it stands for no slot' })
+  @ApiPropertyOptional({ enum: [true], description: 'Set on a manual run, which is not a regular slot' })
   run_now?: true;
 
   @ApiPropertyOptional({ type: Date })
   started_at?: Date;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'Of the last run', example: 1250 })
+  @ApiPropertyOptional({ type: 'integer', description: 'Duration of the last attempt', example: 1250 })
   ms?: number;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'Runs so far', example: 1 })
+  @ApiPropertyOptional({ type: 'integer', description: 'Number of attempts so far', example: 1 })
   attempts?: number;
 
   @ApiPropertyOptional({ type: String, maxLength: 500, example: 'ENOSPC: no space left on device' })
@@ -70,13 +70,13 @@ export class ScheduleRunsBody {
   @ApiProperty({ type: String, example: 'nightly_report' })
   code: string;
 
-  @ApiProperty({ type: [SlotRunBody], description: 'The last slots, the newest first' })
+  @ApiProperty({ type: [SlotRunBody], description: 'Recent slots, newest first' })
   data: SlotRunBody[];
 
-  @ApiPropertyOptional({ type: Date, description: 'When the last run that succeeded began' })
+  @ApiPropertyOptional({ type: Date, description: 'Start of the last successful run' })
   last_success_at?: Date;
 
-  @ApiPropertyOptional({ type: DisabledBody, description: 'Who switched it off, and why' })
+  @ApiPropertyOptional({ type: DisabledBody, description: 'Who disabled the schedule, and why' })
   disabled?: DisabledBody;
 }
 
@@ -87,22 +87,29 @@ export class ScheduleBody {
   @ApiProperty({ type: String, example: 'nightly_report' })
   code: string;
 
-  @ApiProperty({ type: String, description: 'Whose jobs its slots are', example: 'schedule:nightly_report' })
+  @ApiProperty({
+    type: String,
+    description: 'The target that runs the jobs of this schedule',
+    example: 'schedule:nightly_report',
+  })
   target: string;
 
-  @ApiPropertyOptional({ type: String, description: 'Of a schedule from data: its name among those of its target' })
+  @ApiPropertyOptional({ type: String, description: 'Dynamic schedules only: the name, unique within the target' })
   name?: string;
 
-  @ApiProperty({ type: String, description: 'From the code', example: '0 2 * * *' })
+  @ApiProperty({ type: String, description: 'The expression set by the application', example: '0 2 * * *' })
   cron: string;
 
   @ApiProperty({ type: String, example: '+07:00' })
   timezone: string;
 
-  @ApiPropertyOptional({ type: String, description: 'Set by an admin; goes before `cron`' })
+  @ApiPropertyOptional({ type: String, description: 'Set by an admin. Takes precedence over `cron`' })
   cron_override?: string;
 
-  @ApiPropertyOptional({ type: String, description: 'Zone of `cron_override`: that of the schedule when it was set' })
+  @ApiPropertyOptional({
+    type: String,
+    description: "Time zone of `cron_override`: the schedule's time zone when the override was set",
+  })
   override_timezone?: string;
 
   @ApiProperty({ type: Boolean })
@@ -113,7 +120,7 @@ export class ScheduleBody {
 
   @ApiPropertyOptional({
     type: 'integer',
-    description: 'Of a declared one: runs per slot, retries included',
+    description: 'Declared schedules only: attempts per slot, including the first',
     example: 3,
   })
   retry_count?: number;
@@ -121,31 +128,34 @@ export class ScheduleBody {
   @ApiPropertyOptional({ type: Date })
   next_run_at?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'Newest slot that ran' })
+  @ApiPropertyOptional({ type: Date, description: 'The most recent slot that ran' })
   last_run_at?: Date;
 
   @ApiPropertyOptional({ type: LastRunBody })
   last_run?: LastRunBody;
 
-  @ApiPropertyOptional({ type: Date, description: 'Newest slot that got no run' })
+  @ApiPropertyOptional({ type: Date, description: 'The most recent slot that was skipped' })
   last_skipped_at?: Date;
 
   @ApiPropertyOptional({ enum: Object.values(SkipReason) })
   last_skip_reason?: string;
 
-  @ApiPropertyOptional({ type: Date, description: 'When the last run that succeeded began' })
+  @ApiPropertyOptional({ type: Date, description: 'Start of the last successful run' })
   last_success_at?: Date;
 
-  @ApiProperty({ type: [SlotRunBody], description: 'The last slots, the newest last' })
+  @ApiProperty({ type: [SlotRunBody], description: 'Recent slots, oldest first' })
   runs: SlotRunBody[];
 
-  @ApiProperty({ type: [Date], description: 'Of the next 24 hours, at most 24; none while it is off' })
+  @ApiProperty({
+    type: [Date],
+    description: 'Up to 24 slots within the next 24 hours. Empty while the schedule is disabled',
+  })
   next_slots: Date[];
 
-  @ApiPropertyOptional({ type: Date, description: 'A slot runs since then' })
+  @ApiPropertyOptional({ type: Date, description: 'Start of the current run, if there is one' })
   running_since?: Date;
 
-  @ApiPropertyOptional({ type: DisabledBody, description: 'Who switched it off, and why' })
+  @ApiPropertyOptional({ type: DisabledBody, description: 'Who disabled the schedule, and why' })
   disabled?: DisabledBody;
 
   @ApiProperty({ type: Date })
@@ -154,10 +164,10 @@ export class ScheduleBody {
   @ApiProperty({ type: Date })
   updated_at: Date;
 
-  @ApiProperty({ type: Boolean, description: 'No live pod declares it: it never runs' })
+  @ApiProperty({ type: Boolean, description: 'True if no live pod declares the schedule, so it cannot run' })
   orphaned: boolean;
 
-  @ApiPropertyOptional({ type: String, description: 'Why its slots cannot be computed' })
+  @ApiPropertyOptional({ type: String, description: 'Set if the next slots cannot be computed' })
   error?: string;
 }
 
@@ -193,10 +203,10 @@ export class RunNowBody {
   @ApiProperty({ type: String, example: 'nightly_report' })
   code: string;
 
-  @ApiProperty({ type: Date, description: 'Time of asking' })
+  @ApiProperty({ type: Date, description: 'Time of the request' })
   slot: Date;
 
-  @ApiProperty({ type: String, description: 'Of the job that was enqueued' })
+  @ApiProperty({ type: String, description: 'Dedupe key of the enqueued job' })
   dedupe_key: string;
 }
 
@@ -204,7 +214,11 @@ export class PreviewBody {
   @ApiProperty({ type: String, example: 'nightly_report' })
   code: string;
 
-  @ApiProperty({ type: String, description: 'The override, if there is one', example: '0 2 * * *' })
+  @ApiProperty({
+    type: String,
+    description: 'The effective expression: the override, if there is one',
+    example: '0 2 * * *',
+  })
   cron: string;
 
   @ApiProperty({ type: String, example: '+07:00' })
@@ -213,7 +227,10 @@ export class PreviewBody {
   @ApiProperty({ type: [Date] })
   slots: Date[];
 
-  @ApiPropertyOptional({ type: String, description: 'What is easily misread: `0 0 13 * 5` is the 13th or a Friday' })
+  @ApiPropertyOptional({
+    type: String,
+    description: 'Warns about a misleading expression. For example, `0 0 13 * 5` matches every 13th and every Friday',
+  })
   note?: string;
 }
 

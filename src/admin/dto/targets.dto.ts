@@ -1,4 +1,4 @@
-/** What the routes of targets and `/jobs/stats` take and give. */
+/** Request and response schemas of `/targets` and `/jobs/stats`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
 import { IsTime } from '../http/field_validators.js';
@@ -12,7 +12,7 @@ export class TargetCountsDto {
   @ApiProperty({ type: String, example: 'kafka:delivery-orders-retail' })
   name: string;
 
-  @ApiProperty({ type: Boolean, description: 'A live pod knows the target', example: true })
+  @ApiProperty({ type: Boolean, description: 'True if the target is registered on a live pod', example: true })
   known: boolean;
 
   @ApiProperty({ type: StatusCountsDto })
@@ -37,7 +37,7 @@ export class TotalsDto {
   @ApiProperty({ type: 'integer', example: 2838 })
   succeeded: number;
 
-  @ApiProperty({ type: 'integer', description: 'Runs that did not succeed', example: 3 })
+  @ApiProperty({ type: 'integer', description: 'Number of failed runs', example: 3 })
   failed: number;
 
   @ApiProperty({ type: 'integer', example: 1 })
@@ -50,7 +50,7 @@ export class TargetDto extends TargetCountsDto {
 
   @ApiPropertyOptional({
     enum: ['at_most_once', 'at_least_once'],
-    description: 'Where the answering pod knows it',
+    description: 'Absent if the target is not registered on the responding pod',
     example: 'at_most_once',
   })
   delivery_mode?: string;
@@ -58,7 +58,7 @@ export class TargetDto extends TargetCountsDto {
   @ApiProperty({ enum: ['open', 'paused'], example: 'paused' })
   state: 'open' | 'paused';
 
-  @ApiPropertyOptional({ enum: ['engine', 'admin'], description: 'While it is paused', example: 'admin' })
+  @ApiPropertyOptional({ enum: ['engine', 'admin'], description: 'Set while the target is paused', example: 'admin' })
   paused_by?: 'engine' | 'admin';
 
   @ApiPropertyOptional({ type: String, example: 'ada' })
@@ -70,13 +70,13 @@ export class TargetDto extends TargetCountsDto {
   @ApiPropertyOptional({ type: Date })
   since?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'When the last pause of an admin ended' })
+  @ApiPropertyOptional({ type: Date, description: 'When the last admin pause ended' })
   resumed_at?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'When the engine asks a target that it has paused again' })
+  @ApiPropertyOptional({ type: Date, description: 'During an automatic pause: when the engine next probes the target' })
   next_probe_at?: Date;
 
-  @ApiPropertyOptional({ type: Date, description: 'Of the job that has been due for the longest time' })
+  @ApiPropertyOptional({ type: Date, description: 'Due time of the most overdue job' })
   oldest_due_at?: Date;
 
   @ApiProperty({ type: TotalsDto })
@@ -86,7 +86,8 @@ export class TargetDto extends TargetCountsDto {
 export class ResumeBody extends RequiredReasonDto {
   @ApiPropertyOptional({
     type: Date,
-    description: 'The `since` that was read with the target: if it has been paused anew since, it stays so',
+    description:
+      "The target's `since` as you last read it. The request is rejected if the target has been paused again since then",
   })
   @IsOptional()
   @IsTime()
@@ -108,7 +109,7 @@ export class TargetSettingsDto {
   @ApiProperty({
     type: 'integer',
     isArray: true,
-    description: 'Waits after the first, second, … failure',
+    description: 'Backoff after the first failure, the second failure, and so on',
     example: [60_000, 120_000],
   })
   retry_delays_ms: readonly number[];
@@ -116,10 +117,18 @@ export class TargetSettingsDto {
   @ApiProperty({ type: 'integer', example: 15_000 })
   timeout_ms: number;
 
-  @ApiProperty({ type: 'integer', description: 'Sent at once, per partition (fast lane)', example: 1 })
+  @ApiProperty({
+    type: 'integer',
+    description: 'Maximum number of concurrent sends per partition (fast lane)',
+    example: 1,
+  })
   max_in_flight: number;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'At once per code, over all pods (long lane)', example: 1 })
+  @ApiPropertyOptional({
+    type: 'integer',
+    description: 'Maximum number of concurrent runs per code or key, across all pods (long lane)',
+    example: 1,
+  })
   max_running?: number;
 
   @ApiPropertyOptional({ type: RateLimitDto })
@@ -127,23 +136,30 @@ export class TargetSettingsDto {
 
   @ApiPropertyOptional({
     type: 'integer',
-    description: 'Missing: what succeeded is removed at once',
+    description: 'How long successful jobs are kept. If absent, they are deleted immediately',
     example: 86_400_000,
   })
   keep_done_ms?: number;
 
-  @ApiPropertyOptional({ type: 'integer', description: 'Missing: DEAD jobs stay for ever', example: 86_400_000 })
+  @ApiPropertyOptional({
+    type: 'integer',
+    description: 'How long dead jobs are kept. If absent, they do not expire',
+    example: 86_400_000,
+  })
   keep_dead_ms?: number;
 }
 
 export class TargetDetailDto extends TargetDto {
-  @ApiProperty({ type: [String], description: 'Live pods that run it', example: ['host-1:4242:1b9d6bcd'] })
+  @ApiProperty({ type: [String], description: 'Live pods that run the target', example: ['host-1:4242:1b9d6bcd'] })
   pods: string[];
 
-  @ApiPropertyOptional({ type: TargetSettingsDto, description: 'Where the answering pod knows the target' })
+  @ApiPropertyOptional({
+    type: TargetSettingsDto,
+    description: 'Absent if the target is not registered on the responding pod',
+  })
   settings?: TargetSettingsDto;
 
-  @ApiProperty({ type: ReasonCountsDto, description: 'Why its jobs wait' })
+  @ApiProperty({ type: ReasonCountsDto, description: 'Number of waiting jobs by reason' })
   wait_reasons: ReasonCountsDto;
 }
 

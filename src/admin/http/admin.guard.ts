@@ -1,6 +1,7 @@
 /**
- * Protects every admin route: a request must pass all of the host's guards, in order. Without a configured guard nobody
- * passes, and a guard that cannot be built ends the boot. Whoever passes may do what their role allows.
+ * Authorizes admin requests. A request must pass each of the application's guards, in order, and have the role that the
+ * route requires. With no guards configured, all requests are denied. A guard that cannot be instantiated fails the
+ * startup.
  */
 import { Inject, Injectable, type CanActivate, type ExecutionContext } from '@nestjs/common';
 import type { OnModuleInit, Type } from '@nestjs/common';
@@ -15,8 +16,8 @@ import { isRead } from './request.guard.js';
 import { ADMIN_ROLES, mayDo, neededRole, rememberRole } from './role.js';
 
 const NO_GUARDS =
-  'admin API: no guard is configured, so every admin route answers 403. Name one: ' +
-  'JobsAdminModule.forRoot({ guards: [YourAdminGuard] }), a Nest guard (class or instance) that lets only administrators pass.';
+  'admin API: no guard is configured, so every admin route returns 403. Configure one: ' +
+  'JobsAdminModule.forRoot({ guards: [YourAdminGuard] }), with a Nest guard (class or instance) that admits only administrators.';
 
 @Injectable()
 export class AdminGuard implements CanActivate, OnModuleInit {
@@ -35,9 +36,9 @@ export class AdminGuard implements CanActivate, OnModuleInit {
   async canActivate(context: ExecutionContext): Promise<boolean> {
     if (this.guards.length === 0) throw forbidden('no admin guard is configured');
     for (const guard of this.guards) {
-      const answer = await guard.canActivate(context);
-      const passed = isObservable(answer) ? await lastValueFrom(answer) : answer;
-      if (!passed) throw forbidden('this needs an administrator');
+      const result = await guard.canActivate(context);
+      const passed = isObservable(result) ? await lastValueFrom(result) : result;
+      if (!passed) throw forbidden('administrator access is required');
     }
     const request = context.switchToHttp().getRequest<{ method: string }>();
     await this.checkRole(request, context.getHandler());
@@ -47,9 +48,9 @@ export class AdminGuard implements CanActivate, OnModuleInit {
 
   private async checkRole(request: { method: string }, handler: object): Promise<void> {
     const role = this.config.role ? await this.config.role(request) : 'admin';
-    if (role === undefined || !ADMIN_ROLES.includes(role)) throw forbidden('this needs an administrator');
-    const needed = neededRole(handler, isRead(request.method));
-    if (!mayDo(role, needed)) throw forbidden(`this needs the role ${needed}, and yours is ${role}`);
+    if (role === undefined || !ADMIN_ROLES.includes(role)) throw forbidden('administrator access is required');
+    const required = neededRole(handler, isRead(request.method));
+    if (!mayDo(role, required)) throw forbidden(`this action requires the role ${required}, but your role is ${role}`);
     rememberRole(request, role);
   }
 
@@ -58,7 +59,7 @@ export class AdminGuard implements CanActivate, OnModuleInit {
     try {
       return this.moduleRef.get<CanActivate>(guard, { strict: false });
     } catch {
-      return this.create(guard); // not a provider of any module
+      return this.create(guard); // no module provides the guard
     }
   }
 

@@ -1,4 +1,4 @@
-/** Makes a class a controller of the admin API: its path, version, guard, error body and OpenAPI description in one. */
+/** Decorators that give admin controllers their path, version, guards, error format and OpenAPI responses. */
 import { applyDecorators, Controller, UseFilters, UseGuards, UseInterceptors } from '@nestjs/common';
 import {
   ApiBadRequestResponse,
@@ -19,12 +19,12 @@ import { AdminPatience } from './database_timeout.js';
 import { AdminRequestGuard } from './request.guard.js';
 
 /**
- * Name of the security scheme that the admin routes ask for. Only the host knows what its guards look at:
+ * The name of the OpenAPI security scheme that the admin routes refer to. Define the scheme to match your guards:
  * `new DocumentBuilder().addBearerAuth({ type: 'http' }, ADMIN_SECURITY)`.
  */
 export const ADMIN_SECURITY = 'admin';
 
-/** The routes of an admin API under `path`, version 1. The host chooses the global prefix and the way of versioning. */
+/** Declares an admin controller at `path`, version 1. The application sets the global prefix and versioning type. */
 export function AdminApi({ path, tag }: { path: string; tag: string }): ClassDecorator {
   return applyDecorators(
     Controller({ path, version: '1' }),
@@ -40,17 +40,18 @@ export function AdminApi({ path, tag }: { path: string; tag: string }): ClassDec
     }),
     ApiUnauthorizedResponse({
       type: AdminErrorBody,
-      description: 'A guard of the host does not know who asks',
+      description: "The application's guard could not authenticate the caller",
       example: { statusCode: 401, code: 'unauthorized', message: ['a bearer token is needed'] },
     }),
     ApiForbiddenResponse({
       type: AdminErrorBody,
-      description: 'Not an administrator, or no guard is configured; `foreign_origin`: a page of another origin',
-      example: { statusCode: 403, code: 'forbidden', message: ['this needs an administrator'] },
+      description:
+        'Access is denied or no guard is configured (`forbidden`), or the request is from an untrusted origin (`foreign_origin`)',
+      example: { statusCode: 403, code: 'forbidden', message: ['administrator access is required'] },
     }),
     ApiPayloadTooLargeResponse({
       type: AdminErrorBody,
-      description: 'The body is larger than the host takes',
+      description: "The body exceeds the application's size limit",
       example: { statusCode: 413, code: 'payload_too_large', message: ['request entity too large'] },
     }),
     ApiUnsupportedMediaTypeResponse({
@@ -65,20 +66,20 @@ export function AdminApi({ path, tag }: { path: string; tag: string }): ClassDec
     ApiServiceUnavailableResponse({
       type: AdminErrorBody,
       description:
-        'The database cannot be reached (`unavailable`), or did not say whether it was done (`commit_unknown`)',
-      example: { statusCode: 503, code: 'unavailable', message: ['what this needs cannot be reached'] },
+        'The database is unavailable (`unavailable`), or did not confirm whether the change was applied (`commit_unknown`)',
+      example: { statusCode: 503, code: 'unavailable', message: ['the database is unavailable'] },
     }),
   );
 }
 
-/** Describes the 404 of a route that names one thing in its path. */
+/** Documents a route's 404 response in OpenAPI. */
 export function ApiUnknown(description: string): MethodDecorator {
-  const example = { statusCode: 404, code: 'not_found', message: ['nothing has this name or id'] };
+  const example = { statusCode: 404, code: 'not_found', message: ['no job has this id'] };
   return ApiNotFoundResponse({ type: AdminErrorBody, description, example });
 }
 
-/** Describes the 409 of a route that changes one thing: its state is another, or somebody else was faster. */
+/** Documents a route's 409 response in OpenAPI: the resource is in the wrong state or was changed concurrently. */
 export function ApiLost(description: string, code = 'invalid_status'): MethodDecorator {
-  const example = { statusCode: 409, code, message: ['it is not in the state that this expects'] };
+  const example = { statusCode: 409, code, message: ['the resource is not in the expected state'] };
   return ApiConflictResponse({ type: AdminErrorBody, description, example });
 }

@@ -1,21 +1,21 @@
-/** Where the host serves the admin API, and what a request needs beside its address: the host chooses prefix and versioning. */
+/** Derives the admin API's base path and version headers from the application's global prefix and versioning type. */
 import { VersioningType } from '@nestjs/common';
 import type { ApplicationConfig } from '@nestjs/core';
 
 /** Version of all admin routes. */
 const VERSION = '1';
 
-/** `/api/v1/sidelane` */
+/** Returns a path such as `/api/v1/sidelane`. */
 export function adminPlace(application: ApplicationConfig, path: string): string {
   const versioning = application.getVersioning();
   const version =
     versioning?.type === VersioningType.URI
       ? `${versioning.prefix === false ? '' : (versioning.prefix ?? 'v')}${VERSION}`
       : '';
-  return joined([application.getGlobalPrefix(), version, path]);
+  return joinPath([application.getGlobalPrefix(), version, path]);
 }
 
-/** Headers that choose the version, where the host does not choose it by the address. */
+/** Returns the request headers that select the API version, if the application versions by header or media type. */
 export function adminHeaders(application: ApplicationConfig): Record<string, string> {
   const versioning = application.getVersioning();
   if (versioning?.type === VersioningType.HEADER) return { [versioning.header]: VERSION };
@@ -23,7 +23,7 @@ export function adminHeaders(application: ApplicationConfig): Record<string, str
   return {};
 }
 
-const joined = (parts: readonly string[]): string =>
+const joinPath = (parts: readonly string[]): string =>
   `/${parts
     .flatMap((part) => part.split('/'))
     .filter(Boolean)

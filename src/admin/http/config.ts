@@ -1,26 +1,26 @@
-/** What the host says about its admins, for every module that has admin routes. */
+/** The HTTP and authorization settings that all admin routes share. */
 import type { CanActivate, Type } from '@nestjs/common';
 import type { ContextStore } from '../../common/request_context.js';
 import type { AdminRole } from './role.js';
 
 export interface RoleChoice {
   /**
-   * What a request may do that has passed the guards: `role: ({ user }) => (user.isSupport ? 'view' : 'admin')`. Missing:
-   * everything. Undefined, or anything else that is no role: 403.
+   * Returns the role of a request that has passed the guards: `role: ({ user }) => (user.isSupport ? 'view' :
+   * 'admin')`. Returning `undefined` or an unknown role gives a 403. Default: every request has the role `admin`.
    */
   role?(request: object): AdminRole | undefined | Promise<AdminRole | undefined>;
 }
 
 export interface AdminHttpConfig extends RoleChoice {
-  /** Behind the host's global prefix and the version; may be empty. */
+  /** The path prefix that follows the application's global prefix and the version. May be empty. */
   readonly path: string;
-  /** Classes (resolved through Nest) or instances. None: every admin route answers 403. */
+  /** Guard classes (resolved through Nest) or instances. If empty, every admin route returns 403. */
   readonly guards: readonly (Type<CanActivate> | CanActivate)[];
-  /** Origins of other servers whose pages may change something, as `https://ops.example.com`. */
+  /** Origins that may send cross-origin write requests, such as `https://ops.example.com`. */
   readonly origins: readonly string[];
   readonly context: ContextStore;
-  /** A question that the database answers at once. */
-  readonly askDatabase: () => Promise<unknown>;
+  /** Runs a cheap command to check that the database is available. */
+  readonly pingDatabase: () => Promise<unknown>;
   /** Set for the deprecated routes in `src/compat`, which the console cannot use. */
   readonly legacy?: true;
 }

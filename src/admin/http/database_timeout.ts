@@ -1,6 +1,6 @@
 /**
- * Tells an admin within seconds that the database is away: the driver looks for it for half a minute. A request that
- * takes long while the database answers is left alone.
+ * Fails an admin request within seconds if the database is unavailable, instead of waiting for the driver's 30 s server
+ * selection timeout. A slow request continues as long as the database responds to pings.
  */
 import { Inject, Injectable, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import { Observable } from 'rxjs';
@@ -9,9 +9,9 @@ import { answerTimers, type Timer } from '../../common/ports/clock.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
 import { isRead } from './request.guard.js';
 
-/** A request that takes longer makes us look for the database, again and again. */
-const LOOK_AFTER_MS = 1_500;
-const ANSWER_MS = 2_000;
+/** While a request is pending, the database is pinged at this interval. */
+const PING_INTERVAL_MS = 1_500;
+const PING_TIMEOUT_MS = 2_000;
 
 @Injectable()
 export class AdminPatience implements NestInterceptor {
@@ -19,39 +19,39 @@ export class AdminPatience implements NestInterceptor {
 
   intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
     const { method } = context.switchToHttp().getRequest<{ method: string }>();
-    return new Observable((answer) => {
-      const watch = new Watch(this.config.askDatabase, () => answer.error(awayDuring(method)));
+    return new Observable((subscriber) => {
+      const watchdog = new DatabaseWatchdog(this.config.pingDatabase, () => subscriber.error(unavailableError(method)));
       const handler = next.handle().subscribe({
         next: (value) => {
-          watch.end(); // a stream of events may go on for hours
-          answer.next(value);
+          watchdog.end(); // stop pinging after the first value: an event stream can stay open for hours
+          subscriber.next(value);
         },
-        error: (error) => answer.error(error),
-        complete: () => answer.complete(),
+        error: (error) => subscriber.error(error),
+        complete: () => subscriber.complete(),
       });
       return () => {
-        watch.end();
+        watchdog.end();
         handler.unsubscribe();
       };
     });
   }
 }
 
-/** The handler goes on: a change may still be made, once the database is back. */
-function awayDuring(method: string): Error {
-  const what = 'the database did not answer';
-  return isRead(method) ? new NoAnswerError(what, ANSWER_MS) : new CommitUnknownError(what);
+/** A write is reported as "outcome unknown": its handler keeps running and may commit when the database recovers. */
+function unavailableError(method: string): Error {
+  const message = 'the database did not respond';
+  return isRead(method) ? new NoAnswerError(message, PING_TIMEOUT_MS) : new CommitUnknownError(message);
 }
 
-class Watch {
+class DatabaseWatchdog {
   private timer: Timer | undefined;
   private ended = false;
 
   constructor(
-    private readonly ask: () => Promise<unknown>,
-    private readonly onAway: () => void,
+    private readonly ping: () => Promise<unknown>,
+    private readonly onUnavailable: () => void,
   ) {
-    this.wait();
+    this.scheduleCheck();
   }
 
   end(): void {
@@ -59,21 +59,21 @@ class Watch {
     this.timer?.cancel();
   }
 
-  private wait(): void {
-    this.timer = answerTimers.after(LOOK_AFTER_MS, () => this.look());
+  private scheduleCheck(): void {
+    this.timer = answerTimers.after(PING_INTERVAL_MS, () => this.check());
   }
 
-  private look(): void {
-    const away = (): void => {
+  private check(): void {
+    const fail = (): void => {
       if (this.ended) return;
       this.end();
-      this.onAway();
+      this.onUnavailable();
     };
-    this.timer = answerTimers.after(ANSWER_MS, away);
-    this.ask().then(() => {
+    this.timer = answerTimers.after(PING_TIMEOUT_MS, fail);
+    this.ping().then(() => {
       if (this.ended) return;
       this.timer?.cancel();
-      this.wait();
-    }, away);
+      this.scheduleCheck();
+    }, fail);
   }
 }

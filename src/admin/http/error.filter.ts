@@ -1,22 +1,31 @@
 /**
- * Gives every error of an admin route the same body. An unexpected error is logged and answered with a plain 500: the
- * answer never shows a stack, a query or a value of the database.
+ * Converts every error of an admin route to the standard error body. An unexpected error is logged and returned as a
+ * generic 500, so the response never leaks a stack trace, a query or stored data.
  */
 import { Catch, HttpException, Inject, type ArgumentsHost, type ExceptionFilter } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
-import { CommitUnknownError, errorText, fieldOf, InvalidInputError, RowLockedError, stackOf } from '../../common/errors.js';
+import {
+  CommitUnknownError,
+  errorText,
+  fieldOf,
+  InvalidInputError,
+  RowLockedError,
+  stackOf,
+} from '../../common/errors.js';
 import { say } from '../../common/host_log.js';
 import { isDatabaseAway } from '../../common/mongo/unavailable.js';
 import { AdminError } from './error.js';
 import type { AdminErrorBody } from './error.dto.js';
 
-/** Error messages repeat names that the caller sent, and a caller may send thousands. */
+/** Limits the response size: validation errors echo field names, and a request can contain thousands. */
 const MAX_MESSAGES = 20;
 const MAX_MESSAGE_CHARS = 300;
 
-const MAY_BE_DONE = 'the database did not say whether this was done: look before doing it again';
+const COMMIT_UNKNOWN_MESSAGE =
+  'the database did not confirm this action, but may have applied it; check before you try again';
 
-const AWAY = 'what this needs cannot be reached: nothing, or not all of it, was done';
+const UNAVAILABLE_MESSAGE =
+  'the database or another service is unavailable; the request failed, but may be partly applied';
 
 const CODES: Readonly<Record<number, string>> = {
   400: 'invalid_input',
@@ -51,26 +60,26 @@ export class AdminErrorFilter implements ExceptionFilter {
 export function adminErrorBody(error: unknown): AdminErrorBody {
   if (error instanceof AdminError) return bodyOf(error.getStatus(), error.code, error.messages);
   if (error instanceof InvalidInputError) return bodyOf(400, error.code, [error.message]);
-  // An admin who reads "failed" tries again, and a second "run now" would be a second run.
-  if (error instanceof CommitUnknownError) return bodyOf(503, error.code, [MAY_BE_DONE]);
+  // Do not report a plain failure: the admin would try again, and a repeated "run now" would run twice.
+  if (error instanceof CommitUnknownError) return bodyOf(503, error.code, [COMMIT_UNKNOWN_MESSAGE]);
   if (error instanceof RowLockedError) return bodyOf(409, error.code, [error.message]);
-  if (isDatabaseAway(error)) return bodyOf(503, 'unavailable', [AWAY]);
+  if (isDatabaseAway(error)) return bodyOf(503, 'unavailable', [UNAVAILABLE_MESSAGE]);
   if (error instanceof HttpException) {
     const status = error.getStatus();
-    return status >= 500 ? internal(status) : bodyOf(status, codeOf(status), messagesOf(error));
+    return status >= 500 ? internalErrorBody(status) : bodyOf(status, codeOf(status), messagesOf(error));
   }
-  const refused = refusedBefore(error);
-  if (refused !== undefined) return bodyOf(refused, codeOf(refused), [errorText(error)]);
-  return internal(500);
+  const middlewareStatus = middlewareStatusOf(error);
+  if (middlewareStatus !== undefined) return bodyOf(middlewareStatus, codeOf(middlewareStatus), [errorText(error)]);
+  return internalErrorBody(500);
 }
 
-/** The status that Express and its parsers have given to what never reached a route. */
-function refusedBefore(error: unknown): number | undefined {
+/** Returns the HTTP status of an error that Express or its body parser raised before routing. */
+function middlewareStatusOf(error: unknown): number | undefined {
   if (error instanceof URIError) return 400;
   return fieldOf(error, 'expose') === true ? Number(fieldOf(error, 'status')) : undefined;
 }
 
-function internal(status: number): AdminErrorBody {
+function internalErrorBody(status: number): AdminErrorBody {
   return bodyOf(status, 'internal_error', ['the request failed']);
 }
 
@@ -83,7 +92,7 @@ function codeOf(status: number): string {
   return CODES[status] ?? 'refused';
 }
 
-/** Nest's exceptions carry one text or a list. */
+/** The message of a Nest exception is either a string or an array. */
 function messagesOf(error: HttpException): string[] {
   const response = error.getResponse();
   const message: unknown = typeof response === 'string' ? response : (response as { message?: unknown }).message;

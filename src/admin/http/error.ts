@@ -1,6 +1,6 @@
 import { HttpException } from '@nestjs/common';
 
-/** An answer other than success, with its code. Throw it from a controller or a service of an admin API. */
+/** An HTTP error with a machine-readable code, thrown by admin controllers and services. */
 export class AdminError extends HttpException {
   constructor(
     status: number,

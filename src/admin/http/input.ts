@@ -1,9 +1,10 @@
 /**
- * How a controller of an admin API reads a request: `@AdminQuery(Dto)`, `@AdminBody(Dto)`, `@AdminParam(name)`.
+ * Parameter decorators that parse and validate admin requests: `@AdminQuery(Dto)`, `@AdminBody(Dto)` and
+ * `@AdminParam(name)`.
  *
- * The query is read from the raw URL, not from what the host's query parser and global pipes made of it: a parser may
- * turn `?status[$ne]=` into a Mongo operator, and a pipe may turn that object into a string. Fields that the DTO does
- * not name are refused with 400, before anything reaches the database.
+ * The query is parsed from the raw URL, bypassing the application's query parser and global pipes. A parser could turn
+ * `?status[$ne]=` into a MongoDB operator, and a pipe could turn that object into a string. Fields that the DTO does
+ * not declare are rejected with 400 before any database access.
  */
 import { createParamDecorator, type ExecutionContext, type Type } from '@nestjs/common';
 import { ApiBody, ApiParam, ApiQuery, type ApiParamOptions } from '@nestjs/swagger';
@@ -19,7 +20,7 @@ interface RawRequest {
   params?: Record<string, unknown>;
 }
 
-/** No admin request has a deep body, and checking one would cost time. */
+/** Limits validation time. No valid request body is nested this deeply. */
 const MAX_DEPTH = 8;
 const FORBIDDEN_NAMES = new Set(['__proto__', 'constructor', 'prototype']);
 
@@ -27,21 +28,21 @@ const requestOf = (context: ExecutionContext): RawRequest => context.switchToHtt
 
 const Query = createParamDecorator((dto: Type<object>, context: ExecutionContext): object => {
   const { originalUrl, url } = requestOf(context);
-  return validated(dto, readQuery(originalUrl ?? url ?? ''));
+  return validateInput(dto, readQuery(originalUrl ?? url ?? ''));
 });
 
 const Body = createParamDecorator((dto: Type<object>, context: ExecutionContext): object => {
   const { originalUrl, url, body } = requestOf(context);
-  // A `?dry_run=true` beside the body would be ignored: the admin asked for a count and would get a change.
+  // Reject query parameters: silently ignoring `?dry_run=true` would turn a dry run into a real change.
   const names = Object.keys(readQuery(originalUrl ?? url ?? ''));
-  if (names.length > 0) throw invalid(names.map((name) => `${name}: expected in the body, not in the query`));
-  return validated(dto, readBody(body));
+  if (names.length > 0) throw invalidInput(names.map((name) => `${name}: expected in the body, not in the query`));
+  return validateInput(dto, readBody(body));
 });
 
 export interface AdminParamRule {
-  /** What the value must look like; any other value is answered with 404. Default: any plain text. */
+  /** A value that does not match gives a 404. Default: any string that `isPlainText` accepts. */
   readonly pattern?: RegExp;
-  /** Longest value, in characters. Default 500. */
+  /** Maximum length in characters. Default: 500. */
   readonly max_chars?: number;
   readonly description?: string;
   readonly example?: string;
@@ -51,21 +52,24 @@ const Param = createParamDecorator(
   ({ name, rule }: { name: string; rule: AdminParamRule }, context: ExecutionContext): string => {
     const value = requestOf(context).params?.[name];
     if (isPlainText(value, rule.max_chars ?? MAX_TEXT_CHARS) && (rule.pattern?.test(value) ?? true)) return value;
-    throw notFound(`${name}: nothing is called that`);
+    throw notFound(`${name}: not found`);
   },
 );
 
-/** The query string as an instance of `dto`. 400 for an unknown name, a repeated name or a bad value. */
+/** Injects the query string as an instance of `dto`. An unknown, repeated or invalid parameter gives a 400. */
 export function AdminQuery(dto: Type<object>): ParameterDecorator {
-  return described(Query(dto), ApiQuery({ type: dto }));
+  return withOpenApi(Query(dto), ApiQuery({ type: dto }));
 }
 
-/** The JSON body as an instance of `dto`; no body counts as `{}`. 400 as for a query, and for any query beside it. */
+/**
+ * Injects the JSON body as an instance of `dto`; a missing body counts as `{}`. An unknown or invalid field, or any
+ * query parameter, gives a 400.
+ */
 export function AdminBody(dto: Type<object>): ParameterDecorator {
-  return described(Body(dto), ApiBody({ type: dto, required: faultsOf(new dto()).length > 0 }));
+  return withOpenApi(Body(dto), ApiBody({ type: dto, required: findValidationErrors(new dto()).length > 0 }));
 }
 
-/** One part of the path, decoded. A value that breaks `rule` is 404 `not_found`, without asking the database. */
+/** Injects a decoded path parameter. A value that violates `rule` gives a 404 without a database query. */
 export function AdminParam(name: string, rule: AdminParamRule = {}): ParameterDecorator {
   const options: ApiParamOptions = {
     name,
@@ -73,11 +77,11 @@ export function AdminParam(name: string, rule: AdminParamRule = {}): ParameterDe
     ...(rule.description !== undefined && { description: rule.description }),
     ...(rule.example !== undefined && { example: rule.example }),
   };
-  return described(Param({ name, rule }), ApiParam(options));
+  return withOpenApi(Param({ name, rule }), ApiParam(options));
 }
 
-/** Declares an input together with its OpenAPI description, so that no route accepts what its document does not say. */
-function described(read: ParameterDecorator, describe: MethodDecorator): ParameterDecorator {
+/** Combines a parameter decorator with its OpenAPI decorator, so that every input is documented. */
+function withOpenApi(read: ParameterDecorator, describe: MethodDecorator): ParameterDecorator {
   return (target, key, index) => {
     read(target, key, index);
     if (key !== undefined) describe(target, key, Object.getOwnPropertyDescriptor(target, key)!);
@@ -89,7 +93,7 @@ function readQuery(url: string): Record<string, unknown> {
   const values = Object.create(null) as Record<string, unknown>;
   if (start < 0) return values;
   for (const [name, value] of new URLSearchParams(url.slice(start + 1))) {
-    if (name in values) throw invalid([`${name}: expected once`]);
+    if (name in values) throw invalidInput([`${name}: must not be repeated`]);
     values[name] = value;
   }
   return values;
@@ -97,19 +101,20 @@ function readQuery(url: string): Record<string, unknown> {
 
 function readBody(body: unknown): Record<string, unknown> {
   if (body === undefined) return {};
-  if (typeof body !== 'object' || body === null || Array.isArray(body)) throw invalid(['body: expected an object']);
+  if (typeof body !== 'object' || body === null || Array.isArray(body))
+    throw invalidInput(['body: expected an object']);
   return body as Record<string, unknown>;
 }
 
-function validated(dto: Type<object>, plain: Record<string, unknown>): object {
-  checkNames(plain, 0);
+function validateInput(dto: Type<object>, plain: Record<string, unknown>): object {
+  rejectIgnoredFields(plain, 0);
   const instance = plainToInstance(dto, plain);
-  const errors = faultsOf(instance);
-  if (errors.length > 0) throw invalid(errors.flatMap((error) => messagesOf(error, '')));
+  const errors = findValidationErrors(instance);
+  if (errors.length > 0) throw invalidInput(errors.flatMap((error) => messagesOf(error, '')));
   return instance;
 }
 
-function faultsOf(instance: object): ValidationError[] {
+function findValidationErrors(instance: object): ValidationError[] {
   return validateSync(instance, {
     whitelist: true,
     forbidNonWhitelisted: true,
@@ -119,24 +124,24 @@ function faultsOf(instance: object): ValidationError[] {
 }
 
 /**
- * Refuses what would be dropped in silence: class-transformer skips the forbidden names, and `@IsOptional` lets `null`
- * pass. The request would then match more rows than the admin meant.
+ * Rejects fields that validation would silently ignore: class-transformer drops `FORBIDDEN_NAMES`, and `@IsOptional`
+ * accepts `null`. An ignored filter field would match more jobs than the admin intended.
  */
-function checkNames(value: object, depth: number): void {
-  if (depth > MAX_DEPTH) throw invalid([`body: expected at most ${MAX_DEPTH} levels`]);
+function rejectIgnoredFields(value: object, depth: number): void {
+  if (depth > MAX_DEPTH) throw invalidInput([`body: expected at most ${MAX_DEPTH} levels`]);
   for (const [name, inner] of Object.entries(value) as [string, unknown][]) {
-    if (FORBIDDEN_NAMES.has(name)) throw invalid([`${name}: not a name of this request`]);
-    if (inner === null) throw invalid([`${name}: expected a value; leave it out where there is none`]);
-    if (typeof inner === 'object') checkNames(inner, depth + 1);
+    if (FORBIDDEN_NAMES.has(name)) throw invalidInput([`${name}: this field name is not allowed`]);
+    if (inner === null) throw invalidInput([`${name}: expected a value, got null; omit the field instead`]);
+    if (typeof inner === 'object') rejectIgnoredFields(inner, depth + 1);
   }
 }
 
 function messagesOf(error: ValidationError, path: string): string[] {
   const own = Object.values(error.constraints ?? {}).map((text) => (path ? `${path}${text}` : text));
-  const below = (error.children ?? []).flatMap((child) => messagesOf(child, `${path}${error.property}.`));
-  return [...own, ...below];
+  const nested = (error.children ?? []).flatMap((child) => messagesOf(child, `${path}${error.property}.`));
+  return [...own, ...nested];
 }
 
-function invalid(messages: readonly string[]): AdminError {
+function invalidInput(messages: readonly string[]): AdminError {
   return adminError(400, 'invalid_input', messages);
 }

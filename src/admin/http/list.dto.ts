@@ -1,4 +1,4 @@
-/** The one shape in which every route of the admin API answers a list. */
+/** Builds the list responses of the admin API and their OpenAPI schemas. */
 import type { Type } from '@nestjs/common';
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 
@@ -11,10 +11,10 @@ export interface AdminList<T> {
   total_at_least: boolean;
 }
 
-/** For lists that are never long: all of it. */
+/** Returns a short list as a single page. */
 export const whole = <T>(data: T[]): AdminList<T> => ({ data, total: data.length, total_at_least: false });
 
-/** For lists whose rows are not counted: as many as this page has, and more if there is a next one. */
+/** Returns one page of a list whose total is not counted. `total` is the length of the page. */
 export const pageOf = <T>(data: T[], next_cursor: string | undefined): AdminList<T> => ({
   data,
   total: data.length,
@@ -22,7 +22,7 @@ export const pageOf = <T>(data: T[], next_cursor: string | undefined): AdminList
   ...(next_cursor !== undefined && { next_cursor }),
 });
 
-/** The OpenAPI description of a list of these. */
+/** Creates the OpenAPI schema for a list of `item`. */
 export function ListOf<T>(item: Type<T>): Type<AdminList<T>> {
   class List implements AdminList<T> {
     @ApiProperty({ type: [item] })
@@ -30,15 +30,15 @@ export function ListOf<T>(item: Type<T>): Type<AdminList<T>> {
 
     @ApiPropertyOptional({
       type: String,
-      description: 'Missing at the end. A page may be short, or empty, and still have one',
+      description: 'Absent on the last page. A short or empty page can still have a next page',
       example: 'ZfHA_-5l8cD_7mXx',
     })
     next_cursor?: string;
 
-    @ApiProperty({ type: 'integer', description: 'As far as they were counted', example: 1 })
+    @ApiProperty({ type: 'integer', description: 'Number of items counted', example: 1 })
     total: number;
 
-    @ApiProperty({ type: Boolean, description: 'There may be more than `total`', example: false })
+    @ApiProperty({ type: Boolean, description: 'True if `total` is a lower bound', example: false })
     total_at_least: boolean;
   }
   Object.defineProperty(List, 'name', { value: `${item.name.replace(/(Dto|Body)$/, '')}List` });

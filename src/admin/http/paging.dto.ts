@@ -1,16 +1,16 @@
-/** How a caller of the admin API asks for the next page of a list. */
+/** The pagination parameters of admin lists. */
 import { ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
 import { adminError } from './error.js';
 import { IsPlainText, IsWholeNumber, MAX_TEXT_CHARS } from './field_validators.js';
 
-/** A cursor among keys holds two texts. JSON makes up to six bytes of a character, base64 a third more. */
+/** The longest cursor contains two strings. Each character takes up to 6 bytes in JSON, or 8 after base64 encoding. */
 export const MAX_CURSOR_CHARS = 2 * MAX_TEXT_CHARS * 8 + 100;
 
 export class PagingDto {
   @ApiPropertyOptional({
     type: String,
-    description: 'The `next_cursor` of an earlier answer',
+    description: 'The `next_cursor` of the previous response',
     example: 'ZfHA_-5l8cD_7mXx',
   })
   @IsOptional()
@@ -30,5 +30,5 @@ export class TargetPagingDto extends PagingDto {
 }
 
 export function invalidCursor(): Error {
-  return adminError(400, 'invalid_cursor', 'cursor: expected the `next_cursor` of an earlier answer');
+  return adminError(400, 'invalid_cursor', 'cursor: expected the `next_cursor` of a previous response');
 }

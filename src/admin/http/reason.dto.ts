@@ -1,4 +1,4 @@
-/** The admin's reason, which every route that changes something takes; kept in the audit. */
+/** Request bodies with the `reason` that every admin action accepts and stores in the audit log. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
 import { IsPlainText } from './field_validators.js';

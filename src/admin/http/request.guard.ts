@@ -1,7 +1,7 @@
 /**
- * Looks at every admin request before the host's guards do. Where those let a cookie pass, a page of somebody else could
- * act in the name of an admin who opens it: the browser sends the cookie along. So no foreign page may change anything,
- * and a body must be JSON, which a browser sends to another origin only if that allows it.
+ * Protects the admin API from cross-site request forgery (CSRF), which matters if the application authenticates by
+ * cookie. Runs before the application's guards. It rejects writes from untrusted origins and requires JSON bodies,
+ * which a browser sends cross-origin only after a CORS preflight.
  */
 import { Inject, Injectable, type CanActivate, type ExecutionContext } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
@@ -21,35 +21,38 @@ export class AdminRequestGuard implements CanActivate {
     const http = context.switchToHttp();
     const { method, headers } = http.getRequest<{ method: string; headers: Headers }>();
     const { httpAdapter } = this.host;
-    for (const [name, value] of ANSWER_HEADERS) httpAdapter.setHeader(http.getResponse(), name, value);
+    for (const [name, value] of RESPONSE_HEADERS) httpAdapter.setHeader(http.getResponse(), name, value);
     if (!isRead(method) && isForeign(headers, this.config.origins)) {
-      throw adminError(403, 'foreign_origin', 'a page of another origin may not do this (option `origins`)');
+      throw adminError(
+        403,
+        'foreign_origin',
+        'write requests from another origin are not allowed; add trusted origins to the option `origins`',
+      );
     }
-    if (hasBody(headers) && !JSON_TYPE.test(textOf(headers['content-type']))) {
+    if (hasBody(headers) && !JSON_TYPE.test(headerValue(headers['content-type']))) {
       throw adminError(415, 'unsupported_media_type', 'expected a body of the type application/json');
     }
     return true;
   }
 }
 
-/** Answers hold payloads: no cache keeps them, and no browser takes them for a page or a script. */
-const ANSWER_HEADERS = [
+/** Responses can contain job payloads, so browsers must not cache them or interpret them as HTML or scripts. */
+const RESPONSE_HEADERS = [
   ['Cache-Control', 'no-store'],
   ['X-Content-Type-Options', 'nosniff'],
 ] as const;
 
-/** Changes nothing, whoever asks. */
 export const isRead = (method: string): boolean => method === 'GET' || method === 'HEAD';
 
 const JSON_TYPE = /^application\/json\s*(;|$)/i;
 
-/** Browsers of the last years send `Sec-Fetch-Site`, older ones `Origin`; programs that are none send neither. */
+/** Modern browsers send `Sec-Fetch-Site` and older ones `Origin`. Non-browser clients send neither and are allowed. */
 export function isForeign(headers: Headers, trusted: readonly string[]): boolean {
-  const origin = textOf(headers['origin']);
+  const origin = headerValue(headers['origin']);
   if (trusted.includes(origin)) return false;
-  const site = textOf(headers['sec-fetch-site']);
+  const site = headerValue(headers['sec-fetch-site']);
   if (site !== '') return site !== 'same-origin' && site !== 'none';
-  return origin !== '' && hostOf(origin) !== textOf(headers['host']).toLowerCase();
+  return origin !== '' && hostOf(origin) !== headerValue(headers['host']).toLowerCase();
 }
 
 const hostOf = (origin: string): string | undefined => (URL.canParse(origin) ? new URL(origin).host : undefined);
@@ -57,4 +60,4 @@ const hostOf = (origin: string): string | undefined => (URL.canParse(origin) ? n
 const hasBody = (headers: Headers): boolean =>
   headers['transfer-encoding'] !== undefined || Number(headers['content-length'] ?? 0) > 0;
 
-const textOf = (header: string | string[] | undefined): string => (typeof header === 'string' ? header : '');
+const headerValue = (header: string | string[] | undefined): string => (typeof header === 'string' ? header : '');

@@ -1,33 +1,38 @@
 /**
- * What an admin may do. Each route names the role that it needs; the host says which one a request has (option `role`).
- * `view`: look at everything. `operate`: also what can be made good again. `admin`: also what removes jobs, or goes before
- * what the code says.
+ * Role-based access to the admin API. Each route declares the role that it requires, and the application's `role`
+ * option assigns a role to each request.
  */
 import { applyDecorators, createParamDecorator, SetMetadata, type ExecutionContext } from '@nestjs/common';
 import { ApiExtension } from '@nestjs/swagger';
 
 export const ADMIN_ROLES = ['view', 'operate', 'admin'] as const;
+/**
+ * An admin's permission level. Each role includes the previous ones.
+ * - `view`: read everything.
+ * - `operate`: retry a job, run now, pause and resume targets, enable and disable schedules, drain pods.
+ * - `admin`: skip and cancel jobs, run bulk actions, override cron expressions.
+ */
 export type AdminRole = (typeof ADMIN_ROLES)[number];
 
-const NEEDED = 'sidelane:role';
+const ROLE_METADATA = 'sidelane:role';
 
-/** The role that a route needs. Those that only read need none: `view` is enough. */
+/** Declares the minimum role for a route. Read-only routes can omit it. */
 export const Needs = (role: AdminRole): MethodDecorator =>
-  applyDecorators(SetMetadata(NEEDED, role), ApiExtension('x-role', role));
+  applyDecorators(SetMetadata(ROLE_METADATA, role), ApiExtension('x-role', role));
 
-/** A route that changes something and names no role is for `admin` alone. */
-export function neededRole(handler: object, reads: boolean): AdminRole {
-  return (Reflect.getMetadata(NEEDED, handler) as AdminRole | undefined) ?? (reads ? 'view' : 'admin');
+/** If a route declares no role, reads require `view` and writes require `admin`. */
+export function neededRole(handler: object, isRead: boolean): AdminRole {
+  return (Reflect.getMetadata(ROLE_METADATA, handler) as AdminRole | undefined) ?? (isRead ? 'view' : 'admin');
 }
 
-export const mayDo = (has: AdminRole, needed: AdminRole): boolean =>
-  ADMIN_ROLES.indexOf(has) >= ADMIN_ROLES.indexOf(needed);
+export const mayDo = (role: AdminRole, required: AdminRole): boolean =>
+  ADMIN_ROLES.indexOf(role) >= ADMIN_ROLES.indexOf(required);
 
 const roles = new WeakMap<object, AdminRole>();
 
 export const rememberRole = (request: object, role: AdminRole): void => void roles.set(request, role);
 
-/** What the caller may do. Works only on routes behind `AdminGuard`. */
+/** Injects the caller's role. Works only on routes that `AdminGuard` protects. */
 export const AdminRoleOf = createParamDecorator(
   (_: unknown, context: ExecutionContext): AdminRole => roles.get(context.switchToHttp().getRequest()) ?? 'view',
 );

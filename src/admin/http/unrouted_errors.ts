@@ -1,6 +1,6 @@
 /**
- * What is refused before a request reaches its route (a body that is no JSON, or too large) or because there is none:
- * under the path of the admin API it gets the error body of the admin API. Only where the host uses Express.
+ * Applies the admin error format to requests under the admin path that never reach a controller: unknown routes,
+ * malformed JSON and oversized bodies. Works only with Express.
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { ApplicationConfig, HttpAdapterHost } from '@nestjs/core';
@@ -19,21 +19,21 @@ export class AdminEdges implements OnModuleInit {
     @Inject(ApplicationConfig) private readonly application: ApplicationConfig,
   ) {}
 
-  /** All routes are registered by now, and Nest's own handlers are not. */
+  /** Runs after all routes are registered, but before Nest adds its own 404 and error handlers. */
   onModuleInit(): void {
     const { httpAdapter } = this.host;
-    // Without a path of its own the admin API stands among the host's routes, whose errors are the host's.
+    // Without a path prefix, these handlers would also catch the errors of the application's own routes.
     if (this.config.path === '' || httpAdapter?.getType() !== 'express') return;
     const filter = new AdminErrorFilter(this.host);
     const use = httpAdapter.use.bind(httpAdapter) as (path: string, handler: unknown) => void;
-    use(this.base(), (_: unknown, response: unknown) =>
-      filter.answer(notFound('no admin route is called that'), response),
+    use(this.basePath(), (_: unknown, response: unknown) => filter.answer(notFound('no such admin route'), response));
+    // Express recognizes an error handler by its four parameters.
+    use(this.basePath(), (error: unknown, _: unknown, response: unknown, _next: Next) =>
+      filter.answer(error, response),
     );
-    // Express knows a handler of errors by its four parameters.
-    use(this.base(), (error: unknown, _: unknown, response: unknown, _next: Next) => filter.answer(error, response));
   }
 
-  private base(): string {
+  private basePath(): string {
     return adminPlace(this.application, this.config.path);
   }
 }

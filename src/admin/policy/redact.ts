@@ -1,6 +1,8 @@
 /**
- * Masks what a target calls secret, in a copy. `*` in a path stands for any one name, and for a value that has none.
- * Lists need no step in a path: `items.secret` is the secret of every item. A name may itself hold dots. Pure.
+ * Returns copies of payloads and headers with their secret values masked.
+ *
+ * In a payload path, `*` matches any one property name, and also a primitive value. Array indexes are optional:
+ * `items.secret` masks `secret` in every item. Paths also match property names that contain dots.
  */
 import type { JsonValue } from '../../jobs/jobs.types.js';
 
@@ -10,7 +12,7 @@ export function redact(payload: JsonValue, paths: readonly string[]): JsonValue 
   return paths.reduce<JsonValue>((value, path) => mask(value, path.split('.')), payload);
 }
 
-/** Names of headers have no case; `*`: all of them. */
+/** Header names are case-insensitive. `*` masks all headers. */
 export function redactHeaders(
   headers: Readonly<Record<string, string>>,
   names: readonly string[],
@@ -27,23 +29,23 @@ export function redactHeaders(
 function mask(value: JsonValue, path: readonly string[]): JsonValue {
   const [name, ...rest] = path;
   if (name === undefined) return REDACTED;
-  if (typeof value !== 'object' || value === null) return path.every((step) => step === '*') ? REDACTED : value;
+  if (typeof value !== 'object' || value === null) return path.every((segment) => segment === '*') ? REDACTED : value;
   if (Array.isArray(value)) {
-    // The path does not end at this list, so it goes on in its items.
+    // An index or `*` consumes one path segment. Otherwise the whole path applies to each item.
     return value.map((item, index) => mask(item, name === '*' || name === String(index) ? rest : path));
   }
   return Object.fromEntries(
-    Object.entries(value).map(([own, inner]): [string, JsonValue] => [
-      own,
-      stepsOf(own, path).reduce((masked, steps) => mask(masked, path.slice(steps)), inner),
+    Object.entries(value).map(([property, inner]): [string, JsonValue] => [
+      property,
+      matchLengths(property, path).reduce((masked, length) => mask(masked, path.slice(length)), inner),
     ]),
   );
 }
 
-/** How many steps of the path the name may stand for: one, or where it holds dots as many as it has parts. */
-function stepsOf(name: string, path: readonly string[]): number[] {
+/** Returns the possible numbers of path segments that `name` matches. The name `a.b` matches both `*` and `a.b`. */
+function matchLengths(name: string, path: readonly string[]): number[] {
   const parts = name.split('.');
-  const whole = path[0] === '*' || path[0] === name ? [1] : [];
-  const byPart = parts.length > 1 && parts.every((part, index) => path[index] === '*' || path[index] === part);
-  return byPart ? [...whole, parts.length] : whole;
+  const singleSegment = path[0] === '*' || path[0] === name ? [1] : [];
+  const matchesAllParts = parts.length > 1 && parts.every((part, index) => path[index] === '*' || path[index] === part);
+  return matchesAllParts ? [...singleSegment, parts.length] : singleSegment;
 }

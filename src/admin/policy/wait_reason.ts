@@ -1,4 +1,4 @@
-/** Why a waiting job does not run at this moment. Pure. */
+/** Pure functions that determine why a waiting job is not running. */
 import { SUSPECT_CRASHES } from '../../jobs/policy/crashes.js';
 
 export const WAIT_REASONS = [
@@ -35,29 +35,29 @@ export interface Surroundings {
   readonly now: Date;
   readonly served: boolean;
   readonly paused: boolean;
-  /** What comes before it: a job of its key that waits, or one that is DEAD. */
+  /** Set if an earlier job with the same key blocks this job: `key` if that job is waiting, `dead` if it is DEAD. */
   readonly behind?: 'key' | 'dead' | undefined;
   readonly full: boolean;
 }
 
-/** What holds up all jobs of a place, whatever they are. */
+/** Returns the wait reason that applies regardless of a job's own state: no pod serves the target, or it is paused. */
 export function heldTogether({ served, paused }: Pick<Surroundings, 'served' | 'paused'>): WaitReason | undefined {
   if (!served) return 'no_owner';
   return paused ? 'target_paused' : undefined;
 }
 
 export function waitReason(job: Waiting, { now, served, paused, behind, full }: Surroundings): WaitReason {
-  const together = heldTogether({ served, paused });
-  if (together) return together;
+  const shared = heldTogether({ served, paused });
+  if (shared) return shared;
   if (behind) return `behind_${behind}`;
   if (job.next_run_at > now) return whyLater(job);
   return full ? 'max_running' : 'due';
 }
 
-/** Of a job that comes due later, and is the first of its key. */
+/** Returns the wait reason of a job that is first in its key but not due yet. */
 export function whyLater({ attempts, crashes, run_at, next_run_at, retried_at, last_error }: Waiting): WaitReason {
-  if (next_run_at <= run_at && !retried_at) return 'scheduled'; // a retry at a pace asks for a time as well
-  // Of rows that have lost several pods one runs at a time. An admin may bring many back at a certain pace.
-  const failed = attempts > 0 || last_error !== undefined; // a run that reached nobody spends no attempt
+  if (next_run_at <= run_at && !retried_at) return 'scheduled'; // a throttled bulk retry also sets `run_at`
+  const failed = attempts > 0 || last_error !== undefined; // an unreachable target sets an error but uses no attempt
+  // Suspected poison jobs are delayed to run one at a time, and a bulk retry can be throttled. Both count as `retry`.
   return failed || crashes >= SUSPECT_CRASHES || retried_at ? 'retry' : 'rate_limited';
 }

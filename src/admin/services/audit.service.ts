@@ -1,6 +1,6 @@
 /**
- * Records which admin changed what, and why. An audit row is written in the change's own transaction, so it exists if
- * and only if the change does. It holds no payload.
+ * Writes the audit log of admin actions. Each entry is written in the action's own transaction, so it exists if and
+ * only if the action committed. Entries contain no payloads.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
@@ -11,18 +11,18 @@ import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collect
 import type { AuditDoc, AuditedJob } from '../../jobs/store/jobs.schema.js';
 
 export interface AdminChange {
-  /** As `@AdminActor()` gives it. */
+  /** The admin's name, from `@AdminActor()`. */
   readonly actor: string;
-  /** `job.retry`, `target.pause`, `schedule.override`, … */
+  /** For example `job.retry`, `target.pause` or `schedule.override`. */
   readonly action: string;
-  /** Id, target name, schedule code; for bulk actions the filter as JSON. */
+  /** The job id, target name or schedule code. For a bulk action, its filter as JSON. */
   readonly subject: string;
-  /** How many things were changed. Default 1. */
+  /** The number of changed items. Default: 1. */
   readonly count?: number;
   readonly reason?: string | undefined;
-  /** The new value, where `action` does not tell it. */
+  /** The new value, such as the cron expression of an override. */
   readonly detail?: string | undefined;
-  /** The changed jobs, as they were before. */
+  /** The affected jobs in their state before the change. */
   readonly jobs?: readonly AuditedJob[];
 }
 
@@ -33,25 +33,27 @@ export class AdminAudit {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  /** A failed write fails the transaction: no change without its audit row. */
+  /** If this write fails, the transaction fails too, so no change commits without an audit entry. */
   async record(tx: Tx, change: AdminChange): Promise<void> {
-    await queueOnSession(tx.session, () => insertAudit(tx.session, this.collections, this.rowOf(this.newId(), change)));
+    await queueOnSession(tx.session, () =>
+      insertAudit(tx.session, this.collections, this.toDocument(this.newId(), change)),
+    );
   }
 
-  /** For one more transaction of the bulk action `id`: adds `count` and `jobs` to the action's one audit row. */
+  /** Adds one batch's `count` and `jobs` to the audit entry `id`, which all batches of a bulk action share. */
   async add(tx: Tx, id: mongoose.Types.ObjectId, change: AdminChange): Promise<void> {
-    await queueOnSession(tx.session, () => addToAudit(tx.session, this.collections, this.rowOf(id, change)));
+    await queueOnSession(tx.session, () => addToAudit(tx.session, this.collections, this.toDocument(id, change)));
   }
 
-  /** For `add`: one id per bulk action. */
+  /** Creates the audit entry id that a bulk action passes to `add`. */
   newId(): mongoose.Types.ObjectId {
     return new mongoose.Types.ObjectId();
   }
 
-  private rowOf(_id: mongoose.Types.ObjectId, change: AdminChange): AuditDoc {
+  private toDocument(_id: mongoose.Types.ObjectId, change: AdminChange): AuditDoc {
     const { actor, action, subject, count = 1, reason, detail, jobs } = change;
-    const why = { ...(reason !== undefined && { reason }), ...(detail !== undefined && { detail }) };
-    const what = jobs && { jobs: jobs.map(auditedJob) };
-    return { _id, at: this.clock.now(), actor, action, subject, count, ...why, ...what };
+    const explanation = { ...(reason !== undefined && { reason }), ...(detail !== undefined && { detail }) };
+    const affected = jobs && { jobs: jobs.map(auditedJob) };
+    return { _id, at: this.clock.now(), actor, action, subject, count, ...explanation, ...affected };
   }
 }

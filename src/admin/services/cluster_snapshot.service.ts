@@ -1,4 +1,4 @@
-/** What stands around all jobs: paused targets, pods and partitions. Read once for an answer, whoever needs it. */
+/** Reads the state of target pauses, pods and partitions, so that the services behind one request can share it. */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../jobs/jobs.options.js';
@@ -9,7 +9,7 @@ import { targetsOf } from '../../jobs/store/health.store.js';
 import type { PartitionDoc, TargetDoc, WorkerDoc } from '../../jobs/store/jobs.schema.js';
 import { listTargets } from '../../jobs/store/target_pause.store.js';
 
-const MOST_PODS = 1_000;
+const MAX_PODS = 1_000;
 
 export interface Scene {
   readonly now: Date;
@@ -17,7 +17,7 @@ export interface Scene {
   readonly pauses: readonly TargetDoc[];
   readonly pods: readonly WorkerDoc[];
   readonly live: ReadonlySet<WorkerDoc>;
-  /** The lanes in which live pods run each target. Missing: one of them knows too many targets to name them. */
+  /** The lanes in which live pods run each target. Undefined if a pod has too many targets to list in its heartbeat. */
   readonly known: ReadonlyMap<string, ReadonlySet<JobLane>> | undefined;
   readonly partitions: readonly PartitionDoc[];
   /** Partitions without a live owner. */
@@ -36,7 +36,7 @@ export class SceneReader {
     const now = this.clock.now();
     const [pauses, pods, partitions] = await Promise.all([
       listTargets(this.collections),
-      listWorkers(this.collections, MOST_PODS),
+      listWorkers(this.collections, MAX_PODS),
       listPartitions(this.collections),
     ]);
     const since = new Date(now.getTime() - this.config.lease.worker_ttl_ms);

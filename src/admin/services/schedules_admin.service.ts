@@ -1,7 +1,8 @@
 /**
- * What admins see and change of schedules. A change and its audit row are written in one transaction. Admins may change
- * every schedule in the database, but a "run now" needs a live pod that declares the schedule. Of one from data this pod
- * itself must know the target: its lane, and the schema of its payloads.
+ * Reads and changes schedules for the admin API. Each change shares a transaction with its audit entry.
+ *
+ * Any stored schedule can be changed, but "run now" requires a live pod that declares it. For a dynamic schedule, "run
+ * now" also requires the target to be registered on this pod, which needs its lane and payload schema.
  */
 import { errorText } from '../../common/errors.js';
 import { adminError, notFound, type AdminError } from '../http/error.js';
@@ -24,13 +25,13 @@ import {
 import type { ScheduleChange, SchedulesCollections } from '../../schedules/schedules.store.js';
 import type { SchedulesTick } from '../../schedules/schedules_tick.js';
 
-type JudgedSchedule = ScheduleDoc & {
+type CheckedSchedule = ScheduleDoc & {
   runs: SlotRunDoc[];
-  /** No live pod declares it: it never runs. */
+  /** True if no live pod declares the schedule, so it cannot run. */
   orphaned: boolean;
 };
 
-export type ScheduleView = Omit<JudgedSchedule, 'payload'> & {
+export type ScheduleView = Omit<CheckedSchedule, 'payload'> & {
   /** The slots of the next 24 hours, `MOST_SLOTS` at most. None while it is off. */
   next_slots: Date[];
   running_since?: Date;
@@ -46,23 +47,24 @@ export interface ScheduleRuns {
   disabled?: ScheduleDoc['disabled'];
 }
 
-const MOST_SLOTS = 24;
-/** Most that an answer names. */
-const MOST_PODS = 3;
+const MAX_NEXT_SLOTS = 24;
+/** The maximum number of pods listed in an `other_pod` error. */
+const MAX_LISTED_PODS = 3;
 const DAY_MS = 24 * 3_600_000;
 
-/** Tries per change: a tick, a boot or another admin may change the row between our read and our write. */
-const ROUNDS = 5;
+/**
+ * A change is retried because a scheduler tick, a starting pod or another admin can write between its read and write.
+ */
+const MAX_CHANGE_ATTEMPTS = 5;
 
-/** Who wants a change, and why. */
-interface Wish {
+interface ChangeRequest {
   readonly code: string;
   readonly actor: string;
   readonly reason: string | undefined;
 }
 
-/** A change and its name in the audit; nothing when the row is already as wanted. */
-type Decide = (row: ScheduleDoc, now: Date) => { action: string; change: ScheduleChange } | undefined;
+/** Returns the change to apply and its audit action, or undefined if the schedule is already in the requested state. */
+type PlanChange = (schedule: ScheduleDoc, now: Date) => { action: string; change: ScheduleChange } | undefined;
 
 export class SchedulesAdmin {
   constructor(
@@ -75,17 +77,19 @@ export class SchedulesAdmin {
     private readonly audit: AdminAudit,
   ) {}
 
-  /** The declared ones: of those from data there may be a million. */
+  /** Lists only the declared schedules, because there can be a million dynamic ones. */
   async list(): Promise<ScheduleView[]> {
     return this.views(await allDeclared(this.collections));
   }
 
-  /** Whether the declared ones go well. Their next slots would take longer to compute than all of them to read. */
-  async facts(): Promise<JudgedSchedule[]> {
-    return this.factsOf(await allDeclared(this.collections));
+  /**
+   * Lists the declared schedules for the overview. Omits the next slots, which take longer to compute than the query.
+   */
+  async facts(): Promise<CheckedSchedule[]> {
+    return this.checkOwnership(await allDeclared(this.collections));
   }
 
-  /** Those from data, by code, behind the code `after`. */
+  /** Returns a page of the target's dynamic schedules, sorted by code. */
   async listOf(target: string, page: { after: string | undefined; limit: number }): Promise<ScheduleView[]> {
     return this.views(await schedulesOf(this.collections, target, page));
   }
@@ -95,146 +99,157 @@ export class SchedulesAdmin {
   }
 
   async runs(code: string): Promise<ScheduleRuns> {
-    const row = await this.require(code);
-    const { last_success_at, disabled } = row;
+    const schedule = await this.require(code);
+    const { last_success_at, disabled } = schedule;
     return {
       code,
-      data: inOrder(row.runs).reverse(),
+      data: sortBySlot(schedule.runs).reverse(),
       ...(last_success_at && { last_success_at }),
       ...(disabled && { disabled }),
     };
   }
 
-  /** The schedule goes on with the next slot after now: slots missed while it was disabled do not run. */
+  /** The schedule continues with its next future slot. Slots that were missed while it was disabled do not run. */
   enable(code: string, actor: string, reason?: string): Promise<ScheduleView> {
-    return this.change({ code, actor, reason }, (row, now) =>
-      row.enabled
+    return this.change({ code, actor, reason }, (schedule, now) =>
+      schedule.enabled
         ? undefined
-        : { action: 'schedule.enable', change: { enabled: true, next_run_at: nextSlot(row, now) } },
+        : { action: 'schedule.enable', change: { enabled: true, next_run_at: nextSlot(schedule, now) } },
     );
   }
 
-  /** No further slots get a row; one that has its row still runs. */
+  /** Stops enqueuing new slots. A slot that is already enqueued still runs. */
   disable(code: string, actor: string, reason?: string): Promise<ScheduleView> {
-    return this.change({ code, actor, reason }, (row, at) => {
-      if (!row.enabled) return undefined;
+    return this.change({ code, actor, reason }, (schedule, at) => {
+      if (!schedule.enabled) return undefined;
       const disabled = { at, actor, ...(reason !== undefined && { reason }) };
       return { action: 'schedule.disable', change: { enabled: false, disabled } };
     });
   }
 
-  /** Throws `invalid_cron`, before anything is written. */
+  /** Throws `invalid_cron` before any write if the expression is invalid. */
   override(code: string, cron_override: string, actor: string, reason?: string): Promise<ScheduleView> {
-    return this.change({ code, actor, reason }, (row, now) => {
-      const wanted = { cron_override, override_timezone: row.timezone };
-      const next_run_at = nextAfterChange(row, { ...row, ...wanted }, now);
-      return { action: 'schedule.override', change: { ...wanted, next_run_at } };
+    return this.change({ code, actor, reason }, (schedule, now) => {
+      const override = { cron_override, override_timezone: schedule.timezone };
+      const next_run_at = nextAfterChange(schedule, { ...schedule, ...override }, now);
+      return { action: 'schedule.override', change: { ...override, next_run_at } };
     });
   }
 
   clearOverride(code: string, actor: string, reason?: string): Promise<ScheduleView> {
-    return this.change({ code, actor, reason }, (row, now) => {
-      if (row.cron_override === undefined) return undefined;
-      const { cron_override: _, ...rest } = row;
-      const next_run_at = nextAfterChange(row, rest, now);
+    return this.change({ code, actor, reason }, (schedule, now) => {
+      if (schedule.cron_override === undefined) return undefined;
+      const { cron_override: _, ...rest } = schedule;
+      const next_run_at = nextAfterChange(schedule, rest, now);
       return { action: 'schedule.clear_override', change: { cron_override: null, next_run_at } };
     });
   }
 
   async runNow(code: string, actor: string, reason?: string): Promise<ExtraRun> {
-    const row = await findSchedule(this.collections, code);
-    const known = row && (await this.ownership.known([row.target])).size > 0;
+    const schedule = await findSchedule(this.collections, code);
+    const known = schedule && (await this.ownership.known([schedule.target])).size > 0;
     if (!known) throw notFound(`no live pod declares ${code}`);
-    if (row.name !== undefined && !this.schedules.ticked().includes(row.target)) throw await this.otherPod(row.target);
+    if (schedule.name !== undefined && !this.schedules.ticked().includes(schedule.target))
+      throw await this.otherPodError(schedule.target);
     return this.collections.inTransaction(async (tx) => {
-      const run = await this.schedules.runBeside(row, this.clock.now(), tx);
+      const run = await this.schedules.runBeside(schedule, this.clock.now(), tx);
       await this.audit.record(tx, { actor, action: 'schedule.run_now', subject: code, reason });
       return run;
     });
   }
 
-  private async otherPod(target: string): Promise<AdminError> {
+  private async otherPodError(target: string): Promise<AdminError> {
     const since = new Date(this.clock.now().getTime() - this.config.lease.worker_ttl_ms);
     const pods = await podsWith(this.collections, target, since);
-    const names = pods.slice(0, MOST_PODS).join(', ');
-    return adminError(409, 'other_pod', `this pod does not know the target ${target}: ask one that does, ${names}`);
+    const names = pods.slice(0, MAX_LISTED_PODS).join(', ');
+    return adminError(
+      409,
+      'other_pod',
+      `the target ${target} is not registered on this pod; send the request to one of these pods: ${names}`,
+    );
   }
 
-  /** The next slots, as if the schedule were enabled and stayed as it is. */
+  /** Computes the next `count` slots, even if the schedule is disabled. */
   async preview(code: string, count: number): Promise<SchedulePreview> {
-    const row = await this.require(code);
-    const { next, either_day } = slotsOf(row);
-    const slots = [nextSlot(row, this.clock.now())];
+    const schedule = await this.require(code);
+    const { next, either_day } = slotsOf(schedule);
+    const slots = [nextSlot(schedule, this.clock.now())];
     while (slots.length < count) slots.push(next(slots.at(-1)!));
-    return { code, ...expressionOf(row), slots, ...(either_day && { note: EITHER_DAY }) };
+    return { code, ...expressionOf(schedule), slots, ...(either_day && { note: EITHER_DAY_NOTE }) };
   }
 
   private async require(code: string): Promise<ScheduleDoc> {
-    const row = await findSchedule(this.collections, code);
-    if (!row) throw notFound(`no schedule is called ${code}`);
-    return row;
+    const schedule = await findSchedule(this.collections, code);
+    if (!schedule) throw notFound(`no schedule has the code ${code}`);
+    return schedule;
   }
 
-  private async change(wish: Wish, decide: Decide): Promise<ScheduleView> {
-    const { code } = wish;
-    for (let round = 0; round < ROUNDS; round++) {
-      const row = await this.require(code);
+  private async change(request: ChangeRequest, planChange: PlanChange): Promise<ScheduleView> {
+    const { code } = request;
+    for (let attempt = 0; attempt < MAX_CHANGE_ATTEMPTS; attempt++) {
+      const schedule = await this.require(code);
       const now = this.clock.now();
-      const decision = decide(row, now);
-      if (!decision) return this.view(row);
-      const changed = await this.collections.inTransaction(async (tx) => this.write(tx, row, decision, wish, now));
+      const decision = planChange(schedule, now);
+      if (!decision) return this.view(schedule);
+      const changed = await this.collections.inTransaction(async (tx) =>
+        this.write(tx, schedule, decision, request, now),
+      );
       if (!changed) continue;
       this.tick.wake();
       return this.view(changed);
     }
-    throw adminError(409, 'conflict', `schedule ${code} keeps being changed by others, try again`);
+    throw adminError(409, 'conflict', `schedule ${code} is being changed concurrently; try again`);
   }
 
   private async write(
     tx: Tx,
-    row: ScheduleDoc,
-    { action, change }: NonNullable<ReturnType<Decide>>,
-    { actor, reason }: Wish,
+    schedule: ScheduleDoc,
+    { action, change }: NonNullable<ReturnType<PlanChange>>,
+    { actor, reason }: ChangeRequest,
     now: Date,
   ): Promise<ScheduleDoc | null> {
-    const changed = await changeSchedule(this.collections, row, change, now, tx.session);
+    const changed = await changeSchedule(this.collections, schedule, change, now, tx.session);
     const detail = change.cron_override ?? undefined;
-    if (changed) await this.audit.record(tx, { actor, action, subject: row.code, reason, detail });
+    if (changed) await this.audit.record(tx, { actor, action, subject: schedule.code, reason, detail });
     return changed;
   }
 
-  private async view(row: ScheduleDoc): Promise<ScheduleView> {
-    const [view] = await this.views([row]);
+  private async view(schedule: ScheduleDoc): Promise<ScheduleView> {
+    const [view] = await this.views([schedule]);
     return view!;
   }
 
-  private async views(rows: readonly ScheduleDoc[]): Promise<ScheduleView[]> {
-    const codes = rows.map(({ code }) => code);
-    const [facts, running] = await Promise.all([this.factsOf(rows), runningSince(this.collections, codes)]);
+  private async views(docs: readonly ScheduleDoc[]): Promise<ScheduleView[]> {
+    const codes = docs.map(({ code }) => code);
+    const [facts, running] = await Promise.all([this.checkOwnership(docs), runningSince(this.collections, codes)]);
     const now = this.clock.now();
-    return facts.map(({ payload: _, ...row }) => {
-      const running_since = running.get(row.code);
-      return { ...row, ...upcoming(row, now), ...(running_since && { running_since }) };
+    return facts.map(({ payload: _, ...schedule }) => {
+      const running_since = running.get(schedule.code);
+      return { ...schedule, ...computeNextSlots(schedule, now), ...(running_since && { running_since }) };
     });
   }
 
-  private async factsOf(rows: readonly ScheduleDoc[]): Promise<JudgedSchedule[]> {
-    const known = await this.ownership.known(rows.map(({ target }) => target));
-    return rows.map((row) => ({ ...row, runs: inOrder(row.runs), orphaned: !known.has(row.target) }));
+  private async checkOwnership(docs: readonly ScheduleDoc[]): Promise<CheckedSchedule[]> {
+    const known = await this.ownership.known(docs.map(({ target }) => target));
+    return docs.map((schedule) => ({
+      ...schedule,
+      runs: sortBySlot(schedule.runs),
+      orphaned: !known.has(schedule.target),
+    }));
   }
 }
 
-/** A note that was carried out late stands behind newer ones. */
-const inOrder = (runs: readonly SlotRunDoc[] = []): SlotRunDoc[] =>
+/** The stored order is not reliable: a delayed write can append a run after newer ones. */
+const sortBySlot = (runs: readonly SlotRunDoc[] = []): SlotRunDoc[] =>
   [...runs].sort((a, b) => a.slot.getTime() - b.slot.getTime());
 
-function upcoming(row: ScheduleDoc, now: Date): Pick<ScheduleView, 'next_slots' | 'error'> {
+function computeNextSlots(schedule: ScheduleDoc, now: Date): Pick<ScheduleView, 'next_slots' | 'error'> {
   try {
-    const { next } = slotsOf(row);
+    const { next } = slotsOf(schedule);
     const next_slots: Date[] = [];
     const until = new Date(now.getTime() + DAY_MS);
-    for (let slot = nextSlot(row, now); row.enabled && slot <= until; slot = next(slot)) {
-      if (next_slots.push(slot) === MOST_SLOTS) break;
+    for (let slot = nextSlot(schedule, now); schedule.enabled && slot <= until; slot = next(slot)) {
+      if (next_slots.push(slot) === MAX_NEXT_SLOTS) break;
     }
     return { next_slots };
   } catch (error) {
@@ -252,5 +267,5 @@ export interface SchedulePreview {
   note?: string;
 }
 
-const EITHER_DAY =
-  'the expression names dates and weekdays: a day counts if either fits. Write "+" before the weekday to ask for both';
+const EITHER_DAY_NOTE =
+  'the expression restricts both day of month and weekday, so a day matches if either does. Put "+" before the weekday to require both';

@@ -1,6 +1,6 @@
 /**
- * Reads waiting rows of the fast lane key by key, for the list of blocked keys. Each read is one range of the index
- * `in_order` and stops at its limit, however many rows wait.
+ * Reads waiting fast-lane jobs by ordering key. Each query reads a limited index range, so its cost does not depend on
+ * the size of the backlog.
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo } from 'mongoose';
@@ -9,7 +9,7 @@ import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
-/** What tells why a row waits. */
+/** The fields needed to determine why a job is waiting. */
 export const WAITING = {
   _id: 1,
   target: 1,
@@ -30,14 +30,14 @@ export type WaitingRow = Pick<JobDoc, keyof typeof WAITING>;
 export interface OneKey {
   readonly key: string;
   readonly partition: number;
-  /** Names of the targets that may have rows of it: one seek each. */
+  /** The targets that may have jobs with this key. Each costs one index seek. */
   readonly targets: readonly string[];
   readonly code?: string | undefined;
 }
 
 export type RowPlace = Pick<JobDoc, 'target' | 'version' | '_id'>;
 
-/** Waiting rows of one key, target by target in the order in which they run, however many other rows there are. */
+/** Lists the waiting jobs of one key, sorted by target and then in run order. */
 export async function listWaitingOf(
   { jobs }: JobsCollections,
   key: OneKey,
@@ -45,31 +45,31 @@ export async function listWaitingOf(
 ): Promise<ListedJob[]> {
   const sort = { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 } as const;
   const options = { projection: LISTED, sort, skip, ...oneBatch(limit), hint: 'in_order' };
-  return jobs.find<ListedJob>({ ...waitingOf(key), ...(after && behind(after)) }, options).toArray();
+  return jobs.find<ListedJob>({ ...waitingFilter(key), ...(after && afterFilter(after)) }, options).toArray();
 }
 
-export async function countWaitingOf({ jobs }: JobsCollections, key: OneKey, most: number): Promise<BoundedCount> {
-  const count = await jobs.countDocuments(waitingOf(key), { limit: most + 1, hint: 'in_order' });
-  return { count: Math.min(count, most), at_least: count > most };
+export async function countWaitingOf({ jobs }: JobsCollections, key: OneKey, maxCount: number): Promise<BoundedCount> {
+  const count = await jobs.countDocuments(waitingFilter(key), { limit: maxCount + 1, hint: 'in_order' });
+  return { count: Math.min(count, maxCount), at_least: count > maxCount };
 }
 
-function waitingOf({ key, partition, targets, code }: OneKey): mongo.Filter<JobDoc> {
-  const place = { target: { $in: [...targets] }, partition: { $eq: partition }, order_key: { $eq: key } };
+function waitingFilter({ key, partition, targets, code }: OneKey): mongo.Filter<JobDoc> {
+  const indexPrefix = { target: { $in: [...targets] }, partition: { $eq: partition }, order_key: { $eq: key } };
   return {
     status: 'PENDING',
     lane: 'fast',
-    ...place,
+    ...indexPrefix,
     key: { $eq: key },
     ...(code !== undefined && { code: { $eq: code } }),
   };
 }
 
-function behind({ target, version, _id }: RowPlace): mongo.Filter<JobDoc> {
+function afterFilter({ target, version, _id }: RowPlace): mongo.Filter<JobDoc> {
   const sameTarget = [{ version: { $gt: version } }, { version, _id: { $gt: _id } }];
   return { $or: [{ target: { $gt: target } }, ...sameTarget.map((more) => ({ target: { $eq: target }, ...more }))] };
 }
 
-/** The last key that was looked at. */
+/** The last key that a scan has read. */
 export interface KeyPlace {
   readonly target: string;
   readonly partition: number;
@@ -77,44 +77,45 @@ export interface KeyPlace {
 }
 
 /**
- * Rows of the keys behind `after`, in index order; `only`: of this target. Takes up to three reads, because no single
- * range of the index holds them all.
+ * Reads the jobs of the keys that follow `after`, in index order. `only` restricts the scan to one target. Takes up to
+ * three queries, because the remaining keys span three index ranges.
  */
 export async function readKeysBehind(
   { jobs }: JobsCollections,
   { after, only, limit }: { after?: KeyPlace | undefined; only?: string | undefined; limit: number },
 ): Promise<WaitingRow[]> {
-  const rows: WaitingRow[] = [];
-  for (const range of rangesBehind(after, only)) {
-    if (rows.length === limit) break;
+  const docs: WaitingRow[] = [];
+  for (const range of rangesAfter(after, only)) {
+    if (docs.length === limit) break;
     const found = await jobs
       .find(
         { status: 'PENDING', lane: 'fast', ...range },
         {
           projection: WAITING,
           sort: { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 },
-          ...oneBatch(limit - rows.length),
+          ...oneBatch(limit - docs.length),
           hint: 'in_order',
         },
       )
       .toArray();
-    rows.push(...found);
+    docs.push(...found);
   }
-  return rows;
+  return docs;
 }
 
-function rangesBehind(after: KeyPlace | undefined, only: string | undefined): mongo.Filter<JobDoc>[] {
+function rangesAfter(after: KeyPlace | undefined, only: string | undefined): mongo.Filter<JobDoc>[] {
   if (!after) return [{ target: only === undefined ? { $gt: '' } : { $eq: only } }];
   const { target, partition, order_key } = after;
   return [
     { target: { $eq: target }, partition: { $eq: partition }, order_key: { $gt: order_key } },
-    // `$gte` the next possible value: after `$gt` a server may scan all rows of this partition or target.
+    // Use `$gte` with the next possible value. With `$gt`, the server may scan every job of the current partition or
+    // target.
     { target: { $eq: target }, partition: { $gte: partition + 1 } },
     ...(only === undefined ? [{ target: { $gte: `${target}\u0001` } }] : []),
   ];
 }
 
-/** Does any row of the target come due after `now`? */
+/** Checks whether the target has a waiting fast-lane job that is not due yet. */
 export async function hasLaterRows(
   { jobs }: JobsCollections,
   { target, partitions, now }: { target: string; partitions: readonly number[]; now: Date },

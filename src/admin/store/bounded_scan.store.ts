@@ -1,49 +1,49 @@
 /**
- * Finds rows by conditions that no index covers, without reading a whole backlog: one call examines at most `look` rows
- * of an index range, in the index's order, however few of them match. It tells where it stopped, and the next call goes
- * on behind that row.
+ * Finds jobs by unindexed conditions without scanning a whole backlog. A call examines at most `scan_limit` jobs of an
+ * index range, even if few of them match. It returns the position where it stopped, so the next call can continue
+ * there.
  */
 import type { mongo, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
-/** A row's place in the order of a look. */
+/** A job's position in the sort order of a scan. */
 export type Place = Pick<JobDoc, '_id' | 'closed_at'>;
 
 export interface Look {
-  /** Conditions that the index `hint` covers in this order. */
+  /** The conditions that the index named by `hint` covers. */
   readonly range: mongo.Filter<JobDoc>;
   readonly hint: string;
-  /** Default: by `_id`. */
+  /** The sort field. Default: `_id`. */
   readonly by?: 'closed_at';
   readonly order: 1 | -1;
-  /** Begins behind this row. */
-  readonly behind?: Place | undefined;
-  /** Most rows that one call examines. */
-  readonly look: number;
-  /** Passes over rows that have all these values. */
+  /** The scan starts after this position. */
+  readonly after?: Place | undefined;
+  /** The maximum number of jobs that one call examines. */
+  readonly scan_limit: number;
+  /** Excludes jobs that have all of these field values. */
   readonly without?: Readonly<Record<string, string>> | undefined;
 }
 
 export interface Found<T> {
-  readonly rows: T[];
-  /** More rows may match behind this one. Missing: there are no rows behind it. */
-  readonly looked_to?: Place;
+  readonly docs: T[];
+  /** The position where the scan stopped. Absent if it reached the end of the range. */
+  readonly scanned_to?: Place;
 }
 
 export async function findWithin<T extends Place>(
   { jobs }: JobsCollections,
-  look: Look,
+  scan: Look,
   matching: mongo.Filter<JobDoc>,
   { skip = 0, limit, projection }: { skip?: number; limit: number; projection: mongo.BSON.Document },
 ): Promise<Found<T>> {
-  const { hint, without } = look;
-  const narrowed = Object.keys(matching).length > 0 || without !== undefined;
-  const found = narrowed
+  const { hint, without } = scan;
+  const hasUnindexedConditions = Object.keys(matching).length > 0 || without !== undefined;
+  const found = hasUnindexedConditions
     ? jobs.aggregate<T>(
         [
-          ...windowOf(look),
+          ...scanStages(scan),
           { $match: { ...matching, ...(without && { $nor: [without] }) } },
           ...(skip > 0 ? [{ $skip: skip }] : []),
           { $limit: limit },
@@ -51,42 +51,47 @@ export async function findWithin<T extends Place>(
         ],
         { hint },
       )
-    : jobs.find<T>(rangeOf(look), { projection, sort: sortOf(look), skip, ...oneBatch(limit), hint });
-  const rows = await found.toArray();
-  if (rows.length === limit) return { rows, looked_to: placeOf(rows.at(-1)!) };
-  return narrowed ? { rows, ...(await edgeOf(jobs, look)) } : { rows };
+    : jobs.find<T>(rangeOf(scan), { projection, sort: sortOf(scan), skip, ...oneBatch(limit), hint });
+  const docs = await found.toArray();
+  if (docs.length === limit) return { docs, scanned_to: positionOf(docs.at(-1)!) };
+  return hasUnindexedConditions ? { docs, ...(await findScanEnd(jobs, scan)) } : { docs };
 }
 
-/** Counts the matches among the next `look` rows. The same command counts the rows it examined. */
+/**
+ * Counts the matches among the next `scan_limit` jobs. The same aggregation finds the position where the scan stopped.
+ */
 export async function countWithin(
   { jobs }: JobsCollections,
-  look: Look,
+  scan: Look,
   matching: mongo.Filter<JobDoc>,
-): Promise<{ count: number; looked_to?: Place }> {
-  const { by, order, without } = look;
+): Promise<{ count: number; scanned_to?: Place }> {
+  const { by, order, without } = scan;
   const conditions = [...asExpressions(matching), ...(without ? [{ $not: [{ $and: equalTo(without) }] }] : [])];
   const pipeline = [
-    ...windowOf(look),
+    ...scanStages(scan),
     {
       $group: {
         _id: null,
-        looked_at: { $sum: 1 },
+        scanned: { $sum: 1 },
         edge: { [order === 1 ? '$max' : '$min']: { ...(by && { closed_at: '$closed_at' }), _id: '$_id' } },
         count: { $sum: conditions.length > 0 ? { $cond: [{ $and: conditions }, 1, 0] } : 1 },
       },
     },
   ];
   const [found] = await jobs
-    .aggregate<{ looked_at: number; edge: Place; count: number }>(pipeline, { hint: look.hint })
+    .aggregate<{ scanned: number; edge: Place; count: number }>(pipeline, { hint: scan.hint })
     .toArray();
   if (!found) return { count: 0 };
-  return { count: found.count, ...(found.looked_at === look.look && { looked_to: found.edge }) };
+  return { count: found.count, ...(found.scanned === scan.scan_limit && { scanned_to: found.edge }) };
 }
 
 const equalTo = (values: Readonly<Record<string, string>>): object[] =>
   Object.entries(values).map(([name, value]) => ({ $eq: [`$${name}`, { $literal: value }] }));
 
-/** Turns `{ field: { $operator: value } }` into expressions. As in a filter, a missing field matches nothing but a `$not`. */
+/**
+ * Converts `{ field: { $operator: value } }` to aggregation expressions. As in a query filter, a missing field matches
+ * only `$not`.
+ */
 function asExpressions(matching: mongo.Filter<JobDoc>): object[] {
   return Object.entries(matching).flatMap(([name, given]): object[] => {
     const { $not: not, ...operators } = given as { $not?: object };
@@ -98,16 +103,16 @@ function asExpressions(matching: mongo.Filter<JobDoc>): object[] {
   });
 }
 
-function windowOf(look: Look): object[] {
-  return [{ $match: rangeOf(look) }, { $sort: sortOf(look) }, { $limit: look.look }];
+function scanStages(scan: Look): object[] {
+  return [{ $match: rangeOf(scan) }, { $sort: sortOf(scan) }, { $limit: scan.scan_limit }];
 }
 
 const sortOf = ({ by, order }: Look): Record<string, 1 | -1> => ({ ...(by && { [by]: order }), _id: order });
 
-const placeOf = ({ _id, closed_at }: Place): Place => ({ _id, ...(closed_at && { closed_at }) });
+const positionOf = ({ _id, closed_at }: Place): Place => ({ _id, ...(closed_at && { closed_at }) });
 
-/** A cursor may have been made for a list that reaches further. */
-function nearer(
+/** Returns the more restrictive of two `_id` bounds. A cursor may come from a list with a wider range. */
+function tighterBound(
   order: 1 | -1,
   a: Types.ObjectId | undefined,
   b: Types.ObjectId | undefined,
@@ -116,29 +121,29 @@ function nearer(
   return a.toHexString() > b.toHexString() === (order === 1) ? a : b;
 }
 
-function rangeOf({ range, by, order, behind }: Look): mongo.Filter<JobDoc> {
-  const beyond = order === 1 ? '$gt' : '$lt';
+function rangeOf({ range, by, order, after }: Look): mongo.Filter<JobDoc> {
+  const operator = order === 1 ? '$gt' : '$lt';
   if (!by) {
-    const own = range._id as { $gt?: Types.ObjectId; $lt?: Types.ObjectId } | undefined;
-    const edge = nearer(order, behind?._id, own?.[beyond]);
-    return edge ? { ...range, _id: { ...own, [beyond]: edge } } : range;
+    const idRange = range._id as { $gt?: Types.ObjectId; $lt?: Types.ObjectId } | undefined;
+    const edge = tighterBound(order, after?._id, idRange?.[operator]);
+    return edge ? { ...range, _id: { ...idRange, [operator]: edge } } : range;
   }
-  if (!behind?.closed_at) return range;
+  if (!after?.closed_at) return range;
   const closed_at = range.closed_at as object | undefined;
-  const { _id, closed_at: at } = behind;
-  const further = [{ closed_at: { [beyond]: at } }, { _id: { [beyond]: _id } }];
-  return { ...range, closed_at: { ...closed_at, [`${beyond}e`]: at }, $or: further } as mongo.Filter<JobDoc>;
+  const { _id, closed_at: at } = after;
+  const further = [{ closed_at: { [operator]: at } }, { _id: { [operator]: _id } }];
+  return { ...range, closed_at: { ...closed_at, [`${operator}e`]: at }, $or: further } as mongo.Filter<JobDoc>;
 }
 
-/** The last of the `look` examined rows, if there were that many. Answered from the index alone. */
-async function edgeOf(jobs: JobsCollections['jobs'], look: Look): Promise<{ looked_to?: Place }> {
-  const { by, hint } = look;
+/** Finds the last job within the scan limit, if the range has that many jobs. The index covers this query. */
+async function findScanEnd(jobs: JobsCollections['jobs'], scan: Look): Promise<{ scanned_to?: Place }> {
+  const { by, hint } = scan;
   const options = {
     projection: { _id: 1, ...(by && { [by]: 1 }) },
-    sort: sortOf(look),
-    skip: look.look - 1,
+    sort: sortOf(scan),
+    skip: scan.scan_limit - 1,
     hint,
   } as const;
-  const [edge] = await jobs.find(rangeOf(look), { ...options, ...oneBatch(1) }).toArray();
-  return edge ? { looked_to: placeOf(edge) } : {};
+  const [edge] = await jobs.find(rangeOf(scan), { ...options, ...oneBatch(1) }).toArray();
+  return edge ? { scanned_to: positionOf(edge) } : {};
 }

@@ -1,7 +1,7 @@
 /**
- * Bulk actions on DEAD rows, in slices, so that no transaction grows with the backlog. A slice is read before its
- * transaction. The transaction changes only rows that are still DEAD, by the death that was read: what another admin has
- * changed meanwhile is not counted.
+ * Queries for bulk actions. They work in batches, so that transactions stay small. A batch of dead jobs is read before
+ * its transaction, which changes only the jobs that are still DEAD with the same `closed_at`. Jobs that another admin
+ * changed in between are not counted.
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
@@ -14,13 +14,13 @@ import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
 export interface DeadFilter extends Omit<JobConditions, 'status' | 'lane'> {
   readonly ids?: readonly Types.ObjectId[] | undefined;
-  /** Went DEAD at or after this time. */
+  /** Matches jobs that became DEAD at or after this time. */
   readonly from?: Date | undefined;
-  /** Went DEAD before this time. */
+  /** Matches jobs that became DEAD before this time. */
   readonly to: Date;
 }
 
-const SLICE = {
+const BATCH_FIELDS = {
   _id: 1,
   code: 1,
   target: 1,
@@ -37,113 +37,137 @@ const SLICE = {
   closed_at: 1,
   start_before: 1,
 } as const;
-export type SliceRow = Pick<JobDoc, keyof typeof SLICE>;
-/** A row by the death that was read. */
-type DeadRow = Pick<JobDoc, '_id' | 'target' | 'closed_at'>;
+export type SliceRow = Pick<JobDoc, keyof typeof BATCH_FIELDS>;
+/** Identifies a dead job and, through `closed_at`, the particular failure that the caller read. */
+type DeadJobRef = Pick<JobDoc, '_id' | 'target' | 'closed_at'>;
 
 /**
- * The next rows behind `after`, in the order of their death. Conditions that no index covers are checked on `look` rows
- * only, so a slice may be short or empty and still have a `looked_to` to go on from.
+ * Reads the next batch of dead jobs, oldest failure first. Unindexed conditions are checked on at most `scan_limit`
+ * jobs, so a short or empty batch can still have a `scanned_to` to continue from.
  */
 export async function readSlice(
   collections: JobsCollections,
   filter: DeadFilter,
-  { after, limit, look }: { after?: Place | undefined; limit: number; look: number },
+  { after, limit, scan_limit }: { after?: Place | undefined; limit: number; scan_limit: number },
 ): Promise<Found<SliceRow>> {
-  if (filter.ids) return readNamed(collections, filter, filter.ids, { after, limit });
-  const { others, ...range } = byIndex(filter);
-  const deads = { ...range, order: 1, behind: after, look } as const;
-  return findWithin<SliceRow>(collections, deads, others, { limit, projection: SLICE });
+  if (filter.ids) return readByIds(collections, filter, filter.ids, { after, limit });
+  const { others, ...range } = planScan(filter);
+  const scan = { ...range, order: 1, after, scan_limit } as const;
+  return findWithin<SliceRow>(collections, scan, others, { limit, projection: BATCH_FIELDS });
 }
 
-async function readNamed(
+async function readByIds(
   { jobs }: JobsCollections,
   filter: DeadFilter,
   ids: readonly Types.ObjectId[],
   { after, limit }: { after?: Place | undefined; limit: number },
 ): Promise<Found<SliceRow>> {
-  const conditions = { ...deadRows(filter), _id: { $in: [...ids], ...(after && { $gt: after._id }) } };
-  const rows = await jobs.find(conditions, { projection: SLICE, sort: { _id: 1 }, ...oneBatch(limit) }).toArray();
-  return { rows, ...(rows.length === limit && { looked_to: { _id: rows.at(-1)!._id } }) };
+  const conditions = { ...deadJobsFilter(filter), _id: { $in: [...ids], ...(after && { $gt: after._id }) } };
+  const docs = await jobs
+    .find(conditions, { projection: BATCH_FIELDS, sort: { _id: 1 }, ...oneBatch(limit) })
+    .toArray();
+  return { docs, ...(docs.length === limit && { scanned_to: { _id: docs.at(-1)!._id } }) };
 }
 
-/** How many of the next `look` rows match, and where to go on. */
+/** Counts the matches among the next `scan_limit` dead jobs, and returns the position to continue from. */
 export async function countDead(
   collections: JobsCollections,
   filter: DeadFilter,
-  { after, look }: { after?: Place | undefined; look: number },
-): Promise<{ count: number; looked_to?: Place }> {
+  { after, scan_limit }: { after?: Place | undefined; scan_limit: number },
+): Promise<{ count: number; scanned_to?: Place }> {
   const { ids } = filter;
-  if (ids) return { count: await collections.jobs.countDocuments({ ...deadRows(filter), _id: { $in: [...ids] } }) };
-  const { others, ...range } = byIndex(filter);
-  return countWithin(collections, { ...range, order: 1, behind: after, look }, others);
+  if (ids)
+    return { count: await collections.jobs.countDocuments({ ...deadJobsFilter(filter), _id: { $in: [...ids] } }) };
+  const { others, ...range } = planScan(filter);
+  return countWithin(collections, { ...range, order: 1, after, scan_limit }, others);
 }
 
-/** Answers the rows that this call made to wait again, as they were. `dueAt`: when the n-th of `seen` comes due. */
+/** Makes dead jobs PENDING and returns their previous state. `dueAt` gives the due time for each index in `batch`. */
 export async function reviveSlice(
   session: ClientSession,
   collections: HostCollections,
-  seen: readonly DeadRow[],
+  batch: readonly DeadJobRef[],
   now: Date,
   dueAt: (index: number) => Date = () => now,
 ): Promise<SliceRow[]> {
-  const rows = await stillDead(session, collections, seen);
-  const together = new Map<number, DeadRow[]>();
-  seen.forEach((row, index) => {
+  const docs = await findStillDead(session, collections, batch);
+  const byDueTime = new Map<number, DeadJobRef[]>();
+  batch.forEach((job, index) => {
     const at = dueAt(index).getTime();
-    together.set(at, [...(together.get(at) ?? []), row]);
+    byDueTime.set(at, [...(byDueTime.get(at) ?? []), job]);
   });
-  for (const [at, some] of together) {
-    await updateJobs(collections.jobs, filtersByTarget(some, deadOf(some)), revival(now, new Date(at)), { session });
+  for (const [at, group] of byDueTime) {
+    await updateJobs(collections.jobs, filtersByTarget(group, sameFailureFilter(group)), revival(now, new Date(at)), {
+      session,
+    });
   }
-  return rows;
+  return docs;
 }
 
-/** Answers the rows that this call removed. */
+/** Deletes the jobs that are still DEAD and returns them. */
 export async function removeSlice(
   session: ClientSession,
   collections: HostCollections,
-  seen: readonly DeadRow[],
+  batch: readonly DeadJobRef[],
 ): Promise<SliceRow[]> {
-  const rows = await stillDead(session, collections, seen);
-  await deleteJobs(collections.jobs, filtersByTarget(seen, deadOf(seen)), { session });
-  return rows;
+  const docs = await findStillDead(session, collections, batch);
+  await deleteJobs(collections.jobs, filtersByTarget(batch, sameFailureFilter(batch)), { session });
+  return docs;
 }
 
-const WAITING = { ...SLICE, priority: 1, next_run_at: 1, outcome_token: 1, created_at: 1, retried_at: 1 } as const;
-export type WaitingRow = Pick<JobDoc, keyof typeof WAITING>;
+const WAITING_FIELDS = {
+  ...BATCH_FIELDS,
+  priority: 1,
+  next_run_at: 1,
+  outcome_token: 1,
+  created_at: 1,
+  retried_at: 1,
+} as const;
+export type WaitingRow = Pick<JobDoc, keyof typeof WAITING_FIELDS>;
 
 export async function findWaiting({ jobs }: JobsCollections, ids: readonly Types.ObjectId[]): Promise<WaitingRow[]> {
-  return jobs.find({ _id: { $in: [...ids] }, status: 'PENDING' }, { projection: WAITING }).toArray();
+  return jobs.find({ _id: { $in: [...ids] }, status: 'PENDING' }, { projection: WAITING_FIELDS }).toArray();
 }
 
-/** Removes those of the rows that still wait, and answers them as they were. */
+/** Deletes the jobs that are still PENDING and returns them. */
 export async function removeWaiting(
   session: ClientSession,
   { jobs }: HostCollections,
   ids: readonly Types.ObjectId[],
 ): Promise<WaitingRow[]> {
   const waiting = { _id: { $in: [...ids] }, status: 'PENDING' } as const;
-  const rows = await jobs.find(waiting, { session, projection: WAITING, sort: { _id: 1 } }).toArray();
-  await deleteJobs(jobs, filtersByTarget(rows, { status: 'PENDING' }), { session });
-  return rows;
+  const docs = await jobs.find(waiting, { session, projection: WAITING_FIELDS, sort: { _id: 1 } }).toArray();
+  await deleteJobs(jobs, filtersByTarget(docs, { status: 'PENDING' }), { session });
+  return docs;
 }
 
-/** One that was retried since and died again may have arrived: whoever wants it retried has to see that first. */
-const deadOf = (seen: readonly DeadRow[]) =>
+/**
+ * Matches on `closed_at` to exclude jobs that were retried and became DEAD again since the read. That attempt may have
+ * been delivered, so the admin must review it first.
+ */
+const sameFailureFilter = (batch: readonly DeadJobRef[]) =>
   ({
-    _id: { $in: seen.map(({ _id }) => _id) },
+    _id: { $in: batch.map(({ _id }) => _id) },
     status: 'DEAD',
-    closed_at: { $in: seen.map(({ closed_at }) => closed_at!) },
+    closed_at: { $in: batch.map(({ closed_at }) => closed_at!) },
   }) as const;
 
-/** The write that follows changes exactly these rows: one that changed since conflicts, and the transaction runs again. */
-function stillDead(session: ClientSession, { jobs }: HostCollections, seen: readonly DeadRow[]): Promise<SliceRow[]> {
-  return jobs.find(deadOf(seen), { session, projection: SLICE, sort: { _id: 1 }, ...BY_ID }).toArray();
+/**
+ * Returns exactly the jobs that the transaction's next write will change. A concurrent change to one of them causes a
+ * write conflict, and the transaction is retried.
+ */
+function findStillDead(
+  session: ClientSession,
+  { jobs }: HostCollections,
+  batch: readonly DeadJobRef[],
+): Promise<SliceRow[]> {
+  return jobs
+    .find(sameFailureFilter(batch), { session, projection: BATCH_FIELDS, sort: { _id: 1 }, ...BY_ID })
+    .toArray();
 }
 
-/** Splits a filter: the index `hint` covers `range` in the order of death, `others` is the rest. */
-function byIndex({ target, from, to, ids: _, ...rest }: DeadFilter): Pick<Look, 'range' | 'hint' | 'by'> & {
+/** Splits a filter into `range`, which the index `hint` covers in `closed_at` order, and the unindexed `others`. */
+function planScan({ target, from, to, ids: _, ...rest }: DeadFilter): Pick<Look, 'range' | 'hint' | 'by'> & {
   others: mongo.Filter<JobDoc>;
 } {
   const range = { ...conditionsOf({ status: 'DEAD', target }), closed_at: within(from, to)! };
@@ -151,6 +175,6 @@ function byIndex({ target, from, to, ids: _, ...rest }: DeadFilter): Pick<Look, 
   return { range, hint, by: 'closed_at', others: conditionsOf(rest) };
 }
 
-function deadRows({ from, to, ids: _, ...rest }: DeadFilter): mongo.Filter<JobDoc> {
+function deadJobsFilter({ from, to, ids: _, ...rest }: DeadFilter): mongo.Filter<JobDoc> {
   return { ...conditionsOf({ status: 'DEAD', ...rest }), closed_at: within(from, to)! };
 }

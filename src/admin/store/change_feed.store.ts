@@ -1,4 +1,4 @@
-/** One cheap question: has anything changed since the last one? */
+/** Reads the change tokens: a few values that the change feed polls to detect changes cheaply. */
 import type { mongo } from 'mongoose';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 
@@ -11,35 +11,35 @@ export interface Marks {
   changes?: string;
 }
 
-/** Reads the top of three indexes, and the rows of targets that were ever paused. */
+/** Runs one aggregation that reads the newest entry of three indexes, and the targets that were ever paused. */
 export async function readMarks({ jobs, audit, targets }: JobsCollections): Promise<Marks> {
   const pipeline = [
     { $sort: { _id: -1 } },
     { $limit: 1 },
-    { $project: { _id: 0, what: { $literal: 'jobs' }, mark: '$_id' } },
+    { $project: { _id: 0, kind: { $literal: 'jobs' }, token: '$_id' } },
     unionOf(jobs, [
       { $match: { status: 'DEAD' } },
       { $sort: { status: 1, closed_at: -1, _id: -1 } },
       { $limit: 1 },
-      { $project: { _id: 0, what: { $literal: 'dead' }, mark: '$closed_at' } },
+      { $project: { _id: 0, kind: { $literal: 'dead' }, token: '$closed_at' } },
     ]),
     unionOf(audit, [
       { $sort: { _id: -1 } },
       { $limit: 1 },
-      { $project: { _id: 0, what: { $literal: 'changes' }, mark: '$_id' } },
+      { $project: { _id: 0, kind: { $literal: 'changes' }, token: '$_id' } },
     ]),
     unionOf(targets, [
-      { $group: { _id: null, mark: { $max: '$since' } } },
-      { $project: { _id: 0, what: { $literal: 'changes' }, mark: 1 } },
+      { $group: { _id: null, token: { $max: '$since' } } },
+      { $project: { _id: 0, kind: { $literal: 'changes' }, token: 1 } },
     ]),
   ];
-  const rows = await jobs.aggregate<{ what: keyof Marks; mark: mongo.ObjectId | Date }>(pipeline).toArray();
-  const marks: Marks = {};
-  for (const { what, mark } of rows) {
-    const text = mark instanceof Date ? mark.toISOString() : mark.toHexString();
-    marks[what] = [marks[what], text].filter(Boolean).join(' ');
+  const docs = await jobs.aggregate<{ kind: keyof Marks; token: mongo.ObjectId | Date }>(pipeline).toArray();
+  const tokens: Marks = {};
+  for (const { kind, token } of docs) {
+    const text = token instanceof Date ? token.toISOString() : token.toHexString();
+    tokens[kind] = [tokens[kind], text].filter(Boolean).join(' ');
   }
-  return marks;
+  return tokens;
 }
 
 const unionOf = ({ collectionName }: { readonly collectionName: string }, pipeline: object[]): object => ({

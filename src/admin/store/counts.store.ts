@@ -1,8 +1,8 @@
 /**
- * Row counts for admins. Every count stops at `most` rows, however many there are.
+ * Counts jobs for the admin API. Every count stops at `maxCount`.
  *
- * Of each status the newest rows are counted by target. If these were all rows of the status, the counts are complete. If
- * not, the targets of PENDING and DEAD rows are looked up, and counted one by one.
+ * First, the newest jobs of each status are grouped by target. If that covers all jobs of the status, the counts are
+ * exact. Otherwise PENDING and DEAD jobs are counted separately for each target.
  */
 import type { JobLane, JobStatus } from '../../jobs/jobs.types.js';
 import type { BoundedCount } from './job_list.store.js';
@@ -12,11 +12,11 @@ import { namesOnDead, namesOnRows, SORTS, type LikelyTarget, type NamesOnRows } 
 
 export interface Counted {
   readonly statuses: ReadonlyMap<JobStatus, BoundedCount>;
-  /** By status, then by target. Also names targets that were not asked for, if the newest rows or waiting rows do. */
+  /** Counts by status, then by target. Includes any unexpected target that was found on a job. */
   readonly targets: ReadonlyMap<JobStatus, ReadonlyMap<string, BoundedCount>>;
 }
 
-interface CountRow {
+interface TargetCount {
   status: JobStatus;
   target: string;
   count: number;
@@ -24,135 +24,143 @@ interface CountRow {
 
 const LANES: readonly JobLane[] = ['fast', 'long'];
 const STATUSES: readonly JobStatus[] = ['PENDING', 'RUNNING', 'DEAD', 'DONE'];
-/** Most target names that are looked up on rows, one seek each. */
-const MOST_NAMES = 100;
+/** The maximum number of target names to discover from jobs. Each name costs one index seek. */
+const MAX_TARGET_NAMES = 100;
 
-/** Targets of waiting rows; one command where rows name only those that are likely. */
+/** Finds the targets that have waiting jobs. Takes a single command if all of them are in `likely`. */
 export async function namesThatWait(
   collections: JobsCollections,
   likely: readonly LikelyTarget[] = [],
 ): Promise<NamesOnRows> {
-  const found = await namesOnRows(collections, { most: MOST_NAMES, likely });
+  const found = await namesOnRows(collections, { most: MAX_TARGET_NAMES, likely });
   if (found.complete) return found;
-  // Too many to look up: those that are likely may have rows as well.
-  const also = (lane: JobLane): string[] => {
+  // The lookup hit its limit, so assume that all the likely targets have waiting jobs too.
+  const withLikely = (lane: JobLane): string[] => {
     const others = likely.filter((target) => (target.lane ?? lane) === lane).map(({ name }) => name);
     return [...new Set([...found[lane], ...others])];
   };
-  return { ...found, fast: also('fast'), long: also('long') };
+  return { ...found, fast: withLikely('fast'), long: withLikely('long') };
 }
 
-/** `names`: for who knows already which targets have waiting rows. */
+/** Pass `names` to save a query if the targets with waiting jobs are already known. */
 export async function countByTarget(
   collections: JobsCollections,
-  asked: readonly LikelyTarget[],
-  most: number,
+  expected: readonly LikelyTarget[],
+  maxCount: number,
   names?: NamesOnRows,
 ): Promise<Counted> {
-  const newest = await askTogether<CountRow>(
+  const newest = await askTogether<TargetCount>(
     collections,
-    STATUSES.map((status) => newestByTarget(status, most)),
+    STATUSES.map((status) => newestByTargetQuery(status, maxCount)),
   );
-  const statuses = statusesOf(newest, most);
-  const isCut = (status: JobStatus): boolean => statuses.get(status)!.at_least;
-  const namesOf = async (): Promise<NamesOnRows> => names ?? namesThatWait(collections, asked);
+  const statuses = sumByStatus(newest, maxCount);
+  const isTruncated = (status: JobStatus): boolean => statuses.get(status)!.at_least;
+  const namesOf = async (): Promise<NamesOnRows> => names ?? namesThatWait(collections, expected);
   const [waiting, dead] = await Promise.all([
-    isCut('PENDING') ? namesOf().then(inLanes) : [],
-    isCut('DEAD') ? deadTargets(collections, asked) : [],
+    isTruncated('PENDING') ? namesOf().then(toTargetLanes) : [],
+    isTruncated('DEAD') ? findTargetsWithDeadJobs(collections, expected) : [],
   ]);
-  const exact = await askTogether<CountRow>(collections, [
-    ...waiting.map((target) => waitingOf(target, most)),
-    ...dead.map((name) => deadOf(name, most)),
+  const exact = await askTogether<TargetCount>(collections, [
+    ...waiting.map((target) => waitingCountQuery(target, maxCount)),
+    ...dead.map((name) => deadCountQuery(name, maxCount)),
   ]);
-  const kept = newest.filter(({ status }) => !(oneByOne(status) && isCut(status)));
-  return { statuses, targets: byTarget([...kept, ...exact], most, statuses) };
+  const kept = newest.filter(({ status }) => !(isCountedPerTarget(status) && isTruncated(status)));
+  return { statuses, targets: sumByTarget([...kept, ...exact], maxCount, statuses) };
 }
 
-/** The same of one target, whatever others have. */
-export async function countOneTarget(collections: JobsCollections, name: string, most: number): Promise<Counted> {
-  const rows = await askTogether<CountRow>(collections, [
-    ...LANES.map((lane) => waitingOf({ name, lane }, most)),
-    deadOf(name, most),
-    ...STATUSES.filter((status) => !oneByOne(status)).map((status) => newestByTarget(status, most)),
+/** Like `countByTarget`, for a single target. */
+export async function countOneTarget(collections: JobsCollections, name: string, maxCount: number): Promise<Counted> {
+  const results = await askTogether<TargetCount>(collections, [
+    ...LANES.map((lane) => waitingCountQuery({ name, lane }, maxCount)),
+    deadCountQuery(name, maxCount),
+    ...STATUSES.filter((status) => !isCountedPerTarget(status)).map((status) => newestByTargetQuery(status, maxCount)),
   ]);
-  const statuses = statusesOf(rows, most);
-  return { statuses, targets: byTarget(rows, most, statuses) };
+  const statuses = sumByStatus(results, maxCount);
+  return { statuses, targets: sumByTarget(results, maxCount, statuses) };
 }
 
-interface InLane {
+interface TargetLane {
   readonly name: string;
   readonly lane: JobLane;
 }
 
-const inLanes = (names: NamesOnRows): InLane[] => LANES.flatMap((lane) => names[lane].map((name) => ({ name, lane })));
+const toTargetLanes = (names: NamesOnRows): TargetLane[] =>
+  LANES.flatMap((lane) => names[lane].map((name) => ({ name, lane })));
 
-async function deadTargets(collections: JobsCollections, asked: readonly LikelyTarget[]): Promise<string[]> {
-  const { dead, complete } = await namesOnDead(collections, { most: MOST_NAMES, likely: asked });
-  return complete ? dead : [...new Set([...dead, ...asked.map(({ name }) => name)])];
+async function findTargetsWithDeadJobs(
+  collections: JobsCollections,
+  expected: readonly LikelyTarget[],
+): Promise<string[]> {
+  const { dead, complete } = await namesOnDead(collections, { most: MAX_TARGET_NAMES, likely: expected });
+  return complete ? dead : [...new Set([...dead, ...expected.map(({ name }) => name)])];
 }
 
-/** Of RUNNING and DONE only the newest rows were counted: if there are more, no count does not mean no rows. */
+/**
+ * RUNNING and DONE are counted only among the newest jobs. If that sample was truncated, a target that is missing from
+ * it may still have jobs.
+ */
 export function countOf({ statuses, targets }: Counted, status: JobStatus, target: string): BoundedCount {
-  const uncounted = !oneByOne(status) && (statuses.get(status)?.at_least ?? false);
+  const uncounted = !isCountedPerTarget(status) && (statuses.get(status)?.at_least ?? false);
   return targets.get(status)?.get(target) ?? { count: 0, at_least: uncounted };
 }
 
-function oneByOne(status: JobStatus): boolean {
+function isCountedPerTarget(status: JobStatus): boolean {
   return status === 'PENDING' || status === 'DEAD';
 }
 
-function newestByTarget(status: JobStatus, most: number): Question {
+function newestByTargetQuery(status: JobStatus, maxCount: number): Question {
   return [
     { $match: { status } },
     { $sort: { status: 1, _id: -1 } },
-    { $limit: most + 1 },
+    { $limit: maxCount + 1 },
     { $group: { _id: '$target', count: { $sum: 1 } } },
     { $project: { _id: 0, count: 1, target: '$_id', status: { $literal: status } } },
   ];
 }
 
-const waitingOf = ({ name, lane }: InLane, most: number): Question =>
-  countOfOne({ status: 'PENDING', lane }, name, most, SORTS[lane]);
+const waitingCountQuery = ({ name, lane }: TargetLane, maxCount: number): Question =>
+  targetCountQuery({ status: 'PENDING', lane }, name, maxCount, SORTS[lane]);
 
-const deadOf = (name: string, most: number): Question => countOfOne({ status: 'DEAD' }, name, most, SORTS.dead);
+const deadCountQuery = (name: string, maxCount: number): Question =>
+  targetCountQuery({ status: 'DEAD' }, name, maxCount, SORTS.dead);
 
-function countOfOne(
+function targetCountQuery(
   match: { status: JobStatus; lane?: JobLane },
   target: string,
-  most: number,
+  maxCount: number,
   sort: object,
 ): Question {
   return [
     { $match: { ...match, target: { $eq: target } } },
     { $sort: sort },
-    { $limit: most + 1 },
+    { $limit: maxCount + 1 },
     { $group: { _id: null, count: { $sum: 1 } } },
     { $project: { _id: 0, count: 1, status: { $literal: match.status }, target: { $literal: target } } },
   ];
 }
 
-function statusesOf(rows: readonly CountRow[], most: number): Map<JobStatus, BoundedCount> {
+function sumByStatus(results: readonly TargetCount[], maxCount: number): Map<JobStatus, BoundedCount> {
   const count = (status: JobStatus): number =>
-    rows.reduce((sum, row) => sum + (row.status === status ? row.count : 0), 0);
-  return new Map(STATUSES.map((status) => [status, bounded(count(status), most)]));
+    results.reduce((sum, result) => sum + (result.status === status ? result.count : 0), 0);
+  return new Map(STATUSES.map((status) => [status, bounded(count(status), maxCount)]));
 }
 
-function byTarget(
-  rows: readonly CountRow[],
-  most: number,
+function sumByTarget(
+  results: readonly TargetCount[],
+  maxCount: number,
   statuses: Counted['statuses'],
 ): Map<JobStatus, Map<string, BoundedCount>> {
   const counts = new Map(STATUSES.map((status) => [status, new Map<string, BoundedCount>()]));
-  for (const { status, target, count } of rows) {
-    const ofStatus = counts.get(status)!;
-    const before = ofStatus.get(target); // a target with rows in both lanes has two counts
-    const sum = bounded((before?.count ?? 0) + count, most);
-    const cut = !oneByOne(status) && statuses.get(status)!.at_least;
-    ofStatus.set(target, { ...sum, at_least: sum.at_least || (before?.at_least ?? false) || cut });
+  for (const { status, target, count } of results) {
+    const statusCounts = counts.get(status)!;
+    const before = statusCounts.get(target); // a target with jobs in both lanes has two counts
+    const sum = bounded((before?.count ?? 0) + count, maxCount);
+    const isTruncated = !isCountedPerTarget(status) && statuses.get(status)!.at_least;
+    statusCounts.set(target, { ...sum, at_least: sum.at_least || (before?.at_least ?? false) || isTruncated });
   }
   return counts;
 }
 
-function bounded(count: number, most: number): BoundedCount {
-  return { count: Math.min(count, most), at_least: count > most };
+function bounded(count: number, maxCount: number): BoundedCount {
+  return { count: Math.min(count, maxCount), at_least: count > maxCount };
 }

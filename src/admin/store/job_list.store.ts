@@ -1,4 +1,4 @@
-/** What admins read of `jobs`. Only `findDetail` answers a payload. */
+/** Queries for the admin API's job lists and job details. Only `findDetail` returns a payload. */
 import { mongo, type Types } from 'mongoose';
 import type { JobStatus } from '../../jobs/jobs.types.js';
 import { countWithin, findWithin, type Found, type Look, type Place } from './bounded_scan.store.js';
@@ -7,13 +7,12 @@ import { conditionsOf, within, type JobConditions } from '../../jobs/store/job_f
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 import { INTERNAL, LISTED, type ListedJob } from '../../jobs/store/projections.js';
 
-/** Conditions of a list. */
 export interface JobFilter extends JobConditions {
   readonly status?: JobStatus | undefined;
-  /** Of the time that the list is sorted by; for `created_at` to the second. */
+  /** `from` and `to` apply to the sort field. For `created_at`, their precision is one second. */
   readonly from?: Date | undefined;
   readonly to?: Date | undefined;
-  /** Default: DEAD rows by their death, all others by their creation. */
+  /** Default: `closed_at` for dead jobs, otherwise `created_at`. */
   readonly sort?: 'created_at' | 'closed_at' | undefined;
 }
 
@@ -26,40 +25,44 @@ export interface BoundedCount {
   readonly at_least: boolean;
 }
 
-/** Waiting rows of the fast lane: those of one key are found by blocked_keys.store.ts. */
+/** A scan by key excludes waiting fast-lane jobs, because blocked_keys.store.ts finds them through an index. */
 const WAITING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
 /**
- * Newest first, from behind the row `before`. Conditions that no index covers are checked on `look` rows only, so a page
- * may be short or empty and still have a `looked_to` to go on from.
+ * Lists jobs newest first, starting from the position `before`. Unindexed conditions are checked on at most
+ * `scan_limit` jobs, so a short or empty page can still have a `scanned_to` to continue from.
  */
 export async function listJobs(
   collections: JobsCollections,
   filter: JobFilter,
-  page: { before?: Place | undefined; skip: number; limit: number; look: number },
+  page: { before?: Place | undefined; skip: number; limit: number; scan_limit: number },
 ): Promise<Found<ListedJob>> {
-  const { before: behind, skip, limit, look } = page;
-  const { others, ...lookup } = byIndex(filter);
+  const { before: after, skip, limit, scan_limit } = page;
+  const { others, ...lookup } = planScan(filter);
   const options = { skip, limit, projection: LISTED };
-  return findWithin<ListedJob>(collections, { ...lookup, order: -1, behind, look }, conditionsOf(others), options);
+  return findWithin<ListedJob>(collections, { ...lookup, order: -1, after, scan_limit }, conditionsOf(others), options);
 }
 
-/** Rows that match, among the newest `most` of their status (and of their target, for DEAD rows). */
-export async function countJobs(collections: JobsCollections, filter: JobFilter, most: number): Promise<BoundedCount> {
-  const { others, ...lookup } = byIndex(filter);
-  const look = { ...lookup, order: -1, look: most + 1 } as const;
-  const { count, looked_to } = await countWithin(collections, look, conditionsOf(others));
-  return { count: Math.min(count, most), at_least: looked_to !== undefined };
+/** Counts the matches among the newest `maxCount` jobs with the filter's status (and its target, for dead jobs). */
+export async function countJobs(
+  collections: JobsCollections,
+  filter: JobFilter,
+  maxCount: number,
+): Promise<BoundedCount> {
+  const { others, ...lookup } = planScan(filter);
+  const scan = { ...lookup, order: -1, scan_limit: maxCount + 1 } as const;
+  const { count, scanned_to } = await countWithin(collections, scan, conditionsOf(others));
+  return { count: Math.min(count, maxCount), at_least: scanned_to !== undefined };
 }
 
 export async function findDetail({ jobs }: JobsCollections, _id: Types.ObjectId): Promise<JobDoc | undefined> {
   return (await jobs.findOne({ _id }, { projection: INTERNAL })) ?? undefined;
 }
 
-/** Does a waiting or DEAD row name this target? For targets that this pod does not know. */
+/** Checks whether the target has a waiting or dead job. Used for targets that are not registered on this pod. */
 export async function isTargetUsed({ jobs }: JobsCollections, target: string): Promise<boolean> {
-  // Each sorted as its index is, so that the server stops at the first row.
-  const ends: { filter: mongo.Filter<JobDoc>; sort: mongo.Sort; hint: string }[] = [
+  // Each query sorts in the order of its index, so that the server stops at the first match.
+  const queries: { filter: mongo.Filter<JobDoc>; sort: mongo.Sort; hint: string }[] = [
     {
       filter: { status: 'PENDING', lane: 'fast', target },
       sort: { partition: 1, order_key: 1, version: 1, _id: 1 },
@@ -72,14 +75,14 @@ export async function isTargetUsed({ jobs }: JobsCollections, target: string): P
     },
     { filter: { status: 'DEAD', target }, sort: { closed_at: -1, _id: -1 }, hint: 'dead_by_target' },
   ];
-  for (const { filter, sort, hint } of ends) {
+  for (const { filter, sort, hint } of queries) {
     if (await jobs.findOne(filter, { projection: { _id: 1 }, sort, hint })) return true;
   }
   return false;
 }
 
-/** Splits a filter: the index `hint` covers `range` in the order of the list, `others` is the rest. */
-function byIndex({
+/** Splits a filter into `range`, which the index `hint` covers in list order, and the unindexed `others`. */
+function planScan({
   from,
   to,
   sort,
@@ -97,8 +100,8 @@ function byIndex({
   return { range, hint: status === undefined ? '_id_' : 'admin', others: { target, ...rest }, without };
 }
 
-/** An id begins with the second in which it was made. */
+/** Converts a time range to an `_id` range. An ObjectId starts with its creation time in seconds. */
 function idsWithin(from: Date | undefined, to: Date | undefined): { $gte?: Types.ObjectId; $lt?: Types.ObjectId } {
-  const firstOf = (time: Date): Types.ObjectId => mongo.ObjectId.createFromTime(Math.floor(time.getTime() / 1000));
-  return { ...(from && { $gte: firstOf(from) }), ...(to && { $lt: firstOf(to) }) };
+  const firstIdAt = (time: Date): Types.ObjectId => mongo.ObjectId.createFromTime(Math.floor(time.getTime() / 1000));
+  return { ...(from && { $gte: firstIdAt(from) }), ...(to && { $lt: firstIdAt(to) }) };
 }

@@ -1,4 +1,4 @@
-/** Finds jobs by whatever a person has in hand: an order number, an id, a trace. */
+/** Queries that find jobs by id, key, dedupe key, trace id or code. */
 import type { mongo, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
@@ -11,32 +11,40 @@ export async function findById({ jobs }: JobsCollections, _id: Types.ObjectId): 
   return jobs.find<ListedJob>({ _id }, { projection: LISTED }).toArray();
 }
 
-/** By a `dedupe_key` that a caller gave. Those that the engine made up stand in no index. */
+/** Finds only dedupe keys that the application supplied. Generated keys are not indexed. */
 export async function findGiven({ jobs }: JobsCollections, dedupe_key: string): Promise<ListedJob[]> {
-  const given = { dedupe_key: { $eq: dedupe_key }, generated_key: null } as unknown as mongo.Filter<JobDoc>;
-  return jobs.find<ListedJob>(given, { projection: LISTED, hint: 'dedupe' }).toArray();
+  const filter = { dedupe_key: { $eq: dedupe_key }, generated_key: null } as unknown as mongo.Filter<JobDoc>;
+  return jobs.find<ListedJob>(filter, { projection: LISTED, hint: 'dedupe' }).toArray();
 }
 
-const ENDED_BY = { key: 'ended_by_key', trace_id: 'ended_by_trace' } as const;
+const FINISHED_INDEXES = { key: 'ended_by_key', trace_id: 'ended_by_trace' } as const;
 
-/** The last ones first. One status at a time: of a busy key, what was delivered since would hide a DEAD row. */
+/**
+ * Returns finished jobs, newest first. Queries one status at a time, so that the many DONE jobs of a busy key cannot
+ * push a dead job out of the result.
+ */
 export async function findEnded(
   { jobs }: JobsCollections,
   status: 'DEAD' | 'DONE',
-  { by, value, limit }: { by: keyof typeof ENDED_BY; value: string; limit: number },
+  { by, value, limit }: { by: keyof typeof FINISHED_INDEXES; value: string; limit: number },
 ): Promise<ListedJob[]> {
   const sort = { [by]: 1, status: 1, closed_at: -1, _id: -1 } as const;
-  const options = { projection: LISTED, sort, ...oneBatch(limit), hint: ENDED_BY[by] };
+  const options = { projection: LISTED, sort, ...oneBatch(limit), hint: FINISHED_INDEXES[by] };
   return jobs.find<ListedJob>({ [by]: { $eq: value }, status, closed_at: { $gte: new Date(0) } }, options).toArray();
 }
 
-/** Rows that have the text in one of these fields, among the newest `look` of their status. */
+/** Scans the newest `scan_limit` jobs of a status for those in which one of `fields` equals `text`. */
 export async function findAmong(
   collections: JobsCollections,
   status: JobStatus,
-  { fields, text, look, limit }: { fields: readonly (keyof JobDoc)[]; text: string; look: number; limit: number },
+  {
+    fields,
+    text,
+    scan_limit,
+    limit,
+  }: { fields: readonly (keyof JobDoc)[]; text: string; scan_limit: number; limit: number },
 ): Promise<Found<ListedJob>> {
-  const newest = { range: { status }, hint: 'admin', order: -1, look } as const;
+  const newest = { range: { status }, hint: 'admin', order: -1, scan_limit } as const;
   const matching = { $or: fields.map((field) => ({ [field]: { $eq: text } })) } as mongo.Filter<JobDoc>;
   return findWithin<ListedJob>(collections, newest, matching, { limit, projection: LISTED });
 }

@@ -71,7 +71,7 @@ function httpConfig(
   { databaseTime }: JobsCollections,
 ): AdminHttpConfig {
   const admin = resolveAdminOptions({ path: '', guards: options?.admin?.guards });
-  return { ...admin, context, askDatabase: databaseTime, legacy: true };
+  return { ...admin, context, pingDatabase: databaseTime, legacy: true };
 }
 
 export const PROVIDERS: Provider[] = [

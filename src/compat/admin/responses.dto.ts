@@ -14,7 +14,11 @@ export class WorkerDto extends PodDto {
 }
 
 export class LegacyTargetDto extends TargetDto {
-  @ApiPropertyOptional({ enum: ['engine', 'admin'], deprecated: true, description: 'Who last paused or resumed it' })
+  @ApiPropertyOptional({
+    enum: ['engine', 'admin'],
+    deprecated: true,
+    description: 'Who last paused or resumed the target',
+  })
   by?: string;
 }
 

@@ -1,6 +1,6 @@
 /**
- * What became of the jobs of one change. A job that succeeds leaves nothing behind, so one that is gone counts as done only
- * where nothing else can have removed it.
+ * Reports the current state of the jobs that an admin action affected. Successful jobs are usually deleted, so a
+ * missing job counts as done only if nothing else could have deleted it.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { notFound } from '../../http/error.js';
@@ -36,50 +36,52 @@ export class Outcomes {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** Of a bulk action the first 100 jobs. 404 `not_found`. */
+  /** For a bulk action, covers only the first 100 jobs. Throws 404 `not_found`. */
   async of(id: string): Promise<ActionOutcome> {
-    const row = await readAudit(this.collections, jobId(id));
-    if (!row) throw notFound('no change has this id');
-    const { jobs = [], count } = row;
-    const found = await statesOf(this.collections, jobs.map((job) => job._id)); // prettier-ignore
-    const among = (status: JobStatus): number => [...found.values()].filter((each) => each === status).length;
-    const left = jobs.filter(({ _id }) => !found.has(_id.toHexString()));
-    const { done, removed } = await this.endsOf(left, row);
+    const entry = await readAudit(this.collections, jobId(id));
+    if (!entry) throw notFound('no audit entry has this id');
+    const { jobs = [], count } = entry;
+    const statuses = await statesOf(this.collections, jobs.map((job) => job._id)); // prettier-ignore
+    const countWithStatus = (status: JobStatus): number =>
+      [...statuses.values()].filter((each) => each === status).length;
+    const deleted = jobs.filter(({ _id }) => !statuses.has(_id.toHexString()));
+    const { done, removed } = await this.classifyDeleted(deleted, entry);
     return {
-      waiting: among('PENDING'),
-      running: among('RUNNING'),
-      dead: among('DEAD'),
-      done: among('DONE') + done,
+      waiting: countWithStatus('PENDING'),
+      running: countWithStatus('RUNNING'),
+      dead: countWithStatus('DEAD'),
+      done: countWithStatus('DONE') + done,
       removed,
-      gone: left.length - done - removed,
+      gone: deleted.length - done - removed,
       at_least: count > jobs.length,
     };
   }
 
-  /** Of jobs that are no longer there. */
-  private async endsOf(
+  /** Counts the deleted jobs that are known to have succeeded, and those that were cancelled or skipped. */
+  private async classifyDeleted(
     jobs: readonly AuditedJob[],
-    { _id: change, at }: AuditDoc,
+    { _id: auditId, at }: AuditDoc,
   ): Promise<{ done: number; removed: number }> {
     if (jobs.length === 0) return { done: 0, removed: 0 };
     const now = this.clock.now();
-    const { named, more } = await removalsSince(this.collections, change);
+    const { named, more } = await removalsSince(this.collections, auditId);
     const others = jobs.filter(({ _id }) => !named.has(_id.toHexString()));
-    const unsure = new Set<string>();
+    const uncertainTargets = new Set<string>();
     for (const target of new Set(others.map((job) => job.target)))
-      if (more(target) || (await this.forgets(target, at, now))) unsure.add(target);
+      if (more(target) || (await this.mayHaveExpired(target, at, now))) uncertainTargets.add(target);
     const isLate = ({ start_before }: AuditedJob): boolean => start_before !== undefined && start_before <= now;
-    const done = others.filter((job) => !unsure.has(job.target) && !isLate(job)).length;
+    const done = others.filter((job) => !uncertainTargets.has(job.target) && !isLate(job)).length;
     return { done, removed: jobs.length - others.length };
   }
 
-  /** Whether a job that died again since then may be gone by now. */
-  private async forgets(target: string, since: Date, now: Date): Promise<boolean> {
-    const known = this.targets.get(target);
-    if (!known) return true;
-    if (known.keep_dead_ms !== undefined && now.getTime() - since.getTime() >= known.keep_dead_ms) return true;
+  /** Checks whether retention could already have deleted a job that became DEAD again after `since`. */
+  private async mayHaveExpired(target: string, since: Date, now: Date): Promise<boolean> {
+    const registered = this.targets.get(target);
+    if (!registered) return true;
+    if (registered.keep_dead_ms !== undefined && now.getTime() - since.getTime() >= registered.keep_dead_ms)
+      return true;
     if (!target.startsWith('schedule:')) return false;
-    const died = { target, from: since, to: new Date(now.getTime() + 1) };
-    return (await countDead(this.collections, died, { look: DEAD_SLOTS })).count === DEAD_SLOTS;
+    const filter = { target, from: since, to: new Date(now.getTime() + 1) };
+    return (await countDead(this.collections, filter, { scan_limit: DEAD_SLOTS })).count === DEAD_SLOTS;
   }
 }

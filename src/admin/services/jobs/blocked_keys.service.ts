@@ -1,6 +1,6 @@
 /**
- * Lists blocked keys: their head waits for its retry or for a later start, or it is DEAD and its target lets none pass it.
- * Nothing of the key runs meanwhile. One request looks at `admin.count_limit` rows at most; its answer says where to go on.
+ * Lists blocked ordering keys. A key is blocked if its first job (the head) is not due yet, or is DEAD on a target with
+ * `after_dead: 'block'`. A request scans at most `admin.count_limit` jobs and returns a cursor to continue from.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { pageOf, type AdminList } from '../../http/list.dto.js';
@@ -14,7 +14,7 @@ import { deadHeadsOf } from '../../store/waiting.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { keyCursor, readKeyCursor } from '../cursor.js';
 
-const READ_ROWS = 1_000;
+const SCAN_BATCH_SIZE = 1_000;
 
 export interface BlockedKey {
   target: string;
@@ -28,13 +28,13 @@ export interface BlockedKey {
   followers: BoundedCount;
 }
 
-const HEAD = ['_id', 'code', 'version', 'attempts', 'crashes'] as const;
+const HEAD_FIELDS = ['_id', 'code', 'version', 'attempts', 'crashes'] as const;
 
 const headOf = ({ _id, code, version, attempts, crashes }: BlockedKey['head']): BlockedKey['head'] => {
   return { _id, code, version, attempts, crashes };
 };
 
-interface Wanted {
+interface BlockedKeysQuery {
   readonly target?: string;
   readonly cursor?: string;
   readonly limit: number;
@@ -49,17 +49,20 @@ export class BlockedKeys {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  async list(wanted: Wanted): Promise<AdminList<BlockedKey>> {
-    const page = await this.read(wanted);
-    return { ...page, data: await this.behindTheDead(page.data) };
+  async list(query: BlockedKeysQuery): Promise<AdminList<BlockedKey>> {
+    const page = await this.read(query);
+    return { ...page, data: await this.withDeadHeads(page.data) };
   }
 
-  /** The first that waits behind a DEAD job looks as if it had to wait for an hour: it is put off again and again. */
-  private async behindTheDead(keys: BlockedKey[]): Promise<BlockedKey[]> {
-    const places = keys
+  /**
+   * Shows the dead job as the head of each key that one blocks. Otherwise the first waiting job would appear as the
+   * head with a misleading due time, because the engine keeps delaying it by an hour.
+   */
+  private async withDeadHeads(keys: BlockedKey[]): Promise<BlockedKey[]> {
+    const positions = keys
       .filter(({ target }) => this.targets.get(target)?.after_dead === 'block')
       .map(({ target, partition, key }) => ({ target, partition, order_key: key }));
-    const dead = await deadHeadsOf(this.collections, places, [...HEAD, 'last_error']);
+    const dead = await deadHeadsOf(this.collections, positions, [...HEAD_FIELDS, 'last_error']);
     dead.sort((a, b) => a.version - b.version);
     return keys.map((blocked) => {
       const head = dead.find(({ target, order_key }) => target === blocked.target && order_key === blocked.key);
@@ -75,48 +78,52 @@ export class BlockedKeys {
     });
   }
 
-  /** Of a target that was paused for long a million rows may be due, and none of its keys blocked. */
-  private putsOff(target: string, now: Date): Promise<boolean> {
+  /** Avoids a useless scan: after a long pause, a target can have a million due jobs and no blocked key. */
+  private hasDelayedJobs(target: string, now: Date): Promise<boolean> {
     const partitions = Array.from({ length: this.config.partitions }, (_, partition) => partition);
     return hasLaterRows(this.collections, { target, partitions, now });
   }
 
-  private async read({ target, cursor, limit }: Wanted): Promise<AdminList<BlockedKey>> {
+  private async read({ target, cursor, limit }: BlockedKeysQuery): Promise<AdminList<BlockedKey>> {
     const now = this.clock.now();
-    if (target !== undefined && !(await this.putsOff(target, now))) return pageOf([], undefined);
+    if (target !== undefined && !(await this.hasDelayedJobs(target, now))) return pageOf([], undefined);
     const data: BlockedKey[] = [];
     let after: KeyPlace | undefined = readKeyCursor(cursor, target);
-    for (let left = this.config.admin.count_limit; left > 0;) {
-      const wanted = Math.min(READ_ROWS, left);
-      const rows = await readKeysBehind(this.collections, { after, only: target, limit: wanted });
-      const ended = rows.length < wanted;
-      left -= rows.length;
-      for (const key of keysOf(rows)) {
+    for (let remaining = this.config.admin.count_limit; remaining > 0;) {
+      const batchSize = Math.min(SCAN_BATCH_SIZE, remaining);
+      const jobs = await readKeysBehind(this.collections, { after, only: target, limit: batchSize });
+      const isLastBatch = jobs.length < batchSize;
+      remaining -= jobs.length;
+      for (const key of groupByKey(jobs)) {
         if (data.length === limit) return pageOf(data, keyCursor(after!));
-        after = placeOf(key[0]!);
-        // The read's limit may have cut the last key: it has at least these followers.
-        const cut = !ended && key.at(-1) === rows.at(-1);
-        const blocked = blockedKey(key, now, cut);
+        after = keyPositionOf(key[0]!);
+        // The read limit may have truncated the last key, so its follower count is a lower bound.
+        const isTruncated = !isLastBatch && key.at(-1) === jobs.at(-1);
+        const blocked = toBlockedKey(key, now, isTruncated);
         if (blocked) data.push(blocked);
       }
-      if (ended) return pageOf(data, undefined);
+      if (isLastBatch) return pageOf(data, undefined);
     }
     return pageOf(data, after && keyCursor(after));
   }
 }
 
-/** Rows come in order, so the rows of a key stand together, its head first. */
-function keysOf(rows: readonly WaitingRow[]): WaitingRow[][] {
+/** Expects the jobs in index order: the jobs of a key are adjacent, with the head first. */
+function groupByKey(jobs: readonly WaitingRow[]): WaitingRow[][] {
   const keys: WaitingRow[][] = [];
-  for (const row of rows) {
+  for (const job of jobs) {
     const last = keys.at(-1);
-    if (last && last[0]!.order_key === row.order_key && last[0]!.target === row.target) last.push(row);
-    else keys.push([row]);
+    if (last && last[0]!.order_key === job.order_key && last[0]!.target === job.target) last.push(job);
+    else keys.push([job]);
   }
   return keys;
 }
 
-function blockedKey([head, ...followers]: readonly WaitingRow[], now: Date, cut: boolean): BlockedKey | undefined {
+function toBlockedKey(
+  [head, ...followers]: readonly WaitingRow[],
+  now: Date,
+  isTruncated: boolean,
+): BlockedKey | undefined {
   if (!head || head.key === undefined || head.next_run_at <= now) return undefined;
   const { target, key, partition, next_run_at, last_error } = head;
   return {
@@ -127,10 +134,10 @@ function blockedKey([head, ...followers]: readonly WaitingRow[], now: Date, cut:
     until: next_run_at,
     reason: whyLater(head),
     ...(last_error !== undefined && { last_error }),
-    followers: { count: followers.length, at_least: cut },
+    followers: { count: followers.length, at_least: isTruncated },
   };
 }
 
-function placeOf({ target, partition, order_key }: WaitingRow): KeyPlace {
+function keyPositionOf({ target, partition, order_key }: WaitingRow): KeyPlace {
   return { target, partition, order_key };
 }

@@ -1,13 +1,13 @@
-/** What one call of a bulk route may take. */
+/** Size and time limits of a bulk request. */
 
-/** Rows of one transaction. */
+/** The number of jobs changed per transaction. */
 export const SLICE_ROWS = 100;
-/** How long such a transaction tries again against others that write the same rows. */
+/** How long a batch's transaction is retried after write conflicts. */
 export const CONFLICTS = { conflicts_ms: 1_000 } as const;
 /**
- * After this a call changes no more, and answers how many remain. Whatever stands between a person and this pod gives up after
- * half a minute or a whole one, and then nobody knows what was done.
+ * After this time, a request stops changing jobs and reports how many remain. Proxies and clients typically time out
+ * after 30 to 60 s, and the admin would then not know what was changed.
  */
 export const CALL_MS = 10_000;
-/** After this a count stops, and says that there may be more. */
+/** After this time, counting stops and the result is reported as a lower bound. */
 export const COUNT_MS = 5_000;

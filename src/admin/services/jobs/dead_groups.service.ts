@@ -1,4 +1,4 @@
-/** Lists what DEAD jobs died of: a thousand jobs that met one error are one line. */
+/** Lists dead jobs, grouped by target, code, failure class and error. */
 import { Inject, Injectable } from '@nestjs/common';
 import { pageOf, type AdminList } from '../../http/list.dto.js';
 import { invalidCursor } from '../../http/paging.dto.js';
@@ -22,26 +22,26 @@ export interface DeadGroup {
 
 export interface EachOnes {
   readonly groups: readonly DeadGroup[];
-  /** Targets that have more groups than these. */
+  /** Targets that may have more groups than `groups` contains. */
   readonly cut: ReadonlySet<string>;
-  /** False: there may be more targets. */
+  /** False if the scan stopped early, so some targets may be missing. */
   readonly complete: boolean;
 }
 
-const GROUP = /^[\w-]{12}\.[\w-]{12}$/;
+const GROUP_ID_PATTERN = /^[\w-]{12}\.[\w-]{12}$/;
 
-/** Of a few jobs more nobody asks the database for their number. */
-const READ_ROWS = 100;
-/** Of one target. With more, its other jobs are left out. */
-const ENOUGH_GROUPS = 10;
-/** Half a second's worth. */
-const MOST_READS = 100;
+/** Dead jobs per read. A group that fits in one read needs no separate count query. */
+const SCAN_BATCH_SIZE = 100;
+/** Once the sample has this many groups of a target, it skips to the next target. */
+const GROUPS_PER_TARGET = 10;
+/** Limits sampling to about half a second. */
+const MAX_READS = 100;
 
-interface Found {
-  /** The newest first. */
-  readonly rows: readonly DeadOne[];
-  /** These are all. */
-  readonly whole: boolean;
+interface ScannedGroup {
+  /** Newest first. */
+  readonly jobs: readonly DeadOne[];
+  /** True if `jobs` contains every job of the group. */
+  readonly isComplete: boolean;
 }
 
 @Injectable()
@@ -51,70 +51,73 @@ export class DeadGroups {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
   ) {}
 
-  /** Of one page the group comes first in which a job died last. */
+  /** Within a page, groups are sorted by their most recent dead job, newest first. */
   async list(
     { target, cursor, limit }: { target?: string; cursor?: string; limit: number },
-    most = this.config.admin.count_limit,
+    maxCount = this.config.admin.count_limit,
   ): Promise<AdminList<DeadGroup>> {
-    if (cursor !== undefined && !GROUP.test(cursor)) throw invalidCursor();
+    if (cursor !== undefined && !GROUP_ID_PATTERN.test(cursor)) throw invalidCursor();
     const prefix = target === undefined ? '' : groupsOf(target);
-    const found: Found[] = [];
-    for (let after = cursor ?? ''; found.length <= limit; after = groupIn(found.at(-1)!)) {
-      const { groups, ended } = await this.next({ after, prefix });
+    const found: ScannedGroup[] = [];
+    for (let after = cursor ?? ''; found.length <= limit; after = groupIdOf(found.at(-1)!)) {
+      const { groups, isLastBatch } = await this.readBatch({ after, prefix });
       found.push(...groups);
-      if (ended) break;
+      if (isLastBatch) break;
     }
-    const next_cursor = found.length > limit ? groupIn(found[limit - 1]!) : undefined;
-    return pageOf(await this.shown(found.slice(0, limit), most), next_cursor);
+    const next_cursor = found.length > limit ? groupIdOf(found[limit - 1]!) : undefined;
+    return pageOf(await this.summarize(found.slice(0, limit), maxCount), next_cursor);
   }
 
-  /** Some of each target that has any: one whose jobs all met errors of their own hides no other. */
-  async ofEach(most: number): Promise<EachOnes> {
-    const found: Found[] = [];
-    const cut = new Set<string>();
-    for (let after = '', reads = 0; reads < MOST_READS; reads++) {
-      const { groups, ended } = await this.next({ after, prefix: '' });
+  /** Returns a few groups per target, so that a target with many distinct errors does not hide the other targets. */
+  async ofEach(maxCount: number): Promise<EachOnes> {
+    const found: ScannedGroup[] = [];
+    const truncated = new Set<string>();
+    for (let after = '', reads = 0; reads < MAX_READS; reads++) {
+      const { groups, isLastBatch } = await this.readBatch({ after, prefix: '' });
       found.push(...groups);
-      if (ended) return { groups: await this.shown(found, most), cut, complete: true };
-      const { target } = groups.at(-1)!.rows[0]!;
-      const enough = found.filter(({ rows }) => rows[0]!.target === target).length >= ENOUGH_GROUPS;
-      if (enough) cut.add(target);
-      after = enough ? endOf(target) : groupIn(groups.at(-1)!);
+      if (isLastBatch) return { groups: await this.summarize(found, maxCount), cut: truncated, complete: true };
+      const { target } = groups.at(-1)!.jobs[0]!;
+      const hasEnough = found.filter(({ jobs }) => jobs[0]!.target === target).length >= GROUPS_PER_TARGET;
+      if (hasEnough) truncated.add(target);
+      after = hasEnough ? upperBoundOf(target) : groupIdOf(groups.at(-1)!);
     }
-    return { groups: await this.shown(found, most), cut, complete: false };
+    return { groups: await this.summarize(found, maxCount), cut: truncated, complete: false };
   }
 
-  private async next(from: { after: string; prefix: string }): Promise<{ groups: Found[]; ended: boolean }> {
-    const rows = await readGroups(this.collections, from, READ_ROWS);
-    const ended = rows.length < READ_ROWS;
-    return { groups: groupsIn(rows, ended), ended };
+  private async readBatch(from: {
+    after: string;
+    prefix: string;
+  }): Promise<{ groups: ScannedGroup[]; isLastBatch: boolean }> {
+    const jobs = await readGroups(this.collections, from, SCAN_BATCH_SIZE);
+    const isLastBatch = jobs.length < SCAN_BATCH_SIZE;
+    return { groups: splitIntoGroups(jobs, isLastBatch), isLastBatch };
   }
 
-  private async shown(found: readonly Found[], most: number): Promise<DeadGroup[]> {
-    const unknown = found.filter(({ rows, whole }) => !whole || rows.length > most);
-    const sizes = await sizesOf(this.collections, unknown.map(groupIn), most);
-    const groups = found.map((group) => show(group, sizes.get(groupIn(group))));
+  private async summarize(found: readonly ScannedGroup[], maxCount: number): Promise<DeadGroup[]> {
+    const uncounted = found.filter(({ jobs, isComplete }) => !isComplete || jobs.length > maxCount);
+    const sizes = await sizesOf(this.collections, uncounted.map(groupIdOf), maxCount);
+    const groups = found.map((group) => toDeadGroup(group, sizes.get(groupIdOf(group))));
     return groups.sort((a, b) => b.last.getTime() - a.last.getTime());
   }
 }
 
-/** `size`: of a group of which not all rows were read. */
-function show({ rows }: Found, size: GroupSize | undefined): DeadGroup {
-  const { target, code, death, last_error, closed_at: last } = rows[0]!;
-  const said = last_error === undefined ? {} : { last_error };
-  const known = { count: { count: rows.length, at_least: false }, first: rows.at(-1)!.closed_at };
-  return { target, code, class: death.class, error: death.error, ...said, ...(size ?? known), last };
+/** `size` is given if the group was counted by a separate query, because it is too large to read in full. */
+function toDeadGroup({ jobs }: ScannedGroup, size: GroupSize | undefined): DeadGroup {
+  const { target, code, death, last_error, closed_at: last } = jobs[0]!;
+  const lastError = last_error === undefined ? {} : { last_error };
+  const scannedSize = { count: { count: jobs.length, at_least: false }, first: jobs.at(-1)!.closed_at };
+  return { target, code, class: death.class, error: death.error, ...lastError, ...(size ?? scannedSize), last };
 }
 
-/** Behind all groups of the target. */
-const endOf = (target: string): string => `${groupsOf(target)}\uffff`;
-const groupIn = ({ rows }: Found): string => rows[0]!.death.group;
+/** Returns a string that sorts after all group ids of the target. */
+const upperBoundOf = (target: string): string => `${groupsOf(target)}\uffff`;
+const groupIdOf = ({ jobs }: ScannedGroup): string => jobs[0]!.death.group;
 
-/** Rows of one group stand together. Unless `ended`, there may be more of the last one. */
-function groupsIn(rows: readonly DeadOne[], ended: boolean): Found[] {
-  const starts = rows.flatMap(({ death }, index) => (death.group === rows[index - 1]?.death.group ? [] : index));
+/** Splits a batch that is sorted by group. Its last group may be incomplete, unless this is the last batch. */
+function splitIntoGroups(jobs: readonly DeadOne[], isLastBatch: boolean): ScannedGroup[] {
+  const starts = jobs.flatMap(({ death }, index) => (death.group === jobs[index - 1]?.death.group ? [] : index));
   return starts.map((start, index) => ({
-    rows: rows.slice(start, starts[index + 1]),
-    whole: ended || index < starts.length - 1,
+    jobs: jobs.slice(start, starts[index + 1]),
+    isComplete: isLastBatch || index < starts.length - 1,
   }));
 }

@@ -1,6 +1,6 @@
 /**
- * What admins may do with one job (invariant 9): each change names the status it expects and has its audit row in the
- * same transaction. An admin who loses a race is told 409, and has changed nothing.
+ * Admin actions on a single job. Each write is conditional on the job's expected status and shares a transaction with
+ * its audit entry. A request that loses a race changes nothing and gets a 409.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { mongo } from 'mongoose';
@@ -26,7 +26,7 @@ export interface AdminWish {
 }
 
 export interface DeadWish extends AdminWish {
-  /** When the job died, as this admin has seen it. */
+  /** The `closed_at` that the admin last saw. The action is rejected if it has changed. */
   readonly closed_at?: Date | undefined;
 }
 
@@ -42,135 +42,142 @@ export class JobsAdminService {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(EndedRows) private readonly ended: EndedRows,
+    @Inject(EndedRows) private readonly finalizer: EndedRows,
     @Inject(RowChanges) private readonly changes: RowChanges,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
 
-  /** Makes a DEAD row wait again, with all its attempts. 404 `not_found`, 409 `invalid_status`, `died_again`, `too_late`. */
+  /**
+   * Makes a dead job PENDING and resets its attempts. Throws 404 `not_found`, or 409 `invalid_status`, `died_again` or
+   * `too_late`.
+   */
   async retry({ id, actor, reason, closed_at }: DeadWish): Promise<ListedJob> {
-    const row = await this.look(id);
-    const { status } = row;
-    expectDeath(row, closed_at);
-    if (row.start_before && row.start_before <= this.clock.now()) throw tooLate(row.start_before);
-    return this.ended.inTransaction(async (tx, hearing) => {
-      const heard = await hearing.read([row]);
-      const revived = await change.reviveDead(tx.session, this.collections, row, this.clock.now(), row.closed_at);
-      if (!revived) throw lost();
-      await this.changes.announce(tx, [{ ...row, lane: revived.lane }]);
-      await hearing.tell(heard, RETRIED);
-      await this.audit.record(tx, { actor, action: 'job.retry', subject: id, reason, jobs: [{ ...revived, status }] });
-      tx.afterCommit(() => this.events.emit({ type: 'retried', rows: [rowRef(revived)], actor }));
-      this.hint(tx, revived);
-      return revived;
+    const job = await this.requireJob(id);
+    const { status } = job;
+    expectSameFailure(job, closed_at);
+    if (job.start_before && job.start_before <= this.clock.now()) throw tooLate(job.start_before);
+    return this.finalizer.inTransaction(async (tx, onEnd) => {
+      const hookJobs = await onEnd.read([job]);
+      const retried = await change.reviveDead(tx.session, this.collections, job, this.clock.now(), job.closed_at);
+      if (!retried) throw concurrentChange();
+      await this.changes.announce(tx, [{ ...job, lane: retried.lane }]);
+      await onEnd.tell(hookJobs, RETRIED);
+      await this.audit.record(tx, { actor, action: 'job.retry', subject: id, reason, jobs: [{ ...retried, status }] });
+      tx.afterCommit(() => this.events.emit({ type: 'retried', rows: [rowRef(retried)], actor }));
+      this.wakeAfterCommit(tx, retried);
+      return retried;
     });
   }
 
   /**
-   * Makes a waiting row due now: what was to wait for its retry, its time or its rate limit waits for its turn alone. 404
-   * `not_found`, 409 `invalid_status`, `behind_key` where another row of its key comes first.
+   * Makes a waiting job due now, whether a backoff, its `run_at` or a rate limit delayed it. Throws 404 `not_found`,
+   * 409 `invalid_status`, or 409 `behind_key` if an earlier job with the same key is waiting.
    */
   async runNow({ id, actor, reason }: AdminWish): Promise<ListedJob> {
-    const { _id, status } = await this.look(id);
+    const { _id, status } = await this.requireJob(id);
     expectStatus(status, JobStatus.pending);
     return this.collections.inTransaction(async (tx) => {
       const now = this.clock.now();
-      const row = await change.readRow(tx.session, this.collections, _id);
-      if (!row) throw lost();
-      const keyed = row.lane === JobLane.fast && row.key !== undefined;
-      if (keyed && !(await change.isHead(tx.session, this.collections, row, _id))) throw behindKey();
-      const due = await change.makeDue(tx.session, this.collections, row, now);
-      if (!due) throw lost();
-      if (keyed) await this.changes.announce(tx, [row]); // its followers wait for the time that it had
-      await this.audit.record(tx, { actor, action: 'job.run_now', subject: id, reason, jobs: [row] });
-      this.hint(tx, due);
+      const job = await change.readRow(tx.session, this.collections, _id);
+      if (!job) throw concurrentChange();
+      const isOrdered = job.lane === JobLane.fast && job.key !== undefined;
+      if (isOrdered && !(await change.isHead(tx.session, this.collections, job, _id))) throw behindKey();
+      const due = await change.makeDue(tx.session, this.collections, job, now);
+      if (!due) throw concurrentChange();
+      // Later jobs of the key may have been deferred to this job's old due time, so notify the partition's owner.
+      if (isOrdered) await this.changes.announce(tx, [job]);
+      await this.audit.record(tx, { actor, action: 'job.run_now', subject: id, reason, jobs: [job] });
+      this.wakeAfterCommit(tx, due);
       return due;
     });
   }
 
-  /** Removes a DEAD row. 404 `not_found`, 409 `invalid_status`, `died_again`. */
+  /** Deletes a dead job. Throws 404 `not_found`, or 409 `invalid_status` or `died_again`. */
   async skip({ id, actor, reason, closed_at }: DeadWish): Promise<{ _id: mongo.ObjectId; skipped: true }> {
-    const row = await this.look(id);
-    const { _id, target } = row;
-    expectDeath(row, closed_at);
-    return this.ended.inTransaction(async (tx, hearing) => {
-      const heard = await hearing.read([{ _id, target }]);
-      const removed = await change.removeIn(tx.session, this.collections, row, 'DEAD', row.closed_at);
-      if (!removed) throw lost();
+    const job = await this.requireJob(id);
+    const { _id, target } = job;
+    expectSameFailure(job, closed_at);
+    return this.finalizer.inTransaction(async (tx, onEnd) => {
+      const hookJobs = await onEnd.read([{ _id, target }]);
+      const removed = await change.removeIn(tx.session, this.collections, job, 'DEAD', job.closed_at);
+      if (!removed) throw concurrentChange();
       if (removed.holds_key) await this.changes.announce(tx, [removed]);
-      await hearing.tell(heard, SKIPPED);
+      await onEnd.tell(hookJobs, SKIPPED);
       await this.audit.record(tx, { actor, action: 'job.skip', subject: id, reason, jobs: [removed] });
       tx.afterCommit(() => this.events.emit({ type: 'skipped', rows: [rowRef(removed)], actor }));
       return { _id, skipped: true as const };
     });
   }
 
-  /** 404 `not_found`; 409 `invalid_status` if the row neither waits nor runs, `in_flight` if it is being sent now. */
+  /**
+   * Deletes a waiting job or aborts a running one. Throws 404 `not_found`, 409 `invalid_status` for any other status,
+   * or 409 `in_flight` if the fast lane is sending the job.
+   */
   async cancel({ id, actor, reason = '' }: AdminWish): Promise<Cancelled> {
-    const { _id, status } = await this.look(id);
+    const { _id, status } = await this.requireJob(id);
     expectStatus(status, JobStatus.pending, JobStatus.running);
-    return this.ended.inTransaction(async (tx, hearing) => {
-      const row = await change.readRow(tx.session, this.collections, _id);
-      if (!row) throw lost();
-      if (row.status === JobStatus.running) return this.cancelRunning(tx, row, { actor, reason });
-      expectStatus(row.status, JobStatus.pending);
-      const taken = await this.changes.take(tx, row);
-      if (taken !== 'taken') throw taken === 'running' ? inFlight() : lost();
-      return this.cancelWaiting(tx, hearing, row, { actor, reason });
+    return this.finalizer.inTransaction(async (tx, onEnd) => {
+      const job = await change.readRow(tx.session, this.collections, _id);
+      if (!job) throw concurrentChange();
+      if (job.status === JobStatus.running) return this.cancelRunning(tx, job, { actor, reason });
+      expectStatus(job.status, JobStatus.pending);
+      const taken = await this.changes.take(tx, job);
+      if (taken !== 'taken') throw taken === 'running' ? inFlight() : concurrentChange();
+      return this.cancelWaiting(tx, onEnd, job, { actor, reason });
     });
   }
 
   private async cancelRunning(
     tx: Tx,
-    row: change.ReadJob,
+    job: change.ReadJob,
     { actor, reason }: { actor: string; reason: string },
   ): Promise<Cancelled> {
-    const { _id, cancel_requested } = row;
-    const answer: Cancelled = { _id, cancelled: true, state: 'cancel_requested' };
-    if (cancel_requested) return answer; // the first request stands
+    const { _id, cancel_requested } = job;
+    const result: Cancelled = { _id, cancelled: true, state: 'cancel_requested' };
+    if (cancel_requested) return result; // keep the earlier cancel request
     const request = { at: this.clock.now(), actor, reason };
-    if ((await change.requestCancel(tx.session, this.collections, row, request)) === 'lost') throw lost();
+    if ((await change.requestCancel(tx.session, this.collections, job, request)) === 'lost') throw concurrentChange();
     const id = _id.toHexString();
-    await this.audit.record(tx, { actor, action: 'job.cancel', subject: id, reason, jobs: [row] });
+    await this.audit.record(tx, { actor, action: 'job.cancel', subject: id, reason, jobs: [job] });
     tx.afterCommit(() => {
       this.events.emit({ type: 'cancel_requested', id, actor });
       this.wakeUp.cancelRequested.send(id);
     });
-    return answer;
+    return result;
   }
 
   private async cancelWaiting(
     tx: Tx,
-    hearing: Hearing,
-    row: change.ReadJob,
+    onEnd: Hearing,
+    job: change.ReadJob,
     { actor, reason }: { actor: string; reason: string },
   ): Promise<Cancelled> {
-    const heard = await hearing.read([row]);
-    const removed = await change.removeIn(tx.session, this.collections, row, 'PENDING');
-    if (!removed) throw lost();
-    await hearing.tell(heard, CANCELLED);
+    const hookJobs = await onEnd.read([job]);
+    const removed = await change.removeIn(tx.session, this.collections, job, 'PENDING');
+    if (!removed) throw concurrentChange();
+    await onEnd.tell(hookJobs, CANCELLED);
     await this.audit.record(tx, {
       actor,
       action: 'job.cancel',
-      subject: row._id.toHexString(),
+      subject: job._id.toHexString(),
       reason,
       jobs: [removed],
     });
     tx.afterCommit(() => this.events.emit({ type: 'cancelled', row: rowRef(removed), actor }));
-    this.hint(tx, row);
-    return { _id: row._id, cancelled: true, state: 'deleted' };
+    this.wakeAfterCommit(tx, job);
+    return { _id: job._id, cancelled: true, state: 'deleted' };
   }
 
-  /** Reads the row before the transaction begins: often its status already rules the change out. */
-  private async look(id: string): Promise<change.ReadJob> {
-    const row = await change.lookAt(this.collections, jobId(id));
-    if (!row) throw noSuchJob();
-    return row;
+  /** Reads the job outside a transaction, so that a request for a job in the wrong status fails cheaply. */
+  private async requireJob(id: string): Promise<change.ReadJob> {
+    const job = await change.lookAt(this.collections, jobId(id));
+    if (!job) throw noSuchJob();
+    return job;
   }
 
-  private hint(tx: Tx, row: ListedJob): void {
-    tx.afterCommit(() => this.wakeUp.committed([row]));
+  private wakeAfterCommit(tx: Tx, job: ListedJob): void {
+    tx.afterCommit(() => this.wakeUp.committed([job]));
   }
 }
 
@@ -188,14 +195,22 @@ function expectStatus(status: JobStatus, ...expected: JobStatus[]): void {
   throw adminError(409, 'invalid_status', `the job is ${status}, expected ${expected.join(' or ')}`);
 }
 
-/** A job that was refused may have been sent since, and have died of having no answer: nobody has decided about that. */
-function expectDeath({ status, closed_at }: change.ReadJob, seen: Date | undefined): void {
+/**
+ * Checks that the job is still DEAD from the failure that the admin saw. If it was retried and failed again in the
+ * meantime, that attempt may have been delivered, and the admin must review it first.
+ */
+function expectSameFailure({ status, closed_at }: change.ReadJob, expectedClosedAt: Date | undefined): void {
   expectStatus(status, JobStatus.dead);
-  if (seen && closed_at?.getTime() !== seen.getTime()) throw adminError(409, 'died_again', 'it died again since');
+  if (expectedClosedAt && closed_at?.getTime() !== expectedClosedAt.getTime())
+    throw adminError(409, 'died_again', 'the job was retried and has become DEAD again; check its new error first');
 }
 
 function tooLate(start_before: Date): Error {
-  return adminError(409, 'too_late', `it was to start before ${start_before.toISOString()}: remove it`);
+  return adminError(
+    409,
+    'too_late',
+    `the job had to start before ${start_before.toISOString()}, so it cannot be retried; skip it instead`,
+  );
 }
 
 function inFlight(): Error {
@@ -203,9 +218,9 @@ function inFlight(): Error {
 }
 
 function behindKey(): Error {
-  return adminError(409, 'behind_key', 'another job of its key comes first: run that one');
+  return adminError(409, 'behind_key', 'an earlier job with the same key must run first; run that job instead');
 }
 
-function lost(): Error {
-  return adminError(409, 'invalid_status', 'the job changed meanwhile');
+function concurrentChange(): Error {
+  return adminError(409, 'invalid_status', 'the job was changed concurrently; check its current status');
 }

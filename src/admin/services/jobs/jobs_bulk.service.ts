@@ -1,10 +1,10 @@
 /**
- * Retries or skips many DEAD rows. The filter has to name a target, a code, a key or ids, so an empty one never means
- * "all rows". Each slice of rows is a small transaction, which also adds its count to the call's one audit row. If a
- * call ends half way (a crash, a client's timeout), the rest is still DEAD, and the next call goes on.
+ * Retries or skips dead jobs in bulk. The filter must contain a target, code, key or ids, so an empty filter never
+ * means "all jobs". Each batch is a small transaction that also updates the request's audit entry. If a request is
+ * interrupted, the remaining jobs stay DEAD and the next request continues with them.
  *
- * After an outage some rows are DEAD because nobody knows whether they arrived. A retry leaves them out, and counts
- * them, unless the filter names their class or their ids: it could pay a second time.
+ * Some jobs are DEAD because their delivery outcome is unknown, so retrying them could deliver them twice. A retry
+ * excludes and counts these jobs, unless the filter selects them by class or id.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
@@ -35,23 +35,23 @@ export interface BulkWish {
     readonly ids?: readonly string[] | undefined;
     readonly class?: DeathClass | undefined;
   };
-  /** Most rows to change. Default: `admin.bulk_limit`, which it may not exceed. */
+  /** The maximum number of jobs to change. `admin.bulk_limit` is both the default and the upper bound. */
   readonly limit?: number | undefined;
   readonly dry_run?: boolean | undefined;
   readonly reason?: string | undefined;
-  /** Retries: so many come due in a second, from `start_at` on. Default: all at once. */
+  /** Retry only: how many jobs become due per second, starting at `start_at`. Default: all at once. */
   readonly rate_per_s?: number | undefined;
   readonly start_at?: Date | undefined;
-  /** Goes on where an earlier call had to stop. */
+  /** The `next_cursor` of the request to continue. */
   readonly cursor?: string | undefined;
 }
 
-interface BulkCall {
+interface BulkContext {
   readonly action: BulkAction;
-  readonly wish: BulkWish;
+  readonly request: BulkWish;
   readonly actor: string;
   readonly auditId: mongoose.Types.ObjectId;
-  /** When the n-th row of this call comes due. */
+  /** Returns the due time of the n-th job that this request retries. */
   dueAt(index: number): Date;
 }
 
@@ -76,9 +76,9 @@ export interface BulkAnswer {
   dry_run: boolean;
 }
 
-interface Changed {
+interface BulkProgress {
   readonly changed: number;
-  /** Nothing before this place remains; missing where nothing remains at all. */
+  /** The position at which the next request should continue. Absent if all matching jobs were changed. */
   readonly rest?: { readonly after: Place | undefined };
 }
 
@@ -89,139 +89,149 @@ export class JobsBulkService {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(EndedRows) private readonly ended: EndedRows,
+    @Inject(EndedRows) private readonly finalizer: EndedRows,
     @Inject(RowChanges) private readonly changes: RowChanges,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
 
-  /** 400 `invalid_input` for a filter that names nothing, or a limit above `admin.bulk_limit`. */
-  async run(action: BulkAction, wish: BulkWish, actor: string): Promise<BulkAnswer> {
-    const matching = this.checked(wish);
-    const sparing = action === 'retry' && matching.classes === undefined && matching.ids === undefined;
-    const wanted = sparing ? { ...matching, classes: REFUSED } : matching;
+  /** Throws 400 `invalid_input` if the filter is too broad or the limit exceeds `admin.bulk_limit`. */
+  async run(action: BulkAction, request: BulkWish, actor: string): Promise<BulkAnswer> {
+    const matching = this.parseFilter(request);
+    const excludesUnknownOutcomes = action === 'retry' && matching.classes === undefined && matching.ids === undefined;
+    const eligible = excludesUnknownOutcomes ? { ...matching, classes: REFUSED } : matching;
     const { bulk_limit, count_limit } = this.config.admin;
-    const dry_run = wish.dry_run ?? false;
+    const dry_run = request.dry_run ?? false;
     const now = this.clock.now();
-    const call = { action, wish, actor, auditId: this.audit.newId(), dueAt: pace(wish, now) };
-    const after = readPlaceCursor(wish.cursor, matching.ids ? undefined : 'closed_at');
-    const { changed, rest }: Changed = dry_run
+    const context = { action, request, actor, auditId: this.audit.newId(), dueAt: staggerDueTimes(request, now) };
+    const after = readPlaceCursor(request.cursor, matching.ids ? undefined : 'closed_at');
+    const { changed, rest }: BulkProgress = dry_run
       ? { changed: 0, rest: { after } }
-      : await this.change(call, wanted, { after, limit: wish.limit ?? bulk_limit });
-    const next = call.dueAt(changed);
+      : await this.change(context, eligible, { after, limit: request.limit ?? bulk_limit });
+    const nextDueAt = context.dueAt(changed);
     const count = (start_before: bulk.DeadFilter['start_before'], from?: Place): Promise<BoundedCount> =>
-      this.count({ ...wanted, start_before }, count_limit, from);
-    const left = rest
-      ? await count(action === 'retry' ? { in_time: next } : undefined, rest.after)
+      this.count({ ...eligible, start_before }, count_limit, from);
+    const remaining = rest
+      ? await count(action === 'retry' ? { in_time: nextDueAt } : undefined, rest.after)
       : { count: 0, at_least: false };
     const too_late = action === 'retry' && (await count({ too_late: now }));
-    const too_slow = next > now && (await count({ too_late: next, since: now }));
-    const left_out = sparing && (await this.count({ ...matching, classes: MAY_HAVE_ARRIVED }, count_limit));
+    const too_slow = nextDueAt > now && (await count({ too_late: nextDueAt, since: now }));
+    const left_out =
+      excludesUnknownOutcomes && (await this.count({ ...matching, classes: MAY_HAVE_ARRIVED }, count_limit));
     return {
       changed,
-      remaining: left.count,
-      remaining_at_least: left.at_least,
+      remaining: remaining.count,
+      remaining_at_least: remaining.at_least,
       ...(left_out && { left_out }),
       ...(too_late && too_late.count > 0 && { too_late }),
       ...(too_slow && too_slow.count > 0 && { too_slow }),
-      ...(changed > 0 && { action_id: call.auditId.toHexString() }),
-      ...(wish.rate_per_s !== undefined && changed > 0 && { until: call.dueAt(changed - 1) }),
-      ...(rest?.after && (left.count > 0 || left.at_least) && { next_cursor: placeCursor(rest.after) }),
+      ...(changed > 0 && { action_id: context.auditId.toHexString() }),
+      ...(request.rate_per_s !== undefined && changed > 0 && { until: context.dueAt(changed - 1) }),
+      ...(rest?.after && (remaining.count > 0 || remaining.at_least) && { next_cursor: placeCursor(rest.after) }),
       dry_run,
     };
   }
 
-  /** In steps, so that no command reads a whole backlog. */
-  private async count(filter: bulk.DeadFilter, most: number, from?: Place): Promise<BoundedCount> {
+  /** Counts in batches, so that no single command scans a whole backlog. */
+  private async count(filter: bulk.DeadFilter, maxCount: number, from?: Place): Promise<BoundedCount> {
     let count = 0;
     let after = from;
-    const end = this.clock.monotonic() + COUNT_MS;
+    const deadline = this.clock.monotonic() + COUNT_MS;
     do {
-      const found = await bulk.countDead(this.collections, filter, { after, look: most + 1 });
+      const found = await bulk.countDead(this.collections, filter, { after, scan_limit: maxCount + 1 });
       count += found.count;
-      after = found.looked_to;
-    } while (after && count <= most && this.clock.monotonic() < end);
-    return { count: Math.min(count, most), at_least: after !== undefined || count > most };
+      after = found.scanned_to;
+    } while (after && count <= maxCount && this.clock.monotonic() < deadline);
+    return { count: Math.min(count, maxCount), at_least: after !== undefined || count > maxCount };
   }
 
   private async change(
-    call: BulkCall,
+    context: BulkContext,
     filter: bulk.DeadFilter,
     { after: from, limit }: { after: Place | undefined; limit: number },
-  ): Promise<Changed> {
-    let [changed, turns] = [0, 0];
-    let [after, done] = [from, from];
-    const end = this.clock.monotonic() + CALL_MS;
+  ): Promise<BulkProgress> {
+    let [changed, attempted] = [0, 0];
+    let [after, completedTo] = [from, from];
+    const deadline = this.clock.monotonic() + CALL_MS;
     do {
-      const slice = { after, limit: Math.min(SLICE_ROWS, limit - turns), look: this.config.admin.count_limit };
-      const rest = behind(call, turns);
-      const wanted = call.action === 'retry' ? { ...filter, start_before: { in_time: rest.dueAt(0) } } : filter;
-      const { rows, looked_to } = await bulk.readSlice(this.collections, wanted, slice);
-      const taken = call.action === 'retry' ? inTurn(rows, rest) : rows;
-      if (taken.length > 0) changed += await this.changeSlice(rest, taken);
-      turns += taken.length;
-      after = looked_to;
-      if (changed === turns) done = after;
-    } while (after && turns < limit && this.clock.monotonic() < end);
-    return { changed, ...((after || changed < turns) && { rest: { after: done } }) };
+      const page = { after, limit: Math.min(SLICE_ROWS, limit - attempted), scan_limit: this.config.admin.count_limit };
+      const rest = withOffset(context, attempted);
+      const eligible = context.action === 'retry' ? { ...filter, start_before: { in_time: rest.dueAt(0) } } : filter;
+      const { docs: batch, scanned_to } = await bulk.readSlice(this.collections, eligible, page);
+      const selected = context.action === 'retry' ? selectWithinDeadline(batch, rest) : batch;
+      if (selected.length > 0) changed += await this.changeUnlocked(rest, selected);
+      attempted += selected.length;
+      after = scanned_to;
+      if (changed === attempted) completedTo = after;
+    } while (after && attempted < limit && this.clock.monotonic() < deadline);
+    return { changed, ...((after || changed < attempted) && { rest: { after: completedTo } }) };
   }
 
-  /** Leaves out rows that somebody else's transaction holds: halves without one go through at once. */
-  private async changeSlice(call: BulkCall, rows: readonly bulk.SliceRow[]): Promise<number> {
+  /**
+   * If another transaction has locked a job, splits the batch in half recursively until only locked jobs are omitted.
+   */
+  private async changeUnlocked(context: BulkContext, batch: readonly bulk.SliceRow[]): Promise<number> {
     try {
-      return await this.changeTogether(call, rows);
+      return await this.changeBatch(context, batch);
     } catch (error) {
       if (!isLocked(error)) throw error;
     }
-    if (rows.length === 1) return 0;
-    const half = rows.length >> 1;
-    const first = await this.changeSlice(call, rows.slice(0, half));
-    return first + (await this.changeSlice(behind(call, half), rows.slice(half)));
+    if (batch.length === 1) return 0;
+    const half = batch.length >> 1;
+    const first = await this.changeUnlocked(context, batch.slice(0, half));
+    return first + (await this.changeUnlocked(withOffset(context, half), batch.slice(half)));
   }
 
-  private async changeTogether(
-    { action, wish, actor, auditId, dueAt }: BulkCall,
-    rows: readonly bulk.SliceRow[],
+  private async changeBatch(
+    { action, request, actor, auditId, dueAt }: BulkContext,
+    batch: readonly bulk.SliceRow[],
   ): Promise<number> {
-    return this.ended.inTransaction(async (tx, hearing) => {
-      const heard = await hearing.read(rows);
+    return this.finalizer.inTransaction(async (tx, onEnd) => {
+      const hookJobs = await onEnd.read(batch);
       const jobs = await (action === 'skip'
-        ? this.removeSlice(tx, rows, actor)
-        : this.reviveSlice(tx, rows, actor, dueAt));
+        ? this.skipBatch(tx, batch, actor)
+        : this.retryBatch(tx, batch, actor, dueAt));
       const count = jobs.length;
       if (count === 0) return 0;
       const ids = new Set(jobs.map(({ _id }) => _id.toHexString()));
-      const changed = heard.filter(({ _id }) => ids.has(_id.toHexString()));
-      await hearing.tell(changed, action === 'skip' ? SKIPPED : RETRIED);
-      const subject = JSON.stringify(wish.filter);
-      await this.audit.add(tx, auditId, { actor, action: `jobs.${action}`, subject, count, reason: wish.reason, jobs });
+      const changed = hookJobs.filter(({ _id }) => ids.has(_id.toHexString()));
+      await onEnd.tell(changed, action === 'skip' ? SKIPPED : RETRIED);
+      const subject = JSON.stringify(request.filter);
+      await this.audit.add(tx, auditId, {
+        actor,
+        action: `jobs.${action}`,
+        subject,
+        count,
+        reason: request.reason,
+        jobs,
+      });
       return count;
     }, CONFLICTS);
   }
 
-  private async removeSlice(tx: Tx, rows: readonly bulk.SliceRow[], actor: string): Promise<bulk.SliceRow[]> {
-    const removed = await bulk.removeSlice(tx.session, this.collections, rows);
+  private async skipBatch(tx: Tx, batch: readonly bulk.SliceRow[], actor: string): Promise<bulk.SliceRow[]> {
+    const removed = await bulk.removeSlice(tx.session, this.collections, batch);
     await this.changes.announce(tx, removed.filter(({ holds_key }) => holds_key)); // prettier-ignore
-    tx.afterCommit(() => this.events.emit({ type: 'skipped', rows: removed.map((row) => rowRef(row)), actor }));
+    tx.afterCommit(() => this.events.emit({ type: 'skipped', rows: removed.map((job) => rowRef(job)), actor }));
     return removed;
   }
 
-  private async reviveSlice(
+  private async retryBatch(
     tx: Tx,
-    rows: readonly bulk.SliceRow[],
+    batch: readonly bulk.SliceRow[],
     actor: string,
-    dueAt: BulkCall['dueAt'],
+    dueAt: BulkContext['dueAt'],
   ): Promise<bulk.SliceRow[]> {
-    const revived = await bulk.reviveSlice(tx.session, this.collections, rows, this.clock.now(), dueAt);
-    await this.changes.announce(tx, revived);
+    const retried = await bulk.reviveSlice(tx.session, this.collections, batch, this.clock.now(), dueAt);
+    await this.changes.announce(tx, retried);
     tx.afterCommit(() => {
-      this.events.emit({ type: 'retried', rows: revived.map((row) => rowRef(row, 0)), actor });
-      this.wakeUp.committed(revived);
+      this.events.emit({ type: 'retried', rows: retried.map((job) => rowRef(job, 0)), actor });
+      this.wakeUp.committed(retried);
     });
-    return revived;
+    return retried;
   }
 
-  private checked({ filter, limit }: BulkWish): bulk.DeadFilter {
+  private parseFilter({ filter, limit }: BulkWish): bulk.DeadFilter {
     const { ids, target, code, key } = filter;
     if (ids === undefined && target === undefined && code === undefined && key === undefined) {
       throw adminError(400, 'invalid_input', 'filter: expected at least one of target, code, key and ids');
@@ -230,32 +240,38 @@ export class JobsBulkService {
     if (limit !== undefined && limit > bulk_limit) {
       throw adminError(400, 'invalid_input', `limit: expected at most admin.bulk_limit (${bulk_limit}), got ${limit}`);
     }
-    const { class: one, error, to, status: _, ...rest } = filter as typeof filter & { status?: 'DEAD' };
-    // What dies later is left alone: a row that this call brings back, and that dies again, is not retried twice.
+    const { class: deathClass, error, to, status: _, ...rest } = filter as typeof filter & { status?: 'DEAD' };
+    // Exclude jobs that become DEAD after now. Otherwise a job that fails again could be retried twice by this request.
     const now = this.clock.now();
     return {
       ...rest,
       to: to && to <= now ? to : new Date(now.getTime() + 1),
-      classes: one && [one],
+      classes: deathClass && [deathClass],
       error: error === undefined ? undefined : errorKind(error),
       ids: ids && [...new Set(ids)].map((id) => new mongoose.Types.ObjectId(id)),
     };
   }
 }
 
-/** By due times, so that the pace outlives this pod. Rows that come due in one second are written together. */
-function pace({ rate_per_s, start_at }: BulkWish, now: Date): BulkCall['dueAt'] {
+/**
+ * Throttles a retry by staggering the jobs' due times, so the rate holds even if this pod stops. Due times advance in
+ * whole seconds, so the jobs of each second share one write.
+ */
+function staggerDueTimes({ rate_per_s, start_at }: BulkWish, now: Date): BulkContext['dueAt'] {
   if (rate_per_s === undefined) return () => now;
   const begin = start_at && start_at > now ? start_at : now;
   return (index) => new Date(begin.getTime() + 1_000 * Math.floor(index / rate_per_s));
 }
 
-/** One that would come due after its `start_before`, and so go unrun, is left out and takes nobody's turn. */
-function inTurn(rows: readonly bulk.SliceRow[], { dueAt }: BulkCall): bulk.SliceRow[] {
-  const taken: bulk.SliceRow[] = [];
-  for (const row of rows) if (!row.start_before || row.start_before > dueAt(taken.length)) taken.push(row);
-  return taken;
+/** Omits jobs that would become due after their `start_before` and never run. They do not count toward the rate. */
+function selectWithinDeadline(batch: readonly bulk.SliceRow[], { dueAt }: BulkContext): bulk.SliceRow[] {
+  const selected: bulk.SliceRow[] = [];
+  for (const job of batch) if (!job.start_before || job.start_before > dueAt(selected.length)) selected.push(job);
+  return selected;
 }
 
-/** The call, as the rows from the `count`-th on see it. */
-const behind = (call: BulkCall, count: number): BulkCall => ({ ...call, dueAt: (index) => call.dueAt(index + count) });
+/** Returns a copy of the context whose due times start `count` jobs later. */
+const withOffset = (context: BulkContext, count: number): BulkContext => ({
+  ...context,
+  dueAt: (index) => context.dueAt(index + count),
+});

@@ -1,7 +1,7 @@
 /**
- * Cancels many waiting jobs of one target, or those of a list of ids: what a loop has enqueued by mistake, say. What runs or
- * is being sent is left alone, and counted. In small transactions, each with its part of the call's one audit row: if a call
- * breaks off, the next goes on.
+ * Cancels waiting jobs in bulk, by target or by id. Running jobs are not affected, and in-flight jobs are only counted.
+ * Each batch is a small transaction that also updates the request's audit entry, so an interrupted request can be
+ * repeated.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
@@ -22,10 +22,10 @@ import { CALL_MS, CONFLICTS, COUNT_MS, SLICE_ROWS } from './bulk_limits.js';
 import { AdminAudit } from '../audit.service.js';
 import { laneCursor, readLaneCursor } from '../cursor.js';
 
-/** Of one read: those that are meant may stand behind many others. */
-const PAGE_ROWS = 1_000;
-/** Of those that were left alone, so many are named. */
-const MOST_NAMED = 100;
+/** Jobs per read. Larger than a batch, because the filter is applied in memory and may match few of them. */
+const PAGE_SIZE = 1_000;
+/** The maximum length of `in_flight_ids` in the response. */
+const MAX_IN_FLIGHT_IDS = 100;
 
 export interface BulkCancelWish {
   readonly filter: {
@@ -33,13 +33,13 @@ export interface BulkCancelWish {
     readonly code?: string | undefined;
     readonly key?: string | undefined;
     readonly ids?: readonly string[] | undefined;
-    /** Waits since before this time. */
+    /** Matches jobs that were enqueued, or last retried by an admin, before this time. */
     readonly to?: Date | undefined;
   };
   readonly limit?: number | undefined;
   readonly dry_run?: boolean | undefined;
   readonly reason?: string | undefined;
-  /** Goes on where an earlier call had to stop. */
+  /** The `next_cursor` of the request to continue. */
   readonly cursor?: string | undefined;
 }
 
@@ -58,8 +58,8 @@ export interface BulkCancelAnswer {
   dry_run: boolean;
 }
 
-interface Call {
-  readonly wish: BulkCancelWish;
+interface BulkContext {
+  readonly request: BulkCancelWish;
   readonly actor: string;
   readonly auditId: mongoose.Types.ObjectId;
 }
@@ -71,64 +71,74 @@ export class JobsBulkCancel {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(EndedRows) private readonly ended: EndedRows,
+    @Inject(EndedRows) private readonly finalizer: EndedRows,
     @Inject(RowChanges) private readonly changes: RowChanges,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
 
-  async run(wish: BulkCancelWish, actor: string): Promise<BulkCancelAnswer> {
+  async run(request: BulkCancelWish, actor: string): Promise<BulkCancelAnswer> {
     const { bulk_limit, count_limit } = this.config.admin;
-    const { limit = bulk_limit, dry_run = false, filter } = wish;
+    const { limit = bulk_limit, dry_run = false, filter } = request;
     if (filter.target === undefined && filter.ids === undefined)
       throw adminError(400, 'invalid_input', 'filter: expected target or ids');
     if (limit > bulk_limit)
       throw adminError(400, 'invalid_input', `limit: expected at most admin.bulk_limit (${bulk_limit}), got ${limit}`);
-    const call = { wish, actor, auditId: this.audit.newId() };
-    const answer = { changed: 0, remaining: 0, remaining_at_least: false, in_flight: 0, dry_run };
-    const left: WaitingRow[] = [];
-    let began: number | undefined; // when the first page was read: however slowly that went, the call gets further
-    const isOver = (ms: number): boolean => this.clock.monotonic() - began! >= ms;
-    // Nothing behind a job that remains: the next call begins there, and would cancel what this one has left alone.
-    const room = (): number =>
-      dry_run || answer.remaining > 0 || isOver(CALL_MS) ? 0 : limit - answer.changed - answer.in_flight;
-    const matches = matcherOf(filter, this.clock.now());
-    let done: WaitingRow | undefined; // nothing before it remains
-    for await (const rows of this.waiting(filter, wish.cursor)) {
-      began ??= this.clock.monotonic();
-      const meant = rows.filter(matches);
-      for (let start = 0; start < meant.length; start += SLICE_ROWS) {
-        const slice = meant.slice(start, start + SLICE_ROWS);
-        const wanted = slice.slice(0, room());
-        answer.remaining += slice.length - wanted.length;
-        if (wanted.length === 0) continue;
-        done = wanted.at(-1);
-        // Those of a page that was read a while ago may have run, or be somebody's new job.
-        const still = start === 0 ? wanted : (await this.read(wanted.map(({ _id }) => _id))).filter(matches);
-        const gone = new Set(still.length === 0 ? [] : await this.cancelSlice(call, still));
-        answer.changed += gone.size;
-        answer.in_flight += still.length - gone.size;
-        left.push(...still.filter(({ _id }) => !gone.has(_id.toHexString())).slice(0, MOST_NAMED - left.length));
+    const context = { request, actor, auditId: this.audit.newId() };
+    const result = { changed: 0, remaining: 0, remaining_at_least: false, in_flight: 0, dry_run };
+    const inFlightJobs: WaitingRow[] = [];
+    // The time budget starts after the first read, so that a request makes progress even if that read is slow.
+    let startedAt: number | undefined;
+    const hasElapsed = (ms: number): boolean => this.clock.monotonic() - startedAt! >= ms;
+    // Stop cancelling once any job is left for the next request. That request resumes at this job, and would cancel
+    // later jobs that this request had already reported as in flight.
+    const capacity = (): number =>
+      dry_run || result.remaining > 0 || hasElapsed(CALL_MS) ? 0 : limit - result.changed - result.in_flight;
+    const matches = createMatcher(filter, this.clock.now());
+    let lastProcessed: WaitingRow | undefined; // all jobs up to this one are processed
+    for await (const docs of this.scanWaiting(filter, request.cursor)) {
+      startedAt ??= this.clock.monotonic();
+      const matching = docs.filter(matches);
+      for (let start = 0; start < matching.length; start += SLICE_ROWS) {
+        const batch = matching.slice(start, start + SLICE_ROWS);
+        const selected = batch.slice(0, capacity());
+        result.remaining += batch.length - selected.length;
+        if (selected.length === 0) continue;
+        lastProcessed = selected.at(-1);
+        // Re-read the later batches of a page: their jobs may have run, or been replaced by a new enqueue, since the
+        // page was read.
+        const stillWaiting = start === 0 ? selected : (await this.read(selected.map(({ _id }) => _id))).filter(matches);
+        const cancelledIds = new Set(
+          stillWaiting.length === 0 ? [] : await this.cancelAvailable(context, stillWaiting),
+        );
+        result.changed += cancelledIds.size;
+        result.in_flight += stillWaiting.length - cancelledIds.size;
+        inFlightJobs.push(
+          ...stillWaiting
+            .filter(({ _id }) => !cancelledIds.has(_id.toHexString()))
+            .slice(0, MAX_IN_FLIGHT_IDS - inFlightJobs.length),
+        );
       }
-      if (answer.remaining === 0) done = rows.at(-1) ?? done;
-      if (answer.remaining > count_limit || isOver(CALL_MS + COUNT_MS)) {
-        answer.remaining = Math.min(answer.remaining, count_limit);
-        answer.remaining_at_least = true;
+      if (result.remaining === 0) lastProcessed = docs.at(-1) ?? lastProcessed;
+      if (result.remaining > count_limit || hasElapsed(CALL_MS + COUNT_MS)) {
+        result.remaining = Math.min(result.remaining, count_limit);
+        result.remaining_at_least = true;
         break;
       }
     }
-    const more = answer.remaining > 0 || answer.remaining_at_least;
-    const next_cursor = done && !filter.ids ? laneCursor(done.lane, placeOf(done)) : wish.cursor;
+    const hasMore = result.remaining > 0 || result.remaining_at_least;
+    const next_cursor =
+      lastProcessed && !filter.ids ? laneCursor(lastProcessed.lane, placeOf(lastProcessed)) : request.cursor;
     return {
-      ...answer,
-      ...(left.length > 0 && { in_flight_ids: left.map(({ _id }) => _id.toHexString()) }),
-      ...(answer.changed > 0 && { action_id: call.auditId.toHexString() }),
-      ...(more && next_cursor !== undefined && { next_cursor }),
+      ...result,
+      ...(inFlightJobs.length > 0 && { in_flight_ids: inFlightJobs.map(({ _id }) => _id.toHexString()) }),
+      ...(result.changed > 0 && { action_id: context.auditId.toHexString() }),
+      ...(hasMore && next_cursor !== undefined && { next_cursor }),
     };
   }
 
-  /** Page by page, in the order of the lanes' indexes: they are read while earlier ones are removed. */
-  private async *waiting(
+  /** Yields pages of waiting jobs in index order, so deleting the jobs of earlier pages does not disturb the scan. */
+  private async *scanWaiting(
     { target, ids }: BulkCancelWish['filter'],
     cursor: string | undefined,
   ): AsyncGenerator<readonly WaitingRow[]> {
@@ -136,12 +146,12 @@ export class JobsBulkCancel {
     const from = readLaneCursor(cursor);
     for (const lane of [JobLane.fast, JobLane.long]) {
       if (from?.lane === JobLane.long && lane === JobLane.fast) continue;
-      for (let after = from?.lane === lane ? from.after : undefined, more = true; more;) {
-        const page = { after, limit: PAGE_ROWS };
-        const { rows, next } = await listWaiting(this.collections, { target: target!, lane }, page);
-        yield rows;
+      for (let after = from?.lane === lane ? from.after : undefined, hasMore = true; hasMore;) {
+        const page = { after, limit: PAGE_SIZE };
+        const { rows: docs, next } = await listWaiting(this.collections, { target: target!, lane }, page);
+        yield docs;
         after = next;
-        more = next !== undefined;
+        hasMore = next !== undefined;
       }
     }
   }
@@ -150,36 +160,39 @@ export class JobsBulkCancel {
     return findWaiting(this.collections, ids);
   }
 
-  /** Answers the ids of those that it removed. Where some cannot be, halves without them go through. */
-  private async cancelSlice(call: Call, rows: readonly WaitingRow[]): Promise<string[]> {
+  /** Returns the ids of the cancelled jobs. Splits the batch in half recursively to omit locked and in-flight jobs. */
+  private async cancelAvailable(context: BulkContext, docs: readonly WaitingRow[]): Promise<string[]> {
     try {
-      return await this.cancelTogether(call, rows);
+      return await this.cancelBatch(context, docs);
     } catch (error) {
-      if (!isLocked(error) && !(error instanceof BeingSent)) throw error;
+      if (!isLocked(error) && !(error instanceof JobInFlightError)) throw error;
     }
-    if (rows.length === 1) return [];
-    const half = rows.length >> 1;
+    if (docs.length === 1) return [];
+    const half = docs.length >> 1;
     return [
-      ...(await this.cancelSlice(call, rows.slice(0, half))),
-      ...(await this.cancelSlice(call, rows.slice(half))),
+      ...(await this.cancelAvailable(context, docs.slice(0, half))),
+      ...(await this.cancelAvailable(context, docs.slice(half))),
     ];
   }
 
-  /** As the cancel of one row: first the rows are ours, then their owners are told, then the marks say if we were in time. */
-  private async cancelTogether({ wish, actor, auditId }: Call, rows: readonly WaitingRow[]): Promise<string[]> {
-    if ((await this.changes.beingSent(rows)).size > 0) throw new BeingSent();
-    return this.ended.inTransaction(async (tx, hearing) => {
-      const heard = await hearing.read(rows);
-      const jobs = await removeWaiting(tx.session, this.collections, rows.map(({ _id }) => _id)); // prettier-ignore
+  /**
+   * The order of the steps prevents a race with the fast lane, as when cancelling a single job: lock the jobs by
+   * deleting them, notify the partition owners, then check the in-flight markers. If a send has started, roll back.
+   */
+  private async cancelBatch({ request, actor, auditId }: BulkContext, docs: readonly WaitingRow[]): Promise<string[]> {
+    if ((await this.changes.beingSent(docs)).size > 0) throw new JobInFlightError();
+    return this.finalizer.inTransaction(async (tx, onEnd) => {
+      const hookJobs = await onEnd.read(docs);
+      const jobs = await removeWaiting(tx.session, this.collections, docs.map(({ _id }) => _id)); // prettier-ignore
       if (jobs.length === 0) return [];
       await this.changes.announce(tx, jobs);
-      if ((await this.changes.beingSent(jobs)).size > 0) throw new BeingSent();
+      if ((await this.changes.beingSent(jobs)).size > 0) throw new JobInFlightError();
       const ids = jobs.map(({ _id }) => _id.toHexString());
-      await hearing.tell(heard.filter(({ _id }) => ids.includes(_id.toHexString())), CANCELLED); // prettier-ignore
-      const change = { actor, action: 'jobs.cancel', subject: JSON.stringify(wish.filter), reason: wish.reason };
+      await onEnd.tell(hookJobs.filter(({ _id }) => ids.includes(_id.toHexString())), CANCELLED); // prettier-ignore
+      const change = { actor, action: 'jobs.cancel', subject: JSON.stringify(request.filter), reason: request.reason };
       await this.audit.add(tx, auditId, { ...change, count: jobs.length, jobs });
       tx.afterCommit(() => {
-        for (const row of jobs) this.events.emit({ type: 'cancelled', row: rowRef(row), actor });
+        for (const job of jobs) this.events.emit({ type: 'cancelled', row: rowRef(job), actor });
         this.wakeUp.committed(jobs);
       });
       return ids;
@@ -187,14 +200,14 @@ export class JobsBulkCancel {
   }
 }
 
-function matcherOf({ target, code, key, to }: BulkCancelWish['filter'], now: Date): (row: WaitingRow) => boolean {
-  const before = to && to <= now ? to : new Date(now.getTime() + 1); // what comes later is another wish
-  return (row) =>
-    (target === undefined || row.target === target) &&
-    (code === undefined || row.code === code) &&
-    (key === undefined || row.key === key) &&
-    (row.retried_at ?? row.created_at) < before;
+function createMatcher({ target, code, key, to }: BulkCancelWish['filter'], now: Date): (job: WaitingRow) => boolean {
+  const before = to && to <= now ? to : new Date(now.getTime() + 1); // ignore jobs enqueued during this request
+  return (job) =>
+    (target === undefined || job.target === target) &&
+    (code === undefined || job.code === code) &&
+    (key === undefined || job.key === key) &&
+    (job.retried_at ?? job.created_at) < before;
 }
 
-/** One of the rows is on its way to its target. */
-class BeingSent extends Error {}
+/** Aborts the cancellation of a batch that contains an in-flight job. */
+class JobInFlightError extends Error {}

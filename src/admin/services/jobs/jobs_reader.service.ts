@@ -1,4 +1,4 @@
-/** Lists and shows jobs. A payload is shown for one job at a time, with its target's `redact` paths masked. */
+/** Reads job lists and job details. Only the details include the payload, with the target's `redact` paths masked. */
 import { Inject, Injectable } from '@nestjs/common';
 import { adminError } from '../../http/error.js';
 import type { AdminList } from '../../http/list.dto.js';
@@ -29,10 +29,10 @@ import {
 import { jobId, noSuchJob } from './jobs_admin.service.js';
 import { WaitReasons } from './wait_reasons.service.js';
 
-/** Most rows before a numbered page: the database has to go through them all. Further pages need a cursor. */
+/** The maximum offset for numbered pages, because MongoDB scans every skipped job. Deeper pages require a cursor. */
 const MAX_SKIP = 100_000;
-/** Most target names that are looked up on waiting rows, one seek each. */
-const MOST_NAMES = 100;
+/** The maximum number of target names to discover from waiting jobs. Each name costs one index seek. */
+const MAX_TARGET_NAMES = 100;
 
 export type WaitingJob = ListedJob & { wait_reason?: WaitReason };
 
@@ -57,39 +57,39 @@ export class JobsReader {
     @Inject(WaitReasons) private readonly reasons: WaitReasons,
   ) {}
 
-  /** Newest first, DEAD ones by their death; by `cursor` or by `page` (from 1), not by both. */
-  async list(filter: JobFilter, at: { page?: number; cursor?: string; limit: number }): Promise<JobPage> {
+  /** Lists jobs newest first, and dead jobs by `closed_at`. Accepts either `cursor` or a 1-based `page`. */
+  async list(filter: JobFilter, paging: { page?: number; cursor?: string; limit: number }): Promise<JobPage> {
     if (filter.sort === 'closed_at' && filter.status !== JobStatus.dead) {
-      throw invalid('sort: closed_at is for status=DEAD');
+      throw invalidInput('sort: closed_at requires status=DEAD');
     }
-    const page = await this.read({ ...filter, error: filter.error && errorKind(filter.error) }, at);
+    const page = await this.read({ ...filter, error: filter.error && errorKind(filter.error) }, paging);
     return { ...page, data: await this.reasons.mark(page.data) };
   }
 
-  private async read(filter: JobFilter, at: { page?: number; cursor?: string; limit: number }): Promise<JobPage> {
-    const { cursor, page = 1, limit } = at;
-    if (cursor !== undefined && at.page !== undefined) throw invalid('page: expected either page or cursor');
+  private async read(filter: JobFilter, paging: { page?: number; cursor?: string; limit: number }): Promise<JobPage> {
+    const { cursor, page = 1, limit } = paging;
+    if (cursor !== undefined && paging.page !== undefined) throw invalidInput('page: expected either page or cursor');
     const skip = (page - 1) * limit;
-    if (skip > MAX_SKIP) throw invalid(`page: expected at most ${MAX_SKIP} rows before it; use cursor`);
+    if (skip > MAX_SKIP) throw invalidInput(`page: expected an offset of at most ${MAX_SKIP} jobs; use cursor`);
     const { key, status, target } = filter;
-    const narrowed = filter.lane ?? filter.from ?? filter.to ?? filter.classes ?? filter.error;
-    const only = narrowed ?? key ?? filter.code ?? filter.sort ?? at.page;
-    if (status === JobStatus.pending && target !== undefined && only === undefined) {
-      return { ...(await this.waitingFor(target, { cursor, limit })), page, limit };
+    const scanFilter = filter.lane ?? filter.from ?? filter.to ?? filter.classes ?? filter.error;
+    const otherOption = scanFilter ?? key ?? filter.code ?? filter.sort ?? paging.page;
+    if (status === JobStatus.pending && target !== undefined && otherOption === undefined) {
+      return { ...(await this.listWaitingByTarget(target, { cursor, limit })), page, limit };
     }
-    if (key !== undefined && (status ?? JobStatus.pending) === JobStatus.pending && narrowed === undefined) {
-      return { ...(await this.ofKey({ ...filter, key }, { cursor, skip, limit })), page, limit };
+    if (key !== undefined && (status ?? JobStatus.pending) === JobStatus.pending && scanFilter === undefined) {
+      return { ...(await this.listByKey({ ...filter, key }, { cursor, skip, limit })), page, limit };
     }
     const by = sortedBy(filter) === 'closed_at' ? 'closed_at' : undefined;
     const before = readPlaceCursor(cursor, by);
-    const look = this.config.admin.count_limit;
-    const [{ rows, looked_to }, total] = await Promise.all([
-      listJobs(this.collections, filter, { before, skip, limit: limit + 1, look }),
-      countJobs(this.collections, filter, look),
+    const scan_limit = this.config.admin.count_limit;
+    const [{ docs: jobs, scanned_to }, total] = await Promise.all([
+      listJobs(this.collections, filter, { before, skip, limit: limit + 1, scan_limit }),
+      countJobs(this.collections, filter, scan_limit),
     ]);
-    const last = rows.length > limit ? placeIn(rows[limit - 1]!, by) : looked_to;
+    const last = jobs.length > limit ? scanPositionOf(jobs[limit - 1]!, by) : scanned_to;
     return {
-      data: rows.slice(0, limit),
+      data: jobs.slice(0, limit),
       total: total.count,
       total_at_least: total.at_least,
       page,
@@ -98,23 +98,23 @@ export class JobsReader {
     };
   }
 
-  /** Read lane by lane in the order of its index: the jobs of other targets, however many, stand in nobody's way. */
-  private async waitingFor(
+  /** Reads each lane's own index, so that the backlogs of other targets do not slow the query. */
+  private async listWaitingByTarget(
     target: string,
     { cursor, limit }: { cursor?: string | undefined; limit: number },
   ): Promise<Omit<JobPage, 'page' | 'limit'>> {
     const from = readLaneCursor(cursor);
-    const look = this.config.admin.count_limit;
+    const scan_limit = this.config.admin.count_limit;
     const lanes = Object.values(JobLane);
     const [page, ...counts] = await Promise.all([
-      this.laneByLane(target, { from, limit }),
-      ...lanes.map((lane) => countWaiting(this.collections, { target, lane }, look + 1)),
+      this.readLanes(target, { from, limit }),
+      ...lanes.map((lane) => countWaiting(this.collections, { target, lane }, scan_limit + 1)),
     ]);
     const total = counts.reduce((sum, count) => sum + count, 0);
-    return { ...page, total: Math.min(total, look), total_at_least: total > look };
+    return { ...page, total: Math.min(total, scan_limit), total_at_least: total > scan_limit };
   }
 
-  private async laneByLane(
+  private async readLanes(
     target: string,
     { from, limit }: { from: ReturnType<typeof readLaneCursor>; limit: number },
   ): Promise<Pick<JobPage, 'data' | 'next_cursor'>> {
@@ -124,35 +124,39 @@ export class JobsReader {
       if (data.length === limit || (from?.lane === JobLane.long && lane === JobLane.fast)) continue;
       const after = from?.lane === lane ? from.after : undefined;
       const page = { after, limit: limit - data.length, projection: LISTED };
-      const { rows, next } = await listWaiting(this.collections, { target, lane }, page);
-      data.push(...rows);
+      const { rows: jobs, next } = await listWaiting(this.collections, { target, lane }, page);
+      data.push(...jobs);
       if (next) next_cursor = laneCursor(lane, next);
     }
     return { data, ...(next_cursor !== undefined && { next_cursor }) };
   }
 
-  /** Where is order X? First its waiting jobs, which an index finds among any number of others; then the rest. */
-  private async ofKey(
+  /**
+   * Lists the key's waiting fast-lane jobs first, because an index finds them directly. Then scans for its other jobs.
+   */
+  private async listByKey(
     filter: JobFilter & { key: string },
     { cursor, skip, limit }: { cursor?: string | undefined; skip: number; limit: number },
   ): Promise<Omit<JobPage, 'page' | 'limit'>> {
-    const look = this.config.admin.count_limit;
+    const scan_limit = this.config.admin.count_limit;
     const before = cursor?.length === PLACE_CHARS ? readPlaceCursor(cursor) : undefined;
     const after = cursor === undefined || before ? undefined : readRowCursor(cursor);
     const { key, code, target } = filter;
-    const targets = target === undefined ? await this.namesThatWait() : [target];
-    const one: OneKey = { key, code, targets, partition: partitionOf(key, this.config.partitions) };
+    const targets = target === undefined ? await this.candidateTargets() : [target];
+    const keyFilter: OneKey = { key, code, targets, partition: partitionOf(key, this.config.partitions) };
     const [waiting, others] = await Promise.all([
-      countWaitingOf(this.collections, one, look),
-      countJobs(this.collections, filter, look),
+      countWaitingOf(this.collections, keyFilter, scan_limit),
+      countJobs(this.collections, filter, scan_limit),
     ]);
-    const first = before ? [] : await listWaitingOf(this.collections, one, { after, skip, limit: limit + 1 });
-    const page = { before, skip: Math.max(0, skip - waiting.count), limit: limit + 1 - first.length, look };
-    const rest = page.limit > 0 ? await listJobs(this.collections, filter, page) : { rows: [] };
-    const data = [...first, ...rest.rows].slice(0, limit);
-    const last = first.length + rest.rows.length > limit ? data.at(-1)! : undefined;
-    const place = last ? first.includes(last) && rowCursor(last) : rest.looked_to && placeCursor(rest.looked_to);
-    const next_cursor = place || (last && placeCursor({ _id: last._id }));
+    const first = before ? [] : await listWaitingOf(this.collections, keyFilter, { after, skip, limit: limit + 1 });
+    const page = { before, skip: Math.max(0, skip - waiting.count), limit: limit + 1 - first.length, scan_limit };
+    const rest = page.limit > 0 ? await listJobs(this.collections, filter, page) : { docs: [] };
+    const data = [...first, ...rest.docs].slice(0, limit);
+    const last = first.length + rest.docs.length > limit ? data.at(-1)! : undefined;
+    const positionCursor = last
+      ? first.includes(last) && rowCursor(last)
+      : rest.scanned_to && placeCursor(rest.scanned_to);
+    const next_cursor = positionCursor || (last && placeCursor({ _id: last._id }));
     return {
       data,
       total: waiting.count + others.count,
@@ -161,39 +165,43 @@ export class JobsReader {
     };
   }
 
-  /** Waiting jobs of a key in the fast lane, in the order in which they will run. */
+  /** Returns the key's waiting fast-lane jobs in run order. */
   async waitingOf(key: string, limit: number): Promise<ListedJob[]> {
-    const one = { key, targets: await this.namesThatWait(), partition: partitionOf(key, this.config.partitions) };
-    return listWaitingOf(this.collections, one, { skip: 0, limit });
+    const keyFilter = {
+      key,
+      targets: await this.candidateTargets(),
+      partition: partitionOf(key, this.config.partitions),
+    };
+    return listWaitingOf(this.collections, keyFilter, { skip: 0, limit });
   }
 
-  private async namesThatWait(): Promise<string[]> {
-    const known = this.targets.all();
-    const { fast } = await namesOnRows(this.collections, { most: MOST_NAMES, likely: known });
-    return [...new Set([...fast, ...known.map(({ name }) => name)])].sort();
+  private async candidateTargets(): Promise<string[]> {
+    const registered = this.targets.all();
+    const { fast } = await namesOnRows(this.collections, { most: MAX_TARGET_NAMES, likely: registered });
+    return [...new Set([...fast, ...registered.map(({ name }) => name)])].sort();
   }
 
-  /** The whole row. 404 `not_found`. */
+  /** Returns the job with its redacted payload and headers. Throws 404 `not_found`. */
   async detail(id: string): Promise<JobDetail> {
-    const row = await findDetail(this.collections, jobId(id));
-    if (!row) throw noSuchJob();
-    // If this pod does not know the target, it does not know what to mask either.
-    const known = this.targets.get(row.target);
-    const [{ wait_reason } = {}] = await this.reasons.mark<ListedJob>([row]);
-    const { max_attempts, delivery_mode, timeout_ms } = known ?? {};
+    const job = await findDetail(this.collections, jobId(id));
+    if (!job) throw noSuchJob();
+    // If the target is not registered on this pod, its `redact` paths are unknown, so mask everything.
+    const registered = this.targets.get(job.target);
+    const [{ wait_reason } = {}] = await this.reasons.mark<ListedJob>([job]);
+    const { max_attempts, delivery_mode, timeout_ms } = registered ?? {};
     return {
-      ...row,
+      ...job,
       ...(wait_reason && { wait_reason }),
-      ...(known && { max_attempts, delivery_mode, timeout_ms }),
-      payload: known ? redact(row.payload, known.redact) : REDACTED,
-      ...(row.headers && { headers: redactHeaders(row.headers, known?.redact_headers ?? ['*']) }),
+      ...(registered && { max_attempts, delivery_mode, timeout_ms }),
+      payload: registered ? redact(job.payload, registered.redact) : REDACTED,
+      ...(job.headers && { headers: redactHeaders(job.headers, registered?.redact_headers ?? ['*']) }),
     };
   }
 }
 
-const placeIn = ({ _id, closed_at }: ListedJob, by: 'closed_at' | undefined): Place =>
+const scanPositionOf = ({ _id, closed_at }: ListedJob, by: 'closed_at' | undefined): Place =>
   by && closed_at ? { _id, closed_at } : { _id };
 
-function invalid(message: string): Error {
+function invalidInput(message: string): Error {
   return adminError(400, 'invalid_input', message);
 }

@@ -1,4 +1,4 @@
-/** What runs at this moment, in both lanes: the fast lane's jobs are those in the marks of its partitions. */
+/** Lists the running jobs of both lanes. Fast-lane jobs are found through their partitions' in-flight markerers. */
 import { Inject, Injectable } from '@nestjs/common';
 import type { AdminList } from '../../http/list.dto.js';
 import { JobLane } from '../../../jobs/jobs.types.js';
@@ -8,8 +8,8 @@ import { listPartitions, readRunning, unsettledIn } from '../../../jobs/store/en
 import type { JobDoc } from '../../../jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 
-/** Most long jobs that are looked at: more than any number of pods runs. */
-const MOST_LONG = 1_000;
+/** The read limit for running long-lane jobs. It is higher than a cluster is expected to run concurrently. */
+const MAX_LONG_LANE_JOBS = 1_000;
 
 export interface RunningJob extends Pick<JobDoc, '_id' | 'target' | 'code' | 'key' | 'version' | 'lane' | 'attempts'> {
   /** Null: its pod has gone, and nobody has taken its partition yet. */
@@ -27,10 +27,10 @@ export class RunningJobs {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** The longest first. */
+  /** Lists the longest-running jobs first. */
   async list({ target, limit }: { target?: string; limit: number }): Promise<AdminList<RunningJob>> {
-    const long = await readRunning(this.collections, MOST_LONG);
-    const all = [...long.map(longJob), ...(await this.fast())].filter(
+    const long = await readRunning(this.collections, MAX_LONG_LANE_JOBS);
+    const all = [...long.map(toRunningJob), ...(await this.readFastLane())].filter(
       (job) => target === undefined || job.target === target,
     );
     const data = all.sort((a, b) => a.since.getTime() - b.since.getTime()).slice(0, limit);
@@ -40,29 +40,29 @@ export class RunningJobs {
         return { ...job, ...(timeout_ms !== undefined && { timeout_ms }) };
       }),
       total: all.length,
-      total_at_least: long.length === MOST_LONG,
+      total_at_least: long.length === MAX_LONG_LANE_JOBS,
     };
   }
 
-  private async fast(): Promise<RunningJob[]> {
+  private async readFastLane(): Promise<RunningJob[]> {
     const partitions = await listPartitions(this.collections);
-    const marks = partitions.flatMap(({ owner, inflight }) => inflight.map((mark) => ({ owner, mark })));
-    const sent = await unsettledIn(
+    const markers = partitions.flatMap(({ owner, inflight }) => inflight.map((marker) => ({ owner, marker })));
+    const inFlight = await unsettledIn(
       this.collections,
-      marks.map(({ mark }) => mark),
+      markers.map(({ marker }) => marker),
     );
-    return marks.flatMap(({ owner, mark }) =>
-      sent
-        .get(mark)!
-        .map(({ outcome_token: _, ...job }) => ({ ...job, lane: JobLane.fast, pod: owner, since: mark.at })),
+    return markers.flatMap(({ owner, marker }) =>
+      inFlight
+        .get(marker)!
+        .map(({ outcome_token: _, ...job }) => ({ ...job, lane: JobLane.fast, pod: owner, since: marker.at })),
     );
   }
 }
 
-/** A row that waits for the ticket of its rate limit has no `started_at`. */
-function longJob(row: ListedJob): RunningJob {
-  const { _id, target, code, key, version, lane, attempts, claimed_by, started_at, updated_at, progress } = row;
-  const { cancel_requested } = row;
+/** Falls back to `updated_at`, because a claimed job has no `started_at` until it gets its rate-limit ticket. */
+function toRunningJob(job: ListedJob): RunningJob {
+  const { _id, target, code, key, version, lane, attempts, claimed_by, started_at, updated_at, progress } = job;
+  const { cancel_requested } = job;
   return {
     _id,
     target,

@@ -1,6 +1,7 @@
 /**
- * Finds order X among any number of jobs, by the indexes there are and among the newest `admin.count_limit` that run or
- * wait. Only where these know nothing it looks at as many that ended: a code or a made-up dedupe key may stand there.
+ * Searches jobs by id, key, dedupe key, trace id or code, at a bounded cost. It uses the available indexes and scans
+ * the newest `admin.count_limit` running and waiting jobs. If that finds nothing, it scans as many finished jobs for a
+ * code or a generated dedupe key, which have no index.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
@@ -14,8 +15,8 @@ import { JobsReader } from './jobs_reader.service.js';
 import type { FOUND_BY } from '../../dto/job_queries.dto.js';
 import { WaitReasons } from './wait_reasons.service.js';
 
-/** Of each state. */
-const MOST = 50;
+/** The maximum number of results from each query of a search. */
+const MAX_RESULTS = 50;
 
 export type FoundJob = ListedJob & { found_by: (typeof FOUND_BY)[number] };
 
@@ -26,7 +27,7 @@ export interface FoundJobs {
   only_newest?: number;
 }
 
-const rowsOf = (found: readonly Found<ListedJob>[]): ListedJob[][] => found.map(({ rows }) => rows);
+const jobsOf = (found: readonly Found<ListedJob>[]): ListedJob[][] => found.map(({ docs }) => docs);
 
 @Injectable()
 export class Search {
@@ -38,63 +39,63 @@ export class Search {
   ) {}
 
   async find(text: string): Promise<FoundJobs> {
-    const [indexed, open] = await Promise.all([this.byIndex(text), this.amongOpen(text)]);
-    let found = [...indexed, ...rowsOf(open)];
-    if (found.every((rows) => rows.length === 0)) found = rowsOf(await this.amongEnded(text));
-    const rows = new Map(found.flat().map((row) => [row._id.toHexString(), row]));
-    const newest = [...rows.values()].sort((a, b) => b.created_at.getTime() - a.created_at.getTime());
-    const marked = await this.reasons.mark(newest);
-    // One that ended with a full page has found more than it answers: `more` says so.
-    const cut = open.some((look) => look.looked_to && look.rows.length < MOST);
+    const [indexed, active] = await Promise.all([this.findByIndex(text), this.scanActive(text)]);
+    let found = [...indexed, ...jobsOf(active)];
+    if (found.every((jobs) => jobs.length === 0)) found = jobsOf(await this.scanFinished(text));
+    const jobs = new Map(found.flat().map((job) => [job._id.toHexString(), job]));
+    const newest = [...jobs.values()].sort((a, b) => b.created_at.getTime() - a.created_at.getTime());
+    const withReasons = await this.reasons.mark(newest);
+    // A scan that stopped at the result limit is reported as `more`, and one that hit the scan limit as `only_newest`.
+    const hitScanLimit = active.some((scan) => scan.scanned_to && scan.docs.length < MAX_RESULTS);
     return {
-      data: marked.map((row) => ({ ...row, found_by: foundBy(row, text) })),
-      more: found.some(({ length }) => length >= MOST),
-      ...(cut && { only_newest: this.config.admin.count_limit }),
+      data: withReasons.map((job) => ({ ...job, found_by: foundBy(job, text) })),
+      more: found.some(({ length }) => length >= MAX_RESULTS),
+      ...(hitScanLimit && { only_newest: this.config.admin.count_limit }),
     };
   }
 
-  private byIndex(text: string): Promise<ListedJob[][]> {
+  private findByIndex(text: string): Promise<ListedJob[][]> {
     const { collections } = this;
     const isId = /^[0-9a-f]{24}$/i.test(text);
-    const ended = [JobStatus.dead, JobStatus.done].flatMap((status) =>
+    const finished = [JobStatus.dead, JobStatus.done].flatMap((status) =>
       (['key', 'trace_id'] as const).map((by) =>
-        store.findEnded(collections, status, { by, value: text, limit: MOST }),
+        store.findEnded(collections, status, { by, value: text, limit: MAX_RESULTS }),
       ),
     );
     return Promise.all([
       isId ? store.findById(collections, new mongoose.Types.ObjectId(text)) : [],
       store.findGiven(collections, text),
-      this.reader.waitingOf(text, MOST),
-      ...ended,
+      this.reader.waitingOf(text, MAX_RESULTS),
+      ...finished,
     ]);
   }
 
-  /** Jobs that run or wait stand in no index by their trace, and those of the long lane in none by their key. */
-  private amongOpen(text: string): Promise<Found<ListedJob>[]> {
+  /** Running and waiting jobs need a scan: they have no index by trace id, and long-lane jobs have none by key. */
+  private scanActive(text: string): Promise<Found<ListedJob>[]> {
     return Promise.all([
-      this.look(JobStatus.running, text, ['key', 'dedupe_key', 'trace_id', 'code']),
-      this.look(JobStatus.pending, text, ['key', 'dedupe_key', 'trace_id']),
+      this.scan(JobStatus.running, text, ['key', 'dedupe_key', 'trace_id', 'code']),
+      this.scan(JobStatus.pending, text, ['key', 'dedupe_key', 'trace_id']),
     ]);
   }
 
-  private amongEnded(text: string): Promise<Found<ListedJob>[]> {
+  private scanFinished(text: string): Promise<Found<ListedJob>[]> {
     return Promise.all([
-      this.look(JobStatus.dead, text, ['code', 'dedupe_key']),
-      this.look(JobStatus.done, text, ['code', 'dedupe_key']),
+      this.scan(JobStatus.dead, text, ['code', 'dedupe_key']),
+      this.scan(JobStatus.done, text, ['code', 'dedupe_key']),
     ]);
   }
 
-  private look(status: JobStatus, text: string, fields: readonly ('key' | 'dedupe_key' | 'trace_id' | 'code')[]) {
+  private scan(status: JobStatus, text: string, fields: readonly ('key' | 'dedupe_key' | 'trace_id' | 'code')[]) {
     return store.findAmong(this.collections, status, {
       fields,
       text,
-      look: this.config.admin.count_limit,
-      limit: MOST,
+      scan_limit: this.config.admin.count_limit,
+      limit: MAX_RESULTS,
     });
   }
 }
 
-function foundBy(row: ListedJob, text: string): FoundJob['found_by'] {
-  if (row._id.toHexString() === text.toLowerCase()) return 'id';
-  return (['key', 'dedupe_key', 'trace_id'] as const).find((name) => row[name] === text) ?? 'code';
+function foundBy(job: ListedJob, text: string): FoundJob['found_by'] {
+  if (job._id.toHexString() === text.toLowerCase()) return 'id';
+  return (['key', 'dedupe_key', 'trace_id'] as const).find((name) => job[name] === text) ?? 'code';
 }

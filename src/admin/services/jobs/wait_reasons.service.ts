@@ -1,4 +1,4 @@
-/** Tells why jobs wait: one by one for lists, and how many for each reason. */
+/** Determines why jobs are waiting, either per job or as counts per reason. */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
@@ -29,8 +29,8 @@ import {
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
 
-/** Rows that one answer looks at: they tell what holds up most, and reading more of them keeps the pod from its work. */
-const MOST_ROWS = 2_000;
+/** The sample size per request. It is enough to show the main reasons; reading more jobs would slow the pod down. */
+const MAX_SAMPLED_JOBS = 2_000;
 
 export type Reasons = Record<WaitReason, BoundedCount>;
 
@@ -39,15 +39,15 @@ export interface ReasonCounts {
   reasons: Reasons;
 }
 
-const forEach = (count: (reason: WaitReason) => BoundedCount): Reasons =>
+const mapReasons = (count: (reason: WaitReason) => BoundedCount): Reasons =>
   Object.fromEntries(WAIT_REASONS.map((reason) => [reason, count(reason)])) as Reasons;
 
-interface Place {
+interface TargetLane {
   readonly target: string;
   readonly lane: JobLane;
 }
 
-type Placed = Waiting & Place & { readonly partition: number };
+type LocatedJob = Waiting & TargetLane & { readonly partition: number };
 
 @Injectable()
 export class WaitReasons {
@@ -56,152 +56,173 @@ export class WaitReasons {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
-    @Inject(SceneReader) private readonly scenes: SceneReader,
+    @Inject(SceneReader) private readonly snapshots: SceneReader,
   ) {}
 
-  /** Adds the reason to those rows that wait. */
-  async mark<Row extends ListedJob>(rows: readonly Row[]): Promise<(Row & { wait_reason?: WaitReason })[]> {
-    const waiting = rows.filter(({ status }) => status === JobStatus.pending);
-    if (waiting.length === 0) return [...rows];
-    const [scene, behind, full] = await Promise.all([
-      this.scenes.read(),
-      this.behind(waiting),
-      this.fullGroups(waiting),
+  /** Adds `wait_reason` to each PENDING job. */
+  async mark<T extends ListedJob>(jobs: readonly T[]): Promise<(T & { wait_reason?: WaitReason })[]> {
+    const waiting = jobs.filter(({ status }) => status === JobStatus.pending);
+    if (waiting.length === 0) return [...jobs];
+    const [snapshot, behind, full] = await Promise.all([
+      this.snapshots.read(),
+      this.findBlockedJobs(waiting),
+      this.findFullGroups(waiting),
     ]);
-    return rows.map((row) => {
-      if (row.status !== JobStatus.pending) return row;
+    return jobs.map((job) => {
+      if (job.status !== JobStatus.pending) return job;
       return {
-        ...row,
-        wait_reason: reasonOf(row, scene, { behind: behind.get(row), full: full.has(this.groupOf(row)) }),
+        ...job,
+        wait_reason: reasonOf(job, snapshot, { behind: behind.get(job), full: full.has(this.groupOf(job)) }),
       };
     });
   }
 
   async count(target?: string): Promise<ReasonCounts> {
-    const one = target === undefined ? undefined : { fast: [target], long: [target] };
-    const found = await this.byTarget(one ?? namesThatWait(this.collections));
+    const selected = target === undefined ? undefined : { fast: [target], long: [target] };
+    const found = await this.byTarget(selected ?? namesThatWait(this.collections));
     const sum = (reason: WaitReason): BoundedCount => ({
       count: [...found.values()].reduce((all, counts) => all + counts[reason].count, 0),
       at_least: [...found.values()].some((counts) => counts[reason].at_least),
     });
-    return { at: this.clock.now(), reasons: forEach(sum) };
+    return { at: this.clock.now(), reasons: mapReasons(sum) };
   }
 
-  /** Looks at so many rows of each of these targets; what is beyond them makes a count `at_least`. */
-  async byTarget(targets: ByLane | Promise<ByLane>, around = this.scenes.read()): Promise<Map<string, Reasons>> {
-    const [waiting, scene] = await Promise.all([targets, around]);
+  /**
+   * Counts wait reasons in an equal-sized sample of each target. If a target has more jobs, its counts are `at_least`.
+   */
+  async byTarget(
+    targets: ByLane | Promise<ByLane>,
+    pendingSnapshot = this.snapshots.read(),
+  ): Promise<Map<string, Reasons>> {
+    const [waiting, snapshot] = await Promise.all([targets, pendingSnapshot]);
     const names = [...new Set([...waiting.fast, ...waiting.long])];
     const { count_limit } = this.config.admin;
-    const share = (most: number): number => Math.ceil(Math.min(most, count_limit) / Math.max(1, names.length));
-    const [read, counted] = [share(MOST_ROWS), share(count_limit)];
+    const perTarget = (limit: number): number => Math.ceil(Math.min(limit, count_limit) / Math.max(1, names.length));
+    const [readLimit, countLimit] = [perTarget(MAX_SAMPLED_JOBS), perTarget(count_limit)];
     const counts = new Map(names.map((name) => [name, new Map<WaitReason, number>()]));
     const add = (target: string, reason: WaitReason, count: number): void => {
-      const ofTarget = counts.get(target)!;
-      ofTarget.set(reason, (ofTarget.get(reason) ?? 0) + count);
+      const targetCounts = counts.get(target)!;
+      targetCounts.set(reason, (targetCounts.get(reason) ?? 0) + count);
     };
-    // Of a backlog that waits for one thing, nobody needs to read a row.
-    const among = (held: boolean): ByLane => ({
-      fast: waiting.fast.filter((target) => (allHeldBy({ target, lane: 'fast' }, scene) !== undefined) === held),
-      long: waiting.long.filter((target) => (allHeldBy({ target, lane: 'long' }, scene) !== undefined) === held),
+    // If all jobs of a target wait for the same reason, such as a pause, count them without reading them.
+    const selectTargets = (hasSharedReason: boolean): ByLane => ({
+      fast: waiting.fast.filter(
+        (target) => (targetWaitReason({ target, lane: 'fast' }, snapshot) !== undefined) === hasSharedReason,
+      ),
+      long: waiting.long.filter(
+        (target) => (targetWaitReason({ target, lane: 'long' }, snapshot) !== undefined) === hasSharedReason,
+      ),
     });
-    const [backlogs, rows] = await Promise.all([
-      countWaitingIn(this.collections, among(true), counted),
-      readWaiting(this.collections, among(false), read),
+    const [backlogs, jobs] = await Promise.all([
+      countWaitingIn(this.collections, selectTargets(true), countLimit),
+      readWaiting(this.collections, selectTargets(false), readLimit),
     ]);
-    for (const { count, ...place } of backlogs) add(place.target, allHeldBy(place, scene)!, count);
-    for (const [{ target }, reason] of await this.reasonsOf(rows, scene)) add(target, reason, 1);
-    const isCut = (name: string): boolean =>
-      backlogs.some(({ target, count }) => target === name && count >= counted) ||
+    for (const { count, ...targetLane } of backlogs)
+      add(targetLane.target, targetWaitReason(targetLane, snapshot)!, count);
+    for (const [{ target }, reason] of await this.reasonsOf(jobs, snapshot)) add(target, reason, 1);
+    const isTruncated = (name: string): boolean =>
+      backlogs.some(({ target, count }) => target === name && count >= countLimit) ||
       Object.values(JobLane).some(
-        (lane) => rows.filter((row) => row.target === name && row.lane === lane).length >= read,
+        (lane) => jobs.filter((job) => job.target === name && job.lane === lane).length >= readLimit,
       );
     return new Map(
       [...counts].map(([name, found]) => {
-        const cut = isCut(name);
-        return [name, forEach((reason) => ({ count: found.get(reason) ?? 0, at_least: cut && found.has(reason) }))];
+        const truncated = isTruncated(name);
+        return [
+          name,
+          mapReasons((reason) => ({ count: found.get(reason) ?? 0, at_least: truncated && found.has(reason) })),
+        ];
       }),
     );
   }
 
-  /** Of the first rows of their targets: whoever comes before one of them is among them. */
-  private async reasonsOf(rows: readonly WaitingJob[], scene: Scene): Promise<[WaitingJob, WaitReason][]> {
-    const fast = rows.filter(({ lane }) => lane === JobLane.fast);
-    const [dead, full] = await Promise.all([this.heldByDead(fast), this.fullGroups(rows)]);
+  /** `jobs` must be the first jobs of each target in index order, so that they include the first job of each key. */
+  private async reasonsOf(jobs: readonly WaitingJob[], snapshot: Scene): Promise<[WaitingJob, WaitReason][]> {
+    const fast = jobs.filter(({ lane }) => lane === JobLane.fast);
+    const [dead, full] = await Promise.all([this.findKeysBlockedByDead(fast), this.findFullGroups(jobs)]);
     const heads = new Map<string, WaitingJob>();
-    for (const row of fast) {
-      const head = heads.get(placeOfKey(row));
-      if (!head || comesBefore(row, head)) heads.set(placeOfKey(row), row);
+    for (const job of fast) {
+      const head = heads.get(keyIdOf(job));
+      if (!head || comesBefore(job, head)) heads.set(keyIdOf(job), job);
     }
-    return rows.map((row) => {
-      const key = placeOfKey(row);
-      const behindKey = row.lane === JobLane.fast && heads.get(key) !== row;
+    return jobs.map((job) => {
+      const key = keyIdOf(job);
+      const behindKey = job.lane === JobLane.fast && heads.get(key) !== job;
       const behind = dead.has(key) ? 'dead' : behindKey ? 'key' : undefined;
-      return [row, reasonOf(row, scene, { behind, full: full.has(this.groupOf(row)) })];
+      return [job, reasonOf(job, snapshot, { behind, full: full.has(this.groupOf(job)) })];
     });
   }
 
-  /** Those of the rows that another one of their key comes before. */
-  private async behind(rows: readonly ListedJob[]): Promise<Map<ListedJob, 'key' | 'dead'>> {
-    const keyed = rows.filter(({ lane, key }) => lane === JobLane.fast && key !== undefined);
-    const keys = new Map(keyed.map((row) => [placeOfKey(row), row]));
+  /** Finds the jobs that are blocked by an earlier waiting or dead job with the same key. */
+  private async findBlockedJobs(jobs: readonly ListedJob[]): Promise<Map<ListedJob, 'key' | 'dead'>> {
+    const keyed = jobs.filter(({ lane, key }) => lane === JobLane.fast && key !== undefined);
+    const keys = new Map(keyed.map((job) => [keyIdOf(job), job]));
     const [heads, dead] = await Promise.all([
       headsOf(this.collections, [...keys.values()]),
-      this.heldByDead([...keys.values()]),
+      this.findKeysBlockedByDead([...keys.values()]),
     ]);
     const headOf = new Map([...keys.keys()].map((name, index) => [name, heads[index]]));
     const behind = new Map<ListedJob, 'key' | 'dead'>();
-    for (const row of keyed) {
-      if (headOf.get(placeOfKey(row)) !== row._id.toHexString()) behind.set(row, 'key');
-      if (dead.has(placeOfKey(row))) behind.set(row, 'dead');
+    for (const job of keyed) {
+      if (headOf.get(keyIdOf(job)) !== job._id.toHexString()) behind.set(job, 'key');
+      if (dead.has(keyIdOf(job))) behind.set(job, 'dead');
     }
     return behind;
   }
 
-  /** Keys that a DEAD job holds up. Asks nothing unless a target of this pod wants that. */
-  private async heldByDead(rows: readonly KeyOf[]): Promise<Set<string>> {
-    const blocked = rows.filter(({ target }) => this.targets.get(target)?.after_dead === 'block');
-    return new Set((await deadHeadsOf(this.collections, blocked)).map(placeOfKey));
+  /**
+   * Finds the keys that a dead job blocks. Queries only targets that this pod registered with `after_dead: 'block'`.
+   */
+  private async findKeysBlockedByDead(jobs: readonly KeyOf[]): Promise<Set<string>> {
+    const blocked = jobs.filter(({ target }) => this.targets.get(target)?.after_dead === 'block');
+    return new Set((await deadHeadsOf(this.collections, blocked)).map(keyIdOf));
   }
 
-  private groupOf(row: Pick<ListedJob, 'target' | 'code' | 'key'>): string {
-    return groupIn(this.targets.get(row.target), row);
+  private groupOf(job: Pick<ListedJob, 'target' | 'code' | 'key'>): string {
+    return groupIn(this.targets.get(job.target), job);
   }
 
-  /** Codes or keys of which as many jobs run as their target allows, as far as this pod knows the target. */
-  private async fullGroups(rows: readonly Pick<ListedJob, 'target' | 'lane' | 'code' | 'key'>[]): Promise<Set<string>> {
-    const places = new Map<string, string[]>();
-    for (const row of rows) {
-      const most = row.lane === JobLane.long ? this.targets.get(row.target)?.max_running : undefined;
-      const group = this.groupOf(row);
-      if (most !== undefined)
-        places.set(
+  /** Finds the codes or keys that have reached `max_running`. Considers only targets registered on this pod. */
+  private async findFullGroups(
+    jobs: readonly Pick<ListedJob, 'target' | 'lane' | 'code' | 'key'>[],
+  ): Promise<Set<string>> {
+    const slots = new Map<string, string[]>();
+    for (const job of jobs) {
+      const limit = job.lane === JobLane.long ? this.targets.get(job.target)?.max_running : undefined;
+      const group = this.groupOf(job);
+      if (limit !== undefined)
+        slots.set(
           group,
-          Array.from({ length: most }, (_, index) => placeOf(group, index + 1)),
+          Array.from({ length: limit }, (_, index) => placeOf(group, index + 1)),
         );
     }
-    const taken = new Set(await takenPlaces(this.collections, [...places.values()].flat()));
-    return new Set([...places].filter(([, all]) => all.every((place) => taken.has(place))).map(([group]) => group));
+    const taken = new Set(await takenPlaces(this.collections, [...slots.values()].flat()));
+    return new Set([...slots].filter(([, all]) => all.every((slot) => taken.has(slot))).map(([group]) => group));
   }
 }
 
-const placeOfKey = ({ target, order_key }: Pick<KeyOf, 'target' | 'order_key'>): string => `${target} ${order_key}`;
+const keyIdOf = ({ target, order_key }: Pick<KeyOf, 'target' | 'order_key'>): string => `${target} ${order_key}`;
 
 const comesBefore = (a: WaitingJob, b: WaitingJob): boolean =>
   a.version === b.version ? a._id.toHexString() < b._id.toHexString() : a.version < b.version;
 
-const isKnown = ({ target, lane }: Place, { known }: Scene): boolean => !known || known.get(target)?.has(lane) === true;
+const isKnown = ({ target, lane }: TargetLane, { known }: Scene): boolean =>
+  !known || known.get(target)?.has(lane) === true;
 
-/** What holds up all jobs of a place; of those that nobody serves, it depends on their partitions. */
-function allHeldBy(place: Place, scene: Scene): WaitReason | undefined {
-  const served = isKnown(place, scene);
-  const differ = served && place.lane === JobLane.fast && scene.unowned.size > 0;
-  return differ ? undefined : heldTogether({ served, paused: isPaused(place, scene) });
+/**
+ * Returns the wait reason that all jobs of a target and lane share, if there is one. While some partitions have no
+ * owner, fast-lane jobs share none, because the reason depends on the partition.
+ */
+function targetWaitReason(targetLane: TargetLane, snapshot: Scene): WaitReason | undefined {
+  const served = isKnown(targetLane, snapshot);
+  const dependsOnPartition = served && targetLane.lane === JobLane.fast && snapshot.unowned.size > 0;
+  return dependsOnPartition ? undefined : heldTogether({ served, paused: isPaused(targetLane, snapshot) });
 }
 
-const isPaused = ({ target }: Place, { pauses }: Scene): boolean =>
+const isPaused = ({ target }: TargetLane, { pauses }: Scene): boolean =>
   pauses.some(({ _id, state }) => _id === target && state === 'paused');
 
-function reasonOf(row: Placed, scene: Scene, of: Pick<Surroundings, 'behind' | 'full'>): WaitReason {
-  const served = isKnown(row, scene) && (row.lane === JobLane.long || !scene.unowned.has(row.partition));
-  return waitReason(row, { now: scene.now, served, paused: isPaused(row, scene), ...of });
+function reasonOf(job: LocatedJob, snapshot: Scene, blockers: Pick<Surroundings, 'behind' | 'full'>): WaitReason {
+  const served = isKnown(job, snapshot) && (job.lane === JobLane.long || !snapshot.unowned.has(job.partition));
+  return waitReason(job, { now: snapshot.now, served, paused: isPaused(job, snapshot), ...blockers });
 }

@@ -1,6 +1,6 @@
 /**
- * Tells those who watch that something has changed. While anybody does, this pod asks the database once a second, whoever
- * and however many they are; otherwise never.
+ * Notifies the subscribers of `/events` when jobs or targets change. All subscribers on a pod share one database poll
+ * per second. Without subscribers, the pod does not poll.
  */
 import { Inject, Injectable, type OnModuleDestroy } from '@nestjs/common';
 import { Observable, type Subscriber } from 'rxjs';
@@ -8,9 +8,11 @@ import { CLOCK, type Clock, type Timer } from '../../../common/ports/clock.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readMarks, type Marks } from '../../store/change_feed.store.js';
 
-const ASK_MS = 1_000;
-/** A proxy closes a connection on which nothing is said for a minute. */
-const SILENCE_MS = 15_000;
+const POLL_INTERVAL_MS = 1_000;
+/**
+ * An unchanged event is repeated at this interval, because proxies typically close connections after an idle minute.
+ */
+const KEEP_ALIVE_MS = 15_000;
 
 export interface PulseEvent {
   type: 'pulse';
@@ -19,63 +21,63 @@ export interface PulseEvent {
 
 @Injectable()
 export class Pulse implements OnModuleDestroy {
-  private readonly watchers = new Set<Subscriber<PulseEvent>>();
+  private readonly subscribers = new Set<Subscriber<PulseEvent>>();
   private last: PulseEvent | undefined;
   private timer: Timer | undefined;
-  private asking = false;
+  private isPolling = false;
 
   constructor(
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  /** The marks as they are, and again whenever they change. */
+  /** Emits the current change tokens, and emits again whenever they change. */
   watch(): Observable<PulseEvent> {
-    return new Observable((watcher) => {
-      this.watchers.add(watcher);
-      if (this.last && this.timer) watcher.next(this.last);
-      else void this.ask();
+    return new Observable((subscriber) => {
+      this.subscribers.add(subscriber);
+      if (this.last && this.timer) subscriber.next(this.last);
+      else void this.poll();
       return () => {
-        this.watchers.delete(watcher);
-        if (this.watchers.size === 0) this.rest();
+        this.subscribers.delete(subscriber);
+        if (this.subscribers.size === 0) this.stopPolling();
       };
     });
   }
 
-  /** While anybody watches, as they were a second ago at most, without another question. */
-  async marks(): Promise<Marks> {
+  /** While the feed has subscribers, reuses the result of the last poll instead of querying the database. */
+  async currentTokens(): Promise<Marks> {
     return this.last && this.timer ? this.last.data : readMarks(this.collections);
   }
 
-  /** Ends all answers: an open one would hold up the end of the server. */
+  /** Closes all event streams, because an open response would block the HTTP server's shutdown. */
   onModuleDestroy(): void {
-    for (const watcher of this.watchers) watcher.complete();
-    this.rest();
+    for (const subscriber of this.subscribers) subscriber.complete();
+    this.stopPolling();
   }
 
-  private rest(): void {
+  private stopPolling(): void {
     this.timer?.cancel();
     this.timer = undefined;
     this.last = undefined;
   }
 
-  private async ask(): Promise<void> {
-    if (this.asking) return;
-    this.asking = true;
-    // While the database is away nothing has changed that anybody could see.
-    const marks = await readMarks(this.collections).catch(() => undefined);
-    this.asking = false;
-    if (this.watchers.size === 0) return;
-    if (marks) this.tell({ type: 'pulse', data: { ...marks, at: this.clock.now() } });
-    this.timer = this.clock.after(ASK_MS, () => void this.ask());
+  private async poll(): Promise<void> {
+    if (this.isPolling) return;
+    this.isPolling = true;
+    // Ignore errors: while the database is unavailable, subscribers could not read a change anyway.
+    const tokens = await readMarks(this.collections).catch(() => undefined);
+    this.isPolling = false;
+    if (this.subscribers.size === 0) return;
+    if (tokens) this.emit({ type: 'pulse', data: { ...tokens, at: this.clock.now() } });
+    this.timer = this.clock.after(POLL_INTERVAL_MS, () => void this.poll());
   }
 
-  private tell(pulse: PulseEvent): void {
-    const { at, ...marks } = pulse.data;
-    const { at: before, ...known } = this.last?.data ?? {};
-    const silent = before ? at.getTime() - before.getTime() : Infinity;
-    if (silent < SILENCE_MS && JSON.stringify(marks) === JSON.stringify(known)) return;
-    this.last = pulse;
-    for (const watcher of this.watchers) watcher.next(pulse);
+  private emit(event: PulseEvent): void {
+    const { at, ...tokens } = event.data;
+    const { at: lastEmittedAt, ...previous } = this.last?.data ?? {};
+    const idleMs = lastEmittedAt ? at.getTime() - lastEmittedAt.getTime() : Infinity;
+    if (idleMs < KEEP_ALIVE_MS && JSON.stringify(tokens) === JSON.stringify(previous)) return;
+    this.last = event;
+    for (const subscriber of this.subscribers) subscriber.next(event);
   }
 }

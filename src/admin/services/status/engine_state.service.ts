@@ -1,4 +1,4 @@
-/** What the admin API shows of partitions, pods and the audit. Never a lease token. */
+/** Reads partitions, pods and the audit log for the admin API, and drains pods. Never exposes lease tokens. */
 import { Inject, Injectable } from '@nestjs/common';
 import { notFound } from '../../http/error.js';
 import { pageOf, type AdminList } from '../../http/list.dto.js';
@@ -35,12 +35,12 @@ export class EngineState {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
-    @Inject(SceneReader) private readonly scenes: SceneReader,
+    @Inject(SceneReader) private readonly snapshots: SceneReader,
   ) {}
 
-  async partitions(around = this.scenes.read()): Promise<PartitionState[]> {
-    const { partitions, unowned } = await around;
-    const open = await unsettledIn(
+  async partitions(snapshot = this.snapshots.read()): Promise<PartitionState[]> {
+    const { partitions, unowned } = await snapshot;
+    const inFlight = await unsettledIn(
       this.collections,
       partitions.flatMap(({ inflight }) => inflight),
     );
@@ -50,37 +50,37 @@ export class EngineState {
       lease_until,
       owned: !unowned.has(partition),
       inflight: inflight
-        .map((mark) => ({
-          target: mark.target,
-          ...(mark.mode && { mode: mark.mode }),
-          jobs: open.get(mark)!.length,
-          at: mark.at,
+        .map((marker) => ({
+          target: marker.target,
+          ...(marker.mode && { mode: marker.mode }),
+          jobs: inFlight.get(marker)!.length,
+          at: marker.at,
         }))
         .filter(({ jobs }) => jobs > 0),
     }));
   }
 
-  async pods(around = this.scenes.read()): Promise<PodState[]> {
-    const { pods, live } = await around;
+  async pods(snapshot = this.snapshots.read()): Promise<PodState[]> {
+    const { pods, live } = await snapshot;
     return pods.map((pod) => podOf(pod, live.has(pod)));
   }
 
   /**
-   * A quiet pod gives its partitions back and claims nothing; what runs there, runs on. It learns of it with its next
-   * heartbeat. 404 `not_found`.
+   * Starts or stops draining a pod, effective at its next heartbeat. A draining pod releases its partitions, claims no
+   * new jobs and finishes the running ones. Throws 404 `not_found`.
    */
   async quiet({ pod, quiet, actor, reason }: QuietWish): Promise<PodState> {
     await this.collections.inTransaction(async (tx) => {
-      const wish = { at: this.clock.now(), actor, ...(reason !== undefined && { reason }) };
-      if (!(await setQuiet(tx.session, this.collections, pod, quiet ? wish : undefined))) throw noSuchPod();
+      const drain = { at: this.clock.now(), actor, ...(reason !== undefined && { reason }) };
+      if (!(await setQuiet(tx.session, this.collections, pod, quiet ? drain : undefined))) throw noSuchPod();
       await this.audit.record(tx, { actor, action: quiet ? 'pod.quiet' : 'pod.wake', subject: pod, reason });
     });
     const found = (await this.pods()).find((each) => each.pod === pod);
-    if (!found) throw noSuchPod(); // it has just stopped
+    if (!found) throw noSuchPod(); // the pod has shut down since the write
     return found;
   }
 
-  /** Newest first. */
+  /** Lists audit entries, newest first. */
   async changes({
     cursor,
     limit,
@@ -88,19 +88,19 @@ export class EngineState {
     ...filter
   }: AuditFilter & { about?: string; cursor?: string; limit: number }): Promise<AdminList<AuditDoc>> {
     const page = { before: readPlaceCursor(cursor)?._id, limit: limit + 1 };
-    const rows =
+    const entries =
       about === undefined
         ? await listAudit(this.collections, filter, page)
         : await findAudit(this.collections, about, filter, page);
-    const data = rows.slice(0, limit);
-    return pageOf(data, rows.length > limit ? placeCursor({ _id: data.at(-1)!._id }) : undefined);
+    const data = entries.slice(0, limit);
+    return pageOf(data, entries.length > limit ? placeCursor({ _id: data.at(-1)!._id }) : undefined);
   }
 }
 
-const podOf = ({ pod_id, version, format: _, ...row }: WorkerDoc, live: boolean): PodState => ({
+const podOf = ({ pod_id, version, format: _, ...fields }: WorkerDoc, live: boolean): PodState => ({
   pod: pod_id,
   node: version,
-  ...row,
+  ...fields,
   live,
 });
 

@@ -1,4 +1,4 @@
-/** The history of jobs in numbers: over time, and summed up for the last hour. */
+/** Reads job statistics, as time series and as totals for the last hour. */
 import { Inject, Injectable } from '@nestjs/common';
 import { adminError } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
@@ -8,7 +8,7 @@ import { readHistory, readSince, type HistoryPoint } from '../../../jobs/store/h
 import type { HistoryStep } from '../../../jobs/store/jobs.schema.js';
 
 const HOUR_MS = 3_600_000;
-const DEFAULT_MS = { minute: 6 * HOUR_MS, hour: 14 * 24 * HOUR_MS } as const;
+const DEFAULT_RANGE_MS = { minute: 6 * HOUR_MS, hour: 14 * 24 * HOUR_MS } as const;
 
 export interface Totals {
   enqueued: number;
@@ -39,14 +39,14 @@ export class Recent {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  async history({ target = '', step, to = this.clock.now(), ...asked }: HistoryQuestion): Promise<HistoryAnswer> {
-    const from = asked.from ?? new Date(to.getTime() - DEFAULT_MS[step]);
+  async history({ target = '', step, to = this.clock.now(), ...query }: HistoryQuestion): Promise<HistoryAnswer> {
+    const from = query.from ?? new Date(to.getTime() - DEFAULT_RANGE_MS[step]);
     if (from >= to) throw adminError(400, 'invalid_input', 'from: expected a time before `to`');
     const data = await readHistory(this.collections, { target, step, from, to });
     return { step, from, to, bounds_ms: HISTORY_BOUNDS_MS, data };
   }
 
-  /** By target. Who is missing has done nothing. */
+  /** Returns the totals by target name. Targets without activity are omitted. */
   async lastHour(): Promise<Map<string, Totals>> {
     const sums = new Map<string, Happened>();
     for (const { target, happened } of await readSince(this.collections, this.anHourAgo())) {
@@ -55,7 +55,6 @@ export class Recent {
     return new Map([...sums].map(([target, sum]) => [target, totalsOf(sum)]));
   }
 
-  /** Of all together. */
   async lastHourInAll(): Promise<Totals> {
     const { data } = await this.history({ step: 'minute', from: this.anHourAgo() });
     return totalsOf(data.reduce(add, nothing()));

@@ -1,4 +1,7 @@
-/** What the overview has to say about each thing that was looked at. Pure; `policy/needs.ts` tells what of it needs a person. */
+/**
+ * Pure functions that derive the overview's issues from the state of targets, pods and schedules.
+ * `jobs/policy/alert_rules.ts` decides which issues need attention.
+ */
 import { MAY_HAVE_ARRIVED } from '../../../jobs/policy/deaths.js';
 import { couldRunSince, leftAlone, type Matter } from '../../../jobs/policy/needs.js';
 import type { BoundedCount } from '../../store/job_list.store.js';
@@ -9,7 +12,7 @@ import type { Reasons } from '../jobs/wait_reasons.service.js';
 
 const HOUR_MS = 3_600_000;
 
-/** What is looked at of each schedule. */
+/** The fields of a schedule that issue detection needs. */
 export interface ScheduleFacts {
   readonly code: string;
   readonly enabled: boolean;
@@ -26,7 +29,7 @@ export interface ScheduleFacts {
   }[];
 }
 
-/** A target, and its jobs in numbers. */
+/** A target's state with its job counts. */
 export interface Glance extends TargetInScene {
   readonly waiting: BoundedCount;
   readonly running: BoundedCount;
@@ -45,50 +48,54 @@ export interface Facts {
   readonly ownerless: readonly number[];
 }
 
-export function mattersOf(facts: Facts): Matter[] {
-  const live = facts.pods.filter((pod) => pod.live);
-  const schedules = facts.schedules.flatMap(scheduleMatters);
+export function mattersOf(inputs: Facts): Matter[] {
+  const live = inputs.pods.filter((pod) => pod.live);
+  const schedules = inputs.schedules.flatMap(scheduleIssues);
   return [
-    ...(live.length === 0 ? [{ kind: 'no_pods' } as const] : unserved(facts, live)),
-    ...deadJobs(facts.dead, schedules),
+    ...(live.length === 0 ? [{ kind: 'no_pods' } as const] : unservedIssues(inputs, live)),
+    ...deadJobIssues(inputs.dead, schedules),
     ...schedules,
-    ...facts.targets.flatMap((target) => targetMatters(target, live.length > 0)),
-    ...facts.pods.filter((pod) => !pod.live && since(facts.now, pod.heartbeat_at) < HOUR_MS).map(lostPod),
-    ...waits(facts.reasons),
+    ...inputs.targets.flatMap((target) => targetIssues(target, live.length > 0)),
+    ...inputs.pods.filter((pod) => !pod.live && elapsedMs(inputs.now, pod.heartbeat_at) < HOUR_MS).map(lostPodIssue),
+    ...waitIssues(inputs.reasons),
   ];
 }
 
-const since = (now: Date, time: Date): number => now.getTime() - time.getTime();
-const lostPod = ({ pod, heartbeat_at }: PodState): Matter => ({ kind: 'pod_lost', pod, since: heartbeat_at });
+const elapsedMs = (now: Date, time: Date): number => now.getTime() - time.getTime();
+const lostPodIssue = ({ pod, heartbeat_at }: PodState): Matter => ({ kind: 'pod_lost', pod, since: heartbeat_at });
 
-function unserved({ now, partitions, ownerless }: Facts, live: readonly PodState[]): Matter[] {
-  const left = leftAlone(ownerless, { partitions, live, now });
-  return left.length === 0 ? [] : [{ kind: 'unserved', partitions: left }];
+function unservedIssues({ now, partitions, ownerless }: Facts, live: readonly PodState[]): Matter[] {
+  const abandoned = leftAlone(ownerless, { partitions, live, now });
+  return abandoned.length === 0 ? [] : [{ kind: 'unserved', partitions: abandoned }];
 }
 
-/** Left out where a schedule's failed slot is told: its DEAD jobs are such slots. */
-function deadJobs({ groups, cut }: EachOnes, schedules: readonly Matter[]): Matter[] {
+/** Omits the dead jobs of a schedule that has a `schedule_failed` issue, which already reports the same failure. */
+function deadJobIssues({ groups, cut: truncated }: EachOnes, schedules: readonly Matter[]): Matter[] {
   const targets = new Set(groups.map(({ target }) => target));
-  for (const matter of schedules) if (matter.kind === 'schedule_failed') targets.delete(`schedule:${matter.code}`);
+  for (const issue of schedules) if (issue.kind === 'schedule_failed') targets.delete(`schedule:${issue.code}`);
   return [...targets].map((target): Matter => {
-    const own = groups.filter((group) => group.target === target).sort((a, b) => b.count.count - a.count.count);
-    const [worst] = own;
-    const more = cut.has(target);
-    const doubtful = own.filter((group) => (MAY_HAVE_ARRIVED as readonly string[]).includes(group.class));
+    const targetGroups = groups
+      .filter((group) => group.target === target)
+      .sort((a, b) => b.count.count - a.count.count);
+    const [largest] = targetGroups;
+    const more = truncated.has(target);
+    const maybeDelivered = targetGroups.filter((group) =>
+      (MAY_HAVE_ARRIVED as readonly string[]).includes(group.class),
+    );
     return {
       kind: 'dead_jobs',
       target,
-      since: new Date(Math.min(...own.map(({ first }) => first.getTime()))),
+      since: new Date(Math.min(...targetGroups.map(({ first }) => first.getTime()))),
       count: sum(
-        own.map(({ count }) => count),
+        targetGroups.map(({ count }) => count),
         more,
       ),
       may_have_arrived: sum(
-        doubtful.map(({ count }) => count),
-        more && doubtful.length > 0,
+        maybeDelivered.map(({ count }) => count),
+        more && maybeDelivered.length > 0,
       ),
-      error: worst!.last_error ?? worst!.error,
-      error_count: worst!.count,
+      error: largest!.last_error ?? largest!.error,
+      error_count: largest!.count,
     };
   });
 }
@@ -98,10 +105,10 @@ export const sum = (counts: readonly BoundedCount[], more = false): BoundedCount
   at_least: more || counts.some(({ at_least }) => at_least),
 });
 
-function scheduleMatters({ code, enabled, orphaned, retry_count = 1, next_run_at, runs }: ScheduleFacts): Matter[] {
+function scheduleIssues({ code, enabled, orphaned, retry_count = 1, next_run_at, runs }: ScheduleFacts): Matter[] {
   if (!enabled) return [];
   if (orphaned) return [{ kind: 'schedule_orphaned', code }];
-  // A run by hand that went well settles the slot before it; whoever started one that failed knows of it.
+  // A successful manual run clears an earlier failure. A failed manual run is ignored: the admin already knows of it.
   const last = runs.filter(({ result, run_now }) => result === 'success' || (result === 'failure' && !run_now)).at(-1);
   const { slot, started_at, attempts = 0, error } = last ?? {};
   if (last?.result !== 'failure' || attempts < retry_count) return [];
@@ -109,7 +116,7 @@ function scheduleMatters({ code, enabled, orphaned, retry_count = 1, next_run_at
   return [{ kind: 'schedule_failed', code, slot: slot!, since: started_at ?? slot!, runs: attempts, ...more }];
 }
 
-function targetMatters(target: Glance, served: boolean): Matter[] {
+function targetIssues(target: Glance, hasLivePods: boolean): Matter[] {
   const { name, known, state, paused_by, reason = '', actor, waiting } = target;
   const { oldest_due_at, resumed_at, next_probe_at } = target;
   if (state === 'paused') {
@@ -122,14 +129,14 @@ function targetMatters(target: Glance, served: boolean): Matter[] {
     };
     return [{ kind: 'target_down', ...pause, ...times }];
   }
-  if (waiting.count === 0 || !served) return [];
+  if (waiting.count === 0 || !hasLivePods) return [];
   if (!known) return [{ kind: 'unknown_target', target: name, waiting }];
   if (!oldest_due_at) return [];
   const since = couldRunSince(oldest_due_at, actor === undefined ? resumed_at : target.since);
   return [{ kind: 'backlog', target: name, since, oldest_due_at, waiting }];
 }
 
-function waits(reasons: ReadonlyMap<string, Reasons>): Matter[] {
+function waitIssues(reasons: ReadonlyMap<string, Reasons>): Matter[] {
   const retries = sum([...reasons.values()].map(({ retry }) => retry));
   const limited = [...reasons].filter(([, counts]) => counts.rate_limited.count > 0);
   return [

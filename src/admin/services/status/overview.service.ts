@@ -1,4 +1,4 @@
-/** The answer to "does anything need me?", over all pods. */
+/** Builds the `/overview` response: the cluster's issues and a summary of its targets, pods and partitions. */
 import { Inject, Injectable, Optional } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
@@ -16,9 +16,9 @@ import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
 import { TargetStates, type TargetInScene, type TargetState } from './target_states.service.js';
 import { WaitReasons } from '../jobs/wait_reasons.service.js';
 
-/** A page that is open asks every few seconds: it tells that there are many, not how many. */
-const MOST_COUNTED = 1_000;
-const MOST_RUNNING = 1_000;
+/** The console polls the overview every few seconds, so its counts stop at a low limit. */
+const MAX_COUNT = 1_000;
+const MAX_RUNNING = 1_000;
 
 export const SCHEDULE_FACTS = Symbol('sidelane.admin.schedules');
 export type AskSchedules = () => Promise<readonly ScheduleFacts[]>;
@@ -51,36 +51,36 @@ export class OverviewReader {
     @Inject(DeadGroups) private readonly groups: DeadGroups,
     @Inject(WaitReasons) private readonly reasons: WaitReasons,
     @Inject(EngineState) private readonly engine: EngineState,
-    @Inject(Recent) private readonly recent: Recent,
-    @Inject(SceneReader) private readonly scenes: SceneReader,
+    @Inject(Recent) private readonly history: Recent,
+    @Inject(SceneReader) private readonly snapshots: SceneReader,
     @Optional() @Inject(SCHEDULE_FACTS) private readonly schedules?: AskSchedules,
   ) {}
 
   async read(): Promise<Overview> {
-    const most = Math.min(MOST_COUNTED, this.config.admin.count_limit);
-    const around = this.scenes.read();
-    const names = around.then((scene) => this.targets.namesThatWait(scene));
-    const [scene, { fast }, waiting, oldest, dead, reasons, partitions, pods, running, last_hour, schedules] =
+    const maxCount = Math.min(MAX_COUNT, this.config.admin.count_limit);
+    const pendingSnapshot = this.snapshots.read();
+    const names = pendingSnapshot.then((snapshot) => this.targets.namesThatWait(snapshot));
+    const [snapshot, { fast }, waiting, oldest, dead, reasons, partitions, pods, running, last_hour, schedules] =
       await Promise.all([
-        around,
+        pendingSnapshot,
         names,
-        names.then((targets) => countWaitingIn(this.collections, targets, most + 1)),
+        names.then((targets) => countWaitingIn(this.collections, targets, maxCount + 1)),
         names.then((targets) => this.targets.oldestDue(targets, this.clock.now())),
-        this.groups.ofEach(most),
-        this.reasons.byTarget(names, around),
-        this.engine.partitions(around),
-        this.engine.pods(around),
-        readRunning(this.collections, MOST_RUNNING),
-        this.recent.lastHourInAll(),
+        this.groups.ofEach(maxCount),
+        this.reasons.byTarget(names, pendingSnapshot),
+        this.engine.partitions(pendingSnapshot),
+        this.engine.pods(pendingSnapshot),
+        readRunning(this.collections, MAX_RUNNING),
+        this.history.lastHourInAll(),
         this.schedules?.() ?? [],
       ]);
-    const { now, unowned } = scene;
-    const targets = this.glance(scene, { waiting, running, dead, oldest }, most);
+    const { now, unowned } = snapshot;
+    const targets = this.summarizeTargets(snapshot, { waiting, running, dead, oldest }, maxCount);
     const ownerless = unowned.size === 0 ? [] : await ownerlessPartitions(this.collections, fast, now);
-    const facts = { now, targets, dead, reasons, partitions, pods, schedules, ownerless };
+    const inputs = { now, targets, dead, reasons, partitions, pods, schedules, ownerless };
     return {
       at: now,
-      ...sortOut(mattersOf(facts), now),
+      ...sortOut(mattersOf(inputs), now),
       targets: targets.map(({ name, state, waiting, running, dead, oldest_due_at }) => ({
         name,
         state,
@@ -106,37 +106,37 @@ export class OverviewReader {
     };
   }
 
-  private glance(scene: Scene, jobs: Jobs, most: number): Glance[] {
+  private summarizeTargets(snapshot: Scene, jobs: JobSamples, maxCount: number): Glance[] {
     const names = [
-      ...this.targets.known(scene).map(({ name }) => name),
-      ...scene.pauses.map(({ _id }) => _id),
+      ...this.targets.known(snapshot).map(({ name }) => name),
+      ...snapshot.pauses.map(({ _id }) => _id),
       ...[...jobs.waiting, ...jobs.running, ...jobs.dead.groups].map(({ target }) => target),
     ];
-    const inScene = this.targets.inScene(scene);
-    return [...new Set(names)].sort().map((name) => ({ ...inScene(name), ...numbersOf(name, jobs, most) }));
+    const statusOf = this.targets.inScene(snapshot);
+    return [...new Set(names)].sort().map((name) => ({ ...statusOf(name), ...countsOf(name, jobs, maxCount) }));
   }
 }
 
-interface Jobs {
+interface JobSamples {
   readonly waiting: readonly { readonly target: string; readonly count: number }[];
   readonly running: readonly { readonly target: string }[];
   readonly dead: EachOnes;
   readonly oldest: ReadonlyMap<string, Date>;
 }
 
-function numbersOf(
+function countsOf(
   name: string,
-  { waiting, running, dead, oldest }: Jobs,
-  most: number,
+  { waiting, running, dead, oldest }: JobSamples,
+  maxCount: number,
 ): Omit<Glance, keyof TargetInScene> {
-  const own = <Row extends { readonly target: string }>(rows: readonly Row[]): Row[] =>
-    rows.filter(({ target }) => target === name);
-  const waits = own(waiting).reduce((all, { count }) => all + count, 0);
-  const died = sum(own(dead.groups).map(({ count }) => count), dead.cut.has(name) || !dead.complete); // prettier-ignore
+  const forTarget = <T extends { readonly target: string }>(items: readonly T[]): T[] =>
+    items.filter(({ target }) => target === name);
+  const waitingCount = forTarget(waiting).reduce((all, { count }) => all + count, 0);
+  const deadCount = sum(forTarget(dead.groups).map(({ count }) => count), dead.cut.has(name) || !dead.complete); // prettier-ignore
   return {
-    waiting: { count: Math.min(waits, most), at_least: waits > most },
-    running: { count: own(running).length, at_least: running.length === MOST_RUNNING },
-    dead: { count: Math.min(died.count, most), at_least: died.at_least || died.count > most },
+    waiting: { count: Math.min(waitingCount, maxCount), at_least: waitingCount > maxCount },
+    running: { count: forTarget(running).length, at_least: running.length === MAX_RUNNING },
+    dead: { count: Math.min(deadCount.count, maxCount), at_least: deadCount.at_least || deadCount.count > maxCount },
     ...(oldest.has(name) && { oldest_due_at: oldest.get(name)! }),
   };
 }

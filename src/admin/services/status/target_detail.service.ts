@@ -1,4 +1,4 @@
-/** All that is to know of one target. */
+/** Builds the `/targets/:name` response: a target's state, settings, pods and wait reasons. */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
@@ -28,30 +28,30 @@ export class TargetDetails {
     @Inject(WaitReasons) private readonly reasons: WaitReasons,
   ) {}
 
-  /** 404 `not_found`. */
+  /** Throws 404 `not_found` for an unknown target. */
   async of(name: string): Promise<TargetDetail> {
     const state = await this.states.one(name);
     const since = new Date(this.clock.now().getTime() - this.config.lease.worker_ttl_ms);
     const [live, { reasons }] = await Promise.all([readLivePods(this.collections, since), this.reasons.count(name)]);
-    const known = this.registry.get(name);
+    const registered = this.registry.get(name);
     return {
       ...state,
-      // One that knows too many targets names none, and may know any.
+      // A pod with too many targets does not list them, so assume that it runs this one.
       pods: live.filter(({ targets }) => targets?.includes(name) ?? true).map(({ pod_id }) => pod_id),
-      ...(known && { settings: settingsOf(known) }),
+      ...(registered && { settings: settingsOf(registered) }),
       wait_reasons: reasons,
     };
   }
 }
 
-const MOST_DELAYS = 20;
+const MAX_LISTED_DELAYS = 20;
 
 function settingsOf(target: RegisteredTarget): TargetSettingsDto {
   const { max_attempts, retry, timeout_ms, max_in_flight, max_running, rate_limit, keep_done_ms, keep_dead_ms } =
     target;
   return {
     max_attempts,
-    retry_delays_ms: Array.from({ length: Math.min(MOST_DELAYS, max_attempts - 1) }, (_, index) =>
+    retry_delays_ms: Array.from({ length: Math.min(MAX_LISTED_DELAYS, max_attempts - 1) }, (_, index) =>
       retryDelayMs(index + 1, retry, 'base_ms' in retry ? 1 : 0),
     ),
     timeout_ms,

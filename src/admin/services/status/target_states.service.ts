@@ -1,6 +1,6 @@
 /**
- * Lists targets for admins: those that this pod knows, that are or were paused, or that rows name. Pauses and resumes
- * them, each time with an audit row in the same transaction.
+ * Lists, pauses and resumes targets. The list includes every target that is registered on a live pod, was ever paused,
+ * or has jobs. A pause or resume shares a transaction with its audit entry.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { adminError, notFound } from '../../http/error.js';
@@ -20,8 +20,8 @@ import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.j
 import { NO_TOTALS, Recent, type Totals } from './history.service.js';
 import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
 
-/** Of all that wait, so many are looked at first: mostly the oldest of each target is among them. */
-const OLDEST_ROWS = 1_000;
+/** How many of the oldest waiting jobs are sampled first. They usually include each target's most overdue job. */
+const OLDEST_SAMPLE_SIZE = 1_000;
 
 export type StatusCounts = Record<JobStatus, BoundedCount>;
 
@@ -59,7 +59,7 @@ export interface PauseWish {
 }
 
 export interface ResumeWish extends PauseWish {
-  /** When the pause began, as this admin has seen it. */
+  /** The start of the pause that the admin saw. A newer pause is not lifted. */
   readonly since?: Date | undefined;
 }
 
@@ -71,19 +71,19 @@ export class TargetStates {
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(JobTargetsRegistry) private readonly registry: JobTargetsRegistry,
-    @Inject(Recent) private readonly recent: Recent,
-    @Inject(SceneReader) private readonly scenes: SceneReader,
+    @Inject(Recent) private readonly history: Recent,
+    @Inject(SceneReader) private readonly snapshots: SceneReader,
   ) {}
 
   async stats(): Promise<Stats> {
-    const scene = await this.scenes.read();
-    const asked = this.known(scene);
-    const counted = await countByTarget(this.collections, asked, this.most);
-    const known = new Set(asked.map(({ name }) => name));
+    const snapshot = await this.snapshots.read();
+    const expected = this.known(snapshot);
+    const counted = await countByTarget(this.collections, expected, this.maxCount);
+    const known = new Set(expected.map(({ name }) => name));
     return {
-      at: scene.now,
+      at: snapshot.now,
       statuses: countsOf((status) => counted.statuses.get(status)!),
-      targets: namesIn(asked, counted).map((name) => ({
+      targets: allTargetNames(expected, counted).map((name) => ({
         name,
         known: known.has(name),
         counts: countsOf((status) => countOf(counted, status, name)),
@@ -92,37 +92,37 @@ export class TargetStates {
   }
 
   async list(): Promise<TargetState[]> {
-    const scene = await this.scenes.read();
-    const names = await this.namesThatWait(scene);
-    const asked = this.likely(scene);
+    const snapshot = await this.snapshots.read();
+    const names = await this.namesThatWait(snapshot);
+    const expected = this.expectedTargets(snapshot);
     const [counted, oldest, last_hour] = await Promise.all([
-      countByTarget(this.collections, asked, this.most, names),
-      this.oldestDue(names, scene.now),
-      this.recent.lastHour(),
+      countByTarget(this.collections, expected, this.maxCount, names),
+      this.oldestDue(names, snapshot.now),
+      this.history.lastHour(),
     ]);
-    const inScene = this.inScene(scene);
-    return namesIn(asked, counted).map((name) => ({
-      ...inScene(name),
+    const statusOf = this.inScene(snapshot);
+    return allTargetNames(expected, counted).map((name) => ({
+      ...statusOf(name),
       ...(oldest.has(name) && { oldest_due_at: oldest.get(name)! }),
       counts: countsOf((status) => countOf(counted, status, name)),
       last_hour: last_hour.get(name) ?? NO_TOTALS,
     }));
   }
 
-  /** Targets that rows wait for, whoever knows them. */
-  namesThatWait(scene: Scene): Promise<NamesOnRows> {
-    return namesThatWait(this.collections, this.likely(scene));
+  /** Finds the targets that have waiting jobs, even if no pod has registered them. */
+  namesThatWait(snapshot: Scene): Promise<NamesOnRows> {
+    return namesThatWait(this.collections, this.expectedTargets(snapshot));
   }
 
-  /** Also those that are paused, though no live pod may know them. */
-  private likely(scene: Scene): LikelyTarget[] {
-    const paused = scene.pauses.map(({ _id: name }) => ({ name, lane: undefined }));
-    return [...new Map([...paused, ...this.known(scene)].map((target) => [target.name, target])).values()];
+  /** Returns the registered targets and all targets that were ever paused. */
+  private expectedTargets(snapshot: Scene): LikelyTarget[] {
+    const paused = snapshot.pauses.map(({ _id: name }) => ({ name, lane: undefined }));
+    return [...new Map([...paused, ...this.known(snapshot)].map((target) => [target.name, target])).values()];
   }
 
-  /** Since when the first job of each of these targets should have run. */
+  /** Returns the due time of each target's most overdue job. */
   async oldestDue(targets: ByLane, now: Date): Promise<Map<string, Date>> {
-    const known = await dueAmongOldest(this.collections, now, OLDEST_ROWS);
+    const known = await dueAmongOldest(this.collections, now, OLDEST_SAMPLE_SIZE);
     return oldestDue(this.collections, targets, { partitions: this.partitions, now, known });
   }
 
@@ -131,16 +131,16 @@ export class TargetStates {
     return this.stateOf(name);
   }
 
-  /** Nothing of the target starts until it is resumed; what runs, runs on. 404 `not_found`, 409 `invalid_status`. */
-  async pause(wish: PauseWish): Promise<TargetState> {
-    await this.change('target.pause', wish, pauseByAdmin);
-    return this.stateOf(wish.target);
+  /** Stops new jobs from starting; running jobs continue. Throws 404 `not_found` or 409 `invalid_status`. */
+  async pause(request: PauseWish): Promise<TargetState> {
+    await this.change('target.pause', request, pauseByAdmin);
+    return this.stateOf(request.target);
   }
 
-  /** Opens the target, whoever paused it; with `since` that pause alone. 404 `not_found`, 409 `invalid_status`. */
-  async resume(wish: ResumeWish): Promise<TargetState> {
-    await this.change('target.resume', wish, resumeByAdmin);
-    return this.stateOf(wish.target);
+  /** Ends an admin pause or an automatic pause. Throws 404 `not_found` or 409 `invalid_status`. */
+  async resume(request: ResumeWish): Promise<TargetState> {
+    await this.change('target.resume', request, resumeByAdmin);
+    return this.stateOf(request.target);
   }
 
   private async change(
@@ -150,67 +150,67 @@ export class TargetStates {
   ): Promise<void> {
     await this.requireTarget(target);
     await this.collections.inTransaction(async (tx) => {
-      const wish = { target, actor, reason, since, now: this.clock.now() };
-      if ((await apply(tx.session, this.collections, wish)) === 'unchanged') {
-        throw adminError(409, 'invalid_status', whoseState(await readTarget(this.collections, target)));
+      const request = { target, actor, reason, since, now: this.clock.now() };
+      if ((await apply(tx.session, this.collections, request)) === 'unchanged') {
+        throw adminError(409, 'invalid_status', conflictMessage(await readTarget(this.collections, target)));
       }
       await this.audit.record(tx, { actor, action, subject: target, reason });
     });
   }
 
-  /** A misspelt name must not be paused silently. */
+  /** Throws 404 for an unknown target, so that pausing a misspelled name does not appear to succeed. */
   private async requireTarget(name: string): Promise<void> {
     if (this.registry.get(name)) return;
-    const scene = await this.scenes.read();
-    if (scene.known?.has(name) || scene.pauses.some(({ _id }) => _id === name)) return;
+    const snapshot = await this.snapshots.read();
+    if (snapshot.known?.has(name) || snapshot.pauses.some(({ _id }) => _id === name)) return;
     if (!(await isTargetUsed(this.collections, name))) throw notFound('no target has this name');
   }
 
   private async stateOf(name: string): Promise<TargetState> {
-    const scene = await this.scenes.read();
+    const snapshot = await this.snapshots.read();
     const [counted, last_hour, oldest] = await Promise.all([
-      countOneTarget(this.collections, name, this.most),
-      this.recent.lastHour(),
-      oldestDue(this.collections, { fast: [name], long: [name] }, { partitions: this.partitions, now: scene.now }),
+      countOneTarget(this.collections, name, this.maxCount),
+      this.history.lastHour(),
+      oldestDue(this.collections, { fast: [name], long: [name] }, { partitions: this.partitions, now: snapshot.now }),
     ]);
     return {
-      ...this.inScene(scene)(name),
+      ...this.inScene(snapshot)(name),
       ...(oldest.has(name) && { oldest_due_at: oldest.get(name)! }),
       counts: countsOf((status) => countOf(counted, status, name)),
       last_hour: last_hour.get(name) ?? NO_TOTALS,
     };
   }
 
-  /** The targets that a live pod knows, so that every pod answers the same. */
+  /** Returns the targets registered on any live pod, so that the result does not depend on which pod responds. */
   known({ known }: Scene): LikelyTarget[] {
-    // In two lanes: a deploy is moving the target.
+    // A target appears in both lanes while a deployment moves it from one to the other.
     const live = [...(known ?? [])].map(([name, lanes]) => ({
       name,
       lane: lanes.size === 1 ? [...lanes][0] : undefined,
     }));
-    const own = this.registry.all().map(({ name, lane }) => ({ name, lane }));
-    return [...new Map([...live, ...own].map((target) => [target.name, target])).values()];
+    const local = this.registry.all().map(({ name, lane }) => ({ name, lane }));
+    return [...new Map([...live, ...local].map((target) => [target.name, target])).values()];
   }
 
-  /** What is known of each without looking at its jobs. */
-  inScene(scene: Scene): (name: string) => TargetInScene {
-    const known = new Map(this.known(scene).map((target) => [target.name, target]));
-    const pauses = new Map(scene.pauses.map((row) => [row._id, row]));
+  /** Returns a lookup for each target's registration and pause state. Reads no jobs. */
+  inScene(snapshot: Scene): (name: string) => TargetInScene {
+    const known = new Map(this.known(snapshot).map((target) => [target.name, target]));
+    const pauses = new Map(snapshot.pauses.map((pause) => [pause._id, pause]));
     return (name) => {
       const target = known.get(name);
-      const own = this.registry.get(name);
-      const row = pauses.get(name);
+      const local = this.registry.get(name);
+      const pause = pauses.get(name);
       return {
         name,
         known: target !== undefined,
         ...(target?.lane && { lane: target.lane }),
-        ...(own && { delivery_mode: own.delivery_mode }),
-        state: row?.state ?? 'open',
-        ...(row?.state === 'paused' && { paused_by: row.by }),
-        ...(row && { reason: row.reason, since: row.since }),
-        ...(row?.resumed_at && { resumed_at: row.resumed_at }),
-        ...(row?.probe_at && { next_probe_at: row.probe_at }),
-        ...(row?.actor !== undefined && { actor: row.actor }),
+        ...(local && { delivery_mode: local.delivery_mode }),
+        state: pause?.state ?? 'open',
+        ...(pause?.state === 'paused' && { paused_by: pause.by }),
+        ...(pause && { reason: pause.reason, since: pause.since }),
+        ...(pause?.resumed_at && { resumed_at: pause.resumed_at }),
+        ...(pause?.probe_at && { next_probe_at: pause.probe_at }),
+        ...(pause?.actor !== undefined && { actor: pause.actor }),
       };
     };
   }
@@ -219,19 +219,21 @@ export class TargetStates {
     return Array.from({ length: this.config.partitions }, (_, partition) => partition);
   }
 
-  private get most(): number {
+  private get maxCount(): number {
     return this.config.admin.count_limit;
   }
 }
 
-/** To whoever was slower: the other may have a reason that this one does not know. */
-const whoseState = (row: TargetDoc | undefined): string =>
-  row?.state === 'paused' ? `${row.actor ?? 'the engine'} has paused it: ${row.reason}` : 'the target is open already';
+/** Includes who paused the target and why, because the admin who lost the race may not know that reason. */
+const conflictMessage = (pause: TargetDoc | undefined): string =>
+  pause?.state === 'paused'
+    ? `the target was paused by ${pause.actor ?? 'the engine'}: ${pause.reason}`
+    : 'the target is not paused';
 
-/** Those that were asked for, and others that rows name. */
-function namesIn(asked: readonly LikelyTarget[], { targets }: Counted): string[] {
+/** Returns the sorted names of the expected targets and of any other target that has jobs. */
+function allTargetNames(expected: readonly LikelyTarget[], { targets }: Counted): string[] {
   const used = [...targets.values()].flatMap((byName) => [...byName.keys()]);
-  return [...new Set([...asked.map(({ name }) => name), ...used])].sort();
+  return [...new Set([...expected.map(({ name }) => name), ...used])].sort();
 }
 
 function countsOf(find: (status: JobStatus) => BoundedCount): StatusCounts {
