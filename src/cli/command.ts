@@ -1,4 +1,4 @@
-/** One call of `npx sidelane`: connects, runs the command, prints its result and returns the exit code. */
+/** Runs `npx sidelane`: parses the arguments, runs the command, prints its result and returns the exit code. */
 import { createConnection, type Connection } from 'mongoose';
 import { errorText, fieldOf, SidelaneError } from '../common/errors.js';
 import { adopt } from './adopt/adopt.js';
@@ -18,27 +18,27 @@ export interface Terminal {
   complain(text: string): void;
 }
 
-const CONNECT_MS = 10_000;
+const CONNECT_TIMEOUT_MS = 10_000;
 const COMMANDS = { doctor: runDoctor, migrate: runMigrate, shard: runShard, adopt: runAdopt } as const;
 
-export async function command(words: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
-  const [topic, ...rest] = words;
+export async function command(argv: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
+  const [topic, ...rest] = argv;
   if (isTopic(topic)) return askApi(topic, rest, terminal);
-  const wish = parseWish(words, terminal.env);
-  if ('help' in wish) {
+  const args = parseWish(argv, terminal.env);
+  if ('help' in args) {
     terminal.say(USAGE);
     return 0;
   }
-  if ('fault' in wish) {
-    terminal.complain(`${wish.fault}\n\n${USAGE}`);
+  if ('fault' in args) {
+    terminal.complain(`${args.fault}\n\n${USAGE}`);
     return 2;
   }
   let connection: Connection | undefined;
   try {
-    connection = await connect(wish);
-    return await COMMANDS[wish.command](connection, wish, terminal);
+    connection = await connect(args);
+    return await COMMANDS[args.command](connection, args, terminal);
   } catch (error) {
-    if (wish.json) {
+    if (args.json) {
       const code = error instanceof SidelaneError ? error.code : 'failed';
       terminal.say(asJson({ status: 'failed', code, message: errorText(error) }));
     } else terminal.complain(`${errorText(error)}\n`);
@@ -49,44 +49,48 @@ export async function command(words: readonly string[], terminal: Terminal): Pro
 }
 
 async function connect({ uri, db }: Wish): Promise<Connection> {
-  const patience = /serverSelectionTimeoutMS=/i.test(uri) ? {} : { serverSelectionTimeoutMS: CONNECT_MS };
+  const timeout = /serverSelectionTimeoutMS=/i.test(uri) ? {} : { serverSelectionTimeoutMS: CONNECT_TIMEOUT_MS };
   try {
-    return await createConnection(uri, { ...patience, ...ANY_MEMBER, ...(db && { dbName: db }) }).asPromise();
+    return await createConnection(uri, { ...timeout, ...ANY_MEMBER, ...(db && { dbName: db }) }).asPromise();
   } catch (error) {
-    // Not its cause: Mongoose puts there all that the driver knows of each server.
+    // Omit the error's cause, in which Mongoose includes the driver's full description of every server.
     throw new SidelaneError('no_connection', `cannot connect to MONGO_URI: ${errorText(fieldOf(error, 'message'))}`);
   }
 }
 
-async function runDoctor(connection: Connection, { prefix, json }: Wish, { say }: Terminal): Promise<0 | 1> {
+async function runDoctor(connection: Connection, { prefix, json }: Wish, { say: print }: Terminal): Promise<0 | 1> {
   const facts = await look(connection, prefix);
   const findings = findingsOf(facts);
-  const well = findings.every(({ level }) => level === 'note');
+  const isHealthy = findings.every(({ level }) => level === 'note');
   const { database, at, server } = facts;
   const format = facts.engine?.migration.format;
-  say(
+  print(
     json
-      ? asJson({ status: well ? 'ok' : 'problems', database, at, server, format, findings })
+      ? asJson({ status: isHealthy ? 'ok' : 'problems', database, at, server, format, findings })
       : doctorReport(facts, findings),
   );
-  return well ? 0 : 1;
+  return isHealthy ? 0 : 1;
 }
 
-async function runMigrate(connection: Connection, { prefix, json, dryRun }: Wish, { say }: Terminal): Promise<0> {
+async function runMigrate(
+  connection: Connection,
+  { prefix, json, dryRun }: Wish,
+  { say: print }: Terminal,
+): Promise<0> {
   const result = await migrate(connection, prefix, dryRun);
-  say(json ? asJson({ status: 'ok', ...result }) : migrationReport(result));
+  print(json ? asJson({ status: 'ok', ...result }) : migrationReport(result));
   return 0;
 }
 
-async function runShard(connection: Connection, { prefix, json }: Wish, { say }: Terminal): Promise<0> {
+async function runShard(connection: Connection, { prefix, json }: Wish, { say: print }: Terminal): Promise<0> {
   const result = await shard(connection, prefix);
-  say(json ? asJson({ status: 'ok', ...result }) : shardReport(result));
+  print(json ? asJson({ status: 'ok', ...result }) : shardReport(result));
   return 0;
 }
 
-async function runAdopt(connection: Connection, { prefix, json, write }: Wish, { say }: Terminal): Promise<0> {
+async function runAdopt(connection: Connection, { prefix, json, write }: Wish, { say: print }: Terminal): Promise<0> {
   const adopted = await adopt(connection, { write, prefix });
-  say(json ? asJson({ status: 'ok', written: write, adopted }) : adoptReport(adopted, connection.name, write));
+  print(json ? asJson({ status: 'ok', written: write, adopted }) : adoptReport(adopted, connection.name, write));
   return 0;
 }
 

@@ -1,54 +1,54 @@
-/** One call of `npx sidelane jobs|targets|schedules`: asks the admin API, prints, and answers with the exit code. */
+/** Runs `npx sidelane jobs|targets|schedules`: sends a request to the admin API and prints the response. */
 import { parseArgs } from 'node:util';
 import { errorText } from '../../common/errors.js';
 import type { Terminal } from '../command.js';
 import { commandOf, COMMANDS, helpOf, type Options, type Request } from './commands.js';
 import type { Answer } from './tables.js';
 
-const ANSWER_MS = 60_000;
+const REQUEST_TIMEOUT_MS = 60_000;
 
 export const isTopic = (word: string | undefined): word is string =>
   word !== undefined && Object.hasOwn(COMMANDS, word);
 
-/** 0: done. 1: the application refused it. 2: it could not be asked. */
-export async function askApi(topic: string, words: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
-  const { positionals, options } = read(words);
+/** Returns the exit code: 0 on success, 1 if the API returned an error, 2 for a usage or connection error. */
+export async function askApi(topic: string, args: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
+  const { positionals, options } = parseArguments(args);
   const { json, help, ...rest } = options;
   if (help || positionals[0] === 'help') {
     terminal.say(helpOf(topic));
     return 0;
   }
-  const found = commandOf(topic, positionals, rest);
-  const base = terminal.env['SIDELANE_URL'];
-  const fault = typeof found === 'string' ? found : base ? undefined : NO_URL;
-  if (fault !== undefined || typeof found === 'string') {
-    terminal.complain(`${fault}\n\n${helpOf(topic)}`);
+  const resolved = commandOf(topic, positionals, rest);
+  const baseUrl = terminal.env['SIDELANE_URL'];
+  const usageError = typeof resolved === 'string' ? resolved : baseUrl ? undefined : NO_URL;
+  if (usageError !== undefined || typeof resolved === 'string') {
+    terminal.complain(`${usageError}\n\n${helpOf(topic)}`);
     return 2;
   }
   try {
-    const { status, answer } = await ask(base!, terminal.env['SIDELANE_TOKEN'], found.request);
-    if (json) terminal.say(`${JSON.stringify(answer, null, 2)}\n`);
-    else if (status < 300) terminal.say(found.print(answer));
-    else terminal.complain(`${refusalOf(status, answer)}\n`);
+    const { status, result } = await sendRequest(baseUrl!, terminal.env['SIDELANE_TOKEN'], resolved.request);
+    if (json) terminal.say(`${JSON.stringify(result, null, 2)}\n`);
+    else if (status < 300) terminal.say(resolved.print(result));
+    else terminal.complain(`${formatError(status, result)}\n`);
     return status < 300 ? 0 : 1;
   } catch (error) {
-    terminal.complain(`cannot ask ${base}: ${errorText(error)}\n`);
+    terminal.complain(`request to ${baseUrl} failed: ${errorText(error)}\n`);
     return 2;
   }
 }
 
 const NO_URL =
-  'set SIDELANE_URL to the admin API of your application, as http://127.0.0.1:3000/api/v1/sidelane, and SIDELANE_TOKEN to your token';
+  "set SIDELANE_URL to your application's admin API, such as http://127.0.0.1:3000/api/v1/sidelane, and SIDELANE_TOKEN to your token";
 
-/** The API knows which options there are, and says which one is wrong. */
-function read(words: readonly string[]): { positionals: string[]; options: Options } {
+/** Accepts any option name, because the admin API validates the options. */
+function parseArguments(args: readonly string[]): { positionals: string[]; options: Options } {
   const flags = {
     json: { type: 'boolean' },
     help: { type: 'boolean', short: 'h' },
     'dry-run': { type: 'boolean' },
   } as const;
   const { tokens } = parseArgs({
-    args: [...words],
+    args: [...args],
     options: flags,
     strict: false,
     allowPositionals: true,
@@ -56,44 +56,44 @@ function read(words: readonly string[]): { positionals: string[]; options: Optio
   });
   const positionals: string[] = [];
   const options: Record<string, string | true> = {};
-  let open: string | undefined;
+  let pendingOption: string | undefined;
   for (const token of tokens) {
     if (token.kind === 'option') {
       const name = token.name.replaceAll('-', '_');
       options[name] = token.value ?? true;
-      open = token.value === undefined && !Object.hasOwn(flags, token.name) ? name : undefined;
+      pendingOption = token.value === undefined && !Object.hasOwn(flags, token.name) ? name : undefined;
     } else if (token.kind === 'positional') {
-      if (open === undefined) positionals.push(token.value);
-      else options[open] = token.value;
-      open = undefined;
+      if (pendingOption === undefined) positionals.push(token.value);
+      else options[pendingOption] = token.value;
+      pendingOption = undefined;
     }
   }
   return { positionals, options };
 }
 
-async function ask(
-  base: string,
+async function sendRequest(
+  baseUrl: string,
   token: string | undefined,
   { method, path, query = {}, body }: Request,
-): Promise<{ status: number; answer: Answer }> {
+): Promise<{ status: number; result: Answer }> {
   const search = new URLSearchParams(
     Object.entries(query).map(([name, value]): [string, string] => [name, String(value)]),
   ).toString();
-  const response = await fetch(`${base.replace(/\/$/, '')}${path}${search && `?${search}`}`, {
+  const response = await fetch(`${baseUrl.replace(/\/$/, '')}${path}${search && `?${search}`}`, {
     method,
     headers: { 'content-type': 'application/json', ...(token && { authorization: `Bearer ${token}` }) },
     ...(body && { body: JSON.stringify(body) }),
-    signal: AbortSignal.timeout(ANSWER_MS),
+    signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
   });
   const text = await response.text();
   try {
-    return { status: response.status, answer: JSON.parse(text) as Answer };
+    return { status: response.status, result: JSON.parse(text) as Answer };
   } catch {
     throw new Error(`expected JSON, got ${response.status} ${text.slice(0, 80)}`);
   }
 }
 
-function refusalOf(status: number, { code, message }: Answer): string {
-  const said = Array.isArray(message) ? message.join('; ') : (message as string);
-  return `${status} ${code as string}: ${said}`;
+function formatError(status: number, { code, message }: Answer): string {
+  const text = Array.isArray(message) ? message.join('; ') : (message as string);
+  return `${status} ${code as string}: ${text}`;
 }

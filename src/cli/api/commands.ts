@@ -1,134 +1,183 @@
 /**
- * `npx sidelane jobs|targets|schedules`: each command is one request to the admin API of a running application. So admins
- * have the same roles here as there, changes stand in the audit, and the hooks of targets hear of them. Pure.
+ * Defines the commands of `npx sidelane jobs|targets|schedules`. Each command is one request to the admin API of a
+ * running application, so roles, the audit log and `on_end` hooks all apply.
  */
 import { facts, jobFacts, table, type Answer } from './tables.js';
 
 export interface Request {
   readonly method: 'GET' | 'POST';
   readonly path: string;
-  /** All options, as the API says which of them are wrong. Missing where it takes none. */
+  /** All command-line options, for the API to validate. Absent if the route takes no query parameters. */
   readonly query?: Options;
   readonly body?: object;
 }
 
-/** As typed: `--dry-run` is `dry_run`. */
+/** Command-line options, with names in snake case: `--dry-run` becomes `dry_run`. */
 export type Options = Readonly<Record<string, string | true>>;
 
 interface ApiCommand {
-  /** `show <id>`; empty: what the topic does alone. */
-  readonly words: string;
-  readonly does: string;
+  /** The subcommand and its argument, such as `show <id>`. Empty for the default command. */
+  readonly usage: string;
+  readonly description: string;
   request(argument: string, options: Options): Request;
-  print(answer: Answer): string;
+  print(response: Answer): string;
 }
 
 const get = (path: string, query?: Options): Request => ({ method: 'GET', path, ...(query && { query }) });
 const post = (path: string, body: object): Request => ({ method: 'POST', path, body });
-const on = (path: string, argument: string, rest = ''): string => `${path}/${encodeURIComponent(argument)}${rest}`;
+const resourcePath = (path: string, argument: string, rest = ''): string =>
+  `${path}/${encodeURIComponent(argument)}${rest}`;
 
-const changed = (answer: Answer): string => facts(answer);
+const changed = (response: Answer): string => facts(response);
 
-const JOBS = ['_id', 'status', 'target', 'code', 'key', 'attempts', 'wait_reason', 'last_error'] as const;
+const JOB_COLUMNS = ['_id', 'status', 'target', 'code', 'key', 'attempts', 'wait_reason', 'last_error'] as const;
 
-const FILTER = new Set(['target', 'code', 'key', 'class', 'error', 'from', 'to']);
-const NUMBERS = new Set(['limit', 'rate_per_s']);
+const FILTER_OPTIONS = new Set(['target', 'code', 'key', 'class', 'error', 'from', 'to']);
+const NUMERIC_OPTIONS = new Set(['limit', 'rate_per_s']);
 
-/** Of one job, or of all that the options name. */
-function change(action: 'retry' | 'skip') {
+/**
+ * Builds the request for a single job if an id is given, otherwise a bulk request that uses the options as its filter.
+ */
+function deadJobRequest(action: 'retry' | 'skip') {
   return (id: string, options: Options): Request => {
-    if (id !== '') return post(on('/jobs', id, `/${action}`), options);
-    const named = Object.entries(options);
-    const value = ([name, text]: [string, string | true]): [string, unknown] => [
+    if (id !== '') return post(resourcePath('/jobs', id, `/${action}`), options);
+    const entries = Object.entries(options);
+    const parseEntry = ([name, text]: [string, string | true]): [string, unknown] => [
       name,
-      NUMBERS.has(name) ? Number(text) : text,
+      NUMERIC_OPTIONS.has(name) ? Number(text) : text,
     ];
     return post(`/jobs/bulk/${action}`, {
-      filter: Object.fromEntries(named.filter(([name]) => FILTER.has(name))),
-      ...Object.fromEntries(named.filter(([name]) => !FILTER.has(name)).map(value)),
+      filter: Object.fromEntries(entries.filter(([name]) => FILTER_OPTIONS.has(name))),
+      ...Object.fromEntries(entries.filter(([name]) => !FILTER_OPTIONS.has(name)).map(parseEntry)),
     });
   };
 }
 
-const act = (topic: string, action: string) => (argument: string, options: Options) =>
-  post(on(`/${topic}`, argument, `/${action}`), options);
+const actionRequest = (topic: string, action: string) => (argument: string, options: Options) =>
+  post(resourcePath(`/${topic}`, argument, `/${action}`), options);
 
 export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
   jobs: [
     {
-      words: '',
-      does: 'lists jobs; --status, --target, --code, --key, --class, --error, --from, --to, --limit narrow the list',
+      usage: '',
+      description: 'list jobs; filter with --status, --target, --code, --key, --class, --error, --from, --to, --limit',
       request: (_, options) => get('/jobs', options),
-      print: (answer) => table(answer, JOBS),
+      print: (response) => table(response, JOB_COLUMNS),
     },
     {
-      words: 'find <text>',
-      does: 'where is order X? By id, key, dedupe key, trace id or code',
+      usage: 'find <text>',
+      description: 'find jobs by id, key, dedupe key, trace id or code',
       request: (q, options) => get('/search', { ...options, q }),
-      print: (answer) => table(answer, [...JOBS, 'found_by']),
+      print: (response) => table(response, [...JOB_COLUMNS, 'found_by']),
     },
-    { words: 'show <id>', does: 'shows one job', request: (id) => get(on('/jobs', id)), print: jobFacts },
+    { usage: 'show <id>', description: 'show a job', request: (id) => get(resourcePath('/jobs', id)), print: jobFacts },
     {
-      words: 'waiting [target]',
-      does: 'why jobs wait, and how many for each reason',
+      usage: 'waiting [target]',
+      description: 'count waiting jobs by the reason why they wait',
       request: (target, options) => get('/jobs/wait_reasons', { ...options, ...(target && { target }) }),
       print: ({ reasons }) => facts(reasons as Answer),
     },
     {
-      words: 'dead [target]',
-      does: 'what jobs died of: one line for all that met one error',
+      usage: 'dead [target]',
+      description: 'list dead jobs, grouped by error',
       request: (target, options) => get('/jobs/dead/groups', { ...options, ...(target && { target }) }),
-      print: (answer) => table(answer, ['count', 'target', 'code', 'class', 'last', 'last_error']),
+      print: (response) => table(response, ['count', 'target', 'code', 'class', 'last', 'last_error']),
     },
     {
-      words: 'running',
-      does: 'what runs now, the longest first',
+      usage: 'running',
+      description: 'list running jobs, longest-running first',
       request: (_, options) => get('/jobs/running', options),
-      print: (answer) => table(answer, ['_id', 'target', 'key', 'pod', 'since', 'progress']),
+      print: (response) => table(response, ['_id', 'target', 'key', 'pod', 'since', 'progress']),
     },
     {
-      words: 'retry [id]',
-      does: 'brings a DEAD job back; without an id all that --target, --code, --key, --class, --error name, --dry-run first',
-      request: change('retry'),
+      usage: 'retry [id]',
+      description:
+        'retry a dead job, or all that match --target, --code, --key, --class, --error; preview with --dry-run',
+      request: deadJobRequest('retry'),
       print: changed,
     },
-    { words: 'skip [id]', does: 'removes DEAD jobs, named in the same way', request: change('skip'), print: changed },
-    { words: 'cancel <id>', does: 'cancels a job that waits or runs', request: act('jobs', 'cancel'), print: changed },
-    { words: 'run-now <id>', does: 'makes a waiting job due', request: act('jobs', 'run_now'), print: changed },
+    {
+      usage: 'skip [id]',
+      description: 'skip (delete) dead jobs; takes the same filters as retry',
+      request: deadJobRequest('skip'),
+      print: changed,
+    },
+    {
+      usage: 'cancel <id>',
+      description: 'cancel a waiting or running job',
+      request: actionRequest('jobs', 'cancel'),
+      print: changed,
+    },
+    {
+      usage: 'run-now <id>',
+      description: 'run a waiting job now',
+      request: actionRequest('jobs', 'run_now'),
+      print: changed,
+    },
   ],
   targets: [
     {
-      words: '',
-      does: 'lists targets: what waits, since when, what is paused and why',
+      usage: '',
+      description: 'list targets with their backlog and pause state',
       request: () => get('/targets'),
-      print: (answer) => table(answer, ['name', 'state', 'waiting', 'oldest_due_at', 'dead', 'reason']),
+      print: (response) => table(response, ['name', 'state', 'waiting', 'oldest_due_at', 'dead', 'reason']),
     },
-    { words: 'show <name>', does: 'all of one target', request: (name) => get(on('/targets', name)), print: facts },
-    { words: 'pause <name>', does: 'lets it rest; wants a --reason', request: act('targets', 'pause'), print: changed },
-    { words: 'resume <name>', does: 'opens it; wants a --reason', request: act('targets', 'resume'), print: changed },
+    {
+      usage: 'show <name>',
+      description: 'show a target',
+      request: (name) => get(resourcePath('/targets', name)),
+      print: facts,
+    },
+    {
+      usage: 'pause <name>',
+      description: 'pause a target; requires --reason',
+      request: actionRequest('targets', 'pause'),
+      print: changed,
+    },
+    {
+      usage: 'resume <name>',
+      description: 'resume a target; requires --reason',
+      request: actionRequest('targets', 'resume'),
+      print: changed,
+    },
   ],
   schedules: [
     {
-      words: '',
-      does: 'lists schedules: the next slot, and how the last one ended; --target: those that business code has set',
+      usage: '',
+      description: 'list declared schedules with their next slot and last result; --target lists dynamic schedules',
       request: (_, options) => get('/schedules', options),
-      print: (answer) => table(answer, ['code', 'enabled', 'cron', 'next_run_at', 'last_run', 'error']),
+      print: (response) => table(response, ['code', 'enabled', 'cron', 'next_run_at', 'last_run', 'error']),
     },
     {
-      words: 'runs <code>',
-      does: 'how its last slots ended',
-      request: (code) => get(on('/schedules', code, '/runs')),
-      print: (answer) => table(answer, ['slot', 'result', 'ms', 'attempts', 'error', 'skip_reason']),
+      usage: 'runs <code>',
+      description: 'show the results of recent slots',
+      request: (code) => get(resourcePath('/schedules', code, '/runs')),
+      print: (response) => table(response, ['slot', 'result', 'ms', 'attempts', 'error', 'skip_reason']),
     },
-    { words: 'run-now <code>', does: 'one extra run', request: act('schedules', 'run_now'), print: changed },
-    { words: 'disable <code>', does: 'switches it off', request: act('schedules', 'disable'), print: changed },
-    { words: 'enable <code>', does: 'switches it on', request: act('schedules', 'enable'), print: changed },
+    {
+      usage: 'run-now <code>',
+      description: 'run a schedule now, in addition to its regular slots',
+      request: actionRequest('schedules', 'run_now'),
+      print: changed,
+    },
+    {
+      usage: 'disable <code>',
+      description: 'disable a schedule',
+      request: actionRequest('schedules', 'disable'),
+      print: changed,
+    },
+    {
+      usage: 'enable <code>',
+      description: 'enable a schedule',
+      request: actionRequest('schedules', 'enable'),
+      print: changed,
+    },
   ],
 };
 
 const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   jobs: [
-    'npx sidelane jobs dead                                        # first: what happened?',
+    'npx sidelane jobs dead                                        # start here to see what failed',
     "npx sidelane jobs retry --target kafka:orders --error '503: try again later' --dry-run",
     "npx sidelane jobs retry --target kafka:orders --rate-per-s 20 --reason 'the broker is back'",
     'npx sidelane jobs find DO-0001',
@@ -138,27 +187,27 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
 };
 
 export function helpOf(topic: string): string {
-  const width = Math.max(...COMMANDS[topic]!.map(({ words }) => words.length));
-  const lines = COMMANDS[topic]!.map(({ words, does }) => `  ${topic} ${words.padEnd(width)}  ${does}`);
+  const width = Math.max(...COMMANDS[topic]!.map(({ usage }) => usage.length));
+  const lines = COMMANDS[topic]!.map(({ usage, description }) => `  ${topic} ${usage.padEnd(width)}  ${description}`);
   return `${lines.join('\n')}\n\n${EXAMPLES[topic]!.map((line) => `  ${line}`).join('\n')}\n`;
 }
 
-/** What these words ask for, and how its answer is told; a text: what is wrong with them. */
+/** Returns the request for these arguments and the formatter for its response, or a usage error as a string. */
 export function commandOf(
   topic: string,
-  words: readonly string[],
+  args: readonly string[],
   options: Options,
 ): { request: Request; print: ApiCommand['print'] } | string {
-  const [name = '', argument = '', ...more] = words;
-  const command = COMMANDS[topic]!.find((each) => each.words.split(' ')[0] === name);
-  if (!command) return `${topic}: there is no "${name}"`;
-  const [, wanted] = command.words.split(' ');
-  if (more.length > 0 || (argument !== '' && wanted === undefined))
-    return `${topic} ${name} takes no "${words.at(-1)}"`;
-  if (argument === '' && wanted?.startsWith('<')) return `${topic} ${name}: which ${wanted.slice(1, -1)}?`;
+  const [name = '', argument = '', ...extra] = args;
+  const command = COMMANDS[topic]!.find((each) => each.usage.split(' ')[0] === name);
+  if (!command) return `${topic}: unknown command "${name}"`;
+  const [, placeholder] = command.usage.split(' ');
+  if (extra.length > 0 || (argument !== '' && placeholder === undefined))
+    return `${topic} ${name}: unexpected argument "${args.at(-1)}"`;
+  if (argument === '' && placeholder?.startsWith('<')) return `${topic} ${name}: missing argument ${placeholder}`;
   const request = command.request(argument, options);
   const [option] = Object.keys(options);
   if (option !== undefined && !request.query && !request.body)
-    return `${[topic, name].join(' ').trim()} takes no --${option.replaceAll('_', '-')}`;
+    return `${[topic, name].join(' ').trim()}: unknown option --${option.replaceAll('_', '-')}`;
   return { request, print: command.print };
 }
