@@ -11,12 +11,7 @@ import { migrate } from './migrate/migrate.js';
 import { migrationReport } from './migrate/report.js';
 import { adoptReport, doctorReport } from './report.js';
 import { shard, shardReport } from './shard/shard.js';
-
-export interface Terminal {
-  readonly env: Readonly<Record<string, string | undefined>>;
-  say(text: string): void;
-  complain(text: string): void;
-}
+import type { Terminal } from './terminal.js';
 
 const CONNECT_TIMEOUT_MS = 10_000;
 const COMMANDS = { doctor: runDoctor, migrate: runMigrate, shard: runShard, adopt: runAdopt } as const;

@@ -1,7 +1,7 @@
 /** Runs `npx sidelane jobs|targets|schedules`: sends a request to the admin API and prints the response. */
 import { parseArgs } from 'node:util';
 import { errorText } from '../../common/errors.js';
-import type { Terminal } from '../command.js';
+import type { Terminal } from '../terminal.js';
 import { commandOf, COMMANDS, helpOf, type Options, type Request } from './commands.js';
 import type { Answer } from './tables.js';
 
