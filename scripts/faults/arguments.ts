@@ -1,4 +1,4 @@
-// Reads the command line of the fault bench. Pure.
+// Parses the arguments of `npm run faults`.
 import type { Scenario } from '../../test/faults/harness/scenario.types.js';
 import { TOPOLOGIES, topologiesOf, type Topology } from '../../test/faults/harness/topology.js';
 
@@ -7,64 +7,81 @@ export const USAGE =
   `                         [--topology ${TOPOLOGIES.join('|')}]\n` +
   '       npm run faults -- large';
 
-export interface Wish {
+export interface FaultsOptions {
   names: string[];
-  /** Without it, each scenario runs on its own default. */
+  /** The MongoDB deployment to run on. If omitted, each scenario uses its own default. */
   topology?: Topology;
   seed: number;
-  /** Rounds of each scenario: seeds `seed`, `seed + 1`, … */
+  /** How many times each scenario runs. The rounds use the seeds `seed`, `seed + 1`, and so on. */
   rounds: number;
-  /** The size of a round; 1 is what the tests run. */
+  /** Multiplier for the number of faults in a round. The Jest tests use 1. */
   length: number;
-  /** Rounds side by side, each with a database, pods and ports of its own. */
+  /** How many rounds run concurrently. Each has its own database, pods and ports. */
   parallel: number;
-  /** Reports are added to this file, and rounds that stand in it already are not run again. */
+  /** The file that reports are appended to. Rounds that are already in the file are skipped. */
   into?: string;
-  /** A table of all rounds at the end. */
+  /** Print a Markdown summary table at the end. */
   markdown: boolean;
   json: boolean;
 }
 
-const NUMBERS = ['--seed', '--rounds', '--length', '--parallel'] as const;
-const isNumber = (word: string): word is (typeof NUMBERS)[number] => (NUMBERS as readonly string[]).includes(word);
+const NUMERIC_FLAGS = ['--seed', '--rounds', '--length', '--parallel'] as const;
+const isNumericFlag = (arg: string): arg is (typeof NUMERIC_FLAGS)[number] =>
+  (NUMERIC_FLAGS as readonly string[]).includes(arg);
 
-type Known = Pick<Scenario, 'name' | 'topologies'>;
+type ScenarioInfo = Pick<Scenario, 'name' | 'topologies'>;
 
-export function parseArguments(words: readonly string[], known: readonly Known[]): Wish | { fault: string } {
-  const wish: Wish = { names: [], seed: 1, rounds: 1, length: 1, parallel: 1, markdown: false, json: false };
-  const left = [...words];
-  for (let word = left.shift(); word !== undefined; word = left.shift()) {
-    if (word === '--json') wish.json = true;
-    else if (word === '--markdown') wish.markdown = true;
-    else if (word === '--into') {
-      const file = left.shift();
-      if (!file || file.startsWith('--')) return { fault: '--into: expected the name of a file' };
-      wish.into = file;
-    } else if (word === '--topology') {
-      const value = left.shift();
+export function parseArguments(
+  args: readonly string[],
+  known: readonly ScenarioInfo[],
+): FaultsOptions | { usageError: string } {
+  const options: FaultsOptions = {
+    names: [],
+    seed: 1,
+    rounds: 1,
+    length: 1,
+    parallel: 1,
+    markdown: false,
+    json: false,
+  };
+  const remaining = [...args];
+  for (let arg = remaining.shift(); arg !== undefined; arg = remaining.shift()) {
+    if (arg === '--json') options.json = true;
+    else if (arg === '--markdown') options.markdown = true;
+    else if (arg === '--into') {
+      const file = remaining.shift();
+      if (!file || file.startsWith('--')) return { usageError: '--into: expected a file name' };
+      options.into = file;
+    } else if (arg === '--topology') {
+      const value = remaining.shift();
       const topology = TOPOLOGIES.find((each) => each === value);
-      if (!topology) return { fault: `--topology: expected one of ${TOPOLOGIES.join(', ')}` };
-      wish.topology = topology;
-    } else if (isNumber(word)) {
-      const value = Number(left.shift());
-      if (!Number.isSafeInteger(value) || value < 1) return { fault: `${word}: expected a whole number from 1` };
-      wish[word.slice(2) as 'seed' | 'rounds' | 'length' | 'parallel'] = value;
-    } else if (word === 'all' || known.some(({ name }) => name === word)) wish.names.push(word);
-    else return { fault: `there is no scenario "${word}"` };
+      if (!topology) return { usageError: `--topology: expected one of ${TOPOLOGIES.join(', ')}` };
+      options.topology = topology;
+    } else if (isNumericFlag(arg)) {
+      const value = Number(remaining.shift());
+      if (!Number.isSafeInteger(value) || value < 1) return { usageError: `${arg}: expected a positive integer` };
+      options[arg.slice(2) as 'seed' | 'rounds' | 'length' | 'parallel'] = value;
+    } else if (arg === 'all' || known.some(({ name }) => name === arg)) options.names.push(arg);
+    else return { usageError: `unknown scenario "${arg}"` };
   }
-  if (wish.names.length === 0) return { fault: 'which scenario?' };
-  // A program that reads one JSON object per line would fail at the table.
-  if (wish.json && wish.markdown) return { fault: '--json and --markdown: one of them' };
-  return selectScenarios(wish, known);
+  if (options.names.length === 0) return { usageError: 'expected a scenario name or "all"' };
+  // The table would break a program that expects one JSON object per line.
+  if (options.json && options.markdown) return { usageError: '--json and --markdown cannot be combined' };
+  return selectScenarios(options, known);
 }
 
 /** `all` skips the scenarios that do not support the topology. Naming such a scenario is an error. */
-function selectScenarios(wish: Wish, known: readonly Known[]): Wish | { fault: string } {
-  const { names, topology } = wish;
-  const fits = (scenario: Known): boolean => !topology || topologiesOf(scenario).includes(topology);
-  const unfit = known.find((scenario) => names.includes(scenario.name) && !fits(scenario));
-  if (unfit)
-    return { fault: `${unfit.name} does not support --topology ${topology}: use ${topologiesOf(unfit).join(' or ')}` };
-  const all = known.filter(fits).map(({ name }) => name);
-  return { ...wish, names: all.filter((name) => names.includes('all') || names.includes(name)) };
+function selectScenarios(
+  options: FaultsOptions,
+  known: readonly ScenarioInfo[],
+): FaultsOptions | { usageError: string } {
+  const { names, topology } = options;
+  const supportsTopology = (scenario: ScenarioInfo): boolean => !topology || topologiesOf(scenario).includes(topology);
+  const unsupported = known.find((scenario) => names.includes(scenario.name) && !supportsTopology(scenario));
+  if (unsupported)
+    return {
+      usageError: `${unsupported.name} does not support --topology ${topology}: use ${topologiesOf(unsupported).join(' or ')}`,
+    };
+  const all = known.filter(supportsTopology).map(({ name }) => name);
+  return { ...options, names: all.filter((name) => names.includes('all') || names.includes(name)) };
 }

@@ -1,41 +1,46 @@
-// Carries out `npm run faults`: chooses the rounds, reports them and decides on the exit code. The caller passes in
-// what runs a round, starts services and prints, so that tests need none of that.
+// Implements `npm run faults`: selects the rounds, prints their reports and returns the exit code. The functions that
+// run a round, start services and print are injected, so that tests can replace them.
 import type { RoundReport, Scenario } from '../../test/faults/harness/scenario.types.js';
 import { topologiesOf, type Topology } from '../../test/faults/harness/topology.js';
-import { parseArguments, USAGE, type Wish } from './arguments.js';
-import { asTable, asText } from './report.js';
-import { RoundsFile, type RoundKey } from './rounds_file.js';
+import { parseArguments, USAGE, type FaultsOptions } from './arguments.js';
+import { formatTable, formatReport } from './report.js';
+import { ReportFile, type RoundKey } from './rounds_file.js';
 
-export interface Surroundings {
+export interface CommandDeps {
   readonly scenarios: readonly Scenario[];
-  /** Hash of the code under test: rounds of other code do not count. */
+  /** Hash of the code under test. Saved reports with a different hash are ignored. */
   readonly code: string;
   /** Called before the first round. */
   prepare(): Promise<unknown>;
   run(scenario: Scenario, seed: string, length: number, topology: Topology): Promise<RoundReport>;
-  say(text: string): void;
-  complain(text: string): void;
-  /** The machine that the rounds ran on, in one line. */
-  machine(): string;
+  print(text: string): void;
+  printError(text: string): void;
+  /** Returns a one-line description of this machine. */
+  describeMachine(): string;
 }
 
-/** The exit code. 0: every round ran, no invariant broke. 1: one broke, or a round could not run. 2: wrong usage. */
-export async function command(words: readonly string[], around: Surroundings): Promise<0 | 1 | 2> {
-  const known = around.scenarios.map(({ name }) => name);
-  const wish = parseArguments(words, around.scenarios);
-  if ('fault' in wish) {
-    const list = around.scenarios.map(({ name, about }) => `  ${name.padEnd(24)} ${about}`);
-    around.complain(`${wish.fault}\n${USAGE}\n${list.join('\n')}`);
+/**
+ * Returns the exit code: 0 if all rounds passed, 1 if a round violated an invariant or could not run, 2 for a usage
+ * error.
+ */
+export async function command(args: readonly string[], deps: CommandDeps): Promise<0 | 1 | 2> {
+  const known = deps.scenarios.map(({ name }) => name);
+  const options = parseArguments(args, deps.scenarios);
+  if ('usageError' in options) {
+    const list = deps.scenarios.map(({ name, about }) => `  ${name.padEnd(24)} ${about}`);
+    deps.printError(`${options.usageError}\n${USAGE}\n${list.join('\n')}`);
     return 2;
   }
-  await around.prepare();
-  const file = new RoundsFile(wish.into, around.code);
-  if (file.ofOtherCode > 0)
-    around.complain(`${file.ofOtherCode} rounds in ${wish.into} are of other code and do not count`);
-  const rounds = roundsOf(wish, around);
-  const failed = await runAll(rounds, { wish, file, around });
-  const reports = rounds.flatMap((round) => file.find(nameOf(round)) ?? []);
-  if (wish.markdown) around.say(`\n${asTable(reports, known)}\n\n${around.machine()}`);
+  await deps.prepare();
+  const file = new ReportFile(options.into, deps.code);
+  if (file.staleCount > 0)
+    deps.printError(
+      `ignoring ${file.staleCount} rounds in ${options.into}: they ran on a different version of the code`,
+    );
+  const rounds = planRounds(options, deps);
+  const failed = await runAll(rounds, { options, file, deps });
+  const reports = rounds.flatMap((round) => file.find(keyOf(round)) ?? []);
+  if (options.markdown) deps.print(`\n${formatTable(reports, known)}\n\n${deps.describeMachine()}`);
   return failed > 0 || reports.some(({ violations }) => violations.length > 0) ? 1 : 0;
 }
 
@@ -46,39 +51,39 @@ interface Round {
   topology: Topology;
 }
 
-const nameOf = ({ scenario, ...round }: Round): RoundKey => ({
+const keyOf = ({ scenario, ...round }: Round): RoundKey => ({
   scenario: scenario.name,
   ...round,
 });
 
-/** Seed by seed, so that an interrupted run has tried a little of everything. */
-function roundsOf({ names, seed, rounds, length, topology }: Wish, { scenarios }: Surroundings): Round[] {
+/** Orders the rounds by seed first, so that an interrupted run has covered as many scenarios as possible. */
+function planRounds({ names, seed, rounds, length, topology }: FaultsOptions, { scenarios }: CommandDeps): Round[] {
   const wanted = scenarios.filter(({ name }) => names.includes(name));
   return Array.from({ length: rounds }, (_, round) => String(seed + round)).flatMap((each) =>
     wanted.map((scenario) => ({ scenario, seed: each, length, topology: topology ?? topologiesOf(scenario)[0]! })),
   );
 }
 
-/** Returns how many rounds could not be run at all. They are not in the file, so the next run tries them again. */
+/** Returns the number of rounds that could not run. These are not saved, so the next run tries them again. */
 async function runAll(
   rounds: readonly Round[],
-  { wish, file, around }: { wish: Wish; file: RoundsFile; around: Surroundings },
+  { options, file, deps }: { options: FaultsOptions; file: ReportFile; deps: CommandDeps },
 ): Promise<number> {
   let failed = 0;
-  const left = rounds.filter((round) => !file.find(nameOf(round)));
-  const line = async (): Promise<void> => {
-    for (let next = left.shift(); next; next = left.shift()) {
+  const remaining = rounds.filter((round) => !file.find(keyOf(round)));
+  const worker = async (): Promise<void> => {
+    for (let next = remaining.shift(); next; next = remaining.shift()) {
       try {
-        const report = await around.run(next.scenario, next.seed, next.length, next.topology);
+        const report = await deps.run(next.scenario, next.seed, next.length, next.topology);
         file.add(report);
-        around.say(wish.json ? JSON.stringify(report) : asText(report));
+        deps.print(options.json ? JSON.stringify(report) : formatReport(report));
       } catch (error) {
         failed++;
         const reason = error instanceof Error ? error.stack : String(error);
-        around.complain(`${next.scenario.name} seed ${next.seed} could not be run: ${reason}`);
+        deps.printError(`${next.scenario.name} seed ${next.seed} could not be run: ${reason}`);
       }
     }
   };
-  await Promise.all(Array.from({ length: wish.parallel }, line));
+  await Promise.all(Array.from({ length: options.parallel }, worker));
   return failed;
 }

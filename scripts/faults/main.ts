@@ -1,7 +1,10 @@
-// `npm run faults -- <scenario…> | all [--seed N] [--rounds N] …`: kills and stalls real pods, cuts their connections,
-// gives them wrong answers, and then judges what they did (docs/faults.md). Prints a report as soon as a round is over
-// (with `--json` one JSON object per line), with `--markdown` a table of all at the end. The exit code is 1 when an
-// invariant was broken or a round could not be run.
+// Entry point of the fault-injection suite: `npm run faults -- <scenario…> | all [--seed N] [--rounds N] …`. It kills
+// and freezes real pods, cuts their connections and corrupts responses, then checks the engine's invariants
+// (docs/faults.md).
+//
+// It prints a report after each round (one JSON object per line with `--json`), and a summary table at the end with
+// `--markdown`. The exit code is 1 if an invariant was violated or a round could not run.
+//
 // `npm run faults -- large` runs the race and model suites at their large sizes instead.
 import { cpus, totalmem } from 'node:os';
 import { codeUnderTest } from '../../test/support/program.js';
@@ -12,7 +15,7 @@ import { runSuites } from '../test/run.js';
 import { SIZED } from '../test/suites.js';
 import { command } from './command.js';
 
-function machine(): string {
+function describeMachine(): string {
   const [cpu] = cpus();
   const memory = Math.round(totalmem() / 2 ** 30);
   const now = new Date().toISOString().slice(0, 16);
@@ -34,8 +37,8 @@ const code = await command(process.argv.slice(2), {
   code: codeUnderTest(),
   prepare: startServices,
   run: runRound,
-  say: (text) => console.log(text),
-  complain: (text) => console.error(text),
-  machine,
+  print: (text) => console.log(text),
+  printError: (text) => console.error(text),
+  describeMachine,
 });
 process.exit(code);

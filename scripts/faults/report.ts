@@ -1,38 +1,41 @@
-// Formats the reports of the fault bench: a line per round, and a table of many. Pure.
+// Formats fault-injection reports: one line of text per round, or a Markdown summary table.
 import type { RoundReport } from '../../test/faults/harness/scenario.types.js';
 
-export function asText({ scenario, seed, violations, schedule: _, ...figures }: RoundReport): string {
-  const parts = Object.entries(figures).map(([name, value]) => `${name.replaceAll('_', ' ')} ${value}`);
-  const broken = violations.map(({ invariant, text }) => `  BROKEN ${invariant}: ${text}`);
-  return [`${scenario} seed ${seed}: ${parts.join(', ')}`, ...broken].join('\n');
+/** Labels for the report fields whose JSON names are not self-explanatory. */
+const LABELS: Record<string, string> = { rows: 'jobs', doubled: 'duplicates', looks: 'samples' };
+
+export function formatReport({ scenario, seed, violations, schedule: _, ...figures }: RoundReport): string {
+  const parts = Object.entries(figures).map(([name, value]) => `${LABELS[name] ?? name.replaceAll('_', ' ')} ${value}`);
+  const violationLines = violations.map(({ invariant, text }) => `  VIOLATED ${invariant}: ${text}`);
+  return [`${scenario} seed ${seed}: ${parts.join(', ')}`, ...violationLines].join('\n');
 }
 
 const sum = (reports: readonly RoundReport[], of: (report: RoundReport) => number): number =>
   reports.reduce((total, report) => total + of(report), 0);
 
-/** In seconds; empty when no report has this figure. */
+/** Formats the longest duration in seconds. Returns an empty string if no report has a value. */
 function longest(reports: readonly RoundReport[], of: (report: Partial<RoundReport>) => number | undefined): string {
-  const told = reports.flatMap((report) => of(report) ?? []);
-  return told.length === 0 ? '' : `${(Math.max(...told) / 1000).toFixed(1)} s`;
+  const durations = reports.flatMap((report) => of(report) ?? []);
+  return durations.length === 0 ? '' : `${(Math.max(...durations) / 1000).toFixed(1)} s`;
 }
 
 const COLUMNS: readonly (readonly [string, (reports: readonly RoundReport[]) => string | number])[] = [
   ['rounds', (reports) => reports.length],
-  ['rows', (reports) => sum(reports, ({ rows }) => rows)],
+  ['jobs', (reports) => sum(reports, ({ rows }) => rows)],
   ['runs', (reports) => sum(reports, ({ runs }) => runs)],
   ['faults', (reports) => sum(reports, ({ faults }) => faults)],
   ['lost', (reports) => sum(reports, ({ lost }) => lost)],
-  ['doubled', (reports) => sum(reports, ({ doubled }) => doubled)],
+  ['duplicates', (reports) => sum(reports, ({ doubled }) => doubled)],
   ['out of order', (reports) => sum(reports, ({ out_of_order }) => out_of_order)],
   ['dead unsent', (reports) => sum(reports, ({ dead_unsent }) => dead_unsent)],
   ['ran again', (reports) => sum(reports, ({ repeated }) => repeated)],
-  ['drained', (reports) => longest(reports, ({ drained_ms }) => drained_ms)],
+  ['drain time', (reports) => longest(reports, ({ drained_ms }) => drained_ms)],
   ['longest stall', (reports) => longest(reports, ({ longest_stall_ms }) => longest_stall_ms)],
-  ['broken', (reports) => sum(reports, ({ violations }) => violations.length)],
+  ['violations', (reports) => sum(reports, ({ violations }) => violations.length)],
 ];
 
-/** Markdown: a line per scenario in the given order, and one for all. */
-export function asTable(reports: readonly RoundReport[], names: readonly string[]): string {
+/** Returns a Markdown table with one line per scenario, in the order of `names`, and a line of totals. */
+export function formatTable(reports: readonly RoundReport[], names: readonly string[]): string {
   const cells = (name: string, of: readonly RoundReport[]): string[] => [
     name,
     ...COLUMNS.map(([, value]) => String(value(of))),

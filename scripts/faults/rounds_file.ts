@@ -1,14 +1,14 @@
-// Keeps the reports of rounds in a file, one JSON object per line, so that a run of hours can be interrupted and
-// continued. Rounds of other code stay in the file but do not count: they say nothing about this code.
+// Saves the report of each round to a file, one JSON object per line, so that a long run can be interrupted and
+// resumed. Reports from other versions of the code stay in the file but are ignored.
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { RoundReport } from '../../test/faults/harness/scenario.types.js';
 
 export type RoundKey = Pick<RoundReport, 'scenario' | 'seed' | 'length' | 'topology'>;
 
-export class RoundsFile {
-  /** Reports of the code under test. */
+export class ReportFile {
+  /** The reports whose code hash matches the code under test. */
   readonly reports: RoundReport[] = [];
-  readonly ofOtherCode: number = 0;
+  readonly staleCount: number = 0;
 
   constructor(
     private readonly path: string | undefined,
@@ -16,15 +16,15 @@ export class RoundsFile {
   ) {
     if (path === undefined || !existsSync(path)) return;
     const text = readFileSync(path, 'utf8');
-    const whole = text.slice(0, text.lastIndexOf('\n') + 1);
-    // Removes a last line that was cut short: its round runs again, and the next report must not be appended to it.
-    if (whole.length < text.length) writeFileSync(path, whole);
-    const all = whole
+    const completeLines = text.slice(0, text.lastIndexOf('\n') + 1);
+    // Remove a truncated last line, so that the next report is not appended to it. That round runs again.
+    if (completeLines.length < text.length) writeFileSync(path, completeLines);
+    const all = completeLines
       .split('\n')
       .slice(0, -1)
       .map((line) => JSON.parse(line) as RoundReport);
     this.reports.push(...all.filter((report) => report.code === this.code));
-    this.ofOtherCode = all.length - this.reports.length;
+    this.staleCount = all.length - this.reports.length;
   }
 
   find({ scenario, seed, length, topology }: RoundKey): RoundReport | undefined {

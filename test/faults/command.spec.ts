@@ -1,12 +1,12 @@
-/** The command of the bench: what it is asked for, what it tells, and what it remembers of an interrupted run. */
+/** Tests `npm run faults`: its arguments, its output, and resuming an interrupted run. */
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { appendFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArguments } from '../../scripts/faults/arguments.js';
-import { command, type Surroundings } from '../../scripts/faults/command.js';
-import { asTable, asText } from '../../scripts/faults/report.js';
-import { RoundsFile } from '../../scripts/faults/rounds_file.js';
+import { command, type CommandDeps } from '../../scripts/faults/command.js';
+import { formatTable, formatReport } from '../../scripts/faults/report.js';
+import { ReportFile } from '../../scripts/faults/rounds_file.js';
 import { hashOf } from '../support/program.js';
 import type { RoundReport, Scenario } from './harness/scenario.types.js';
 
@@ -34,16 +34,16 @@ const report = (change: Partial<RoundReport> = {}): RoundReport => ({
   ...change,
 });
 
-describe('the arguments of npm run faults', () => {
+describe('parseArguments', () => {
   const known = [
     { name: 'poison' },
     { name: 'clocks' },
     { name: 'rollback', topologies: ['three', 'arbiter'] as const },
   ];
 
-  it('are scenarios and how to run them', () => {
-    const words = 'poison --seed 3 --rounds 20 --length 2 --parallel 2 --into a.jsonl --markdown'.split(' ');
-    expect(parseArguments(words, known)).toEqual({
+  it('parses scenario names and options', () => {
+    const args = 'poison --seed 3 --rounds 20 --length 2 --parallel 2 --into a.jsonl --markdown'.split(' ');
+    expect(parseArguments(args, known)).toEqual({
       names: ['poison'],
       seed: 3,
       rounds: 20,
@@ -55,47 +55,47 @@ describe('the arguments of npm run faults', () => {
     });
   });
 
-  it('name each scenario once', () => {
-    const wish = parseArguments(['all', 'clocks'], known);
-    expect(wish).toMatchObject({ names: ['poison', 'clocks', 'rollback'] });
+  it('lists each scenario only once', () => {
+    const options = parseArguments(['all', 'clocks'], known);
+    expect(options).toMatchObject({ names: ['poison', 'clocks', 'rollback'] });
   });
 
-  it('limit "all" to the scenarios that support the topology', () => {
+  it('limits "all" to the scenarios that support the topology', () => {
     const parse = (topology: string) => parseArguments(['all', '--topology', topology], known);
     expect(parse('single')).toMatchObject({ topology: 'single', names: ['poison', 'clocks'] });
     expect(parse('three')).toMatchObject({ topology: 'three', names: ['poison', 'clocks', 'rollback'] });
   });
 
   it.each([
-    ['', 'which scenario?'],
-    ['all --rounds 0', '--rounds: expected a whole number from 1'],
-    ['all --parallel x', '--parallel: expected a whole number from 1'],
-    ['all --into', '--into: expected the name of a file'],
-    ['all --into --json', '--into: expected the name of a file'],
+    ['', 'expected a scenario name or "all"'],
+    ['all --rounds 0', '--rounds: expected a positive integer'],
+    ['all --parallel x', '--parallel: expected a positive integer'],
+    ['all --into', '--into: expected a file name'],
+    ['all --into --json', '--into: expected a file name'],
     ['all --topology five', '--topology: expected one of single, three, arbiter, sharded'],
     ['rollback --topology single', 'rollback does not support --topology single: use three or arbiter'],
-    ['nothing', 'there is no scenario "nothing"'],
-    ['all --markdown --json', '--json and --markdown: one of them'],
-    ['all --json --markdown', '--json and --markdown: one of them'],
-  ])('"%s" is refused', (words, fault) => {
-    expect(parseArguments(words.split(' ').filter(Boolean), known)).toEqual({ fault });
+    ['nothing', 'unknown scenario "nothing"'],
+    ['all --markdown --json', '--json and --markdown cannot be combined'],
+    ['all --json --markdown', '--json and --markdown cannot be combined'],
+  ])('rejects "%s"', (args, usageError) => {
+    expect(parseArguments(args.split(' ').filter(Boolean), known)).toEqual({ usageError });
   });
 });
 
-describe('the report of rounds', () => {
-  it('says what was broken', () => {
-    const text = asText(report({ violations: [{ invariant: 'lost', text: 'a is gone' }] }));
-    expect(text).toMatch(/^poison seed 1: .*rows 10, .*\n {2}BROKEN lost: a is gone$/s);
+describe('report formatting', () => {
+  it('lists the violations', () => {
+    const text = formatReport(report({ violations: [{ invariant: 'lost', text: 'a is gone' }] }));
+    expect(text).toMatch(/^poison seed 1: .*jobs 10, .*\n {2}VIOLATED lost: a is gone$/s);
   });
 
-  it('sums up by scenario, in the order given, and over all', () => {
+  it('shows totals per scenario in the given order, then overall totals', () => {
     const reports = [
       report({ longest_stall_ms: 100, drained_ms: 12_340 }),
       report({ seed: '2', lost: 1, violations: [{ invariant: 'lost', text: 'a' }] }),
       report({ scenario: 'clocks', rows: 5 }),
     ];
-    expect(asTable(reports, ['clocks', 'poison', 'unused']).split('\n')).toEqual([
-      '| scenario | rounds | rows | runs | faults | lost | doubled | out of order | dead unsent | ran again | drained | longest stall | broken |',
+    expect(formatTable(reports, ['clocks', 'poison', 'unused']).split('\n')).toEqual([
+      '| scenario | rounds | jobs | runs | faults | lost | duplicates | out of order | dead unsent | ran again | drain time | longest stall | violations |',
       '| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |',
       '| `clocks` | 1 | 5 | 12 | 2 | 0 | 0 | 0 | 1 | 0 | 0.4 s | 1.3 s | 0 |',
       '| `poison` | 2 | 20 | 24 | 4 | 1 | 0 | 0 | 2 | 0 | 12.3 s | 1.3 s | 1 |',
@@ -103,24 +103,24 @@ describe('the report of rounds', () => {
     ]);
   });
 
-  it('says nothing of a figure that none of its reports has, and the longest of those that have it', () => {
+  it('shows the longest duration, or an empty cell if no report has one', () => {
     const { drained_ms: _, ...older } = report();
-    expect(asTable([older as RoundReport], [])).toContain('| 0 |  | 1.3 s | 0 |');
-    expect(asTable([older as RoundReport, report()], [])).toContain('| 0 | 0.4 s | 1.3 s | 0 |');
+    expect(formatTable([older as RoundReport], [])).toContain('| 0 |  | 1.3 s | 0 |');
+    expect(formatTable([older as RoundReport, report()], [])).toContain('| 0 | 0.4 s | 1.3 s | 0 |');
   });
 });
 
-describe('the file of rounds', () => {
+describe('ReportFile', () => {
   let folder: string;
   beforeEach(() => void (folder = mkdtempSync(join(tmpdir(), 'sidelane-rounds-'))));
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  it('knows the rounds of an earlier run, but not one that was cut short, of another seed or of another length', () => {
+  it('finds a saved round only if its line is complete and its parameters match', () => {
     const path = join(folder, 'rounds.jsonl');
-    new RoundsFile(path, 'c1').add(report());
+    new ReportFile(path, 'c1').add(report());
     appendFileSync(path, JSON.stringify(report({ seed: '2' })).slice(0, 30));
-    const again = new RoundsFile(path, 'c1');
-    const has = (change: Partial<RoundReport>): boolean => again.find(report(change)) !== undefined;
+    const reopened = new ReportFile(path, 'c1');
+    const has = (change: Partial<RoundReport>): boolean => reopened.find(report(change)) !== undefined;
     expect([{}, { seed: '2' }, { seed: '3' }, { length: 2 }, { scenario: 'clocks' }].map(has)).toEqual([
       true,
       false,
@@ -129,23 +129,23 @@ describe('the file of rounds', () => {
       false,
     ]);
     expect(has({ topology: 'three' })).toBe(false);
-    again.add(report({ seed: '2' }));
-    expect(new RoundsFile(path, 'c1').find(report({ seed: '2' }))).toBeDefined();
+    reopened.add(report({ seed: '2' }));
+    expect(new ReportFile(path, 'c1').find(report({ seed: '2' }))).toBeDefined();
   });
 
-  it('does not count rounds of other code, nor those that do not say of which, and keeps them', () => {
+  it('ignores but keeps reports with a different or missing code hash', () => {
     const path = join(folder, 'rounds.jsonl');
-    new RoundsFile(path, 'c1').add(report());
-    const { code: _, ...unsaid } = report({ seed: '2' });
-    appendFileSync(path, `${JSON.stringify(unsaid)}\n`);
-    const other = new RoundsFile(path, 'c2');
-    expect([other.reports, other.ofOtherCode]).toEqual([[], 2]);
+    new ReportFile(path, 'c1').add(report());
+    const { code: _, ...withoutHash } = report({ seed: '2' });
+    appendFileSync(path, `${JSON.stringify(withoutHash)}\n`);
+    const other = new ReportFile(path, 'c2');
+    expect([other.reports, other.staleCount]).toEqual([[], 2]);
     other.add(report({ code: 'c2' }));
-    expect(new RoundsFile(path, 'c1').reports).toEqual([report()]);
+    expect(new ReportFile(path, 'c1').reports).toEqual([report()]);
   });
 
-  it('may be left out', () => {
-    const none = new RoundsFile(undefined, 'c1');
+  it('works without a file', () => {
+    const none = new ReportFile(undefined, 'c1');
     none.add(report());
     expect(none.reports).toHaveLength(1);
   });
@@ -155,11 +155,11 @@ describe('the hash of the code under test', () => {
   const source = { path: 'src/a.ts', text: 'a' };
 
   it.each([
-    ['a text', [{ ...source, text: 'b' }]],
-    ['a name', [{ ...source, path: 'src/b.ts' }]],
-    ['where a name ends', [{ path: 'src/a.tsa', text: '' }]],
-    ['a file more', [source, { path: 'src/b.ts', text: '' }]],
-  ])('tells %s apart', (_, changed) => {
+    ['the content of a file', [{ ...source, text: 'b' }]],
+    ['a file name', [{ ...source, path: 'src/b.ts' }]],
+    ['the boundary between name and content', [{ path: 'src/a.tsa', text: '' }]],
+    ['the number of files', [source, { path: 'src/b.ts', text: '' }]],
+  ])('changes when %s changes', (_, changed) => {
     expect(hashOf(changed)).not.toBe(hashOf([source]));
     expect(hashOf([{ ...source }])).toBe(hashOf([source]));
   });
@@ -169,13 +169,13 @@ describe('npm run faults', () => {
   const poison: Scenario = { name: 'poison', about: 'poison', run: () => Promise.resolve() };
   const broken = [{ invariant: 'lost' as const, text: 'a' }];
 
-  /** Its exit code, the rounds that were run, and what was said and complained about. */
-  async function outcome(
-    words: string,
+  /** Runs the command with fake dependencies. Returns the exit code, the rounds that ran and the output. */
+  async function runCommand(
+    args: string,
     change: { violations?: RoundReport['violations']; fails?: boolean; code?: string } = {},
-  ): Promise<{ exit: number; ran: string[]; said: string; complaints: string }> {
-    const [ran, said, complaints]: string[][] = [[], [], []];
-    const around: Surroundings = {
+  ): Promise<{ exit: number; ran: string[]; stdout: string; stderr: string }> {
+    const [ran, stdout, stderr]: string[][] = [[], [], []];
+    const deps: CommandDeps = {
       scenarios: [poison],
       code: change.code ?? 'c1',
       prepare: () => Promise.resolve(),
@@ -187,12 +187,12 @@ describe('npm run faults', () => {
           report({ scenario: name, seed, length, topology, code, violations: change.violations ?? [] }),
         );
       },
-      say: (text) => void said!.push(text),
-      complain: (text) => void complaints!.push(text),
-      machine: () => 'a machine',
+      print: (text) => void stdout!.push(text),
+      printError: (text) => void stderr!.push(text),
+      describeMachine: () => 'a machine',
     };
-    const exit = await command(words.split(' ').filter(Boolean), around);
-    return { exit, ran: ran!, said: said!.join('\n'), complaints: complaints!.join('\n') };
+    const exit = await command(args.split(' ').filter(Boolean), deps);
+    return { exit, ran: ran!, stdout: stdout!.join('\n'), stderr: stderr!.join('\n') };
   }
 
   it.each([
@@ -203,50 +203,50 @@ describe('npm run faults', () => {
     ['all', {}, 0],
     ['nothing', {}, 2],
     ['', {}, 2],
-  ])('"%s" with %j ends with %s', async (words, change, exit) => {
-    expect((await outcome(words, change)).exit).toBe(exit);
+  ])('"%s" with %j exits with code %s', async (args, change, exit) => {
+    expect((await runCommand(args, change)).exit).toBe(exit);
   });
 
   it('runs on the requested topology, and on a single member by default', async () => {
-    expect((await outcome('poison --topology arbiter')).said).toContain('topology arbiter');
-    expect((await outcome('poison')).said).toContain('topology single');
+    expect((await runCommand('poison --topology arbiter')).stdout).toContain('topology arbiter');
+    expect((await runCommand('poison')).stdout).toContain('topology single');
   });
 
-  it('ends a table with the machine', async () => {
-    const { ran, said, complaints } = await outcome('all --rounds 2 --markdown');
+  it('prints the machine description after the table', async () => {
+    const { ran, stdout, stderr } = await runCommand('all --rounds 2 --markdown');
     expect(ran).toEqual(['poison 1', 'poison 2']);
-    expect(said).toMatch(/\| `poison` \| 2 \|.*a machine$/s);
-    expect(complaints).toBe('');
+    expect(stdout).toMatch(/\| `poison` \| 2 \|.*a machine$/s);
+    expect(stderr).toBe('');
   });
 
-  it('tells with --json nothing but one report a line, also of what broke', async () => {
-    const { said, complaints } = await outcome('all --rounds 2 --json', { violations: broken });
-    const told = said.split('\n').map((line) => JSON.parse(line) as RoundReport);
-    expect(told).toEqual(['1', '2'].map((seed) => report({ seed, violations: broken })));
-    expect(complaints).toBe('');
+  it('prints only one JSON report per line with --json, even if there are violations', async () => {
+    const { stdout, stderr } = await runCommand('all --rounds 2 --json', { violations: broken });
+    const printed = stdout.split('\n').map((line) => JSON.parse(line) as RoundReport);
+    expect(printed).toEqual(['1', '2'].map((seed) => report({ seed, violations: broken })));
+    expect(stderr).toBe('');
   });
 
-  it('runs nothing when what it is to print cannot be read', async () => {
-    const { exit, ran, said, complaints } = await outcome('poison --json --markdown');
-    expect([exit, ran, said]).toEqual([2, [], '']);
-    expect(complaints).toMatch(/^--json and --markdown: one of them\nusage: /);
+  it('runs nothing if the output options conflict', async () => {
+    const { exit, ran, stdout, stderr } = await runCommand('poison --json --markdown');
+    expect([exit, ran, stdout]).toEqual([2, [], '']);
+    expect(stderr).toMatch(/^--json and --markdown cannot be combined\nusage: /);
   });
 
-  it('runs what stands in its file again for other code only, and goes on saying what was broken', async () => {
+  it('repeats a saved round only if the code changed, and still fails on saved violations', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'sidelane-rounds-'));
     try {
-      const words = `poison --into ${join(folder, 'rounds.jsonl')}`;
+      const args = `poison --into ${join(folder, 'rounds.jsonl')}`;
       const runs = [
-        await outcome(words, { violations: broken }),
-        await outcome(words),
-        await outcome(words, { code: 'c2' }),
+        await runCommand(args, { violations: broken }),
+        await runCommand(args),
+        await runCommand(args, { code: 'c2' }),
       ];
       expect(runs.map(({ exit, ran }) => [exit, ran.length])).toEqual([
         [1, 1],
         [1, 0],
         [0, 1],
       ]);
-      expect(runs[2]!.complaints).toMatch(/1 rounds in .* are of other code/);
+      expect(runs[2]!.stderr).toMatch(/ignoring 1 rounds in .*: they ran on a different version of the code/);
     } finally {
       rmSync(folder, { recursive: true });
     }

@@ -1,13 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
-import { DurableDatabase } from './harness/durable_database.js';
+import { RestartableMongod } from './harness/durable_database.js';
 
-describe('the database server of a scenario', () => {
-  let server: DurableDatabase;
+describe('RestartableMongod', () => {
+  let server: RestartableMongod;
   let client: Connection;
 
   beforeAll(async () => {
-    server = await DurableDatabase.open();
+    server = await RestartableMongod.open();
     client = await mongoose.createConnection(server.uri, { dbName: 't', heartbeatFrequencyMS: 500 }).asPromise();
     await client.createCollection('rows');
   }, 240_000);
@@ -16,26 +16,26 @@ describe('the database server of a scenario', () => {
     await server?.close();
   });
 
-  it('has everything that was answered before it was killed', async () => {
-    const rows = client.collection<{ _id: string }>('rows');
-    const answered: string[] = [];
+  it('keeps every acknowledged write after a kill and restart', async () => {
+    const docs = client.collection<{ _id: string }>('rows');
+    const acknowledged: string[] = [];
     let killed = false;
     const writer = async (name: string): Promise<void> => {
       for (let n = 0; !killed; n++) {
         const _id = `${name} ${n}`;
-        await rows.insertOne({ _id }).then(
-          () => answered.push(_id),
+        await docs.insertOne({ _id }).then(
+          () => acknowledged.push(_id),
           () => undefined,
         );
       }
     };
     const writers = ['a', 'b', 'c'].map(writer);
-    while (answered.length < 100) await new Promise((resolve) => setImmediate(resolve));
+    while (acknowledged.length < 100) await new Promise((resolve) => setImmediate(resolve));
     await server.kill();
     killed = true;
     await server.start();
     await Promise.all(writers);
-    const there = new Set((await rows.find().toArray()).map(({ _id }) => _id));
-    expect(answered.filter((id) => !there.has(id))).toEqual([]);
+    const stored = new Set((await docs.find().toArray()).map(({ _id }) => _id));
+    expect(acknowledged.filter((id) => !stored.has(id))).toEqual([]);
   });
 });

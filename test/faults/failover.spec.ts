@@ -1,4 +1,4 @@
-/** The parts of the failover scenarios that need no cluster. */
+/** Tests the helpers of the failover scenarios that need no MongoDB cluster. */
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,16 +9,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CRASH_POINTS } from '../../src/common/ports/crash_points.js';
 import { programOf } from '../support/program.js';
 import { Breakpoint, pauseIfArmed } from './harness/breakpoint.js';
-import { deadUnsent } from './harness/dead_unsent.js';
+import { findUnsentDeadJobs } from './harness/dead_unsent.js';
 import { kindOf, KINDS } from './harness/kinds.js';
-import type { Ending, LedgerLine } from './harness/ledger.js';
+import type { RunResult, LogLine } from './harness/ledger.js';
 import { SeededRandom } from './harness/random.js';
 import { isHit } from './failover/aims.js';
 import { mixed } from './scenarios/failovers.scenario.js';
 
-describe('the plan of 100 aimed failovers', () => {
+describe('a plan of 100 failovers at crash points', () => {
   const plan = (seed: string) =>
-    mixed(10)(new SeededRandom(seed), 10).map(([fault, aim]) => ({ fault: fault.name, ...aim }));
+    mixed(10)(new SeededRandom(seed), 10).map(([fault, injection]) => ({ fault: fault.name, ...injection }));
 
   it('depends only on the seed', () => {
     expect(plan('1')).toEqual(plan('1'));
@@ -73,9 +73,12 @@ describe('a breakpoint', () => {
 });
 
 it('counts a DEAD job as unsent unless a run may have reached its target', () => {
-  const run = (n: string, result?: Ending) =>
-    (result ? ['start', 'end'] : ['start']).map((what) => ({ what, n, pod: n, run: 1, at: 0, result }) as LedgerLine);
+  const run = (n: string, result?: RunResult) =>
+    (result ? ['start', 'end'] : ['start']).map((what) => ({ what, n, pod: n, run: 1, at: 0, result }) as LogLine);
   const lines = [...run('failed', 'failed'), ...run('interrupted'), ...run('unreachable', 'unreachable')];
   const dead = ['failed', 'interrupted', 'unreachable', 'unstarted'].map((n) => ({ n, status: 'DEAD' }));
-  expect(deadUnsent([...dead, { n: 'waiting', status: 'PENDING' }], lines)).toEqual(['unreachable', 'unstarted']);
+  expect(findUnsentDeadJobs([...dead, { n: 'waiting', status: 'PENDING' }], lines)).toEqual([
+    'unreachable',
+    'unstarted',
+  ]);
 });

@@ -29,7 +29,7 @@ describe('a transaction that a pod leaves open', () => {
     await direct.close();
   });
 
-  it('is ended long before MongoDB would, also when the server was still busy with its last command', async () => {
+  it('is aborted long before the MongoDB limit, even if its last command was still running', async () => {
     const session = await pod.startSession();
     session.startTransaction();
     const slow = { $expr: { $function: { body: 'function() { sleep(8000); return true; }', args: [], lang: 'js' } } };
@@ -39,14 +39,14 @@ describe('a transaction that a pod leaves open', () => {
     const isBusy = async (): Promise<boolean> => {
       return (await direct.getClient().db('admin').aggregate(busy).toArray()).length > 0;
     };
-    await waitFor('its command runs', isBusy);
+    await waitFor('the slow command to start', isBusy);
     proxy.become('refuse');
     await lost;
 
     const locks: Locks = { met: false };
     const limit = new TransactionLimit(direct, new RegExp(appName), locks);
     try {
-      await waitFor('its transaction is left', () => locks.met, 30_000); // its command alone takes eight
+      await waitFor('the abandoned transaction to be detected', () => locks.met, 30_000); // the slow command takes 8 s
       const update = { $set: { c: 1 } };
       const { matchedCount } = await direct.collection('rows').updateOne({ a: 1 }, update, { maxTimeMS: 15_000 });
       expect(matchedCount).toBe(1);

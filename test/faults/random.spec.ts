@@ -6,20 +6,20 @@ const draws = (seed: number | string, count = 50): number[] => {
   return Array.from({ length: count }, () => random.next());
 };
 
-describe('chance that can be repeated', () => {
-  it('is the same for one seed and another one for the next', () => {
+describe('SeededRandom', () => {
+  it('gives the same sequence for the same seed, and a different one for another seed', () => {
     expect(draws('poison 1')).toEqual(draws('poison 1'));
     expect(draws('poison 1')).not.toEqual(draws('poison 2'));
     expect(draws(1)).not.toEqual(draws(2));
     expect(new Set(draws('poison 1')).size).toBe(50);
   });
 
-  it('stays what it was: a seed that stands in a report can be run again', () => {
+  it('keeps its sequence stable, so that a seed from an old report can be reproduced', () => {
     const random = new SeededRandom('clocks 1');
     expect([random.int(0, 99), random.int(0, 99), random.int(0, 99), random.int(0, 99)]).toEqual([34, 72, 69, 10]);
   });
 
-  it('is spread over the whole range', () => {
+  it('is evenly distributed', () => {
     const all = draws('wide', 4_000);
     expect(all.every((draw) => draw >= 0 && draw < 1)).toBe(true);
     for (let tenth = 0; tenth < 10; tenth++) {
@@ -29,7 +29,7 @@ describe('chance that can be repeated', () => {
     }
   });
 
-  it('draws both ends of a range, and keeps to a share', () => {
+  it('includes both ends of an integer range, and respects a probability', () => {
     const random = new SeededRandom('ends');
     expect([...new Set(Array.from({ length: 200 }, () => random.int(3, 5)))].sort((a, b) => a - b)).toEqual([3, 4, 5]);
     const often = Array.from({ length: 2_000 }, () => random.chance(0.2)).filter(Boolean).length;
@@ -38,7 +38,7 @@ describe('chance that can be repeated', () => {
     expect([random.chance(0), random.chance(1)]).toEqual([false, true]);
   });
 
-  it('shuffles without loss, and leaves the list as it was', () => {
+  it('shuffles without losing values or modifying the input', () => {
     const list = [1, 2, 3, 4, 5, 6];
     const orders = Array.from({ length: 20 }, (_, seed) => new SeededRandom(seed).shuffle(list));
     for (const order of orders) expect([...order].sort((a, b) => a - b)).toEqual(list);
@@ -47,7 +47,7 @@ describe('chance that can be repeated', () => {
     expect(list).toContain(new SeededRandom(1).pick(list));
   });
 
-  it('deals every card before any comes again, and first those that were put back', () => {
+  it('deals every value before repeating one, and deals returned values first', () => {
     const deck = new Deck(new SeededRandom('deck'), ['a', 'a', 'b', 'c']);
     const hand = (count: number): string[] => Array.from({ length: count }, () => deck.deal());
     for (let round = 0; round < 5; round++) expect(hand(4).sort()).toEqual(['a', 'a', 'b', 'c']);

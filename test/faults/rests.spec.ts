@@ -3,11 +3,11 @@ import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { Rests } from './harness/rests.js';
 
-const SOON_MS = 5_000;
-/** A look or two. */
-const AT_ONCE_MS = 60;
+const LONG_WAIT_MS = 5_000;
+/** Long enough for only one or two polls. */
+const SHORT_WAIT_MS = 60;
 
-describe('the look at targets that rest', () => {
+describe('CircuitBreakerWatcher', () => {
   let connection: Connection;
 
   beforeAll(async () => {
@@ -20,39 +20,39 @@ describe('the look at targets that rest', () => {
   });
   beforeEach(() => connection.collection('job_targets').deleteMany({}));
 
-  async function rest(target: string, token: string, by = 'engine'): Promise<void> {
-    const row = { state: 'paused', by, token };
+  async function pauseTarget(target: string, token: string, by = 'engine'): Promise<void> {
+    const doc = { state: 'paused', by, token };
     await connection
       .collection<{ _id: string }>('job_targets')
-      .updateOne({ _id: target }, { $set: row }, { upsert: true });
+      .updateOne({ _id: target }, { $set: doc }, { upsert: true });
   }
 
-  it('counts what was found since it was opened, each finding once', async () => {
-    await rest('a', 'old');
-    const rests = await Rests.of({ connection }, ['a']);
-    expect(await rests.found(1, AT_ONCE_MS)).toBe(false);
-    await rest('a', 'first');
-    expect(await rests.found(1, SOON_MS)).toBe(true);
-    expect(await rests.found(1, AT_ONCE_MS)).toBe(false);
-    await rest('a', 'second');
-    expect(await rests.found(2, AT_ONCE_MS)).toBe(false);
+  it('counts each new pause once, and ignores pauses from before it was created', async () => {
+    await pauseTarget('a', 'old');
+    const breakers = await Rests.of({ connection }, ['a']);
+    expect(await breakers.found(1, SHORT_WAIT_MS)).toBe(false);
+    await pauseTarget('a', 'first');
+    expect(await breakers.found(1, LONG_WAIT_MS)).toBe(true);
+    expect(await breakers.found(1, SHORT_WAIT_MS)).toBe(false);
+    await pauseTarget('a', 'second');
+    expect(await breakers.found(2, SHORT_WAIT_MS)).toBe(false);
   });
 
-  it('waits for each of its targets, and for no pause of an admin', async () => {
-    const rests = await Rests.of({ connection }, ['a', 'b']);
-    await rest('a', '1');
-    await rest('b', '2', 'admin');
-    await rest('c', '3');
-    expect(await rests.found(1, AT_ONCE_MS)).toBe(false);
-    await rest('a', '4');
-    await rest('b', '5');
-    expect(await rests.found(1, SOON_MS)).toBe(true);
+  it('waits for all of its targets, and ignores admin pauses', async () => {
+    const breakers = await Rests.of({ connection }, ['a', 'b']);
+    await pauseTarget('a', '1');
+    await pauseTarget('b', '2', 'admin');
+    await pauseTarget('c', '3');
+    expect(await breakers.found(1, SHORT_WAIT_MS)).toBe(false);
+    await pauseTarget('a', '4');
+    await pauseTarget('b', '5');
+    expect(await breakers.found(1, LONG_WAIT_MS)).toBe(true);
   });
 
-  it('says when none of its targets rests any more', async () => {
-    await rest('a', '1');
-    await rest('b', '2');
-    expect(await (await Rests.of({ connection }, ['a'])).over(AT_ONCE_MS)).toBe(false);
-    expect(await (await Rests.of({ connection }, ['c'])).over(SOON_MS)).toBe(true);
+  it('reports whether all of its targets have resumed', async () => {
+    await pauseTarget('a', '1');
+    await pauseTarget('b', '2');
+    expect(await (await Rests.of({ connection }, ['a'])).over(SHORT_WAIT_MS)).toBe(false);
+    expect(await (await Rests.of({ connection }, ['c'])).over(LONG_WAIT_MS)).toBe(true);
   });
 });

@@ -1,19 +1,19 @@
 /**
- * One seed, one schedule of faults, however long the machine takes: a scenario draws nothing more because somebody was
- * late. Tried on a world without processes, where nothing takes time and everything looked for is there at once or late.
+ * Tests that the sequence of faults depends only on the seed, not on the speed of the machine. The scenarios run in a
+ * fake environment without processes, in which queries find their result either immediately or after a few polls.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { appendFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { machineMs } from './harness/ledger.js';
+import { monotonicMs } from './harness/ledger.js';
 import { NEW_TARGETS } from './harness/pod_settings.js';
-import { KAFKA_TROUBLES, kafkaTroubles, troubleText } from './harness/kafka_troubles.js';
+import { KAFKA_FAULT_KINDS, planKafkaFaults, describeKafkaFault } from './harness/kafka_troubles.js';
 import { SeededRandom } from './harness/random.js';
-import type { Wishes, World } from './harness/world.js';
+import type { PodOverrides, World } from './harness/world.js';
 import { SCENARIOS } from './scenarios/index.js';
 
-/** Their runs need nothing that a stand-in could not give. */
+/** The scenarios that can run in the fake environment. */
 const NAMES = [
   'admins',
   'blocked_loop',
@@ -34,7 +34,7 @@ let folder = '';
 beforeAll(() => void (folder = mkdtempSync(join(tmpdir(), 'sidelane-schedule-'))));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-class Stand {
+class FakeWorld {
   readonly random: SeededRandom;
   readonly faults: string[] = [];
   readonly pods: object[] = [];
@@ -42,7 +42,7 @@ class Stand {
   readonly touched: unknown[] = [];
   readonly removed: unknown[] = [];
   defaults = {};
-  private looks = 0;
+  private queries = 0;
 
   constructor(
     readonly seed: string,
@@ -55,12 +55,12 @@ class Stand {
     return this.pods.filter((pod) => (pod as { alive: boolean }).alive);
   }
 
-  /** Collections where a look finds what it looks for, or only every so many looks. */
+  /** A fake collection. `find` returns an empty result `late` times before each result with a document. */
   get jobs(): object {
-    const found = (): boolean => ++this.looks % (this.late + 1) === 0;
-    const row = { _id: { toHexString: () => 'id' }, payload: { n: 'a' }, lease_token: 'a', inflight: [] };
+    const found = (): boolean => ++this.queries % (this.late + 1) === 0;
+    const doc = { _id: { toHexString: () => 'id' }, payload: { n: 'a' }, lease_token: 'a', inflight: [] };
     return {
-      find: () => ({ toArray: () => Promise.resolve(found() ? [row] : []) }),
+      find: () => ({ toArray: () => Promise.resolve(found() ? [doc] : []) }),
       findOne: () => Promise.resolve(null),
       countDocuments: () => Promise.resolve(0),
     };
@@ -70,7 +70,7 @@ class Stand {
     return { collection: () => this.jobs };
   }
 
-  start({ crash, version = 1 }: Wishes & { version?: number } = {}): Promise<object> {
+  start({ crash, version = 1 }: PodOverrides & { version?: number } = {}): Promise<object> {
     const lost: string[] = [];
     const end = { at: 0, code: null, signal: 'SIGKILL' };
     const pod = {
@@ -81,30 +81,30 @@ class Stand {
       crash,
       alive: !crash,
       ...(crash && { end }),
-      proxy: { lost, become: nothing, loseReplies: ({ name }: { name: string }) => void lost.push(name) },
+      proxy: { lost, become: noop, loseReplies: ({ name }: { name: string }) => void lost.push(name) },
       ended: Promise.resolve(end),
       ready: () => Promise.resolve(true),
       call: () => Promise.resolve(),
-      freeze: nothing,
-      resume: nothing,
-      tell: nothing,
+      freeze: noop,
+      resume: noop,
+      send: noop,
       kill: () => void (pod.alive = false),
       terminate: () => void (pod.alive = false),
     };
     this.pods.push(pod);
-    if (version === 2) keepRunning(pod.name);
+    if (version === 2) logRunningJobs(pod.name);
     return Promise.resolve(pod);
   }
 
-  async boot(count: number, wishes: Wishes = {}): Promise<object[]> {
-    return Promise.all(Array.from({ length: count }, () => this.start(wishes)));
+  async boot(count: number, overrides: PodOverrides = {}): Promise<object[]> {
+    return Promise.all(Array.from({ length: count }, () => this.start(overrides)));
   }
 
   wait(from: number, to = from): Promise<number> {
     return Promise.resolve(this.random.int(from, to));
   }
 
-  business(): Promise<void> {
+  waitForCommits(): Promise<void> {
     return Promise.resolve();
   }
 
@@ -112,53 +112,56 @@ class Stand {
     this.faults.push(text);
   }
 
-  violated = nothing; // nothing really happens here
+  addViolation = noop; // violations are meaningless without real pods
 }
 
-function nothing(): void {}
+function noop(): void {}
 
-/** Rows of the new targets, each of which begins whenever somebody looks. */
-function keepRunning(pod: string): void {
-  const at = machineMs() + 3_600_000;
+/**
+ * Logs a running job for each target of application version 2. The start time is in the future, so the runs never seem
+ * about to end.
+ */
+function logRunningJobs(pod: string): void {
+  const at = monotonicMs() + 3_600_000;
   const lines = NEW_TARGETS.map(
     (target, run) => `${JSON.stringify({ what: 'start', at, pod, n: target, target, run })}\n`,
   );
   appendFileSync(join(folder, `${pod}.ledger`), lines.join(''));
 }
 
-async function scheduleOf(name: string, seed: string, late = 0): Promise<string[]> {
+async function recordFaults(name: string, seed: string, late = 0): Promise<string[]> {
   const scenario = SCENARIOS.find((each) => each.name === name)!;
-  const world = new Stand(`${name} ${seed}`, late);
+  const world = new FakeWorld(`${name} ${seed}`, late);
   await scenario.prepare?.(world as unknown as World);
   await world.boot(scenario.pods ?? 2);
   await scenario.run(world as unknown as World, 1);
   return world.faults;
 }
 
-describe('the schedule of faults', () => {
-  it.each(NAMES)('of %s follows from the seed', async (name) => {
+describe('the sequence of faults', () => {
+  it.each(NAMES)('of %s depends only on the seed', async (name) => {
     const [one, same, late] = [
-      await scheduleOf(name, '1'),
-      await scheduleOf(name, '1'),
-      await scheduleOf(name, '1', 2),
+      await recordFaults(name, '1'),
+      await recordFaults(name, '1'),
+      await recordFaults(name, '1', 2),
     ];
     expect(one.length).toBeGreaterThan(0);
     expect(same).toEqual(one);
     expect(late).toEqual(one);
   });
 
-  it.each(NAMES)('of %s is another one for other seeds', async (name) => {
-    const seeds = await Promise.all(['1', '2', '3'].map((seed) => scheduleOf(name, seed)));
+  it.each(NAMES)('of %s differs between seeds', async (name) => {
+    const seeds = await Promise.all(['1', '2', '3'].map((seed) => recordFaults(name, seed)));
     expect(new Set(seeds.map((faults) => faults.join())).size).toBeGreaterThan(1);
   });
 
-  it('of kafka_trouble is drawn before it begins: from the seed alone, and with every trouble', () => {
-    const of = (seed: string): string[] => kafkaTroubles(new SeededRandom(seed), 1).map(troubleText);
-    expect(of('1')).toEqual(of('1'));
-    expect(of('2')).not.toEqual(of('1'));
+  it('of kafka_trouble depends only on the seed and includes every kind of fault', () => {
+    const plan = (seed: string): string[] => planKafkaFaults(new SeededRandom(seed), 1).map(describeKafkaFault);
+    expect(plan('1')).toEqual(plan('1'));
+    expect(plan('2')).not.toEqual(plan('1'));
     for (const seed of ['1', '2', '3']) {
-      const kinds = new Set(kafkaTroubles(new SeededRandom(seed), 1).map(({ kind }) => kind));
-      expect([...kinds].sort()).toEqual([...KAFKA_TROUBLES].sort());
+      const kinds = new Set(planKafkaFaults(new SeededRandom(seed), 1).map(({ kind }) => kind));
+      expect([...kinds].sort()).toEqual([...KAFKA_FAULT_KINDS].sort());
     }
   });
 });

@@ -1,13 +1,13 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import net from 'node:net';
-import { machineMs } from './harness/ledger.js';
+import { monotonicMs } from './harness/ledger.js';
 import { TcpProxy } from './harness/tcp_proxy.js';
 
-/** However it ends. */
-const closeOf = (socket: net.Socket): Promise<unknown> => new Promise((resolve) => socket.once('close', resolve));
+/** Resolves when the socket closes, with or without an error. */
+const waitForClose = (socket: net.Socket): Promise<unknown> => new Promise((resolve) => socket.once('close', resolve));
 
-describe('the proxy in front of a server', () => {
+describe('TcpProxy', () => {
   let echo: net.Server;
   let proxy: TcpProxy;
   let client: net.Socket;
@@ -19,7 +19,7 @@ describe('the proxy in front of a server', () => {
     proxy = await TcpProxy.open((echo.address() as net.AddressInfo).port, (chunk) => void (seen += chunk.toString()));
     client = net.connect(proxy.port, '127.0.0.1').on('error', () => undefined);
     client.write('?');
-    await answer(1); // the proxy knows it now
+    await readReply(1); // ensures that the proxy has accepted the connection
     seen = '';
   });
   afterEach(async () => {
@@ -28,7 +28,7 @@ describe('the proxy in front of a server', () => {
     echo.close();
   });
 
-  /** Long enough for what a proxy does not hold up: it would have arrived, and been answered, many times. */
+  /** Waits for 20 direct round trips. Any data that the proxy forwards would have arrived by then. */
   async function roundTrips(): Promise<void> {
     const direct = net.connect((echo.address() as net.AddressInfo).port, '127.0.0.1');
     for (let n = 0; n < 20; n++) {
@@ -38,76 +38,76 @@ describe('the proxy in front of a server', () => {
     direct.destroy();
   }
 
-  /** What comes back, until it is as long as what was sent. */
-  async function answer(length: number): Promise<string> {
+  /** Reads from the client socket until `length` characters have arrived. */
+  async function readReply(length: number): Promise<string> {
     let text = '';
     while (text.length < length) text += ((await once(client, 'data')) as [Buffer])[0].toString();
     return text;
   }
 
-  it('passes on, and shows what clients send', async () => {
+  it('forwards data and passes client data to onData', async () => {
     client.write('a');
-    expect(await answer(1)).toBe('a');
+    expect(await readReply(1)).toBe('a');
     expect(seen).toBe('a');
   });
 
-  it('delays both ways, and lets nothing overtake what it holds up', async () => {
+  it('delays data and keeps it in order', async () => {
     const held = new Promise<void>((resolve) => {
       const delay = { get: () => (resolve(), 100), configurable: true };
       Object.defineProperty(proxy, 'delayMs', delay);
     });
     proxy.become('delay');
-    const began = machineMs();
+    const startedAt = monotonicMs();
     client.write('a');
     await held;
     proxy.become('pass');
     client.write('b');
-    expect(await answer(2)).toBe('ab');
-    expect(machineMs() - began).toBeGreaterThan(95);
+    expect(await readReply(2)).toBe('ab');
+    expect(monotonicMs() - startedAt).toBeGreaterThan(95);
   });
 
-  it('swallows what is sent into a hole, and cuts its connections when it ends', async () => {
+  it('drops data in a black hole, and resets the connections afterwards', async () => {
     proxy.become('hole');
     client.write('a');
     await roundTrips();
-    const closed = closeOf(client);
+    const closed = waitForClose(client);
     proxy.become('pass');
     await closed;
     expect(seen).toBe('');
   });
 
-  it('resets who is connected, and takes nobody new', async () => {
-    const closed = closeOf(client);
+  it('resets open and new connections', async () => {
+    const closed = waitForClose(client);
     proxy.become('reset');
     await closed;
     const next = net.connect(proxy.port, '127.0.0.1').on('error', () => undefined);
     next.write('a');
-    await closeOf(next);
+    await waitForClose(next);
     await roundTrips();
     expect(seen).toBe('');
   });
 
-  it('loses one reply, whose request is carried out, and resets its connection alone', async () => {
+  it('forwards the request, drops its reply and resets only that connection', async () => {
     const other = net.connect(proxy.port, '127.0.0.1');
     proxy.loseReply((sent) => (sent.includes('b') ? 'b' : undefined));
     client.write('a');
-    expect(await answer(1)).toBe('a');
-    let told = '';
-    client.on('data', (chunk: Buffer) => void (told += chunk.toString()));
-    const closed = closeOf(client);
+    expect(await readReply(1)).toBe('a');
+    let received = '';
+    client.on('data', (chunk: Buffer) => void (received += chunk.toString()));
+    const closed = waitForClose(client);
     client.write('b');
     await closed;
-    expect([seen, told, proxy.lost]).toEqual(['ab', '', ['b']]);
+    expect([seen, received, proxy.lost]).toEqual(['ab', '', ['b']]);
     other.write('b');
     expect(String(await once(other, 'data'))).toBe('b');
     other.destroy();
   });
 
-  it('waits for the reply that it is to lose, and lets others through before', async () => {
+  it('forwards other replies that arrive before the one to drop', async () => {
     proxy.loseReply((sent) => (sent.includes('a') ? 'b' : undefined));
     client.write('a');
-    expect(await answer(1)).toBe('a');
-    const closed = closeOf(client);
+    expect(await readReply(1)).toBe('a');
+    const closed = waitForClose(client);
     client.write('b');
     await closed;
     expect(proxy.lost).toEqual(['b']);

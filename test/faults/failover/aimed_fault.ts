@@ -2,9 +2,9 @@
 import type { ReplicaSet } from '../../support/cluster/replica_set.js';
 import type { Server } from '../../support/cluster/server.js';
 import { Breakpoint } from '../harness/breakpoint.js';
-import { machineMs, readLedgers } from '../harness/ledger.js';
+import { monotonicMs, readEventLogs } from '../harness/ledger.js';
 import type { World } from '../harness/world.js';
-import { isHit, stepOf, type Aim } from './aims.js';
+import { isHit, stepOf, type InjectionPoint } from './aims.js';
 import { reachPoint } from './reach_point.js';
 import { quiesce, startTraffic } from './traffic.js';
 
@@ -27,29 +27,32 @@ export interface Fault {
 
 const MAX_ATTEMPTS = 3;
 
-/** Counts the fault only if it began at its aim and took effect. Retries if an unrelated job reached the point first. */
-export async function injectAt(world: World, fault: Fault, aim: Aim): Promise<void> {
-  const text = `${fault.name} on ${setFor(world, aim).name} at ${aim.point} of ${aim.target}`;
+/**
+ * Injects the fault, and records it only if it began at the injection point and took effect. Retries if a job of
+ * another target reached the crash point first.
+ */
+export async function injectAt(world: World, fault: Fault, injection: InjectionPoint): Promise<void> {
+  const text = `${fault.name} on ${setFor(world, injection).name} at ${injection.point} of ${injection.target}`;
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++)
-    if (isHit(aim, await inject(world, fault, aim))) return world.fault(text);
+    if (isHit(injection, await inject(world, fault, injection))) return world.fault(text);
   throw new Error(`${text}: another job reached the point first in ${MAX_ATTEMPTS} attempts`);
 }
 
 /** Returns the targets of the runs that started between arming the breakpoint and the pause. */
-async function inject(world: World, fault: Fault, aim: Aim): Promise<string[]> {
+async function inject(world: World, fault: Fault, injection: InjectionPoint): Promise<string[]> {
   await quiesce(world);
-  const set = setFor(world, aim);
+  const set = setFor(world, injection);
   const context = { world, set, primary: await set.healthy() };
   await fault.prepare?.(context);
 
-  const breakpoint = new Breakpoint(world.folder, aim.point);
-  const armedAt = machineMs();
+  const breakpoint = new Breakpoint(world.folder, injection.point);
+  const armedAt = monotonicMs();
   let pausedAt: number;
   let cleanUp: () => Promise<unknown>;
   try {
-    cleanUp = await reachPoint(world, aim, breakpoint);
-    pausedAt = machineMs();
-    if ((await set.primary()) !== context.primary) throw new Error(`unplanned election before ${aim.point}`);
+    cleanUp = await reachPoint(world, injection, breakpoint);
+    pausedAt = monotonicMs();
+    if ((await set.primary()) !== context.primary) throw new Error(`unplanned election before ${injection.point}`);
     await fault.begin(context);
   } finally {
     breakpoint.release();
@@ -59,13 +62,13 @@ async function inject(world: World, fault: Fault, aim: Aim): Promise<string[]> {
   await fault.finish(context);
   await set.healthy();
   await cleanUp();
-  return readLedgers(world.folder).flatMap((line) =>
+  return readEventLogs(world.folder).flatMap((line) =>
     line.what === 'start' && line.at > armedAt && line.at < pausedAt ? line.target : [],
   );
 }
 
-/** The replica set that stores what the step writes: the partition, or else the job. */
-function setFor({ cluster }: World, { point, target }: Aim): ReplicaSet {
+/** Returns the replica set that stores the document written at this crash point: the partition or the job. */
+function setFor({ cluster }: World, { point, target }: InjectionPoint): ReplicaSet {
   const { sets, chunks } = cluster!;
   return sets[chunks && !['mark', 'release'].includes(stepOf(point)) ? chunks.shardOf(target) : 0]!;
 }

@@ -20,7 +20,7 @@ export const stepDown: Fault = {
   begin: ({ primary }) => primary.command({ replSetStepDown: 60 }),
   async finish(context) {
     await electSuccessor(context);
-    await context.primary.command({ replSetFreeze: 0 }); // electable again
+    await context.primary.command({ replSetFreeze: 0 }); // makes the old primary electable again
   },
 };
 
@@ -57,7 +57,7 @@ export const rollback: Fault = {
   },
 };
 
-/** The order of an upgrade: each secondary, then the primary. */
+/** Restarts the members in the same order as a MongoDB upgrade: each secondary, then the primary. */
 export const rollingRestart: Fault = {
   name: 'rolling restart',
   async prepare({ world, set, primary }) {
@@ -79,7 +79,7 @@ export const rollingRestart: Fault = {
   },
 };
 
-/** Messages that are still on their way to the secondaries are lost with the machine. */
+/** Simulates a power failure: kills the member and drops the messages that have not reached the secondaries yet. */
 function powerOff(member: Server): Promise<void> {
   member.link.cut = true;
   return member.kill();

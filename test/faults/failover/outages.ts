@@ -1,6 +1,6 @@
-/** Faults that leave commands unanswered for a long time. Jobs of both lanes become due meanwhile. */
+/** Faults during which MongoDB does not respond for a long time. Jobs of both lanes become due meanwhile. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineMs, readLedgers } from '../harness/ledger.js';
+import { monotonicMs, readEventLogs } from '../harness/ledger.js';
 import { until } from '../harness/takeover.js';
 import type { World } from '../harness/world.js';
 import type { Fault, FaultContext } from './aimed_fault.js';
@@ -29,7 +29,7 @@ export const freeze: Fault = {
   async finish({ world, set, primary }) {
     try {
       const successor = await set.primary();
-      const elected = machineMs();
+      const elected = monotonicMs();
       // The other secondary may sync from the frozen member for 7 s more. No client can commit a write until then.
       await successor.command({ appendOplogNote: 1, data: { elected: true }, writeConcern: MAJORITY });
       await Promise.all(LANES.map((lane) => expectResumed(world, lane, elected)));
@@ -42,17 +42,20 @@ export const freeze: Fault = {
 
 async function expectResumed(world: World, lane: string, elected: number): Promise<void> {
   const started = (): boolean =>
-    readLedgers(world.folder).some(
+    readEventLogs(world.folder).some(
       (line) => line.what === 'start' && line.at > elected && line.target.startsWith(`${lane}:`),
     );
   if (!(await until(started, MAX_RESUME_MS)))
-    world.violated(
+    world.addViolation(
       'drain',
       `no job started on the ${lane} lane within ${MAX_RESUME_MS} ms of the first majority write`,
     );
 }
 
-/** With an arbiter the primary stays, and applies writes that it cannot acknowledge. Without one it steps down. */
+/**
+ * Kills the secondaries. With an arbiter, the primary keeps its role and applies writes that it cannot acknowledge.
+ * Without an arbiter, it steps down.
+ */
 export const loseMajority: Fault = {
   name: 'lost majority',
   prepare: enqueueDelayed,

@@ -1,21 +1,24 @@
-/** Controls the load in failover scenarios. A crash point does not know its job, so an aim needs otherwise idle pods. */
+/**
+ * Controls the load in failover scenarios. Any job can trigger a crash point, so the pods must be otherwise idle when a
+ * fault is meant for one target.
+ */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WAITING } from '../harness/drain.js';
-import type { PlannedRow } from '../harness/pod_settings.js';
+import type { PlannedJob } from '../harness/pod_settings.js';
 import { until } from '../harness/takeover.js';
 import type { World } from '../harness/world.js';
 
 const TRANSACTIONS_PER_S = 2;
 const DRAIN_MS = 45_000;
-/** A pod passes `after_outcome` only when it has the reply to a write that is already visible. */
+/** Extra wait for the reply to the last outcome write. The write is visible before the pod reaches `after_outcome`. */
 const LAST_REPLY_MS = 250;
 const COMMITTED = { readConcern: { level: 'majority' } } as const;
 const VERSIONS_PER_KEY = 2;
 const DAY_MS = 86_400_000;
 
-/** Jobs of one target. On the fast lane each key has two versions, so that a reordering can be seen. */
-export function jobsOf(target: string, count: number, rest: Partial<PlannedRow> = {}): PlannedRow[] {
+/** Plans jobs for one target. On the fast lane each key gets two versions, so that a reordering can be detected. */
+export function jobsOf(target: string, count: number, rest: Partial<PlannedJob> = {}): PlannedJob[] {
   const batch = randomUUID().slice(0, 8);
   return Array.from({ length: count }, (_, index) => ({
     n: `${batch}-${index}`,
@@ -27,14 +30,14 @@ export function jobsOf(target: string, count: number, rest: Partial<PlannedRow> 
   }));
 }
 
-export async function enqueue(world: World, items: PlannedRow[]): Promise<void> {
+export async function enqueue(world: World, items: PlannedJob[]): Promise<void> {
   const error = await world.alive[0]!.call({ do: 'enqueue', items });
   if (error) throw new Error(`enqueue failed: ${error}`);
 }
 
-/** Every pod enqueues jobs for all targets. */
+/** Makes every pod enqueue jobs for all targets. */
 export function startTraffic(world: World): void {
-  for (const pod of world.alive) pod.tell({ do: 'produce', per_s: TRANSACTIONS_PER_S });
+  for (const pod of world.alive) pod.send({ do: 'produce', per_s: TRANSACTIONS_PER_S });
 }
 
 /** Stops the producers and the schedule, and waits until all jobs are finished. */
@@ -49,10 +52,10 @@ export async function quiesce(world: World): Promise<void> {
 
 export async function resumeSchedule(world: World): Promise<void> {
   await setNextSlot(world, 0);
-  for (const pod of world.alive) pod.tell({ do: 'read_schedules' });
+  for (const pod of world.alive) pod.send({ do: 'read_schedules' });
 }
 
-/** The schedule has a slot at every even second. */
+/** Sets the next run of the `tick` schedule, rounded up to an even second to match its cron expression. */
 async function setNextSlot(world: World, inMs: number): Promise<void> {
   const next_run_at = new Date(Math.ceil((Date.now() + inMs) / 2_000) * 2_000);
   await world.connection.collection('schedules').updateOne({ code: 'tick' }, { $set: { next_run_at } });

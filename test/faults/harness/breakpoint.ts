@@ -35,7 +35,7 @@ export class Breakpoint {
   }
 }
 
-/** The pod's side: called at every crash point. */
+/** Called in the pod at every crash point. If the breakpoint is armed, blocks until the test releases it. */
 export function pauseIfArmed(folder: string, point: CrashPoint): void {
   try {
     renameSync(armedFile(folder, point), pausedFile(folder));

@@ -1,7 +1,7 @@
-/** Finds lossy jobs in what a client sends to Redis. Pure. */
+/** Finds lossy (best-effort) jobs in the bytes that a Bull client sends to Redis. */
 
-/** In a call of Bull's script the job's id, name and data follow the keys. Redis answers with the id alone. */
-const ADD = /\$24\r\n([0-9a-f]{24})\r\n\$11\r\n__default__\r\n/;
+/** Matches the job id and name in a call of Bull's add-job script. The reply from Redis contains only the id. */
+const ADD_JOB_PATTERN = /\$24\r\n([0-9a-f]{24})\r\n\$11\r\n__default__\r\n/;
 
-/** The id of the first job that a client handed over in `sent`. */
-export const addedJob = (sent: Buffer): string | undefined => ADD.exec(sent.toString('latin1'))?.[1];
+/** Returns the id of the first job that is added in `sent`. */
+export const addedJob = (sent: Buffer): string | undefined => ADD_JOB_PATTERN.exec(sent.toString('latin1'))?.[1];

@@ -1,4 +1,4 @@
-/** The replica set or sharded cluster that one round has for itself. */
+/** Starts a dedicated replica set or sharded cluster for one round of a scenario. */
 import { startReplicaSet, type ReplicaSet, type ReplicaSetOptions } from '../../support/cluster/replica_set.js';
 import { startShardedCluster } from '../../support/cluster/sharded_cluster.js';
 import { JobChunks } from './job_chunks.js';

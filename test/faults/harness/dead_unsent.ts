@@ -1,8 +1,14 @@
-import { runsOf, type LeftRow } from './evidence.js';
-import type { LedgerLine } from './ledger.js';
+import { runsOf, type RemainingJob } from './evidence.js';
+import type { LogLine } from './ledger.js';
 
-/** DEAD jobs that never reached their target. An at-most-once job ends like this if the engine cannot prove that. */
-export function deadUnsent(jobs: readonly Pick<LeftRow, 'n' | 'status'>[], lines: readonly LedgerLine[]): string[] {
+/**
+ * Returns the DEAD jobs that never reached their target. An at-most-once job ends this way if the engine cannot prove
+ * that it was not sent.
+ */
+export function findUnsentDeadJobs(
+  jobs: readonly Pick<RemainingJob, 'n' | 'status'>[],
+  lines: readonly LogLine[],
+): string[] {
   const sent = new Set(runsOf(lines).flatMap(({ n, ended }) => (ended?.result === 'unreachable' ? [] : n)));
   return jobs.filter(({ n, status }) => status === 'DEAD' && !sent.has(n)).map(({ n }) => n);
 }

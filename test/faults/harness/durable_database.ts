@@ -1,6 +1,6 @@
 /**
- * A MongoDB server that a scenario has for itself. It can be killed as by a power cut and started again on the same data.
- * Ends with the process that opened it.
+ * A dedicated MongoDB server that a scenario can kill and restart on the same data. The server exits with the process
+ * that started it.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ import { runMongod, uriOf } from '../../../scripts/services/mongo/mongod.server.
 import { end, recordOf } from '../../../scripts/services/process.birth.js';
 import type { ProcessRecord } from '../../../scripts/services/services.types.js';
 
-export class DurableDatabase {
+export class RestartableMongod {
   private server: ProcessRecord | undefined;
 
   private constructor(
@@ -20,9 +20,9 @@ export class DurableDatabase {
     readonly port: number,
   ) {}
 
-  static async open(): Promise<DurableDatabase> {
+  static async open(): Promise<RestartableMongod> {
     const home = mkdtempSync(join(tmpdir(), 'sidelane-mongod-'));
-    const database = new DurableDatabase(await findMongod(console.log), home, await freePort());
+    const database = new RestartableMongod(await findMongod(console.log), home, await freePort());
     await database.start();
     return database;
   }
@@ -31,13 +31,13 @@ export class DurableDatabase {
     return uriOf(this.port);
   }
 
-  /** At once, with nothing closed. */
+  /** Kills the server without a clean shutdown. */
   async kill(): Promise<void> {
     if (this.server) await end(this.server, 'SIGKILL');
     this.server = undefined;
   }
 
-  /** Resolves when it takes commands. */
+  /** Resolves when the server accepts commands. */
   async start(): Promise<void> {
     const { binary, home, port } = this;
     this.server = recordOf(await runMongod({ binary, home, port, leashed: true }));

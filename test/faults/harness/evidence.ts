@@ -1,7 +1,10 @@
-/** What a round left behind, as the judge (invariants.ts) gets it, and functions that several rules use. Pure. */
-import type { Ending, LedgerLine, RunStart } from './ledger.js';
+/**
+ * The data that is collected after a round for the invariant checks (invariants.ts), and helpers that the checks share.
+ * Throughout the suite, `n` is the unique name that the test gave a job.
+ */
+import type { RunResult, LogLine, RunStart } from './ledger.js';
 
-export interface ProducedRow {
+export interface ProducedJob {
   n: string;
   target: string;
   key?: string;
@@ -9,7 +12,7 @@ export interface ProducedRow {
   behaviour: string;
 }
 
-export interface LeftRow {
+export interface RemainingJob {
   id: string;
   n: string;
   target: string;
@@ -20,79 +23,81 @@ export interface LeftRow {
 }
 
 export interface Evidence {
-  lines: readonly LedgerLine[];
-  produced: readonly ProducedRow[];
-  left: readonly LeftRow[];
-  /** Ids of rows for which `on_end` wrote its document, one for each document. */
-  mourned: readonly string[];
-  /** Admin actions that took effect; `id` is the row's. */
+  lines: readonly LogLine[];
+  produced: readonly ProducedJob[];
+  left: readonly RemainingJob[];
+  /** The job id from each document that the `on_end` hook wrote. An id repeats if the hook wrote more than once. */
+  onEndCalls: readonly string[];
+  /** Admin actions that took effect. `id` is the job id. */
   audit: readonly { action: string; n: string; id: string }[];
-  /** Partitions that have an owner or marks after every pod was stopped in order. */
+  /** The number of partitions that still have an owner or in-flight markers after all pods shut down gracefully. */
   unreleased: number;
-  pods: readonly PodStory[];
-  /** True for a row that may be DEAD at the end, such as one that its target rejects. */
-  expectDead(row: ProducedRow): boolean;
-  /** No process and no connection to the database was harmed. */
-  calm: boolean;
-  /** Rows that an admin removed; `at`: the machine's time when they were seen gone. */
+  pods: readonly PodExit[];
+  /** Whether the job is allowed to be DEAD at the end, for example because its handler rejects it. */
+  expectDead(job: ProducedJob): boolean;
+  /** True if the scenario injected no process faults and cut no database connections. */
+  healthyPods: boolean;
+  /** Jobs that an admin removed. `at` is the monotonic time at which the test saw that the job was gone. */
   removed: readonly { n: string; at: number }[];
-  /** Terms in the order in which the sampler first saw them; `at`: the end of that look. */
-  terms: readonly { partition: number; term: string; at: number }[];
+  /**
+   * Partition lease tokens, in the order in which the sampler first saw them. `at` is the time when that read returned.
+   */
+  leaseTokens: readonly { partition: number; leaseToken: string; at: number }[];
   /** Per schedule: every `last_slot_at` that was seen, the slots recorded as skipped, and the next slot. */
-  schedules: readonly ScheduleStory[];
-  /** Rows of schedules that are left. */
-  slot_rows: readonly SlotRow[];
+  schedules: readonly ScheduleHistory[];
+  /** The jobs of scheduled runs that are still in the database. */
+  slot_jobs: readonly SlotJob[];
 }
 
-/** Times are ISO. */
-export interface ScheduleStory {
+/** The slots that were observed for one schedule. All times are ISO 8601 strings. */
+export interface ScheduleHistory {
   code: string;
   slots: readonly string[];
   skipped: readonly string[];
   next_run_at?: string;
 }
 
-export interface SlotRow {
+export interface SlotJob {
   id: string;
   code: string;
   slot: string;
   status: string;
 }
 
-export interface PodStory {
+export interface PodExit {
   name: string;
-  /** How it ended, when it died though nobody killed it. */
-  diedByItself?: string;
+  /** The exit code, signal and last output of the pod. Set only if it exited unexpectedly. */
+  unexpectedExit?: string;
   endedAt: number;
 }
 
 export interface Violation {
   invariant:
     | 'lost'
-    | 'phantom'
-    | 'doubled'
+    | 'phantom' // a job or hook appeared without a commit, a hook ran twice, or a removed job ran
+    | 'doubled' // an at-most-once job was delivered twice
     | 'order'
     | 'owner'
     | 'exclusive'
     | 'slot'
-    | 'chain'
-    | 'mourning'
+    | 'chain' // `ctx.complete` did not enqueue the next job atomically and exactly once
+    | 'mourning' // the `on_end` hook did not commit exactly once each time a job became DEAD
     | 'dead'
-    | 'died'
-    | 'trouble'
+    | 'died' // a pod exited unexpectedly, or failed to start or stop
+    | 'trouble' // a pod had an unhandled error
     | 'state'
     | 'release'
     | 'drain'
     | 'lossy'
-    | 'calm'
+    | 'calm' // something failed or ran twice although no process or network fault was injected
     | 'scenario';
   text: string;
 }
 
-export type Start = Extract<LedgerLine, RunStart>;
-export type Run = Start & { ended?: { at: number; result: Ending } };
+export type Start = Extract<LogLine, RunStart>;
+export type Run = Start & { ended?: { at: number; result: RunResult } };
 
-export function runsOf(lines: readonly LedgerLine[]): Run[] {
+export function runsOf(lines: readonly LogLine[]): Run[] {
   const open = new Map<string, Run>();
   const runs: Run[] = [];
   for (const line of lines) {
@@ -108,7 +113,7 @@ export function runsOf(lines: readonly LedgerLine[]): Run[] {
   return runs;
 }
 
-/** How often an admin brought each row back from DEAD. */
+/** Returns a function that gives the number of admin retries for a job name. */
 export function retriesOf({ audit }: Pick<Evidence, 'audit'>): (n: string) => number {
   const retries = groupBy(
     audit.filter(({ action }) => action === 'job.retry'),

@@ -1,60 +1,71 @@
-/** Gathers what the judge needs: ledgers, collections, what the sampler saw, and how every pod ended. */
-import type { Evidence, PodStory, ProducedRow, SlotRow } from './invariants.js';
-import { readLedgers, type LedgerLine } from './ledger.js';
+/** Collects the input of the invariant checks: event logs, collections, database samples and how each pod exited. */
+import type { Evidence, PodExit, ProducedJob, SlotJob } from './invariants.js';
+import { readEventLogs, type LogLine } from './ledger.js';
 import type { PodEnd } from './pod_process.js';
 import type { Sampler } from './sampler.js';
 import type { Scenario } from './scenario.types.js';
 import type { World } from './world.js';
 
-/** To be called after every pod has ended. */
-export async function gather(world: World, sampler: Sampler, { calm }: Pick<Scenario, 'calm'>): Promise<Evidence> {
+/** Must be called after all pods have exited. */
+export async function collectEvidence(
+  world: World,
+  sampler: Sampler,
+  { healthyPods }: Pick<Scenario, 'healthyPods'>,
+): Promise<Evidence> {
   const { connection } = world;
-  const lines = readLedgers(world.folder);
-  const rows = await world.jobs.find({ target: { $not: /^schedule:/ } } as object).toArray();
-  const left = rows.map((row) => ({ ...row, id: row._id.toHexString(), n: (row.payload as { n: string }).n }));
+  const lines = readEventLogs(world.folder);
+  const jobs = await world.jobs.find({ target: { $not: /^schedule:/ } } as object).toArray();
+  const left = jobs.map((doc) => ({ ...doc, id: doc._id.toHexString(), n: (doc.payload as { n: string }).n }));
   const audits = await connection.collection('job_audit').find().toArray();
-  const mourned = await connection.collection('mourned').find().toArray();
+  const onEndCalls = await connection.collection('on_end_calls').find().toArray();
   const names = new Map(lines.flatMap((line) => (line.what === 'start' ? [[line.id, line.n] as const] : [])));
   for (const { id, n } of [...left, ...world.touched]) names.set(id, n);
   const busy = { $or: [{ owner: { $ne: null } }, { 'inflight.0': { $exists: true } }] };
   return {
-    ...withoutCollections(world, sampler, { calm }),
+    ...collectPartialEvidence(world, sampler, { healthyPods }),
     lines,
-    produced: (await connection.collection('produced').find().toArray()) as unknown as ProducedRow[],
+    produced: (await connection.collection('produced').find().toArray()) as unknown as ProducedJob[],
     left,
-    mourned: mourned.map((row) => String(row['job'])),
+    onEndCalls: onEndCalls.map((doc) => String(doc['job'])),
     audit: audits
-      .filter((row) => String(row['action']).startsWith('job.'))
-      .map((row) => ({ action: String(row['action']), id: String(row['subject']) }))
+      .filter((doc) => String(doc['action']).startsWith('job.'))
+      .map((doc) => ({ action: String(doc['action']), id: String(doc['subject']) }))
       .map((action) => ({ ...action, n: names.get(action.id) ?? '' })),
     unreleased: await connection.collection('job_partitions').countDocuments(busy),
-    slot_rows: await slotRows(world),
+    slot_jobs: await findSlotJobs(world),
   };
 }
 
-/** What can be kept as evidence when the collections cannot be read; not enough to judge by. */
-export function withoutCollections(world: World, sampler: Sampler, { calm = false }: Pick<Scenario, 'calm'>): Evidence {
-  const lines = readLedgers(world.folder);
+/**
+ * Returns the evidence that needs no database access. It helps with debugging, but is too incomplete for the invariant
+ * checks.
+ */
+export function collectPartialEvidence(
+  world: World,
+  sampler: Sampler,
+  { healthyPods = false }: Pick<Scenario, 'healthyPods'>,
+): Evidence {
+  const lines = readEventLogs(world.folder);
   return {
     lines,
     produced: [],
     left: [],
-    mourned: [],
+    onEndCalls: [],
     audit: [],
     unreleased: 0,
-    pods: world.pods.map((pod) => storyOf(pod, lines)),
+    pods: world.pods.map((pod) => classifyExit(pod, lines)),
     expectDead: world.expectDead,
-    calm,
+    healthyPods,
     removed: world.removed,
-    terms: sampler.terms,
+    leaseTokens: sampler.leaseTokens,
     schedules: sampler.schedules,
-    slot_rows: [],
+    slot_jobs: [],
   };
 }
 
-async function slotRows(world: World): Promise<SlotRow[]> {
-  const rows = await world.jobs.find({ target: /^schedule:/ } as object).toArray();
-  return rows.map(({ _id, code, payload, status }) => ({
+async function findSlotJobs(world: World): Promise<SlotJob[]> {
+  const jobs = await world.jobs.find({ target: /^schedule:/ } as object).toArray();
+  return jobs.map(({ _id, code, payload, status }) => ({
     id: _id.toHexString(),
     code,
     slot: (payload as { slot: string }).slot,
@@ -65,7 +76,7 @@ async function slotRows(world: World): Promise<SlotRow[]> {
 export interface EndedPod {
   readonly name: string;
   readonly end: PodEnd | undefined;
-  readonly doomed: boolean;
+  readonly expectsKill: boolean;
   readonly stopping: boolean;
   readonly isUp: boolean;
   readonly crash?: object | undefined;
@@ -73,16 +84,16 @@ export interface EndedPod {
 }
 
 /**
- * Decides whether a pod died by itself. It did not when it ended by SIGKILL and the bench, a poisonous row or its crash
- * point had killed it, nor when it was told to stop and did so in order. A pod that has a crash point must die there.
+ * Decides whether a pod's exit was expected. SIGKILL is expected if it came from the test, a poison job or a crash
+ * point. A clean exit is expected after SIGTERM, unless the pod should have died at a crash point.
  */
-export function storyOf(pod: EndedPod, lines: readonly LedgerLine[]): PodStory {
+export function classifyExit(pod: EndedPod, lines: readonly LogLine[]): PodExit {
   const { end, name } = pod;
   if (!end) return { name, endedAt: Infinity };
   const poisoned = lines.some((line) => line.what === 'poisoned' && line.pod === name);
-  const killed = (pod.doomed || poisoned) && end.signal === 'SIGKILL';
-  // A pod that is told to stop before it is up may end with any code.
+  const killed = (pod.expectsKill || poisoned) && end.signal === 'SIGKILL';
+  // A pod that receives SIGTERM during startup may exit with any code.
   const stopped = pod.crash === undefined && pod.stopping && (end.code === 0 || !pod.isUp);
-  const diedByItself = `code ${end.code}, signal ${end.signal}\n${pod.output.slice(-2_000)}`;
-  return { name, endedAt: end.at, ...(!killed && !stopped && { diedByItself }) };
+  const unexpectedExit = `code ${end.code}, signal ${end.signal}\n${pod.output.slice(-2_000)}`;
+  return { name, endedAt: end.at, ...(!killed && !stopped && { unexpectedExit }) };
 }

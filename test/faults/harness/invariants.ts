@@ -1,67 +1,67 @@
 /**
- * Judges what must hold after every scenario, from the evidence alone. Pure. A violation names its invariant and the
- * rows, so that somebody can look into it.
+ * Checks the invariants that must hold after every scenario, using only the collected evidence. Each violation names
+ * the invariant and the affected jobs.
  */
 import { groupBy, runsOf, type Evidence, type Run, type Violation } from './evidence.js';
-import { calmRules } from './judge_calm.js';
-import { orderRules } from './judge_order.js';
-import { ownerRules } from './judge_owners.js';
-import { rowRules } from './judge_rows.js';
-import { slotRules } from './judge_slots.js';
+import { checkHealthyPods } from './judge_calm.js';
+import { checkOrdering } from './judge_order.js';
+import { checkOwnership } from './judge_owners.js';
+import { checkJobs } from './judge_rows.js';
+import { checkSchedules } from './judge_slots.js';
 import { engineOptions } from './pod_settings.js';
 
 export {
   runsOf,
   type Evidence,
-  type LeftRow,
-  type PodStory,
-  type ProducedRow,
-  type ScheduleStory,
-  type SlotRow,
+  type RemainingJob,
+  type PodExit,
+  type ProducedJob,
+  type ScheduleHistory,
+  type SlotJob,
   type Violation,
 } from './evidence.js';
 
 const GRACE_MS = engineOptions({ max_crashes: 1 }).shutdown_grace_ms!;
 
-export function judge(evidence: Evidence): Violation[] {
+export function checkInvariants(evidence: Evidence): Violation[] {
   const runs = runsOf(evidence.lines);
   return [
-    ...rowRules(evidence, runs),
-    ...orderRules(evidence, runs),
-    ...ownerRules(evidence, runs),
-    ...slotRules(evidence, runs),
-    ...calmRules(evidence, runs),
-    ...troubles(evidence),
-    ...keptPartitions(evidence),
-    ...unfinished(evidence, runs),
+    ...checkJobs(evidence, runs),
+    ...checkOrdering(evidence, runs),
+    ...checkOwnership(evidence, runs),
+    ...checkSchedules(evidence, runs),
+    ...checkHealthyPods(evidence, runs),
+    ...findPodFailures(evidence),
+    ...findUnreleasedPartitions(evidence),
+    ...findInterruptedRuns(evidence, runs),
   ];
 }
 
-/** No pod dies by itself, and no error stays unhandled. */
-function troubles({ lines, pods }: Evidence): Violation[] {
-  const troubled = lines.flatMap((line): Violation[] =>
+/** No pod may exit unexpectedly or have an unhandled error. */
+function findPodFailures({ lines, pods }: Evidence): Violation[] {
+  const unhandled = lines.flatMap((line): Violation[] =>
     line.what === 'trouble' ? [{ invariant: 'trouble', text: `${line.pod}: ${line.text}` }] : [],
   );
-  const died = pods.flatMap(({ name, diedByItself }): Violation[] =>
-    diedByItself ? [{ invariant: 'died', text: `${name}: ${diedByItself}` }] : [],
+  const died = pods.flatMap(({ name, unexpectedExit }): Violation[] =>
+    unexpectedExit ? [{ invariant: 'died', text: `${name}: ${unexpectedExit}` }] : [],
   );
-  return [...troubled, ...died];
+  return [...unhandled, ...died];
 }
 
-/** A clean stop gives back what the pod owned. */
-function keptPartitions({ unreleased }: Evidence): Violation[] {
+/** A graceful shutdown must release all partitions of the pod. */
+function findUnreleasedPartitions({ unreleased }: Evidence): Violation[] {
   if (unreleased === 0) return [];
-  return [{ invariant: 'release', text: `${unreleased} partitions were not given back by a clean stop` }];
+  return [{ invariant: 'release', text: `${unreleased} partitions were not released by a graceful shutdown` }];
 }
 
-/** A clean stop lets running handlers finish, unless they take longer than the grace. */
-function unfinished({ lines }: Evidence, runs: readonly Run[]): Violation[] {
+/** A graceful shutdown must let running handlers finish, unless they exceed the grace period. */
+function findInterruptedRuns({ lines }: Evidence, runs: readonly Run[]): Violation[] {
   const byPod = groupBy(runs, ({ pod }) => pod);
   return lines.flatMap((line) => {
     if (line.what !== 'stopped') return [];
     const open = (byPod.get(line.pod) ?? []).filter(({ ended, at }) => !ended && line.at - at < GRACE_MS);
     return open.map(({ n, target }): Violation => {
-      return { invariant: 'release', text: `${line.pod} stopped in order while ${n} of ${target} ran` };
+      return { invariant: 'release', text: `${line.pod} shut down while ${n} of ${target} was still running` };
     });
   });
 }

@@ -16,7 +16,7 @@ export class JobChunks {
   /** At-most-once targets start on the second shard, apart from the leases and in-flight markers that protect them. */
   static async create(router: Server, db: string, uri: string): Promise<JobChunks> {
     const chunks = new JobChunks(router, `${db}.jobs`);
-    await router.command({ balancerStop: 1 }); // it would merge the chunks again
+    await router.command({ balancerStop: 1 }); // the balancer would merge the chunks again
     await shardJobs(uri);
     for (const target of [...CHUNK_TARGETS, 'schedule:'])
       await router.command({ split: chunks.namespace, middle: { target } });

@@ -1,4 +1,4 @@
-/** Rules about the order of a key's rows. Pure. */
+/** Checks that jobs with the same key run in version order. */
 import { groupBy, retriesOf, type Evidence, type Run, type Violation } from './evidence.js';
 import { isBatch } from './pod_settings.js';
 
@@ -7,57 +7,60 @@ interface Overtaken {
   by: Run;
 }
 
-export function orderRules({ left, ...evidence }: Evidence, runs: readonly Run[]): Violation[] {
+export function checkOrdering({ left, ...evidence }: Evidence, runs: readonly Run[]): Violation[] {
   const retries = retriesOf(evidence);
-  // At most once: a record whose end is unknown may reach the broker long after its row went DEAD.
+  // Ignore at-most-once Kafka jobs with an unknown outcome. The record may reach the broker long after the job became
+  // DEAD.
   const unknown = new Set(left.filter(({ target }) => target === 'kafka:once').map(({ n }) => n));
   const keyed = runs.filter((run) => run.key !== undefined && isOrdered(run) && !unknown.has(run.n));
-  return [...groupBy(keyed, ({ target, key }) => `${target} ${key}`).values()].flatMap((ofKey) =>
-    [...groupBy(overtakings(ofKey), ({ run }) => run.n)].flatMap(([n, found]) =>
-      // A DEAD row does not hold its key: later rows may have passed it before each time that an admin brought it back.
-      found.slice(retries(n)).map(describe),
+  return [...groupBy(keyed, ({ target, key }) => `${target} ${key}`).values()].flatMap((keyRuns) =>
+    [...groupBy(findOvertakenRuns(keyRuns), ({ run }) => run.n)].flatMap(([n, found]) =>
+      // A DEAD job does not block its key, so each admin retry allows one out-of-order run.
+      found.slice(retries(n)).map(toViolation),
     ),
   );
 }
 
 /**
- * Starts of rows that a later version of their key has overtaken: between two starts of the row, or before its first
- * one, since versions are given in the order of the commits.
+ * Finds runs that started after a higher version of the same key, which ran either between two attempts of the job or
+ * before its first attempt. The latter also counts, because versions are assigned in commit order.
  */
-function overtakings(ofKey: readonly Run[]): Overtaken[] {
+function findOvertakenRuns(keyRuns: readonly Run[]): Overtaken[] {
   const last = new Map<string, number>();
   let highest: Run | undefined;
-  return ofKey.flatMap((run, index): Overtaken[] => {
+  return keyRuns.flatMap((run, index): Overtaken[] => {
     const before = last.get(run.n);
     last.set(run.n, index);
-    const by = before === undefined ? highest : overtakerOf(ofKey[before]!, ofKey.slice(before + 1, index));
+    const by = before === undefined ? highest : findOvertaker(keyRuns[before]!, keyRuns.slice(before + 1, index));
     if (!highest || run.version > highest.version) highest = run;
     return by && by.version > run.version ? [{ run, by }] : [];
   });
 }
 
-/** The first start since the row's last one that had to wait for it. None for Kafka, which may get a record again. */
-function overtakerOf(before: Run, since: readonly Run[]): Run | undefined {
+/**
+ * Returns the first run in `since` that should have waited for the job of `before`. Kafka is exempt, because it may
+ * receive a record again.
+ */
+function findOvertaker(before: Run, since: readonly Run[]): Run | undefined {
   if (before.target.startsWith('kafka:')) return undefined;
-  return since.find((run) => run.version > before.version && !underOneMark(before, run));
+  return since.find((run) => run.version > before.version && !sharesMarker(before, run));
 }
 
 /**
- * True when `run` need not wait for the end of `before`, because both are under one mark, whose outcomes are written
- * together. There a row follows one that has succeeded, even if that one still stands, or goes in the same batch. When
- * the pod dies, all of them are sent again.
+ * Whether both runs can belong to the same in-flight marker: the later run is in the same batch as `before`, or follows
+ * its success. The outcomes of one marker are written together, so all its jobs are sent again if the pod dies.
  */
-function underOneMark(before: Run, { pod, term, at }: Run): boolean {
-  if (before.pod !== pod || before.term !== term) return false;
+function sharesMarker(before: Run, { pod, leaseToken, at }: Run): boolean {
+  if (before.pod !== pod || before.leaseToken !== leaseToken) return false;
   const ended = before.ended && before.ended.at <= at ? before.ended.result : undefined;
   return isBatch(before.target) ? ended === undefined : ended === 'ok';
 }
 
 const isOrdered = ({ partition, target }: Run): boolean => partition !== undefined || target.startsWith('kafka:');
 
-const named = ({ n, version, pod }: Run): string => `${n} (version ${version}) on ${pod}`;
+const describeRun = ({ n, version, pod }: Run): string => `${n} (version ${version}) on ${pod}`;
 
-const describe = ({ run, by }: Overtaken): Violation => ({
+const toViolation = ({ run, by }: Overtaken): Violation => ({
   invariant: 'order',
-  text: `${named(run)} after ${named(by)}`,
+  text: `${describeRun(run)} started after ${describeRun(by)}`,
 });

@@ -1,159 +1,168 @@
-/** Rules about single rows: none is lost, none appears without a commit, none runs or dies too often. Pure. */
-import { groupBy, retriesOf, type Evidence, type ProducedRow, type Run, type Violation } from './evidence.js';
-import { isAtMostOnce, isBatch, isLossy, MOURNED_TARGETS } from './pod_settings.js';
+/** Checks that no job is lost, appears without a commit, is delivered too often or becomes DEAD without a reason. */
+import { groupBy, retriesOf, type Evidence, type ProducedJob, type Run, type Violation } from './evidence.js';
+import { isAtMostOnce, isBatch, isLossy, ON_END_TARGETS } from './pod_settings.js';
 
-/** Errors of the bench's handlers that leave no doubt: the target answered with a failure, or nothing was sent. */
-const WITHOUT_DOUBT = ['the target is down', 'away for a moment', 'an answered failure'];
+/** Error messages of the test handlers (pod_targets.ts) that prove that the job was not delivered. */
+const DEFINITE_ERRORS = ['the target is down', 'simulated outage', 'simulated failure'];
 
-export function rowRules(evidence: Evidence, runs: readonly Run[]): Violation[] {
-  const byRow = groupBy(runs, ({ n }) => n);
+export function checkJobs(evidence: Evidence, runs: readonly Run[]): Violation[] {
+  const runsByJob = groupBy(runs, ({ n }) => n);
   return [
-    ...lostRows(evidence, byRow),
-    ...phantoms(evidence, byRow),
-    ...risen(evidence, byRow),
-    ...doubledHooks(evidence),
-    ...doubledRows(evidence, byRow),
-    ...doubledChains(evidence),
-    ...brokenChains(evidence, runs),
-    ...mistakenMourning(evidence),
-    ...needlessDeaths(evidence),
-    ...undoubtedDeaths(evidence),
+    ...findLostJobs(evidence, runsByJob),
+    ...findUncommittedJobs(evidence, runsByJob),
+    ...findRunsAfterRemoval(evidence, runsByJob),
+    ...findRepeatedHooks(evidence),
+    ...findDuplicateDeliveries(evidence, runsByJob),
+    ...findDuplicateChainJobs(evidence),
+    ...findBrokenChains(evidence, runs),
+    ...findOnEndMismatches(evidence),
+    ...findDeadAtLeastOnceJobs(evidence),
+    ...findDeadAfterDefiniteError(evidence),
   ];
 }
 
-/** A committed row has succeeded, is still there, or was removed by an admin. */
-function lostRows({ produced, left, audit }: Evidence, byRow: Map<string, Run[]>): Violation[] {
-  const there = new Set(left.map(({ n }) => n));
+/** Every committed job must have succeeded, still be in the database, or have been removed by an admin. */
+function findLostJobs({ produced, left, audit }: Evidence, runsByJob: Map<string, Run[]>): Violation[] {
+  const stored = new Set(left.map(({ n }) => n));
   const removed = new Set(audit.filter(({ action }) => action !== 'job.retry').map(({ n }) => n));
   const names = new Set(produced.map(({ n }) => n));
   const lost = produced.filter(({ n, target }) => {
-    if (isLossy(target)) return false; // lossy_account.ts
-    const succeeded = byRow.get(n)?.some((run) => run.ended?.result === 'ok') || names.has(`${n}+`);
-    return !succeeded && !there.has(n) && !removed.has(n);
+    if (isLossy(target)) return false; // checked in lossy_invariants.ts
+    const succeeded = runsByJob.get(n)?.some((run) => run.ended?.result === 'ok') || names.has(`${n}+`);
+    return !succeeded && !stored.has(n) && !removed.has(n);
   });
-  return lost.map(({ n, target }) => ({ invariant: 'lost', text: `${n} of ${target}: committed, never ran, gone` }));
+  return lost.map(({ n, target }) => ({
+    invariant: 'lost',
+    text: `${n} of ${target} was committed, but disappeared without a successful run`,
+  }));
 }
 
-/** A transaction that did not commit leaves no row and runs no hook. */
-function phantoms({ produced, lines, left }: Evidence, byRow: Map<string, Run[]>): Violation[] {
+/** A transaction that did not commit must leave no job and run no after-commit hook. */
+function findUncommittedJobs({ produced, lines, left }: Evidence, runsByJob: Map<string, Run[]>): Violation[] {
   const names = new Set(produced.map(({ n }) => n));
-  const ran = [...byRow].filter(([n, runs]) => !names.has(n) && runs[0]!.slot === undefined).map(([n]) => n);
-  const stands = left.filter(({ n }) => !names.has(n)).map(({ n }) => n);
-  const hooked = lines.flatMap((line) => (line.what === 'hook' ? line.rows.filter((n) => !names.has(n)) : []));
+  const ran = [...runsByJob].filter(([n, runs]) => !names.has(n) && runs[0]!.slot === undefined).map(([n]) => n);
+  const stored = left.filter(({ n }) => !names.has(n)).map(({ n }) => n);
+  const hooked = lines.flatMap((line) => (line.what === 'hook' ? line.jobs.filter((n) => !names.has(n)) : []));
   return [
     ...ran.map((n): Violation => ({ invariant: 'phantom', text: `${n} ran, but its transaction did not commit` })),
-    ...stands.map((n): Violation => ({
+    ...stored.map((n): Violation => ({
       invariant: 'phantom',
       text: `${n} exists, but its transaction did not commit`,
     })),
-    ...hooked.map((n): Violation => ({ invariant: 'phantom', text: `the hook of ${n} ran without its commit` })),
+    ...hooked.map((n): Violation => ({
+      invariant: 'phantom',
+      text: `the after-commit hook of ${n} ran without a commit`,
+    })),
   ];
 }
 
-/** A row that an admin removed, and that was seen gone, never starts again. */
-function risen({ removed }: Evidence, byRow: Map<string, Run[]>): Violation[] {
+/** A job must not start after an admin has removed it. */
+function findRunsAfterRemoval({ removed }: Evidence, runsByJob: Map<string, Run[]>): Violation[] {
   return removed.flatMap(({ n, at }) => {
-    const after = byRow.get(n)?.find((run) => run.at > at);
-    return after ? [{ invariant: 'phantom', text: `${n} started on ${after.pod} after an admin took it away` }] : [];
+    const after = runsByJob.get(n)?.find((run) => run.at > at);
+    return after ? [{ invariant: 'phantom', text: `${n} started on ${after.pod} after an admin removed it` }] : [];
   });
 }
 
-/** The hook of a commit runs once. */
-function doubledHooks({ lines }: Evidence): Violation[] {
-  const hooked = lines.flatMap((line) => (line.what === 'hook' ? line.rows : []));
+/** An after-commit hook must not run more than once. */
+function findRepeatedHooks({ lines }: Evidence): Violation[] {
+  const hooked = lines.flatMap((line) => (line.what === 'hook' ? line.jobs : []));
   return [...groupBy(hooked, (n) => n)]
     .filter(([, times]) => times.length > 1)
-    .map(([n, times]) => ({ invariant: 'phantom', text: `the hook of ${n} ran ${times.length} times` }));
+    .map(([n, times]) => ({ invariant: 'phantom', text: `the after-commit hook of ${n} ran ${times.length} times` }));
 }
 
-/** Runs that follow a success, or a run whose end is unknown: each needs an excuse, such as an admin's retry. */
+/** Returns possible duplicate deliveries: runs that follow a successful run or a run with an unknown outcome. */
 export function repeatsOf(runs: readonly Run[]): { run: Run; before: Run }[] {
   return runs.slice(1).flatMap((run, index) => {
     const before = runs[index]!;
-    const answered = before.ended && before.ended.at <= run.at && before.ended.result !== 'ok';
-    return answered ? [] : [{ run, before }];
+    const failedDefinitely = before.ended && before.ended.at <= run.at && before.ended.result !== 'ok';
+    return failedDefinitely ? [] : [{ run, before }];
   });
 }
 
-/** At most once: a row runs again only after an answered failure, an unreachable target or an admin's retry. */
-function doubledRows(evidence: Evidence, byRow: Map<string, Run[]>): Violation[] {
+/** An at-most-once job may run again only after a definite failure, an unreachable target or an admin retry. */
+function findDuplicateDeliveries(evidence: Evidence, runsByJob: Map<string, Run[]>): Violation[] {
   const retries = retriesOf(evidence);
-  return [...byRow].flatMap(([n, runs]) => {
+  return [...runsByJob].flatMap(([n, runs]) => {
     if (!isAtMostOnce(runs[0]!.target)) return [];
     return repeatsOf(runs)
       .slice(retries(n))
       .map(({ run, before }): Violation => {
-        return { invariant: 'doubled', text: `${n} of ${run.target} ran on ${before.pod}, again on ${run.pod}` };
+        return { invariant: 'doubled', text: `${n} of ${run.target} ran on ${before.pod} and again on ${run.pod}` };
       });
   });
 }
 
-/** `ctx.complete` produces the next row of a chain once. */
-function doubledChains({ produced }: Evidence): Violation[] {
+/** `ctx.complete` must not enqueue the next job of a chain more than once. */
+function findDuplicateChainJobs({ produced }: Evidence): Violation[] {
   return [...groupBy(produced, ({ n }) => n)]
-    .filter(([, rows]) => rows.length > 1)
-    .map(([n, rows]) => ({ invariant: 'chain', text: `${n} was produced ${rows.length} times` }));
+    .filter(([, jobs]) => jobs.length > 1)
+    .map(([n, jobs]) => ({ invariant: 'chain', text: `${n} was enqueued ${jobs.length} times` }));
 }
 
-/** `ctx.complete`: after a success the next row of the chain exists, and the row itself is gone. */
-function brokenChains({ produced, left }: Evidence, runs: readonly Run[]): Violation[] {
-  const rows = new Map(produced.map((row) => [row.n, row]));
+/** After `ctx.complete` succeeds, the next job of the chain must exist and the completed job must be gone. */
+function findBrokenChains({ produced, left }: Evidence, runs: readonly Run[]): Violation[] {
+  const jobs = new Map(produced.map((job) => [job.n, job]));
   const ended = new Set(runs.filter((run) => run.ended?.result === 'ok').map(({ n }) => n));
-  const stopped = [...ended].filter((n) => chains(rows.get(n)) && !rows.has(`${n}+`));
-  const stayed = left.filter(({ n }) => chains(rows.get(n)) && rows.has(`${n}+`));
+  const stopped = [...ended].filter((n) => callsComplete(jobs.get(n)) && !jobs.has(`${n}+`));
+  const stayed = left.filter(({ n }) => callsComplete(jobs.get(n)) && jobs.has(`${n}+`));
   return [
-    ...stopped.map((n): Violation => ({ invariant: 'chain', text: `${n} completed, but its next row does not exist` })),
-    ...stayed.map(({ n, status }): Violation => ({ invariant: 'chain', text: `${n} went on, but it is ${status}` })),
+    ...stopped.map((n): Violation => ({ invariant: 'chain', text: `${n} completed, but its next job does not exist` })),
+    ...stayed.map(({ n, status }): Violation => ({
+      invariant: 'chain',
+      text: `${n} enqueued its next job, but is still ${status}`,
+    })),
   ];
 }
 
-/** Batches answer for many rows, and Kafka's records have no handler: neither calls `ctx.complete`. */
-const chains = (row: ProducedRow | undefined): boolean =>
-  row?.behaviour === 'complete' && !isBatch(row.target) && !row.target.startsWith('kafka:');
+/** Batch handlers never call `ctx.complete`, and Kafka jobs have no handler. */
+const callsComplete = (job: ProducedJob | undefined): boolean =>
+  job?.behaviour === 'complete' && !isBatch(job.target) && !job.target.startsWith('kafka:');
 
-/** `on_end` wrote its document once for each time that the row became DEAD, unless it kills its pods. */
-function mistakenMourning({ produced, left, mourned, audit }: Evidence): Violation[] {
-  const mourns = new Set(produced.filter(({ target }) => MOURNED_TARGETS.includes(target)).map(({ n }) => n));
-  const deadly = new Set(produced.filter(({ behaviour }) => behaviour === 'deadly_hook').map(({ n }) => n));
+/** The `on_end` hook must write one document each time a job becomes DEAD. Jobs whose hook kills the pod are exempt. */
+function findOnEndMismatches({ produced, left, onEndCalls, audit }: Evidence): Violation[] {
+  const withHook = new Set(produced.filter(({ target }) => ON_END_TARGETS.includes(target)).map(({ n }) => n));
+  const withCrashingHook = new Set(produced.filter(({ behaviour }) => behaviour === 'deadly_hook').map(({ n }) => n));
   const dead = left.filter(({ status, target, n }) => {
-    return status === 'DEAD' && MOURNED_TARGETS.includes(target) && !deadly.has(n);
+    return status === 'DEAD' && ON_END_TARGETS.includes(target) && !withCrashingHook.has(n);
   });
-  const there = new Map(dead.map(({ id }) => [id, 1]));
+  const stored = new Map(dead.map(({ id }) => [id, 1]));
   const names = new Map([...left, ...audit].map(({ id, n }) => [id, n]));
-  const written = groupBy(mourned, (id) => id);
-  // Admins retry and skip only DEAD rows.
-  const deaths = audit.filter(({ action, n }) => ['job.retry', 'job.skip'].includes(action) && mourns.has(n));
+  const written = groupBy(onEndCalls, (id) => id);
+  // Only DEAD jobs can be retried or skipped, so each of these actions proves that the job was DEAD once.
+  const deaths = audit.filter(({ action, n }) => ['job.retry', 'job.skip'].includes(action) && withHook.has(n));
   const ended = groupBy(deaths, ({ id }) => id);
-  return [...new Set([...written.keys(), ...there.keys(), ...ended.keys()])].flatMap((id): Violation[] => {
-    const expected = (ended.get(id)?.length ?? 0) + (there.get(id) ?? 0);
+  return [...new Set([...written.keys(), ...stored.keys(), ...ended.keys()])].flatMap((id): Violation[] => {
+    const expected = (ended.get(id)?.length ?? 0) + (stored.get(id) ?? 0);
     const found = written.get(id)?.length ?? 0;
     if (found === expected) return [];
     return [
       {
         invariant: 'mourning',
-        text: `${names.get(id) ?? id} was DEAD ${expected} times, on_end wrote ${found} times`,
+        text: `${names.get(id) ?? id} became DEAD ${expected} times, but on_end wrote ${found} documents`,
       },
     ];
   });
 }
 
-/** At least once: faults alone never make a row DEAD. */
-function needlessDeaths({ left, produced, expectDead, audit }: Evidence): Violation[] {
-  const rows = new Map(produced.map((row) => [row.n, row]));
+/** Injected faults alone must never make an at-least-once job DEAD. */
+function findDeadAtLeastOnceJobs({ left, produced, expectDead, audit }: Evidence): Violation[] {
+  const jobs = new Map(produced.map((job) => [job.n, job]));
   const touched = new Set(audit.map(({ n }) => n));
   return left
     .filter(({ status, target, n }) => status === 'DEAD' && !isAtMostOnce(target) && !touched.has(n))
     .filter(({ n }) => {
-      const row = rows.get(n);
-      return row !== undefined && !expectDead(row);
+      const job = jobs.get(n);
+      return job !== undefined && !expectDead(job);
     })
     .map(({ n, target, last_error }) => ({ invariant: 'dead', text: `${n} of ${target} is DEAD: ${last_error}` }));
 }
 
-/** At most once: a row is DEAD because it may have arrived, never because its target was down or failed it once. */
-function undoubtedDeaths({ left }: Evidence): Violation[] {
+/** An at-most-once job must not become DEAD because its target was down or returned a retryable failure. */
+function findDeadAfterDefiniteError({ left }: Evidence): Violation[] {
   return left
     .filter(({ status, target }) => status === 'DEAD' && isAtMostOnce(target))
-    .filter(({ last_error = '' }) => WITHOUT_DOUBT.some((text) => last_error.includes(text)))
+    .filter(({ last_error = '' }) => DEFINITE_ERRORS.some((text) => last_error.includes(text)))
     .map(({ n, target, last_error }) => ({ invariant: 'dead', text: `${n} of ${target} is DEAD: ${last_error}` }));
 }

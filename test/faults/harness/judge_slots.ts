@@ -1,71 +1,77 @@
-/** Rules about schedules: each slot becomes one row, which runs, and the schedule goes on. Pure. */
+/** Checks that each schedule slot gets exactly one job, that the job runs, and that the schedule continues. */
 import { groupBy, type Evidence, type Run, type Violation } from './evidence.js';
 import { LEASE_MS } from './pod_settings.js';
 
-/** A slot that is still RUNNING when its schedule is this far ahead, in ms, was forgotten. */
+/** A scheduled job counts as stuck if it is still RUNNING when its schedule has advanced by this many ms. */
 const STUCK_MS = 4 * LEASE_MS;
 
-export function slotRules(evidence: Evidence, runs: readonly Run[]): Violation[] {
+export function checkSchedules(evidence: Evidence, runs: readonly Run[]): Violation[] {
   return [
-    ...doubledSlots(runs),
-    ...lostSlots(evidence, runs),
-    ...deadSlots(evidence),
-    ...stuckSlots(evidence),
-    ...endedSchedules(evidence),
+    ...findDuplicateSlots(runs),
+    ...findLostSlots(evidence, runs),
+    ...findDeadSlots(evidence),
+    ...findStuckSlots(evidence),
+    ...findStoppedSchedules(evidence),
   ];
 }
 
-/** Each slot gets one row, however many pods there are. */
-function doubledSlots(runs: readonly Run[]): Violation[] {
+/** Each schedule slot must get only one job, regardless of the number of pods. */
+function findDuplicateSlots(runs: readonly Run[]): Violation[] {
   const slots = groupBy(
     runs.filter(({ slot }) => slot !== undefined),
     ({ target, slot }) => `${target} ${slot}`,
   );
-  return [...slots].flatMap(([slot, ofSlot]) => {
-    const ids = new Set(ofSlot.map(({ id }) => id));
-    return ids.size > 1 ? [{ invariant: 'slot' as const, text: `${slot} became ${ids.size} rows` }] : [];
+  return [...slots].flatMap(([slot, slotRuns]) => {
+    const ids = new Set(slotRuns.map(({ id }) => id));
+    return ids.size > 1 ? [{ invariant: 'slot' as const, text: `${ids.size} jobs were created for ${slot}` }] : [];
   });
 }
 
-/** A slot that a tick has dealt with has succeeded, still has its row, or was told as skipped by a pod or in its schedule. */
-function lostSlots({ lines, schedules, slot_rows }: Evidence, runs: readonly Run[]): Violation[] {
+/** Each slot that the scheduler processed must have succeeded, still have its job, or have been recorded as skipped. */
+function findLostSlots({ lines, schedules, slot_jobs }: Evidence, runs: readonly Run[]): Violation[] {
   const ran = runs.filter(({ ended, slot }) => slot !== undefined && ended?.result === 'ok');
   const seen = new Set([
     ...ran.map(({ target, slot }) => `${target} ${slot}`),
-    ...[...slot_rows, ...lines.filter((line) => line.what === 'skipped')].map(
+    ...[...slot_jobs, ...lines.filter((line) => line.what === 'skipped')].map(
       ({ code, slot }) => `schedule:${code} ${slot}`,
     ),
   ]);
   return schedules.flatMap(({ code, slots, skipped }) =>
     slots
       .filter((slot) => !seen.has(`schedule:${code} ${slot}`) && !skipped.includes(slot))
-      .map((slot): Violation => ({ invariant: 'slot', text: `${code}: ${slot} was decided, never ran, is gone` })),
+      .map((slot): Violation => ({
+        invariant: 'slot',
+        text: `${code}: slot ${slot} was processed, but disappeared without a successful run`,
+      })),
   );
 }
 
-/** Faults make no slot DEAD. */
-function deadSlots({ slot_rows, expectDead }: Evidence): Violation[] {
-  return slot_rows
+/** Injected faults must not make a scheduled job DEAD. */
+function findDeadSlots({ slot_jobs, expectDead }: Evidence): Violation[] {
+  return slot_jobs
     .filter(({ status }) => status === 'DEAD')
     .filter(({ code, slot }) => !expectDead({ n: `${code}@${slot}`, target: `schedule:${code}`, behaviour: 'ok' }))
     .map(({ code, slot }) => ({ invariant: 'slot', text: `${code}: ${slot} is DEAD` }));
 }
 
-/** A slot whose pod died runs again: it does not stay RUNNING while its schedule goes on. */
-function stuckSlots({ schedules, slot_rows }: Evidence): Violation[] {
+/** A scheduled job whose pod died must run again. It must not stay RUNNING while its schedule advances. */
+function findStuckSlots({ schedules, slot_jobs }: Evidence): Violation[] {
   const newest = new Map(
     schedules.map(({ code, slots, skipped }) => [
       code,
       Math.max(...[...slots, ...skipped].map((slot) => Date.parse(slot))),
     ]),
   );
-  return slot_rows
+  return slot_jobs
     .filter(({ status, code, slot }) => status === 'RUNNING' && newest.get(code)! - Date.parse(slot) > STUCK_MS)
-    .map(({ code, slot }) => ({ invariant: 'slot', text: `${code}: ${slot} is still RUNNING, its schedule went on` }));
+    .map(({ code, slot }) => ({
+      invariant: 'slot',
+      text: `${code}: slot ${slot} is still RUNNING although the schedule has advanced`,
+    }));
 }
 
-/** A schedule always has its next slot. */
-function endedSchedules({ schedules }: Evidence): Violation[] {
+/** Every schedule must have a next run time. */
+function findStoppedSchedules({ schedules }: Evidence): Violation[] {
   return schedules
     .filter(({ next_run_at }) => next_run_at === undefined)
     .map(({ code }) => ({ invariant: 'slot', text: `${code} has no next slot` }));

@@ -1,22 +1,27 @@
 /**
- * Two stand-ins for Kafka brokers, which can be told to misbehave. A record is in the ledger from the moment at which a
- * real broker would have it in its log, whatever becomes of the answer. Clients only know the proxy in front of each
- * broker, so a whole broker can also be slow, silent or gone.
+ * A fake Kafka cluster of two brokers, with fault injection. A record is written to the event log when a real broker
+ * would append it, even if the response is lost. Clients connect through one proxy per broker, so a whole broker can
+ * also be slow, unresponsive or down.
  */
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as wire from './kafka_wire.js';
-import { Ledger } from './ledger.js';
+import { EventLog } from './ledger.js';
 import { TcpProxy, type Network } from './tcp_proxy.js';
 
 /**
- * How a broker treats records. `well`; `late`: accepts them, answers too late; `mute`: accepts, never answers; `reset`:
- * accepts, then resets its connections; `deaf`: neither accepts nor answers; `hang_up`: accepts nothing and resets its
- * connections; `stale`: says that it is not the leader.
+ * How a broker handles a produce request:
+ * - `normal`: accepts the records and responds
+ * - `late`: accepts the records and responds after `lateMs`
+ * - `no_response`: accepts the records and never responds
+ * - `reset`: accepts the records, then resets its connections
+ * - `ignore`: drops the records and never responds
+ * - `hang_up`: drops the records and resets its connections
+ * - `stale`: responds that it is not the leader
  */
-export type Mood = 'well' | 'late' | 'mute' | 'reset' | 'deaf' | 'hang_up' | 'stale';
+export type ProduceMode = 'normal' | 'late' | 'no_response' | 'reset' | 'ignore' | 'hang_up' | 'stale';
 
-/** The brokers' ids. Each leads at least one partition of every topic, unless the other one has taken over. */
+/** The broker ids. Each broker leads at least one partition of every topic, until `takeOver` is called. */
 export const BROKERS = [0, 1] as const;
 export type Broker = (typeof BROKERS)[number];
 
@@ -33,25 +38,25 @@ export class KafkaStandIn {
   private readonly proxies: TcpProxy[] = [];
   private readonly networks: Network[] = [];
   private readonly sockets = new Set<net.Socket>();
-  private readonly ledger: Ledger;
+  private readonly eventLog: EventLog;
   private leaders = Array.from({ length: PARTITIONS }, (_, partition) => partition % 2);
-  private inOffice: Broker | undefined;
+  private soleLeader: Broker | undefined;
   private accepted = 0;
   /** Called for every produce request. */
-  mood: () => Mood = () => 'well';
+  mood: () => ProduceMode = () => 'normal';
   lateMs = 0;
-  /** Topic to the error that a question for its partitions is answered with. */
+  /** The error code that metadata requests return, by topic. */
   readonly topicErrors = new Map<string, number>();
   private readonly counts = new Map<string, number>();
 
   private constructor(folder: string) {
-    this.ledger = new Ledger(folder, 'kafka');
+    this.eventLog = new EventLog(folder, 'kafka');
   }
 
   static async open(folder: string): Promise<KafkaStandIn> {
     const cluster = new KafkaStandIn(folder);
     for (const id of BROKERS) {
-      const server = net.createServer((socket) => cluster.join(socket, id));
+      const server = net.createServer((socket) => cluster.handleConnection(socket, id));
       await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
       cluster.servers.push(server);
       cluster.proxies.push(await TcpProxy.open((server.address() as net.AddressInfo).port));
@@ -64,39 +69,39 @@ export class KafkaStandIn {
     return this.ports.map(({ port }) => `127.0.0.1:${port}`);
   }
 
-  /** Every partition gets the other broker as its leader; the old one refuses from now on. */
+  /** Swaps the leader of every partition. The old leader rejects records from now on. */
   moveLeaders(): void {
     this.leaders = this.leaders.map((leader) => 1 - leader);
   }
 
-  /** This broker leads every partition until `heal`, as after an election without the other one. */
+  /** Makes this broker the leader of every partition until `heal` is called. */
   takeOver(broker: Broker): void {
-    this.inOffice = broker;
+    this.soleLeader = broker;
   }
 
-  /** `delayMs`: how much later everything arrives, each way, where the network is `delay`. */
+  /** Sets the broker's network mode. In the mode `delay`, `delayMs` is the latency in each direction. */
   become(broker: Broker, network: Network, delayMs = 0): void {
     this.networks[broker] = network;
     this.proxies[broker]!.delayMs = delayMs;
     this.proxies[broker]!.become(network);
   }
 
-  /** Ends the broker's connections; clients that connect again find the same network. */
+  /** Resets the broker's open connections without changing its network mode. */
   cut(broker: Broker): void {
     this.proxies[broker]!.become('reset');
     this.proxies[broker]!.become(this.networks[broker]!);
   }
 
-  /** Both brokers can be reached, behave well and lead what they led before. */
+  /** Restores normal network and produce behaviour on both brokers, and undoes `takeOver`. */
   heal(): void {
-    this.mood = () => 'well';
-    this.inOffice = undefined;
+    this.mood = () => 'normal';
+    this.soleLeader = undefined;
     for (const broker of BROKERS) this.become(broker, 'pass');
   }
 
-  /** How many produce requests for the topic met this mood. */
-  met(mood: Mood, topic: string): number {
-    return this.counts.get(`${mood} ${topic}`) ?? 0;
+  /** Returns how many produce requests for the topic were handled in this mode. */
+  met(mode: ProduceMode, topic: string): number {
+    return this.counts.get(`${mode} ${topic}`) ?? 0;
   }
 
   /** How many records of the topic the broker accepted. */
@@ -104,12 +109,12 @@ export class KafkaStandIn {
     return this.counts.get(`${broker} ${topic}`) ?? 0;
   }
 
-  /** How often a client asked for the topic and got its error. */
+  /** Returns how many metadata requests for the topic got an error from `topicErrors`. */
   refused(topic: string): number {
     return this.counts.get(`refused ${topic}`) ?? 0;
   }
 
-  /** How many connections the broker has had, also into a `hole`; refused ones do not count. */
+  /** Returns how many connections the broker has received, including black-holed ones but not refused ones. */
   connections(broker: Broker): number {
     return this.counts.get(`${broker}`) ?? 0;
   }
@@ -125,59 +130,60 @@ export class KafkaStandIn {
   }
 
   private leaderOf(partition: number): number {
-    return this.inOffice ?? this.leaders[partition]!;
+    return this.soleLeader ?? this.leaders[partition]!;
   }
 
-  private count(what: string): void {
-    this.counts.set(what, (this.counts.get(what) ?? 0) + 1);
+  private count(counter: string): void {
+    this.counts.set(counter, (this.counts.get(counter) ?? 0) + 1);
   }
 
-  private join(socket: net.Socket, broker: Broker): void {
+  private handleConnection(socket: net.Socket, broker: Broker): void {
     this.count(`${broker}`);
     this.sockets.add(socket);
     socket.on('error', () => undefined);
     socket.on('close', () => this.sockets.delete(socket));
     let rest: Buffer = Buffer.alloc(0);
-    let line = Promise.resolve();
+    let queue = Promise.resolve();
     socket.on('data', (chunk: Buffer) => {
       rest = Buffer.concat([rest, chunk]);
       while (rest.length >= 4 && rest.length >= 4 + rest.readInt32BE(0)) {
         const size = rest.readInt32BE(0);
         const request = wire.readRequest(rest.subarray(4, 4 + size));
         rest = rest.subarray(4 + size);
-        line = line.then(() => this.answer(socket, broker, request));
+        queue = queue.then(() => this.handleRequest(socket, broker, request));
       }
     });
   }
 
-  private async answer(socket: net.Socket, broker: Broker, request: wire.Request): Promise<void> {
+  private async handleRequest(socket: net.Socket, broker: Broker, request: wire.Request): Promise<void> {
     if (request.api === wire.Api.apiVersions) socket.write(wire.apiVersionsAnswer(request));
     if (request.api === wire.Api.metadata) {
       const leaders = this.leaders.map((_, partition) => this.leaderOf(partition));
       const topics = wire.metadataTopics(request);
       for (const topic of topics) if (this.topicErrors.has(topic)) this.count(`refused ${topic}`);
-      const facts = { brokers: this.ports, topics, leaders, errors: this.topicErrors };
-      socket.write(wire.metadataAnswer(request, facts));
+      const metadata = { brokers: this.ports, topics, leaders, errors: this.topicErrors };
+      socket.write(wire.metadataAnswer(request, metadata));
     }
     if (request.api === wire.Api.produce) await this.produce(socket, broker, request);
   }
 
   private async produce(socket: net.Socket, broker: Broker, request: wire.Request): Promise<void> {
-    const mood = this.mood();
+    const mode = this.mood();
     const produced = wire.producedOf(request);
-    for (const topic of new Set(produced.map(({ topic }) => topic))) this.count(`${mood} ${topic}`);
-    if (mood === 'deaf') return;
-    if (mood === 'hang_up') return this.cut(broker);
-    const answers = produced.map(({ topic, partition, values }) => {
-      const leads = mood !== 'stale' && this.leaderOf(partition) === broker;
-      if (leads) for (const value of values) this.accept(broker, topic, value);
-      const error = leads ? wire.ErrorCode.none : wire.ErrorCode.notLeader;
-      return { topic, partition, error, offset: leads ? this.accepted : -1 }; // as brokers do where they append nothing
+    for (const topic of new Set(produced.map(({ topic }) => topic))) this.count(`${mode} ${topic}`);
+    if (mode === 'ignore') return;
+    if (mode === 'hang_up') return this.cut(broker);
+    const results = produced.map(({ topic, partition, values }) => {
+      const isLeader = mode !== 'stale' && this.leaderOf(partition) === broker;
+      if (isLeader) for (const value of values) this.accept(broker, topic, value);
+      const error = isLeader ? wire.ErrorCode.none : wire.ErrorCode.notLeader;
+      // Like a real broker, return the offset -1 if nothing was appended.
+      return { topic, partition, error, offset: isLeader ? this.accepted : -1 };
     });
-    if (mood === 'mute') return;
-    if (mood === 'reset') return this.cut(broker);
-    if (mood === 'late') await sleep(this.lateMs);
-    if (!socket.destroyed) socket.write(wire.produceAnswer(request, answers));
+    if (mode === 'no_response') return;
+    if (mode === 'reset') return this.cut(broker);
+    if (mode === 'late') await sleep(this.lateMs);
+    if (!socket.destroyed) socket.write(wire.produceAnswer(request, results));
   }
 
   private accept(broker: Broker, topic: string, value: string): void {
@@ -185,7 +191,7 @@ export class KafkaStandIn {
     const { n, version, key } = JSON.parse(value) as SentPayload;
     const run = ++this.accepted;
     const [id, target] = [n, `kafka:${topic}`];
-    this.ledger.write({ what: 'start', n, id, target, key, version, run, attempt: 1 });
-    this.ledger.write({ what: 'end', n, run, result: 'ok' });
+    this.eventLog.write({ what: 'start', n, id, target, key, version, run, attempt: 1 });
+    this.eventLog.write({ what: 'end', n, run, result: 'ok' });
   }
 }

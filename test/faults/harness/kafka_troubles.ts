@@ -1,82 +1,82 @@
-/** Draws what is done to Kafka in a round before it begins, so that it depends on the seed alone. Pure. */
-import { BROKERS, type Broker, type Mood } from './kafka_stand_in.js';
+/** Plans all Kafka faults of a round in advance, so that they depend only on the random seed. */
+import { BROKERS, type Broker, type ProduceMode } from './kafka_stand_in.js';
 import type { SeededRandom } from './random.js';
 
-interface Times {
-  /** How long the trouble lasts, at least. */
+interface Durations {
+  /** Minimum duration of the fault. */
   readonly ms: number;
-  /** How long Kafka is well afterwards, at least. */
-  readonly well_ms: number;
+  /** Minimum time for which Kafka is healthy after the fault. */
+  readonly healthy_ms: number;
 }
 
-/** Both brokers are in this mood for this share of the produce requests. */
-export interface Moody extends Times {
-  readonly kind: Exclude<Mood, 'well'>;
+/** Both brokers mishandle a fraction (`share`) of the produce requests in the way that `kind` names. */
+export interface ProduceFault extends Durations {
+  readonly kind: Exclude<ProduceMode, 'normal'>;
   readonly share: number;
   readonly moves: boolean;
 }
 
-/** A broker is a black hole, or refuses connections, until the other one leads all. */
-export interface OneAway extends Times {
-  readonly kind: 'one silent' | 'one gone';
+/** One broker drops all traffic or refuses connections. The other broker then becomes the leader of all partitions. */
+export interface BrokerOutage extends Durations {
+  readonly kind: 'one silent' | 'one down';
   readonly broker: Broker;
-  /** Resets a silent broker's open connections first. */
+  /** Whether the open connections of an unresponsive broker are reset first. */
   readonly cut: boolean;
 }
 
-export interface OneSlow extends Times {
+export interface SlowBroker extends Durations {
   readonly kind: 'one slow';
   readonly broker: Broker;
-  /** In each direction. A request and its answer still fit into the request's timeout. */
+  /** Latency in each direction. A round trip still fits within the request timeout. */
   readonly delay_ms: number;
 }
 
-export interface BothAway extends Times {
-  readonly kind: 'both away';
+export interface ClusterOutage extends Durations {
+  readonly kind: 'both down';
   readonly network: 'hole' | 'reset';
 }
 
-export type KafkaTrouble = Moody | OneAway | OneSlow | BothAway;
+export type KafkaFault = ProduceFault | BrokerOutage | SlowBroker | ClusterOutage;
 
-const MOODS: readonly Moody['kind'][] = ['late', 'mute', 'reset', 'deaf', 'hang_up', 'stale'];
-const NETWORKS = ['one silent', 'one gone', 'one slow', 'both away'] as const;
+const PRODUCE_FAULTS: readonly ProduceFault['kind'][] = ['late', 'no_response', 'reset', 'ignore', 'hang_up', 'stale'];
+const NETWORK_FAULTS = ['one silent', 'one down', 'one slow', 'both down'] as const;
 
-/** Every round must have met each of these. */
-export const KAFKA_TROUBLES: readonly KafkaTrouble['kind'][] = [...MOODS, ...NETWORKS];
+/** Each of these faults must take effect in every round. */
+export const KAFKA_FAULT_KINDS: readonly KafkaFault['kind'][] = [...PRODUCE_FAULTS, ...NETWORK_FAULTS];
 
-export function kafkaTroubles(random: SeededRandom, length: number): KafkaTrouble[] {
-  return Array.from({ length }, () => random.shuffle([...MOODS, ...MOODS, ...NETWORKS]))
+export function planKafkaFaults(random: SeededRandom, length: number): KafkaFault[] {
+  return Array.from({ length }, () => random.shuffle([...PRODUCE_FAULTS, ...PRODUCE_FAULTS, ...NETWORK_FAULTS]))
     .flat()
-    .map((kind) => draw(kind, random));
+    .map((kind) => planFault(kind, random));
 }
 
-function draw(kind: KafkaTrouble['kind'], random: SeededRandom): KafkaTrouble {
-  const times = { ms: random.int(300, 600), well_ms: random.int(150, 300) };
+function planFault(kind: KafkaFault['kind'], random: SeededRandom): KafkaFault {
+  const times = { ms: random.int(300, 600), healthy_ms: random.int(150, 300) };
   switch (kind) {
     case 'one silent':
-    case 'one gone':
+    case 'one down':
       return { kind, ...times, broker: random.pick(BROKERS), cut: random.chance(0.5) };
     case 'one slow':
       return { kind, ...times, broker: random.pick(BROKERS), delay_ms: random.pick([30, 90, 150]) };
-    case 'both away':
+    case 'both down':
       return { kind, ...times, network: random.pick(['hole', 'reset'] as const) };
     default:
       return { kind, ...times, share: random.pick([0.3, 1]), moves: random.chance(0.3) };
   }
 }
 
-export function troubleText(trouble: KafkaTrouble): string {
-  const { ms } = trouble;
-  switch (trouble.kind) {
+export function describeKafkaFault(fault: KafkaFault): string {
+  const { ms } = fault;
+  switch (fault.kind) {
     case 'one silent':
-      return `broker ${trouble.broker} ${trouble.cut ? 'resets its connections and ' : ''}is a black hole for ${ms} ms, at last without a part to lead`;
-    case 'one gone':
-      return `broker ${trouble.broker} resets its connections and takes none for ${ms} ms, at last without a part to lead`;
+      return `broker ${fault.broker} ${fault.cut ? 'resets its connections and ' : ''}drops all traffic for ${ms} ms, and loses its partitions`;
+    case 'one down':
+      return `broker ${fault.broker} resets and refuses connections for ${ms} ms, and loses its partitions`;
     case 'one slow':
-      return `broker ${trouble.broker} is ${trouble.delay_ms} ms away for ${ms} ms`;
-    case 'both away':
-      return `both brokers are ${trouble.network === 'hole' ? 'black holes' : 'gone'} for ${ms} ms`;
+      return `broker ${fault.broker} has a latency of ${fault.delay_ms} ms for ${ms} ms`;
+    case 'both down':
+      return `both brokers ${fault.network === 'hole' ? 'drop all traffic' : 'refuse connections'} for ${ms} ms`;
     default:
-      return `${trouble.moves ? 'the leaders move; ' : ''}Kafka is ${trouble.kind} for ${ms} ms, ${trouble.share * 100} % of the time`;
+      return `${fault.moves ? 'the leaders change; ' : ''}Kafka handles ${fault.share * 100}% of produce requests in mode ${fault.kind} for ${ms} ms`;
   }
 }

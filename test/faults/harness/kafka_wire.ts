@@ -1,4 +1,4 @@
-/** The part of Kafka's protocol that the stand-in speaks: ApiVersions 0-2, Metadata 1, Produce 3. Pure. */
+/** The subset of the Kafka protocol that the fake brokers support: ApiVersions v0-2, Metadata v1 and Produce v3. */
 
 export const Api = { produce: 0, metadata: 3, apiVersions: 18 } as const;
 export const ErrorCode = { none: 0, unknownTopic: 3, notLeader: 6, topicForbidden: 29 } as const;
@@ -16,7 +16,7 @@ export interface Produced {
   values: string[];
 }
 
-/** Reads a request; a message that is cut short throws. */
+/** Decodes a request. Throws if the message is truncated. */
 export class Reader {
   constructor(
     private readonly buffer: Buffer,
@@ -86,7 +86,7 @@ export class Writer {
     values.forEach(each);
     return this;
   }
-  /** The message with its length in front. */
+  /** Returns the message with its length prefix. */
   message(): Buffer {
     const body = Buffer.concat(this.parts);
     const size = Buffer.alloc(4);
@@ -114,37 +114,37 @@ export function apiVersionsAnswer({ correlation, version }: Request): Buffer {
     [Api.metadata, 1, 1],
     [Api.apiVersions, 0, 2],
   ] as const;
-  const answer = new Writer().int32(correlation).int16(ErrorCode.none);
-  answer.list(supported, ([api, from, to]) => answer.int16(api).int16(from).int16(to));
-  if (version > 0) answer.int32(0);
-  return answer.message();
+  const response = new Writer().int32(correlation).int16(ErrorCode.none);
+  response.list(supported, ([api, from, to]) => response.int16(api).int16(from).int16(to));
+  if (version > 0) response.int32(0);
+  return response.message();
 }
 
 export const metadataTopics = ({ body }: Request): string[] => body.list(() => body.string() ?? '');
 
 export function metadataAnswer(
   { correlation }: Request,
-  facts: {
+  metadata: {
     brokers: readonly { id: number; port: number }[];
     topics: readonly string[];
     leaders: readonly number[];
-    /** By topic: the error that is answered instead of its partitions. */
+    /** The error code to return instead of the partitions, by topic. */
     errors?: ReadonlyMap<string, number>;
   },
 ): Buffer {
-  const answer = new Writer().int32(correlation);
-  const ids = facts.brokers.map(({ id }) => id);
-  answer.list(facts.brokers, ({ id, port }) => answer.int32(id).string('127.0.0.1').int32(port).string(null));
-  answer.int32(ids[0]!);
-  answer.list(facts.topics, (topic) => {
-    const error = facts.errors?.get(topic) ?? ErrorCode.none;
-    answer.int16(error).string(topic).int8(0);
-    answer.list(error === ErrorCode.none ? [...facts.leaders.entries()] : [], ([partition, leader]) => {
-      answer.int16(ErrorCode.none).int32(partition).int32(leader);
-      answer.list(ids, (id) => answer.int32(id)).list(ids, (id) => answer.int32(id));
+  const response = new Writer().int32(correlation);
+  const ids = metadata.brokers.map(({ id }) => id);
+  response.list(metadata.brokers, ({ id, port }) => response.int32(id).string('127.0.0.1').int32(port).string(null));
+  response.int32(ids[0]!);
+  response.list(metadata.topics, (topic) => {
+    const error = metadata.errors?.get(topic) ?? ErrorCode.none;
+    response.int16(error).string(topic).int8(0);
+    response.list(error === ErrorCode.none ? [...metadata.leaders.entries()] : [], ([partition, leader]) => {
+      response.int16(ErrorCode.none).int32(partition).int32(leader);
+      response.list(ids, (id) => response.int32(id)).list(ids, (id) => response.int32(id));
     });
   });
-  return answer.message();
+  return response.message();
 }
 
 export function producedOf({ body }: Request): Produced[] {
@@ -161,19 +161,19 @@ export function producedOf({ body }: Request): Produced[] {
 
 export function produceAnswer(
   { correlation }: Request,
-  answers: readonly { topic: string; partition: number; error: number; offset: number }[],
+  results: readonly { topic: string; partition: number; error: number; offset: number }[],
 ): Buffer {
-  const answer = new Writer().int32(correlation);
-  answer.list(answers, ({ topic, partition, error, offset }) => {
-    answer.string(topic).int32(1).int32(partition).int16(error).int64(BigInt(offset)).int64(-1n);
+  const response = new Writer().int32(correlation);
+  response.list(results, ({ topic, partition, error, offset }) => {
+    response.string(topic).int32(1).int32(partition).int16(error).int64(BigInt(offset)).int64(-1n);
   });
-  return answer.int32(0).message();
+  return response.int32(0).message();
 }
 
-/** Values of an uncompressed record batch (magic 2). */
+/** Returns the record values of an uncompressed record batch (message format v2). */
 function valuesOf(batch: Buffer): string[] {
   const reader = new Reader(batch);
-  reader.bytes(57); // base offset to base sequence
+  reader.bytes(57); // skip the batch header, up to the record count
   return reader.list(() => {
     reader.varint(); // length
     reader.int8(); // attributes

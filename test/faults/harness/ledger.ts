@@ -1,7 +1,8 @@
 /**
- * Records what really happened, independently of the engine. Each process appends to a file of its own, synchronously:
- * a line is there before the next step, and survives a SIGKILL. Times are of the machine's monotonic clock, which all
- * its processes share. Slots of schedules have a second file: they come whatever happens, and are no sign of progress.
+ * An event log that records what happened in each process, independently of the engine. Each process appends
+ * synchronously to its own file, so a line survives a SIGKILL. Timestamps come from the machine's monotonic clock,
+ * which all processes share. Scheduled runs go to a second file, because they must not count as progress when the queue
+ * drains.
  */
 import { mkdirSync, openSync, readdirSync, readFileSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,46 +14,50 @@ export interface RunStart {
   target: string;
   key: string | undefined;
   version: number;
-  /** Number of this run among all runs of its process. */
+  /** The sequence number of this run within its process. */
   run: number;
   attempt: number;
-  /** Fast lane: the partition and the token of the term it started under; `none` when the pod held none. */
+  /**
+   * Fast lane only: the job's partition and the pod's lease token for it. The token is `none` if the pod had no lease.
+   */
   partition?: number;
-  term?: string;
-  /** How long the lease still lasted, in ms; on the fast lane beyond the longest run. */
-  room?: number;
+  leaseToken?: string;
+  /** The time left on the lease, in ms. On the fast lane, the handler timeout is subtracted. */
+  leaseLeftMs?: number;
   slot?: string;
 }
 
-export type Ending = 'ok' | 'failed' | 'unreachable';
+export type RunResult = 'ok' | 'failed' | 'unreachable';
 
-export type LedgerEvent =
+export type LogEvent =
   | RunStart
-  | { what: 'end'; n: string; run: number; result: Ending }
-  /** The after-commit hook of the transaction that produced these rows. */
-  | { what: 'hook'; rows: string[] }
-  /** A transaction that was called off after its enqueue: none of its rows may exist. */
-  | { what: 'aborted'; rows: string[] }
-  /** A business transaction, with the hand-over of its lossy jobs: how long its caller waited, and the error it got. */
+  | { what: 'end'; n: string; run: number; result: RunResult }
+  /** The after-commit hook ran for the transaction that enqueued these jobs. */
+  | { what: 'hook'; jobs: string[] }
+  /** A transaction was aborted after it enqueued these jobs, so none of them may exist. */
+  | { what: 'aborted'; jobs: string[] }
+  /**
+   * A business transaction ended. `ms` is how long the caller waited, including the time to send lossy jobs to Redis.
+   */
   | { what: 'business'; ms: number; error?: string }
-  /** Lossy jobs that were given up, as the engine counts them. */
+  /** The engine reported that it dropped lossy jobs. */
   | { what: 'dropped'; target: string; count: number; reason: string }
-  /** Rows of the long lane whose lease ran out while they ran. */
-  | { what: 'reclaimed'; rows: number }
+  /** The engine reclaimed long-lane jobs whose lease expired while they ran. */
+  | { what: 'reclaimed'; jobs: number }
   | { what: 'dead'; id: string; reason: string }
-  /** What the engine got instead of Kafka's receipt. The record may have arrived. */
+  /** A Kafka send failed with this error. The record may still have arrived. */
   | { what: 'not_sent'; target: string; error: string }
-  /** A slot of a schedule that got no run, as the engine tells it. */
+  /** The engine reported that it skipped a schedule slot. */
   | { what: 'skipped'; code: string; slot: string }
   | { what: 'poisoned'; n: string }
   | { what: 'trouble'; text: string }
   | { what: 'stopped' };
 
-export type LedgerLine = LedgerEvent & { at: number; pod: string };
+export type LogLine = LogEvent & { at: number; pod: string };
 
-export const machineMs = (): number => Number(process.hrtime.bigint()) / 1e6;
+export const monotonicMs = (): number => Number(process.hrtime.bigint()) / 1e6;
 
-export class Ledger {
+export class EventLog {
   private readonly file: number;
   private readonly slots: number;
   private readonly slotRuns = new Set<number>();
@@ -66,37 +71,37 @@ export class Ledger {
     this.slots = openSync(join(folder, `${pod}.slots`), 'a');
   }
 
-  write(event: LedgerEvent): void {
-    const file = this.isOfSlot(event) ? this.slots : this.file;
-    writeSync(file, `${JSON.stringify({ at: machineMs(), pod: this.pod, ...event })}\n`);
+  write(event: LogEvent): void {
+    const file = this.isSlotEvent(event) ? this.slots : this.file;
+    writeSync(file, `${JSON.stringify({ at: monotonicMs(), pod: this.pod, ...event })}\n`);
   }
 
-  private isOfSlot(event: LedgerEvent): boolean {
+  private isSlotEvent(event: LogEvent): boolean {
     if (event.what === 'skipped') return true;
     if (event.what === 'start' && event.slot !== undefined) this.slotRuns.add(event.run);
     return (event.what === 'start' || event.what === 'end') && this.slotRuns.has(event.run);
   }
 }
 
-/** Size of all ledgers, without the lines of slots. */
-export function ledgerBytes(folder: string): number {
+/** Returns the total size of all event logs, excluding scheduled runs. */
+export function eventLogBytes(folder: string): number {
   const names = readdirSync(folder).filter((name) => name.endsWith('.ledger'));
   return names.reduce((sum, name) => sum + statSync(join(folder, name)).size, 0);
 }
 
-/** All lines of all processes, oldest first. A last line that a kill cut short is left out. */
-export const readLedgers = (folder: string): LedgerLine[] => read(folder, ['.ledger', '.slots']);
+/** Returns the events of all processes, oldest first. Ignores a last line that was truncated by a kill. */
+export const readEventLogs = (folder: string): LogLine[] => read(folder, ['.ledger', '.slots']);
 
-/** The starts and ends of slots alone. */
-export const readSlots = (folder: string): LedgerLine[] => read(folder, ['.slots']);
+/** Returns only the events of scheduled runs. */
+export const readSlots = (folder: string): LogLine[] => read(folder, ['.slots']);
 
-function read(folder: string, kinds: readonly string[]): LedgerLine[] {
-  const names = readdirSync(folder).filter((name) => kinds.some((kind) => name.endsWith(kind)));
+function read(folder: string, extensions: readonly string[]): LogLine[] {
+  const names = readdirSync(folder).filter((name) => extensions.some((extension) => name.endsWith(extension)));
   const lines = names.flatMap((name) =>
     readFileSync(join(folder, name), 'utf8')
       .split('\n')
       .slice(0, -1)
-      .map((line) => JSON.parse(line) as LedgerLine),
+      .map((line) => JSON.parse(line) as LogLine),
   );
   return lines.sort((a, b) => a.at - b.at);
 }

@@ -1,6 +1,6 @@
 /**
- * A pod that is killed or cut off in a transaction leaves its locks to the server. MongoDB ends them after a minute, two
- * leases of a pod in production. The bench has shorter leases, and ends them after two of its own.
+ * Aborts transactions that a killed or disconnected pod left open, to release their locks. MongoDB does this after 60
+ * s, which is twice the production lease time. The tests use shorter leases, so this module scales the limit to match.
  */
 import type { Connection } from 'mongoose';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,42 +8,46 @@ import { killSessions, openTransactions } from '../../support/left_transactions.
 import { LEASE_MS } from './pod_settings.js';
 
 const LIFETIME_MS = 2 * LEASE_MS;
-const LOOK_MS = 200;
-/** Less than the engine waits for a row before it calls it locked. */
-const SHORT_MS = 500;
+const POLL_MS = 200;
+/** A transaction that is open for this long counts as holding locks. This is shorter than the engine's lock timeout. */
+const LOCK_THRESHOLD_MS = 500;
 
-/** Whether somebody's open transaction has held rows: what runs after them may have left their marks standing. */
+/**
+ * Records whether an open transaction may have locked jobs. The in-flight markers of locked jobs can stay longer than
+ * usual.
+ */
 export interface Locks {
   met: boolean;
 }
 
 export class TransactionLimit {
   private stopping = false;
-  private readonly over: Promise<void>;
+  private readonly stopped: Promise<void>;
 
-  /** `pods`: the `appName`s of clients whose transactions are ended. */
+  /** `pods` matches the `appName` of the clients whose transactions are aborted. */
   constructor(
     private readonly connection: Connection,
     private readonly pods: RegExp,
     private readonly locks: Locks,
   ) {
-    this.over = this.watch();
+    this.stopped = this.watch();
   }
 
   async stop(): Promise<void> {
     this.stopping = true;
-    await this.over;
+    await this.stopped;
   }
 
   private async watch(): Promise<void> {
-    for (; !this.stopping; await sleep(LOOK_MS)) await this.look().catch(() => undefined); // the database may be away
+    // the database may be unavailable
+    for (; !this.stopping; await sleep(POLL_MS)) await this.abortExpired().catch(() => undefined);
   }
 
-  private async look(): Promise<void> {
+  private async abortExpired(): Promise<void> {
     const client = this.connection.getClient();
     const open = await openTransactions(client, this.pods);
-    const longer = (ms: number): typeof open => open.filter(({ since }) => since < Date.now() - ms);
-    if (longer(SHORT_MS).length > 0) this.locks.met = true;
-    await killSessions(client, longer(LIFETIME_MS));
+    const olderThan = (ms: number): typeof open => open.filter(({ since }) => since < Date.now() - ms);
+    if (olderThan(LOCK_THRESHOLD_MS).length > 0) this.locks.met = true;
+    await killSessions(client, olderThan(LIFETIME_MS));
   }
 }

@@ -1,25 +1,30 @@
-/** Lossy jobs may be lost, but not in silence: each has run, waits in Redis, or was counted as dropped. Pure. */
-import { groupBy, type ProducedRow, type Violation } from './evidence.js';
-import type { LedgerLine } from './ledger.js';
+/**
+ * Checks that no lossy (best-effort) job is lost silently: each one ran, is waiting in Redis, or was counted as
+ * dropped.
+ */
+import { groupBy, type ProducedJob, type Violation } from './evidence.js';
+import type { LogLine } from './ledger.js';
 import { isLossy } from './pod_settings.js';
 
-export function untoldJobs(
-  produced: readonly ProducedRow[],
-  lines: readonly LedgerLine[],
+export function findUnreportedDrops(
+  produced: readonly ProducedJob[],
+  lines: readonly LogLine[],
   waiting: readonly string[],
 ): Violation[] {
   const seen = new Set([...waiting, ...lines.flatMap((line) => (line.what === 'start' ? [line.n] : []))]);
   const missing = produced.filter(({ n, target }) => isLossy(target) && !seen.has(n)).map(({ n }) => n);
-  // A job that failed is counted as well, but it ran.
+  // The engine also counts failed jobs as dropped. Exclude them, because they did run.
   const drops = lines.flatMap((line) => (line.what === 'dropped' && line.reason !== 'failed' ? [line.count] : []));
-  const told = drops.reduce((sum, count) => sum + count, 0);
-  if (missing.length <= told) return [];
-  const text = `${missing.length} lossy jobs are gone, ${told} were counted: ${missing.slice(0, 10).join(', ')}`;
+  const reported = drops.reduce((sum, count) => sum + count, 0);
+  if (missing.length <= reported) return [];
+  const text = `${missing.length} lossy jobs are missing, but only ${reported} were counted as dropped: ${missing.slice(0, 10).join(', ')}`;
   return [{ invariant: 'lossy', text }];
 }
 
-/** No lossy job runs twice, not even after an answered failure, which `doubled` allows. */
-export function retriedJobs(lines: readonly LedgerLine[]): Violation[] {
+/**
+ * A lossy job must never run twice. Unlike other at-most-once jobs, it is not even retried after a definite failure.
+ */
+export function findRetriedLossyJobs(lines: readonly LogLine[]): Violation[] {
   const starts = lines.flatMap((line) => (line.what === 'start' && isLossy(line.target) ? [line] : []));
   return [...groupBy(starts, ({ n }) => n)]
     .filter(([, runs]) => runs.length > 1)

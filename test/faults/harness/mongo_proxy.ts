@@ -1,11 +1,12 @@
 /**
- * A proxy between one pod and the database. It can lose the reply to one command: the command is carried out, the
- * answer is swallowed, the connection is reset. It can also move the database's clock, by changing the time in answers.
- * Its networks:
- * - `pass`
- * - `refuse`: resets open connections and accepts no new ones
- * - `stall`: everything waits and arrives late, as after a cable that was pulled for a while
- * - `hole`: what is sent is lost, and the connections are reset when it ends
+ * A fault-injecting proxy between one pod and MongoDB. It can drop the reply to a command that the server has applied,
+ * and reset the connection. It can also shift the database clock by rewriting the time in replies.
+ *
+ * Network modes:
+ * - `pass`: forwards everything
+ * - `refuse`: resets open connections and refuses new ones
+ * - `stall`: buffers all messages and delivers them when the mode ends
+ * - `hole`: drops all messages, and resets the connections when the mode ends
  */
 import { BSON } from 'bson';
 import net from 'node:net';
@@ -15,34 +16,34 @@ export type MongoNetwork = 'pass' | 'refuse' | 'stall' | 'hole';
 
 export interface Command {
   readonly name: string;
-  /** What the command works on; empty for commands without a collection. */
+  /** Empty for commands without a collection. */
   readonly collection: string;
-  /** Whether the message holds this text anywhere, in field names for example. */
-  holds(text: string): boolean;
+  /** Whether the raw message contains this string anywhere, for example in a field name. */
+  contains(text: string): boolean;
 }
 
-export interface Trap {
+export interface CommandMatcher {
   readonly name: string;
   matches(command: Command): boolean;
 }
 
 const HEADER = 16;
 const OP_MSG = 2013;
-/** The field of an answer from which the engine takes the database's time. */
+/** The BSON field in a reply from which the engine reads the database time. */
 const LOCAL_TIME = Buffer.from('\tlocalTime\0');
 
 export class MongoProxy {
-  private readonly server = net.createServer((client) => this.join(client));
-  private readonly pairs = new Set<Pair>();
-  private readonly traps: { trap: Trap; left: number }[] = [];
+  private readonly server = net.createServer((client) => this.handleConnection(client));
+  private readonly pairs = new Set<ConnectionPair>();
+  private readonly matchers: { matcher: CommandMatcher; left: number }[] = [];
   private network: MongoNetwork = 'pass';
   private gate: Promise<void> = Promise.resolve();
   private openGate = (): void => undefined;
-  /** How long a message is held up, in ms; called for every message. */
+  /** Called for every message. Returns how long to delay it, in ms. */
   delayMs: () => number = () => 0;
-  /** How far ahead the pod sees the database's clock, in ms. */
+  /** The offset that is added to the database time in replies, in ms. */
   clockMs = 0;
-  /** Replies lost so far, by trap. */
+  /** For each reply that was dropped so far, the name of the matcher that selected it. */
   readonly lost: string[] = [];
 
   private constructor(private readonly target: number) {}
@@ -65,19 +66,19 @@ export class MongoProxy {
     if (network === 'refuse' || (before === 'hole' && network !== 'hole')) this.reset();
   }
 
-  /** Ends every open connection. */
+  /** Resets every open connection. */
   reset(): void {
     for (const pair of this.pairs) pair.end();
   }
 
-  /** Loses the replies to the next `times` commands that match. */
-  loseReplies(trap: Trap, times = 1): void {
-    this.traps.push({ trap, left: times });
+  /** Drops the replies to the next `times` matching commands. */
+  loseReplies(matcher: CommandMatcher, times = 1): void {
+    this.matchers.push({ matcher, left: times });
   }
 
-  /** Forgets traps that no command has met. */
-  clearTraps(): void {
-    this.traps.splice(0);
+  /** Cancels all pending `loseReplies` requests. */
+  clearMatchers(): void {
+    this.matchers.splice(0);
   }
 
   async close(): Promise<void> {
@@ -86,77 +87,77 @@ export class MongoProxy {
     await new Promise<void>((resolve) => this.server.close(() => resolve()));
   }
 
-  private join(client: net.Socket): void {
+  private handleConnection(client: net.Socket): void {
     if (this.network === 'refuse') {
       client.on('error', () => undefined);
       return void client.destroy();
     }
-    const pair = new Pair(client, net.connect(this.target, '127.0.0.1'), {
-      held: () => this.held(),
-      trapped: (message) => this.trapped(message),
+    const pair = new ConnectionPair(client, net.connect(this.target, '127.0.0.1'), {
+      waitToForward: () => this.waitToForward(),
+      matchCommand: (message) => this.matchCommand(message),
       lost: (name) => void this.lost.push(name),
-      answer: (message) => moveClock(message, this.clockMs),
+      onReply: (message) => shiftClock(message, this.clockMs),
       closed: () => void this.pairs.delete(pair),
     });
     this.pairs.add(pair);
   }
 
-  /** Resolves when a message may go on; false when it is lost. */
-  private async held(): Promise<boolean> {
-    if (this.swallows()) return false;
+  /** Waits until a message may be forwarded. Resolves with false if the message must be dropped. */
+  private async waitToForward(): Promise<boolean> {
+    if (this.isBlackHole()) return false;
     const ms = this.delayMs();
     if (ms > 0) await sleep(ms);
     await this.gate;
-    return !this.swallows();
+    return !this.isBlackHole();
   }
 
-  private swallows(): boolean {
+  private isBlackHole(): boolean {
     return this.network === 'hole';
   }
 
-  private trapped(message: Buffer): string | undefined {
-    if (this.traps.length === 0) return undefined;
+  private matchCommand(message: Buffer): string | undefined {
+    if (this.matchers.length === 0) return undefined;
     const command = parseCommand(message);
-    const found = command && this.traps.find(({ trap, left }) => left > 0 && trap.matches(command));
+    const found = command && this.matchers.find(({ matcher, left }) => left > 0 && matcher.matches(command));
     if (!found) return undefined;
     found.left--;
-    return found.trap.name;
+    return found.matcher.name;
   }
 }
 
-interface PairRules {
-  held(): Promise<boolean>;
-  trapped(message: Buffer): string | undefined;
-  lost(trap: string): void;
-  /** An answer on its way to the pod; may be changed. */
-  answer(message: Buffer): void;
+interface ConnectionHooks {
+  waitToForward(): Promise<boolean>;
+  matchCommand(message: Buffer): string | undefined;
+  lost(matcher: string): void;
+  /** Called before a reply is forwarded to the pod. May modify the buffer. */
+  onReply(message: Buffer): void;
   closed(): void;
 }
 
-/** One connection of the pod, and the proxy's own one to the database behind it. */
-class Pair {
-  private readonly doomed = new Map<number, string>();
+/** A connection from the pod, paired with the proxy's connection to the database. */
+class ConnectionPair {
+  private readonly repliesToDrop = new Map<number, string>();
 
   constructor(
     private readonly client: net.Socket,
     private readonly server: net.Socket,
-    private readonly rules: PairRules,
+    private readonly hooks: ConnectionHooks,
   ) {
     for (const socket of [client, server]) {
       socket.setNoDelay(true);
       socket.on('error', () => undefined);
       socket.on('close', () => this.end());
     }
-    this.carry(client, server, (message) => {
-      const trap = rules.trapped(message);
-      if (trap !== undefined) this.doomed.set(message.readInt32LE(4), trap);
+    this.forward(client, server, (message) => {
+      const matcher = hooks.matchCommand(message);
+      if (matcher !== undefined) this.repliesToDrop.set(message.readInt32LE(4), matcher);
       return true;
     });
-    this.carry(server, client, (message) => {
-      const trap = this.doomed.get(message.readInt32LE(8));
-      rules.answer(message);
-      if (trap === undefined) return true;
-      rules.lost(trap);
+    this.forward(server, client, (message) => {
+      const matcher = this.repliesToDrop.get(message.readInt32LE(8));
+      hooks.onReply(message);
+      if (matcher === undefined) return true;
+      hooks.lost(matcher);
       this.end();
       return false;
     });
@@ -165,14 +166,14 @@ class Pair {
   end(): void {
     this.client.resetAndDestroy();
     this.server.destroy();
-    this.rules.closed();
+    this.hooks.closed();
   }
 
-  private carry(from: net.Socket, to: net.Socket, look: (message: Buffer) => boolean): void {
+  private forward(from: net.Socket, to: net.Socket, shouldForward: (message: Buffer) => boolean): void {
     let rest: Buffer = Buffer.alloc(0);
-    let line = Promise.resolve();
+    let queue = Promise.resolve();
     const send = async (message: Buffer): Promise<void> => {
-      if (!(await this.rules.held())) return;
+      if (!(await this.hooks.waitToForward())) return;
       if (!to.destroyed) to.write(message);
     };
     from.on('data', (chunk: Buffer) => {
@@ -180,13 +181,13 @@ class Pair {
       for (let size = sizeOf(rest); size !== undefined; size = sizeOf(rest)) {
         const message = rest.subarray(0, size);
         rest = rest.subarray(size);
-        if (look(message)) line = line.then(() => send(message));
+        if (shouldForward(message)) queue = queue.then(() => send(message));
       }
     });
   }
 }
 
-function moveClock(message: Buffer, ms: number): void {
+function shiftClock(message: Buffer, ms: number): void {
   const at = ms === 0 ? -1 : message.indexOf(LOCAL_TIME);
   if (at < 0) return;
   const value = at + LOCAL_TIME.length;
@@ -199,7 +200,7 @@ function sizeOf(buffer: Buffer): number | undefined {
   return buffer.length >= size ? size : undefined;
 }
 
-/** The command of a request; nothing for messages of another kind. */
+/** Parses the command in a request. Returns undefined if the message is not an OP_MSG. */
 export function parseCommand(message: Buffer): Command | undefined {
   if (message.readInt32LE(12) !== OP_MSG) return undefined;
   for (let at = HEADER + 4; at < message.length;) {
@@ -209,7 +210,7 @@ export function parseCommand(message: Buffer): Command | undefined {
       const [first] = Object.entries(BSON.deserialize(message.subarray(at, at + size)));
       const [name, value] = first as [string, unknown];
       const collection = typeof value === 'string' ? value : '';
-      return { name, collection, holds: (text) => message.includes(text) };
+      return { name, collection, contains: (text) => message.includes(text) };
     }
     at += size;
   }

@@ -1,4 +1,7 @@
-/** The application of a pod: all lanes and delivery modes, schedules, the admin services, and a producer. */
+/**
+ * The NestJS application of a test pod: targets for all lanes and delivery modes, schedules, admin services and a
+ * producer.
+ */
 import 'reflect-metadata';
 import {
   Inject,
@@ -28,13 +31,13 @@ import { PartitionLeaseService } from '../../../src/jobs/fast_lane/partition_lea
 import { observeCrashPoints } from '../../../src/common/ports/crash_points.js';
 import { SchedulesTick } from '../../../src/schedules/schedules_tick.js';
 import { pauseIfArmed } from './breakpoint.js';
-import { Ledger } from './ledger.js';
+import { EventLog } from './ledger.js';
 import { commandMs, engineOptions, type FromPod, type PodSettings, type ToPod } from './pod_settings.js';
-import { BenchProducer } from './pod_producer.js';
-import { BenchTargets, type Surroundings } from './pod_targets.js';
+import { WorkloadProducer } from './pod_producer.js';
+import { TestTargets, type PodContext } from './pod_targets.js';
 
-/** A pod that cannot reach its database gives up soon, so that a cut shows its effect within the scenario. */
-const DRIVER = {
+/** Short driver timeouts, so that a network fault takes effect within the scenario. */
+const SHORT_TIMEOUT_OPTIONS = {
   maxPoolSize: 10,
   serverSelectionTimeoutMS: 1_000,
   connectTimeoutMS: 1_000,
@@ -42,23 +45,23 @@ const DRIVER = {
   heartbeatFrequencyMS: 500,
 };
 
-const PATIENT = { maxPoolSize: DRIVER.maxPoolSize };
+const DEFAULT_TIMEOUT_OPTIONS = { maxPoolSize: SHORT_TIMEOUT_OPTIONS.maxPoolSize };
 
 const SETTINGS = Symbol('settings');
-const LEDGER = Symbol('ledger');
+const EVENT_LOG = Symbol('event log');
 
 @Injectable()
-class Business implements OnModuleInit, OnModuleDestroy {
-  readonly pod: Surroundings;
-  readonly producer: BenchProducer;
+class WorkloadService implements OnModuleInit, OnModuleDestroy {
+  readonly pod: PodContext;
+  readonly producer: WorkloadProducer;
 
   constructor(
     @Inject(SETTINGS) settings: PodSettings,
-    @Inject(LEDGER) ledger: Ledger,
+    @Inject(EVENT_LOG) eventLog: EventLog,
     @Inject(getConnectionToken()) connection: Connection,
     @Inject(SideEffectService) sideEffect: SideEffectService,
     @Inject(PartitionLeaseService) leases: PartitionLeaseService,
-    @Inject(ClaimRenewal) keeper: ClaimRenewal,
+    @Inject(ClaimRenewal) claimRenewal: ClaimRenewal,
     @Inject(JobTargetsRegistry) private readonly registry: JobTargetsRegistry,
     @Inject(SchedulesService) private readonly schedules: SchedulesService,
     @Inject(JobsEvents) events: JobsEvents,
@@ -70,28 +73,28 @@ class Business implements OnModuleInit, OnModuleDestroy {
       clock: new CausalClock(),
     };
     const collection = (name: string): mongo.Collection => engineCollection(connection.db!.collection(name), context);
-    this.pod = { settings, ledger, connection, collection, sideEffect, leases, keeper };
-    this.producer = new BenchProducer(this.pod);
+    this.pod = { settings, eventLog, connection, collection, sideEffect, leases, claimRenewal };
+    this.producer = new WorkloadProducer(this.pod);
     events.on((event) => {
-      if (event.type === 'dead') ledger.write({ what: 'dead', id: event.row.id, reason: event.reason });
-      if (event.type === 'reclaimed') ledger.write({ what: 'reclaimed', rows: event.again + event.dead });
+      if (event.type === 'dead') eventLog.write({ what: 'dead', id: event.row.id, reason: event.reason });
+      if (event.type === 'reclaimed') eventLog.write({ what: 'reclaimed', jobs: event.again + event.dead });
       if (event.type === 'run_ended' && event.error !== undefined && event.row.target.startsWith('kafka:'))
-        ledger.write({ what: 'not_sent', target: event.row.target, error: errorText(event.error) });
+        eventLog.write({ what: 'not_sent', target: event.row.target, error: errorText(event.error) });
       if (event.type === 'slot_skipped')
-        ledger.write({ what: 'skipped', code: event.code, slot: event.slot.toISOString() });
+        eventLog.write({ what: 'skipped', code: event.code, slot: event.slot.toISOString() });
       if (event.type === 'lossy_dropped') {
         const { target, count, reason } = event;
-        ledger.write({ what: 'dropped', target, count, reason });
+        eventLog.write({ what: 'dropped', target, count, reason });
       }
     });
   }
 
   onModuleInit(): void {
-    const targets = new BenchTargets(this.pod);
+    const targets = new TestTargets(this.pod);
     for (const target of targets.all()) this.registry.register(target);
     const { version, schedules = [] } = this.pod.settings;
-    const usual = version >= 2 ? ['tick', 'new_tick'] : ['tick'];
-    const all = [...usual.map((code) => ({ code, cron: '*/2 * * * * *', timezone: 'UTC' })), ...schedules];
+    const defaultCodes = version >= 2 ? ['tick', 'new_tick'] : ['tick'];
+    const all = [...defaultCodes.map((code) => ({ code, cron: '*/2 * * * * *', timezone: 'UTC' })), ...schedules];
     for (const schedule of all) {
       this.schedules.declare({
         ...schedule,
@@ -101,13 +104,13 @@ class Business implements OnModuleInit, OnModuleDestroy {
     }
   }
 
-  /** A clean stop lets the business transaction under way finish. */
+  /** On graceful shutdown, waits for the business transaction that is in progress. */
   onModuleDestroy(): Promise<void> {
     return this.producer.stop();
   }
 }
 
-function host(settings: PodSettings, ledger: Ledger): new () => object {
+function createAppModule(settings: PodSettings, eventLog: EventLog): new () => object {
   const { topics = [], ...brokers } = settings.kafka ?? {};
   const target_topics = ['once', 'again:at_least_once', ...topics].join(',');
   const kafka: DynamicModule[] = settings.kafka
@@ -116,41 +119,45 @@ function host(settings: PodSettings, ledger: Ledger): new () => object {
 
   @Module({
     imports: [
-      MongooseModule.forRoot(settings.uri, { dbName: settings.db, ...(settings.patient ? PATIENT : DRIVER) }),
+      MongooseModule.forRoot(settings.uri, {
+        dbName: settings.db,
+        ...(settings.long_db_timeouts ? DEFAULT_TIMEOUT_OPTIONS : SHORT_TIMEOUT_OPTIONS),
+      }),
       JobsModule.forRoot(engineOptions(settings)),
       SchedulesModule.forRoot({ timezone: 'UTC' }),
       JobsAdminModule.forRoot(),
       LossyModule,
       ...kafka,
     ],
-    providers: [{ provide: SETTINGS, useValue: settings }, { provide: LEDGER, useValue: ledger }, Business],
+    providers: [{ provide: SETTINGS, useValue: settings }, { provide: EVENT_LOG, useValue: eventLog }, WorkloadService],
   })
   class Pod {}
   return Pod;
 }
 
 export async function runPod(settings: PodSettings): Promise<void> {
-  const ledger = new Ledger(settings.folder, settings.name);
+  const eventLog = new EventLog(settings.folder, settings.name);
   for (const kind of ['unhandledRejection', 'uncaughtException'] as const) {
     process.on(kind, (error: unknown) => {
-      ledger.write({ what: 'trouble', text: `${kind}: ${(error as Error | null)?.stack ?? String(error)}` });
+      eventLog.write({ what: 'trouble', text: `${kind}: ${(error as Error | null)?.stack ?? String(error)}` });
     });
   }
-  process.on('disconnect', () => process.exit(7)); // the bench is gone
+  process.on('disconnect', () => process.exit(7)); // the test process has exited
   if (settings.breakpoints) observeCrashPoints((point) => pauseIfArmed(settings.folder, point));
-  const app = await NestFactory.createApplicationContext(host(settings, ledger), {
+  const app = await NestFactory.createApplicationContext(createAppModule(settings, eventLog), {
     logger: ['warn', 'error'],
     abortOnError: false,
   });
-  const { producer } = app.get(Business);
+  const { producer } = app.get(WorkloadService);
   const send = (message: FromPod): void => void process.send?.(message);
 
-  const administer = ({ action, subject }: Extract<ToPod, { do: 'admin' }>): Promise<unknown> => {
-    const wish = { actor: 'bench', reason: 'a fault test' };
-    if (action === 'pause' || action === 'resume') return app.get(TargetStates)[action]({ target: subject, ...wish });
-    return app.get(JobsAdminService)[action]({ id: subject, ...wish });
+  const runAdminAction = ({ action, subject }: Extract<ToPod, { do: 'admin' }>): Promise<unknown> => {
+    const request = { actor: 'bench', reason: 'a fault test' };
+    if (action === 'pause' || action === 'resume')
+      return app.get(TargetStates)[action]({ target: subject, ...request });
+    return app.get(JobsAdminService)[action]({ id: subject, ...request });
   };
-  const obey = async (message: ToPod): Promise<void> => {
+  const handleMessage = async (message: ToPod): Promise<void> => {
     if (message.do === 'produce') producer.set(message.per_s);
     if (message.do === 'block') block(message.ms);
     if (message.do === 'update_locked') producer.updateLocked(message.times);
@@ -158,16 +165,16 @@ export async function runPod(settings: PodSettings): Promise<void> {
     if (!('call' in message)) return;
     try {
       if (message.do === 'stop_producing') await producer.stop();
-      else await (message.do === 'enqueue' ? producer.enqueue(message.items) : administer(message));
+      else await (message.do === 'enqueue' ? producer.enqueue(message.items) : runAdminAction(message));
       send({ is: 'done', call: message.call });
     } catch (error) {
       send({ is: 'done', call: message.call, error: (error as Error).message });
     }
   };
-  process.on('message', (message: ToPod) => void obey(message));
+  process.on('message', (message: ToPod) => void handleMessage(message));
   process.on('SIGTERM', () => void producer.stop());
   endOnSignals(app);
-  process.on('exit', (code) => void (code === 0 && ledger.write({ what: 'stopped' })));
+  process.on('exit', (code) => void (code === 0 && eventLog.write({ what: 'stopped' })));
   producer.start();
   send({ is: 'ready' });
 }

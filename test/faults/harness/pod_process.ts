@@ -1,18 +1,18 @@
-/** A pod of the bench, as the bench sees it: starts, freezes, stops and kills its process, and sends it messages. */
+/** Controls a pod's child process from the test: starts, freezes, stops and kills it, and sends it IPC messages. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { CrashPoint } from '../../../src/common/ports/crash_points.js';
-import { machineMs } from './ledger.js';
+import { monotonicMs } from './ledger.js';
 import type { MongoProxy } from './mongo_proxy.js';
 import { programOf } from '../../support/program.js';
 import type { FromPod, PodSettings, ToPod } from './pod_settings.js';
 
 const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));
-const KEPT_OUTPUT = 64 * 1024;
-/** The longest boot, also on a machine that is busy with many pods. */
-const BOOT_MS = 90_000;
+const MAX_OUTPUT_LENGTH = 64 * 1024;
+/** Startup timeout. It allows for a machine that is busy with many pods. */
+const BOOT_TIMEOUT_MS = 90_000;
 
 export interface PodEnd {
   readonly at: number;
@@ -20,29 +20,29 @@ export interface PodEnd {
   readonly signal: NodeJS.Signals | null;
 }
 
-/** The messages that a pod answers. */
+/** The IPC messages that a pod replies to. */
 type Calls = Extract<ToPod, { call: number }>;
 type WithoutCall<T> = T extends unknown ? Omit<T, 'call'> : never;
 
 export class PodProcess {
-  /** It was killed or has a crash point: it may end by SIGKILL. */
-  doomed = false;
-  /** It has said that it runs. */
+  /** True if the test killed the pod or gave it a crash point. */
+  expectsKill = false;
+  /** True once the pod has reported that it is ready. */
   isUp = false;
   stopping = false;
   end: PodEnd | undefined;
   output = '';
   readonly ended: Promise<PodEnd>;
   private readonly child: ChildProcess;
-  private readonly began = machineMs();
+  private readonly startedAt = monotonicMs();
   /** How long the last pod took to boot. */
   static bootMs = 2_500;
-  /** The process id, a part of the name under which the pod owns partitions. */
+  /** The process id. It is part of the owner name that the pod writes to its partitions. */
   get pid(): string {
     return String(this.child.pid);
   }
 
-  private readonly calls = new Map<number, (answer: string | undefined) => void>();
+  private readonly calls = new Map<number, (reply: string | undefined) => void>();
   private readonly up: Promise<boolean>;
   private nextCall = 0;
 
@@ -51,24 +51,24 @@ export class PodProcess {
     readonly proxy: MongoProxy,
     readonly crash?: { point: CrashPoint; nth: number },
   ) {
-    this.doomed = crash !== undefined;
+    this.expectsKill = crash !== undefined;
     this.child = spawn(process.execPath, [programOf('test/faults/harness/pod.main.ts'), JSON.stringify(settings)], {
       cwd: CHECKOUT,
       env: {
         ...process.env,
         NODE_OPTIONS: '',
-        NODE_ENV: 'production', // the Kafka client has other defaults in tests
+        NODE_ENV: 'production', // the Kafka client uses different defaults if this is `test`
         QUEUE_REDIS_URL: '',
         SIDELANE_CRASH_POINT: crash ? `${crash.point}:${crash.nth}` : '',
       },
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });
     for (const stream of [this.child.stdout!, this.child.stderr!]) {
-      stream.on('data', (chunk: Buffer) => (this.output = (this.output + chunk.toString()).slice(-KEPT_OUTPUT)));
+      stream.on('data', (chunk: Buffer) => (this.output = (this.output + chunk.toString()).slice(-MAX_OUTPUT_LENGTH)));
     }
     this.ended = this.waitForEnd();
-    const late = sleep(BOOT_MS, false, { ref: false });
-    this.up = Promise.race([this.readiness(), this.ended.then(() => false), late]);
+    const timeout = sleep(BOOT_TIMEOUT_MS, false, { ref: false });
+    this.up = Promise.race([this.waitForReady(), this.ended.then(() => false), timeout]);
     this.child.on('message', (message: FromPod) => {
       if (message.is === 'done') this.calls.get(message.call)?.(message.error);
     });
@@ -82,25 +82,25 @@ export class PodProcess {
     return this.end === undefined;
   }
 
-  /** True once it runs; false when it ended before, or hangs. */
+  /** Resolves with true when the pod is ready, or with false if it exits first or its startup times out. */
   ready(): Promise<boolean> {
     return this.up;
   }
 
-  tell(message: ToPod): void {
+  send(message: ToPod): void {
     if (this.alive && this.child.connected) this.child.send(message, () => undefined);
   }
 
-  /** Resolves with the error's text, if there is one; a pod that ends meanwhile counts as an error. */
+  /** Sends a request to the pod. Resolves with an error message if the request fails or the pod exits first. */
   async call(message: WithoutCall<Calls>): Promise<string | undefined> {
     const call = this.nextCall++;
-    const answer = new Promise<string | undefined>((resolve) => this.calls.set(call, resolve));
-    this.tell({ ...message, call } as Calls);
-    return Promise.race([answer, this.ended.then(() => 'the pod ended')]);
+    const reply = new Promise<string | undefined>((resolve) => this.calls.set(call, resolve));
+    this.send({ ...message, call } as Calls);
+    return Promise.race([reply, this.ended.then(() => 'the pod ended')]);
   }
 
   kill(): void {
-    this.doomed = true;
+    this.expectsKill = true;
     this.child.kill('SIGKILL');
   }
 
@@ -125,12 +125,12 @@ export class PodProcess {
     await this.proxy.close();
   }
 
-  private readiness(): Promise<boolean> {
+  private waitForReady(): Promise<boolean> {
     return new Promise((resolve) => {
       this.child.on('message', (message: FromPod) => {
         if (message.is !== 'ready') return;
         this.isUp = true;
-        PodProcess.bootMs = machineMs() - this.began;
+        PodProcess.bootMs = monotonicMs() - this.startedAt;
         resolve(true);
       });
     });
@@ -138,7 +138,7 @@ export class PodProcess {
 
   private async waitForEnd(): Promise<PodEnd> {
     const [code, signal] = (await once(this.child, 'exit')) as [number | null, NodeJS.Signals | null];
-    this.end = { at: machineMs(), code, signal };
+    this.end = { at: monotonicMs(), code, signal };
     return this.end;
   }
 }

@@ -1,11 +1,11 @@
 /**
- * The business of a pod: small transactions, each of which enqueues rows and writes them down in `produced`. Some abort
- * after the enqueue. Rows and their order follow from the pod's seed. Targets are dealt like cards, so that chance
- * leaves none out.
+ * Generates a pod's workload: small transactions that enqueue jobs and record them in the `produced` collection. Some
+ * abort after the enqueue. The seed determines the jobs and their order. Targets are drawn without replacement, so that
+ * every target gets jobs.
  */
 import { inTransaction, type Tx } from '../../../src/index.js';
-import { machineMs } from './ledger.js';
-import type { Surroundings } from './pod_targets.js';
+import { monotonicMs } from './ledger.js';
+import type { PodContext } from './pod_targets.js';
 import {
   commandMs,
   EXCLUSIVE_CODES,
@@ -18,7 +18,7 @@ import {
   LOSSY_TARGET,
   NEW_TARGETS,
   type Behaviour,
-  type PlannedRow,
+  type PlannedJob,
   type PodSettings,
 } from './pod_settings.js';
 import { Deck, SeededRandom } from './random.js';
@@ -26,16 +26,16 @@ import { Deck, SeededRandom } from './random.js';
 const BEHAVIOURS: readonly (readonly [Behaviour, number])[] = [
   ['fail_once', 0.08],
   ['fail_twice', 0.02],
-  ['away_once', 0.02],
+  ['unreachable_once', 0.02],
   ['slow', 0.06],
   ['complete', 0.05],
   ['reject', 0.02],
 ];
 const KEYS = 4;
-/** Share of transactions whose rows all have one key. */
-const BURSTS = 0.15;
+/** The fraction of transactions whose jobs all have the same key. */
+const BURST_SHARE = 0.15;
 
-class CalledOff extends Error {}
+class PlannedAbort extends Error {}
 
 const targetsOf = ({ version, kafka, redis_url, targets }: PodSettings): readonly string[] =>
   targets ?? [
@@ -46,14 +46,14 @@ const targetsOf = ({ version, kafka, redis_url, targets }: PodSettings): readonl
     ...(redis_url ? [LOSSY_TARGET, LOSSY_TARGET, LOSSY_TARGET] : []),
   ];
 
-export class BenchProducer {
+export class WorkloadProducer {
   private readonly random: SeededRandom;
   private count = 0;
   private readonly targets: Deck<string>;
   private perSecond: number;
   private running: Promise<void> | undefined;
 
-  constructor(private readonly pod: Surroundings) {
+  constructor(private readonly pod: PodContext) {
     this.random = new SeededRandom(`${pod.settings.seed} ${pod.settings.name}`);
     this.perSecond = pod.settings.produce_per_s;
     this.targets = new Deck(this.random, targetsOf(pod.settings));
@@ -75,41 +75,44 @@ export class BenchProducer {
 
   private async loop(): Promise<void> {
     while (this.perSecond > 0) {
-      const next = machineMs() + 1000 / this.perSecond;
-      const rows = this.plan();
+      const next = monotonicMs() + 1000 / this.perSecond;
+      const jobs = this.plan();
       const abort = this.random.chance(0.05);
-      if (abort) this.targets.putBack(rows.map(({ target }) => target));
-      await this.enqueue(rows, abort).catch(() => undefined); // the ledger has noted the failure
-      const wait = next - machineMs();
+      if (abort) this.targets.putBack(jobs.map(({ target }) => target));
+      await this.enqueue(jobs, abort).catch(() => undefined); // the failure is already in the event log
+      const wait = next - monotonicMs();
       if (wait > 0) await new Promise((resolve) => setTimeout(resolve, wait));
     }
   }
 
-  /** Updates that each keep one of the host's connections until they have the document's lock. */
+  /**
+   * Starts concurrent updates of one locked document. Each occupies a connection of the application's pool while it
+   * waits.
+   */
   updateLocked(times: number): void {
-    const { connection, ledger } = this.pod;
+    const { connection, eventLog } = this.pod;
     const update = async (): Promise<void> => {
       const locked = connection.collection<{ _id: string; updates: number }>(LOCKED.collection);
       await locked.updateOne({ _id: LOCKED.id }, { $inc: { updates: 1 } });
     };
     for (let nth = 0; nth < times; nth++)
-      update().catch((error: unknown) => ledger.write({ what: 'trouble', text: String(error) }));
+      update().catch((error: unknown) => eventLog.write({ what: 'trouble', text: String(error) }));
   }
 
-  /** One business transaction. */
-  async enqueue(rows: readonly PlannedRow[], abort = false): Promise<void> {
-    const { connection, collection, sideEffect, ledger, settings } = this.pod;
-    const names = rows.flatMap(({ n, duplicate_of }) => (duplicate_of ? [] : n));
-    const began = machineMs();
-    const told = (error?: string): void =>
-      ledger.write({ what: 'business', ms: Math.round(machineMs() - began), ...(error && { error }) });
+  /** Enqueues the jobs in one business transaction. */
+  async enqueue(jobs: readonly PlannedJob[], abort = false): Promise<void> {
+    const { connection, collection, sideEffect, eventLog, settings } = this.pod;
+    const names = jobs.flatMap(({ n, duplicate_of }) => (duplicate_of ? [] : n));
+    const startedAt = monotonicMs();
+    const logResult = (error?: string): void =>
+      eventLog.write({ what: 'business', ms: Math.round(monotonicMs() - startedAt), ...(error && { error }) });
     try {
       const work = async (tx: Tx): Promise<void> => {
         const items = [];
         const docs = [];
-        for (const { key, ...row } of rows) {
+        for (const { key, ...job } of jobs) {
           const version = key === undefined ? 0 : await sideEffect.nextVersion(key, tx);
-          const { n, target, code, delay_ms, behaviour, duplicate_of } = row;
+          const { n, target, code, delay_ms, behaviour, duplicate_of } = job;
           if (!duplicate_of) docs.push({ n, target, key, version, behaviour });
           const options = {
             dedupe_key: duplicate_of ?? n,
@@ -122,43 +125,44 @@ export class BenchProducer {
         }
         await collection('produced').insertMany(docs, { session: tx.session });
         await sideEffect.enqueueMany(items, tx);
-        tx.afterCommit(() => ledger.write({ what: 'hook', rows: names }));
-        if (abort) throw new CalledOff();
+        tx.afterCommit(() => eventLog.write({ what: 'hook', jobs: names }));
+        if (abort) throw new PlannedAbort();
       };
-      // A clean stop waits for this transaction: a commit that the driver has lost must not hold it up.
+      // Graceful shutdown waits for this transaction, so a commit that never gets a reply must time out.
       await inTransaction(connection, work, { endsWithinMs: commandMs(settings) });
-      told();
+      logResult();
     } catch (error) {
-      const calledOff = error instanceof CalledOff;
-      if (calledOff) ledger.write({ what: 'aborted', rows: names });
-      told(calledOff ? undefined : String(error));
+      const isPlannedAbort = error instanceof PlannedAbort;
+      if (isPlannedAbort) eventLog.write({ what: 'aborted', jobs: names });
+      logResult(isPlannedAbort ? undefined : String(error));
       throw error;
     }
   }
 
-  private plan(): PlannedRow[] {
-    const rows = Array.from({ length: this.random.int(1, 4) }, () => this.planRow());
-    return this.random.chance(BURSTS) ? this.asBurst(rows) : rows;
+  private plan(): PlannedJob[] {
+    const jobs = Array.from({ length: this.random.int(1, 4) }, () => this.planJob());
+    return this.random.chance(BURST_SHARE) ? this.asBurst(jobs) : jobs;
   }
 
-  /** Gives all rows one key and lets the first one fail: its followers are due, and must wait for it. */
-  private asBurst(rows: PlannedRow[]): PlannedRow[] {
-    const head = rows.find(({ key, target }) => key !== undefined && target.startsWith('fast:'));
-    if (!head) return rows;
-    this.targets.putBack(rows.flatMap(({ target }) => (target === head.target ? [] : target)));
-    return rows.map(({ n }, index) => {
+  /** Gives all jobs the same key and makes the first one fail. The later jobs are due, but must wait for its retry. */
+  private asBurst(jobs: PlannedJob[]): PlannedJob[] {
+    const head = jobs.find(({ key, target }) => key !== undefined && target.startsWith('fast:'));
+    if (!head) return jobs;
+    this.targets.putBack(jobs.flatMap(({ target }) => (target === head.target ? [] : target)));
+    return jobs.map(({ n }, index) => {
       const behaviour = index === 0 ? this.random.pick(['fail_once', 'fail_twice'] as const) : 'ok';
       return { n, target: head.target, key: head.key!, behaviour };
     });
   }
 
-  private planRow(): PlannedRow {
+  private planJob(): PlannedJob {
     const { name } = this.pod.settings;
     const { random } = this;
     const n = `${name}-${++this.count}`;
     const target = this.targets.deal();
     let behaviour = this.behaviour();
-    // A batch cannot complete, a lossy job has no row, and an exclusive code would be free while its handler runs on.
+    // Avoid `ctx.complete` for these targets: batch handlers cannot call it, lossy jobs have no document, and an
+    // exclusive job would release its concurrency slot while its handler is still running.
     if (behaviour === 'complete' && (isBatch(target) || ['long:exclusive', LOSSY_TARGET].includes(target)))
       behaviour = 'ok';
     const keyed = !target.startsWith('long:') && random.chance(0.7);
@@ -177,8 +181,8 @@ export class BenchProducer {
 
   private behaviour(): Behaviour {
     let draw = this.random.next();
-    for (const [behaviour, usual] of BEHAVIOURS) {
-      const share = this.pod.settings.behaviours?.[behaviour] ?? usual;
+    for (const [behaviour, defaultShare] of BEHAVIOURS) {
+      const share = this.pod.settings.behaviours?.[behaviour] ?? defaultShare;
       if (draw < share) return behaviour;
       draw -= share;
     }

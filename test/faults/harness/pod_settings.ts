@@ -1,10 +1,10 @@
-/** What the bench tells a pod, at its start and later. Times are short, so that everything heals within seconds. */
+/** The settings and IPC messages of a test pod. Leases and timeouts are short, so that recovery takes only seconds. */
 import type { JobsModuleOptions } from '../../../src/index.js';
 
 export const LEASE_MS = 3_000;
 export const PROBE_MS = 300;
 export const PARTITIONS = 8;
-/** How long handlers may go on at a clean stop. */
+/** How long handlers may keep running during a graceful shutdown. */
 export const SHUTDOWN_GRACE_MS = 5_000;
 
 export interface PodSettings {
@@ -12,37 +12,40 @@ export interface PodSettings {
   seed: string;
   uri: string;
   db: string;
-  /** For its ledger, and for the files that say which targets are down. */
+  /** The folder for the pod's event log, and for the flag files that mark a target as down. */
   folder: string;
-  /** For calm rounds: the driver waits so long that a slow machine breaks no connection. */
-  patient: boolean;
-  /** Version of its code: 2 has four more targets and one more schedule. */
+  /** Use long database timeouts, so that a slow machine does not cause connection errors. */
+  long_db_timeouts: boolean;
+  /** The simulated application version. Version 2 adds four targets and one schedule. */
   version: number;
-  /** How far its wall clock is off, in ms. */
+  /** The skew of the pod's wall clock, in ms. */
   clock_offset_ms: number;
-  /** About how many transactions a second it makes by itself; 0: none. */
+  /** Approximate number of transactions that the pod generates per second. 0 disables the producer. */
   produce_per_s: number;
   max_crashes: number;
-  /** The targets that it enqueues for. Default: all it has. */
+  /** The targets that the pod enqueues jobs for. Default: all of its targets. */
   targets?: readonly string[];
-  /** Shares of its rows with these behaviours, where a scenario needs more of them than usual. */
+  /** Overrides the fraction of jobs that get each handler behaviour. */
   behaviours?: Partial<Record<Behaviour, number>>;
   kafka?: { brokers: string[]; request_timeout_ms: number; topics?: readonly string[] };
-  /** Redis, for hints and for a lossy target. */
+  /** Enables wake-up hints through Redis, and a lossy (best-effort) target. */
   redis_url?: string;
-  /** Schedules besides those that every pod has. */
+  /** Schedules to declare in addition to the default ones. */
   schedules?: readonly { code: string; cron: string; timezone: string }[];
-  /** How long its handlers take, instead of a few ms. */
+  /** How long each handler runs. Default: a few ms. */
   handler_ms?: number;
-  /** The same for the long lane. */
+  /** Overrides `handler_ms` on the long lane. */
   long_handler_ms?: number;
-  /** Longest run on the long lane. Default 2 s, less than a lease: no undisturbed run needs its claim renewed. */
+  /**
+   * Handler timeout on the long lane. The default of 2 s is shorter than a lease, so a normal run needs no claim
+   * renewal.
+   */
   long_timeout_ms?: number;
-  /** Longer leases, for partitions and for claims of the long lane. */
+  /** Overrides the lease times of partitions and long-lane claims. */
   leases?: { partition_ms: number; claim_ms: number; renew_ms?: number; worker_ms?: number };
-  /** Adds a target with two places per code, and one with a rate limit. */
+  /** Adds one target with `max_running: 2` and one with a rate limit. */
   limits?: boolean;
-  /** The pod pauses at an armed crash point (breakpoint.ts). */
+  /** Lets the test pause the pod at a crash point (see breakpoint.ts). */
   breakpoints?: boolean;
 }
 
@@ -53,9 +56,9 @@ export type ToPod =
   | { do: 'read_schedules' }
   | { do: 'block'; ms: number }
   | { do: 'clock'; offset_ms: number }
-  /** So many updates of the host at once, all of the document `LOCKED`: whoever holds its lock makes them wait. */
+  /** Starts `times` concurrent updates of the `LOCKED` document. They block while a transaction holds its lock. */
   | { do: 'update_locked'; times: number }
-  | { do: 'enqueue'; items: PlannedRow[]; call: number }
+  | { do: 'enqueue'; items: PlannedJob[]; call: number }
   | { do: 'admin'; action: 'retry' | 'skip' | 'cancel' | 'pause' | 'resume'; subject: string; call: number };
 
 export const LOCKED = { collection: 'locked', id: 'one' } as const;
@@ -63,9 +66,11 @@ export const LOCKED = { collection: 'locked', id: 'one' } as const;
 export type FromPod = { is: 'ready' } | { is: 'done'; call: number; error?: string };
 
 /**
- * What a row's handler does. `hang`: its first run on each pod takes longer than its timeout. `lengthy`: takes more
- * than two leases, and needs a `long_timeout_ms` to match. `deadly_hook`, `deadly_key`: rejected, and its `on_end` kills
- * the process; so does its rate limit's `key`.
+ * What the handler does with a job. The less obvious values:
+ * - `lengthy`: runs for more than twice the lease time, so it needs a larger `long_timeout_ms`
+ * - `hang`: exceeds the timeout on its first run on each pod
+ * - `deadly_hook`: rejects the job, and the `on_end` hook then kills the process
+ * - `deadly_key`: the rate limit's `key` function kills the process
  */
 export type Behaviour =
   | 'ok'
@@ -74,53 +79,57 @@ export type Behaviour =
   | 'hang'
   | 'fail_once'
   | 'fail_twice'
-  | 'away_once'
+  | 'unreachable_once'
   | 'complete'
   | 'reject'
   | 'poison'
   | 'deadly_hook'
   | 'deadly_key';
 
-export interface PlannedRow {
+export interface PlannedJob {
   n: string;
   target: string;
   key?: string;
   code?: string;
   delay_ms?: number;
-  /** Uses the dedupe key of this pending job. The engine must drop it, so it is not recorded as produced. */
+  /**
+   * The name of a pending job whose dedupe key is reused. The engine must drop the duplicate, so it is not recorded in
+   * `produced`.
+   */
   duplicate_of?: string;
   behaviour: Behaviour;
 }
 
-/** Longest run on the fast lane: Kafka's own deadlines must fit in. */
+/** The handler timeout on the fast lane. It must be longer than the Kafka client's timeouts. */
 export const fastTimeoutMs = ({ kafka }: Pick<PodSettings, 'kafka'>): number =>
   kafka ? kafka.request_timeout_ms + 1_700 : 1_000;
 
-/** How long a pod that renews nothing keeps its partitions. */
-export const termMs = ({ kafka, leases }: Pick<PodSettings, 'kafka' | 'leases'>): number =>
+/** How long a partition lease lasts without renewal. */
+export const partitionLeaseMs = ({ kafka, leases }: Pick<PodSettings, 'kafka' | 'leases'>): number =>
   leases?.partition_ms ?? LEASE_MS + (kafka ? 1_500 : 0);
 
-/** How long the engine waits for a command: always longer than the driver tries by itself. */
-export const commandMs = ({ patient }: Pick<PodSettings, 'patient'>): number => (patient ? 60_000 : 3_000);
+/** The engine's timeout for a database command. It is always longer than the driver's own timeouts. */
+export const commandMs = ({ long_db_timeouts }: Pick<PodSettings, 'long_db_timeouts'>): number =>
+  long_db_timeouts ? 60_000 : 3_000;
 
-type Told = Pick<PodSettings, 'max_crashes'> &
-  Partial<Pick<PodSettings, 'patient' | 'kafka' | 'redis_url' | 'long_timeout_ms' | 'leases'>>;
+type EngineSettings = Pick<PodSettings, 'max_crashes'> &
+  Partial<Pick<PodSettings, 'long_db_timeouts' | 'kafka' | 'redis_url' | 'long_timeout_ms' | 'leases'>>;
 
 export function engineOptions({
   max_crashes,
-  patient = false,
+  long_db_timeouts = false,
   kafka,
   redis_url,
   long_timeout_ms = 2_000,
   leases,
-}: Told): JobsModuleOptions {
+}: EngineSettings): JobsModuleOptions {
   return {
     workers: 'on',
     ...(redis_url && { redis: { url: redis_url } }),
     partitions: PARTITIONS,
     max_crashes,
     shutdown_grace_ms: SHUTDOWN_GRACE_MS,
-    command_timeout_ms: commandMs({ patient }),
+    command_timeout_ms: commandMs({ long_db_timeouts }),
     fast_lane: {
       batch_size: 20,
       timeout_ms: fastTimeoutMs({ kafka }),
@@ -139,7 +148,7 @@ export function engineOptions({
       cancel_check_ms: 500,
     },
     lease: {
-      ttl_ms: termMs({ kafka, leases }),
+      ttl_ms: partitionLeaseMs({ kafka, leases }),
       heartbeat_ms: 500,
       margin_ms: 200,
       worker_ttl_ms: leases?.worker_ms ?? leases?.partition_ms ?? LEASE_MS,
@@ -156,18 +165,18 @@ export const FAST_TARGETS = [
   'fast:batch:at_most_once',
 ] as const;
 export const LONG_TARGETS = ['long:at_most_once', 'long:at_least_once', 'long:exclusive'] as const;
-/** Twice, so that they get a good share of the rows. */
+/** Each target is listed twice, so that it gets a larger share of the jobs. */
 export const KAFKA_TARGETS = ['kafka:once', 'kafka:again', 'kafka:once', 'kafka:again'] as const;
-/** Each code has two places. */
+/** A target with `max_running: 2`. */
 export const PAIR_TARGET = 'long:pair';
-/** Has the rate limit `LIMIT`. */
+/** A target with the rate limit `LIMIT`. */
 export const LIMITED_TARGET = 'fast:limited';
 export const LIMIT = { limit: 3, window_ms: 6_000 };
 export const LENGTHY_MS = 12_500;
-/** Targets that only version 2 has. */
+/** Targets that exist only in version 2 of the test application. */
 export const NEW_TARGETS = ['fast:new', 'fast:new:at_most_once', 'long:new', 'long:new:at_most_once'] as const;
 /** Targets whose `on_end` writes a document. */
-export const MOURNED_TARGETS: readonly string[] = [
+export const ON_END_TARGETS: readonly string[] = [
   'fast:at_most_once',
   'fast:batch:at_most_once',
   'fast:new:at_most_once',
@@ -177,12 +186,12 @@ export const MOURNED_TARGETS: readonly string[] = [
 export const LOSSY_TARGET = 'lossy:seen';
 export const EXCLUSIVE_CODES = ['x1', 'x2'] as const;
 
-/** Of each code one runs at a time. */
+/** Whether the target runs only one job per `code` at a time. */
 export const isExclusive = (target: string): boolean => target === 'long:exclusive';
-/** Several of its rows go in one call, under one mark. */
+/** Whether the target's handler receives several jobs in one call, under one in-flight marker. */
 export const isBatch = (target: string): boolean => target.startsWith('fast:batch');
 export const isNew = (target: string): boolean => (NEW_TARGETS as readonly string[]).includes(target);
-/** Its jobs may be lost, but must be counted then. */
+/** Whether the target is best-effort: its jobs may be dropped, but each drop must be counted. */
 export const isLossy = (target: string): boolean => target === LOSSY_TARGET;
 export const isAtMostOnce = (target: string): boolean =>
   target.endsWith(':at_most_once') || target === 'kafka:once' || isLossy(target);

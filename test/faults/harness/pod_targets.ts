@@ -1,4 +1,4 @@
-/** The targets of a pod: they note in the ledger what reaches them, and behave as each row says. */
+/** The targets of a test pod. Their handlers log every run, and act on the `behaviour` field of the job's payload. */
 import type { Connection, mongo } from 'mongoose';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,7 +16,7 @@ import {
 import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
 import type { ClaimRenewal } from '../../../src/jobs/long_lane/claim_renewal.js';
 import type { PartitionLeaseService } from '../../../src/jobs/fast_lane/partition_lease.service.js';
-import type { Ending, Ledger } from './ledger.js';
+import type { RunResult, EventLog } from './ledger.js';
 import {
   fastTimeoutMs,
   isAtMostOnce,
@@ -25,7 +25,7 @@ import {
   LIMIT,
   LIMITED_TARGET,
   LOSSY_TARGET,
-  MOURNED_TARGETS,
+  ON_END_TARGETS,
   NEW_TARGETS,
   PAIR_TARGET,
   PARTITIONS,
@@ -33,65 +33,65 @@ import {
   type PodSettings,
 } from './pod_settings.js';
 
-/** How many at-most-once rows one batch may hold; the default would be one. */
-const BATCH = 20;
+/** The maximum number of at-most-once jobs in a batch. The engine's default is 1. */
+const MAX_BATCH_SIZE = 20;
 
 export interface Payload {
   n: string;
   behaviour: Behaviour;
 }
 
-export interface Surroundings {
+export interface PodContext {
   readonly settings: PodSettings;
-  readonly ledger: Ledger;
+  readonly eventLog: EventLog;
   readonly connection: Connection;
-  /** A collection of the business. A host should give its own commands a deadline, as the engine does. */
+  /** Returns an application collection whose commands time out like the engine's. */
   collection(name: string): mongo.Collection;
   readonly sideEffect: SideEffectService;
   readonly leases: PartitionLeaseService;
-  readonly keeper: ClaimRenewal;
+  readonly claimRenewal: ClaimRenewal;
 }
 
-export class BenchTargets {
+export class TestTargets {
   private runs = 0;
-  private readonly awayOnce = new Set<string>();
+  private readonly unreachableOnce = new Set<string>();
   private readonly hungOnce = new Set<string>();
 
-  constructor(private readonly pod: Surroundings) {}
+  constructor(private readonly pod: PodContext) {}
 
   all(): JobTargetOptions[] {
     const handler: JobHandler = (job, context) => this.handle(job, context);
     const batch_handler: BatchJobHandler = (jobs) => this.handleBatch(jobs);
     return [
-      this.usual('fast:at_most_once', { handler }),
-      this.usual('fast:at_least_once', { handler }),
-      this.usual('fast:batch', { batch_handler }),
-      this.usual('fast:batch:at_most_once', { batch_handler, max_in_flight: BATCH }),
-      this.usual('long:at_most_once', { handler }),
-      this.usual('long:at_least_once', { handler }),
-      this.usual('long:exclusive', { handler, exclusive: true }),
-      ...(this.pod.settings.limits ? this.limited(handler) : []),
-      ...(this.pod.settings.version >= 2 ? NEW_TARGETS.map((name) => this.usual(name, { handler })) : []),
+      this.defineTarget('fast:at_most_once', { handler }),
+      this.defineTarget('fast:at_least_once', { handler }),
+      this.defineTarget('fast:batch', { batch_handler }),
+      this.defineTarget('fast:batch:at_most_once', { batch_handler, max_in_flight: MAX_BATCH_SIZE }),
+      this.defineTarget('long:at_most_once', { handler }),
+      this.defineTarget('long:at_least_once', { handler }),
+      this.defineTarget('long:exclusive', { handler, exclusive: true }),
+      ...(this.pod.settings.limits ? this.defineLimitedTargets(handler) : []),
+      ...(this.pod.settings.version >= 2 ? NEW_TARGETS.map((name) => this.defineTarget(name, { handler })) : []),
       ...(this.pod.settings.redis_url ? [{ name: LOSSY_TARGET, lane: 'fast', lossy: true, handler } as const] : []),
     ];
   }
 
-  /** Takes lane and delivery mode from the name. */
-  private usual(name: string, rest: Partial<JobTargetOptions>): JobTargetOptions {
+  /** Derives the lane and the delivery mode from the target name. */
+  private defineTarget(name: string, rest: Partial<JobTargetOptions>): JobTargetOptions {
     return {
       name,
       lane: name.startsWith('fast:') ? 'fast' : 'long',
       delivery_mode: isAtMostOnce(name) ? 'at_most_once' : 'at_least_once',
-      ...(MOURNED_TARGETS.includes(name) && {
-        on_end: async (job, { state }, tx) => state === 'dead' && this.mourn(job, tx),
+      ...(ON_END_TARGETS.includes(name) && {
+        on_end: async (job, { state }, tx) => state === 'dead' && this.recordOnEnd(job, tx),
       }),
       ...rest,
     };
   }
 
-  private limited(handler: JobHandler): JobTargetOptions[] {
+  private defineLimitedTargets(handler: JobHandler): JobTargetOptions[] {
     const key = (job: Job): string => {
-      this.dieOf(job, 'deadly_key');
+      this.crashIf(job, 'deadly_key');
       return LIMITED_TARGET;
     };
     const rate_limit = { key, ...LIMIT };
@@ -101,31 +101,31 @@ export class BenchTargets {
     ];
   }
 
-  /** The handler of schedules; notes the slot's run in the ledger like any other. */
+  /** The handler of all schedules. It logs the run like any other job. */
   async slot(job: Job, slot: Date): Promise<void> {
-    const run = this.begin(job, `${job.code}@${slot.toISOString()}`, slot.toISOString());
+    const run = this.logStart(job, `${job.code}@${slot.toISOString()}`, slot.toISOString());
     await pause(5);
-    this.end(run, 'ok');
+    this.logEnd(run, 'ok');
   }
 
   private async handle(job: Job, context: JobContext): Promise<void> {
     const { n, behaviour } = job.payload as unknown as Payload;
-    const run = this.begin(job, n);
-    const error = this.obstacle(job, n, behaviour);
-    if (!error) this.dieOf(job, 'poison');
+    const run = this.logStart(job, n);
+    const error = this.plannedError(job, n, behaviour);
+    if (!error) this.crashIf(job, 'poison');
     if (behaviour === 'hang' && !error && !this.hungOnce.has(n)) return this.hang(run, context);
     await pause(this.runTime(job, behaviour, error));
     if (!error && behaviour === 'complete') await this.complete(run, job, context);
-    this.end(run, error ? endingOf(error) : 'ok');
+    this.logEnd(run, error ? resultOf(error) : 'ok');
     if (error) throw error;
   }
 
-  /** Returns only when its signal aborts: by then the engine has called the end of the run unknown. */
+  /** Blocks until the signal aborts. By then the engine has timed out the run and treats its outcome as unknown. */
   private async hang(run: Run, { signal }: JobContext): Promise<void> {
     this.hungOnce.add(run.n);
     await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
-    this.end(run, 'failed');
-    throw new Error('told to give up');
+    this.logEnd(run, 'failed');
+    throw new Error('the run was aborted');
   }
 
   private runTime({ target }: Job, behaviour: Behaviour, error: Error | undefined): number {
@@ -136,18 +136,18 @@ export class BenchTargets {
   }
 
   private async handleBatch(jobs: readonly Job[]): Promise<(Error | undefined)[]> {
-    const runs = jobs.map((job) => this.begin(job, (job.payload as unknown as Payload).n));
-    const answers = jobs.map((job) => {
+    const runs = jobs.map((job) => this.logStart(job, (job.payload as unknown as Payload).n));
+    const errors = jobs.map((job) => {
       const { n, behaviour } = job.payload as unknown as Payload;
-      this.dieOf(job, 'poison');
-      return this.obstacle(job, n, behaviour);
+      this.crashIf(job, 'poison');
+      return this.plannedError(job, n, behaviour);
     });
     await pause(this.pod.settings.handler_ms ?? 10);
-    runs.forEach((run, index) => this.end(run, answers[index] ? endingOf(answers[index]) : 'ok'));
-    return answers;
+    runs.forEach((run, index) => this.logEnd(run, errors[index] ? resultOf(errors[index]) : 'ok'));
+    return errors;
   }
 
-  /** The next row of the chain exists if and only if this one is gone. */
+  /** Completes the job and enqueues the next job of its chain in one transaction. */
   private async complete(run: Run, job: Job, context: JobContext): Promise<void> {
     const { n } = job.payload as unknown as Payload;
     const next: Payload = { n: `${n}+`, behaviour: 'ok' };
@@ -158,38 +158,38 @@ export class BenchTargets {
         await this.pod.sideEffect.enqueue('fast:at_least_once', next, { dedupe_key: next.n }, tx);
       });
     } catch (error) {
-      this.end(run, 'failed');
+      this.logEnd(run, 'failed');
       throw error;
     }
   }
 
-  /** Kills this process if the row is of that kind. */
-  private dieOf(job: Job, kind: Behaviour): void {
+  /** Kills this process if the job has the given behaviour. */
+  private crashIf(job: Job, kind: Behaviour): void {
     const { n, behaviour } = job.payload as unknown as Payload;
     if (behaviour !== kind) return;
-    this.pod.ledger.write({ what: 'poisoned', n });
+    this.pod.eventLog.write({ what: 'poisoned', n });
     process.kill(process.pid, 'SIGKILL');
   }
 
-  private obstacle(job: Job, n: string, behaviour: Behaviour): Error | undefined {
+  private plannedError(job: Job, n: string, behaviour: Behaviour): Error | undefined {
     if (existsSync(join(this.pod.settings.folder, `down ${job.target.replace(':', ' ')}`))) {
       return new TargetUnreachable('the target is down');
     }
-    if (behaviour === 'fail_once' && job.attempts < 1) return new Error('an answered failure');
-    if (behaviour === 'fail_twice' && job.attempts < 2) return new Error('an answered failure');
+    if (behaviour === 'fail_once' && job.attempts < 1) return new Error('simulated failure');
+    if (behaviour === 'fail_twice' && job.attempts < 2) return new Error('simulated failure');
     if (behaviour === 'reject' || behaviour === 'deadly_hook') return new JobRejected('never');
-    if (behaviour === 'away_once' && !this.awayOnce.has(n)) {
-      this.awayOnce.add(n);
-      return new TargetUnreachable('away for a moment');
+    if (behaviour === 'unreachable_once' && !this.unreachableOnce.has(n)) {
+      this.unreachableOnce.add(n);
+      return new TargetUnreachable('simulated outage');
     }
     return undefined;
   }
 
-  private begin(job: Job, n: string, slot?: string): Run {
+  private logStart(job: Job, n: string, slot?: string): Run {
     const run = { n, run: ++this.runs };
     const fast = job.target.startsWith('fast:');
-    const claimed = !fast && !isLossy(job.target); // a lossy job has no row to claim
-    this.pod.ledger.write({
+    const claimed = !fast && !isLossy(job.target); // a lossy job has no document to claim
+    this.pod.eventLog.write({
       what: 'start',
       ...run,
       id: job.id,
@@ -198,32 +198,35 @@ export class BenchTargets {
       version: job.version,
       attempt: job.attempts + 1,
       ...(fast && this.lease(job)),
-      ...(claimed && { room: this.claimRoom(job) }),
+      ...(claimed && { leaseLeftMs: this.claimRemainingMs(job) }),
       ...(slot && { slot }),
     });
     return run;
   }
 
-  private lease(job: Job): { partition: number; term: string; room: number } {
+  private lease(job: Job): { partition: number; leaseToken: string; leaseLeftMs: number } {
     const partition = partitionOf(job.key ?? job.dedupe_key, PARTITIONS);
     const owned = this.pod.leases.get(partition);
-    const room = owned ? owned.deadline - performance.now() - fastTimeoutMs(this.pod.settings) : 0;
-    return { partition, term: owned?.term.lease_token ?? 'none', room: Math.round(room) };
+    const leaseLeftMs = owned ? owned.deadline - performance.now() - fastTimeoutMs(this.pod.settings) : 0;
+    return { partition, leaseToken: owned?.term.lease_token ?? 'none', leaseLeftMs: Math.round(leaseLeftMs) };
   }
 
-  /** How long the row's claim still lasts. Negative, which the judge refuses, when this pod keeps no claim on it. */
-  private claimRoom({ id }: Job): number {
-    const kept = this.pod.keeper.rows().find((row) => row.id === id);
-    return kept ? Math.round(kept.deadline - performance.now()) : -1;
+  /**
+   * Returns the time left on the job's claim, in ms. Returns -1, which fails the invariant check, if this pod has no
+   * claim.
+   */
+  private claimRemainingMs({ id }: Job): number {
+    const claim = this.pod.claimRenewal.rows().find((job) => job.id === id);
+    return claim ? Math.round(claim.deadline - performance.now()) : -1;
   }
 
-  private end(run: Run, result: Ending): void {
-    this.pod.ledger.write({ what: 'end', ...run, result });
+  private logEnd(run: Run, result: RunResult): void {
+    this.pod.eventLog.write({ what: 'end', ...run, result });
   }
 
-  private async mourn(job: Job, tx: Tx): Promise<unknown> {
-    this.dieOf(job, 'deadly_hook');
-    return this.pod.collection('mourned').insertOne({ job: job.id }, { session: tx.session });
+  private async recordOnEnd(job: Job, tx: Tx): Promise<unknown> {
+    this.crashIf(job, 'deadly_hook');
+    return this.pod.collection('on_end_calls').insertOne({ job: job.id }, { session: tx.session });
   }
 }
 
@@ -232,6 +235,6 @@ interface Run {
   run: number;
 }
 
-const endingOf = (error: Error): Ending => (error instanceof TargetUnreachable ? 'unreachable' : 'failed');
+const resultOf = (error: Error): RunResult => (error instanceof TargetUnreachable ? 'unreachable' : 'failed');
 
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));

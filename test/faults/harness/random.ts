@@ -1,4 +1,4 @@
-/** Random numbers that follow from a seed alone, so that a schedule of faults can be repeated. */
+/** A seeded random number generator, so that a sequence of faults can be reproduced. */
 export class SeededRandom {
   private state: number;
 
@@ -6,7 +6,7 @@ export class SeededRandom {
     this.state = typeof seed === 'number' ? seed >>> 0 : hash(seed);
   }
 
-  /** From 0 up to, not including, 1. */
+  /** Returns a number from 0 (inclusive) to 1 (exclusive). */
   next(): number {
     this.state = (this.state + 0x6d2b79f5) >>> 0;
     let mixed = this.state;
@@ -15,7 +15,7 @@ export class SeededRandom {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
   }
 
-  /** A whole number, both ends included. */
+  /** Returns an integer between `from` and `to`, inclusive. */
   int(from: number, to: number): number {
     return from + Math.floor(this.next() * (to - from + 1));
   }
@@ -36,7 +36,7 @@ export class SeededRandom {
   }
 }
 
-/** Deals values in a random order, all of them before any comes again: none is left out by chance. */
+/** Deals values in random order, like a deck of cards: every value is dealt once before any value repeats. */
 export class Deck<T> {
   private left: T[] = [];
 
@@ -50,7 +50,7 @@ export class Deck<T> {
     return this.left.pop()!;
   }
 
-  /** Takes back values that were not used; they are dealt next. */
+  /** Returns unused values to the deck. They are dealt next. */
   putBack(values: readonly T[]): void {
     this.left.push(...values);
   }

@@ -1,9 +1,9 @@
-/** Watches in the database which targets rest because a pod found them down. */
+/** Polls the database for targets that the engine has paused automatically (circuit breaker open). */
 import { until } from './takeover.js';
 import type { World } from './world.js';
 
 export class Rests {
-  /** Tokens that were seen: each time that a pod finds a target down, the target's row gets a new one. */
+  /** The pause tokens seen so far. A target gets a new token each time a pod finds it unreachable. */
   private readonly known = new Set<string>();
 
   private constructor(
@@ -11,40 +11,43 @@ export class Rests {
     private readonly targets: readonly string[],
   ) {}
 
-  /** Counts only what pods find from now on. */
+  /** Creates a watcher that counts only pauses and failed probes from now on. */
   static async of(world: Pick<World, 'connection'>, targets: readonly string[]): Promise<Rests> {
-    const rests = new Rests(world, targets);
-    await rests.findings();
-    return rests;
+    const breakers = new Rests(world, targets);
+    await breakers.pollNewPauses();
+    return breakers;
   }
 
-  /** True once each target was found down `times` times since the last call; false after `ms`. */
+  /**
+   * Waits until pods have found each target unreachable `times` times since the last call. Resolves with false after
+   * `ms`.
+   */
   async found(times: number, ms: number): Promise<boolean> {
     const counts = new Map(this.targets.map((target) => [target, 0]));
     return until(async () => {
-      for (const target of await this.findings()) counts.set(target, counts.get(target)! + 1);
+      for (const target of await this.pollNewPauses()) counts.set(target, counts.get(target)! + 1);
       return [...counts.values()].every((count) => count >= times);
     }, ms);
   }
 
-  /** Resolves when none of the targets rests. */
+  /** Waits until none of the targets is paused automatically. Resolves with false after `ms`. */
   over(ms: number): Promise<boolean> {
     return until(async () => (await this.paused()).length === 0, ms);
   }
 
-  /** Targets that were found down since the last look. */
-  private async findings(): Promise<string[]> {
+  /** Returns the targets that pods have found unreachable since the last poll. */
+  private async pollNewPauses(): Promise<string[]> {
     const found = (await this.paused()).filter(({ token }) => !this.known.has(token));
     for (const { token } of found) this.known.add(token);
     return found.map(({ target }) => target);
   }
 
   private async paused(): Promise<{ target: string; token: string }[]> {
-    const rows = await this.world.connection
+    const docs = await this.world.connection
       .collection('job_targets')
       .find({ state: 'paused', by: 'engine' })
       .toArray();
-    const all = rows.map((row) => ({ target: String(row._id), token: String(row['token']) }));
+    const all = docs.map((doc) => ({ target: String(doc._id), token: String(doc['token']) }));
     return all.filter(({ target }) => this.targets.includes(target));
   }
 }

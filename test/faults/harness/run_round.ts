@@ -1,16 +1,17 @@
 /**
- * One round of one scenario: boot, harm, heal, drain, stop, judge. Leaves nothing behind. A step that fails breaks the
- * round, but does not end it: a rare fault must be reported with its evidence.
+ * Runs one round of a scenario: starts pods, injects faults, removes them, drains the queue, stops the pods, checks the
+ * invariants and cleans up. If a step throws, the round fails but continues, so that a rare failure is reported with
+ * its evidence.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startCluster, type Cluster } from './cluster.js';
-import { deadUnsent } from './dead_unsent.js';
-import { drain, settle, type Drained } from './drain.js';
-import { DurableDatabase } from './durable_database.js';
-import { gather, withoutCollections } from './gather.js';
-import { judge, runsOf, type Evidence, type Violation } from './invariants.js';
+import { findUnsentDeadJobs } from './dead_unsent.js';
+import { drain, waitForPartitionOwners, type Drained } from './drain.js';
+import { RestartableMongod } from './durable_database.js';
+import { collectEvidence, collectPartialEvidence } from './gather.js';
+import { checkInvariants, runsOf, type Evidence, type Violation } from './invariants.js';
 import { kindsWithout, missingKinds } from './kinds.js';
-import { machineMs } from './ledger.js';
+import { monotonicMs } from './ledger.js';
 import { codeUnderTest } from '../../support/program.js';
 import { Sampler } from './sampler.js';
 import type { RoundReport, Scenario } from './scenario.types.js';
@@ -19,12 +20,12 @@ import { topologiesOf, type Topology } from './topology.js';
 import { World } from './world.js';
 
 const STOP_MS = 20_000;
-/** How long to wait for rows of each kind, which usually come within a second or two. */
+/** Timeout for the first job of each lane and delivery mode. They are usually enqueued within two seconds. */
 const LOAD_MS = 10_000;
-/** A round with fewer rows proves nothing. */
-export const LEAST_ROWS = 20;
-/** A round at which the sampler hardly looked proves nothing either. */
-const LEAST_LOOKS_PER_S = 1;
+/** A round must enqueue more jobs than this to be meaningful. */
+export const MIN_JOBS = 20;
+/** A round must sample the database more often than this to be meaningful. */
+const MIN_SAMPLES_PER_S = 1;
 
 interface Round {
   scenario: Scenario;
@@ -33,7 +34,7 @@ interface Round {
   topology: Topology;
 }
 
-/** Throws only when the database, or what the scenario needs besides, cannot be set up. */
+/** Throws only if the database or the scenario's other resources cannot be set up. */
 export async function runRound(
   scenario: Scenario,
   seed: string,
@@ -50,23 +51,23 @@ export async function runRound(
 
 async function runOn(cluster: Cluster | undefined, round: Round): Promise<RoundReport> {
   const { scenario, seed, length } = round;
-  const began = machineMs();
+  const startedAt = monotonicMs();
   const world = await World.open(
     `${scenario.name} ${seed}`,
-    scenario.ownServer ? await DurableDatabase.open() : undefined,
+    scenario.ownServer ? await RestartableMongod.open() : undefined,
     cluster,
   );
   const sampler = new Sampler(world.connection, world.locks);
   try {
-    world.calm = scenario.calm ?? false;
+    world.healthyPods = scenario.healthyPods ?? false;
     await scenario.prepare?.(world);
-    const drained = await breakAndHeal(world, sampler, scenario, length);
+    const drained = await injectAndRecover(world, sampler, scenario, length);
     await attempt(world, 'scenario', 'stop', () => stopAll(world));
-    await attempt(world, 'scenario', 'last look', () => sampler.stop());
-    const evidence = await judged(world, sampler, scenario, began);
+    await attempt(world, 'scenario', 'final sample', () => sampler.stop());
+    const evidence = await collectAndCheck(world, sampler, scenario, startedAt);
     const violations = world.violations;
-    if (violations.length > 0) world.keep(violations, evidence);
-    return report({ ...round, world, evidence, drained, looks: sampler.looks, began });
+    if (violations.length > 0) world.saveEvidence(violations, evidence);
+    return buildReport({ ...round, world, evidence, drained, sampleCount: sampler.sampleCount, startedAt });
   } finally {
     await scenario.release?.(world);
     await sampler.stop().catch(() => undefined);
@@ -74,8 +75,11 @@ async function runOn(cluster: Cluster | undefined, round: Round): Promise<RoundR
   }
 }
 
-/** Boots the pods, lets the scenario do its harm, heals and drains. Undefined when the pods could not be healed. */
-async function breakAndHeal(
+/**
+ * Starts the pods, injects the faults, removes them and drains the queue. Returns undefined if the pods could not be
+ * restored.
+ */
+async function injectAndRecover(
   world: World,
   sampler: Sampler,
   scenario: Scenario,
@@ -84,24 +88,27 @@ async function breakAndHeal(
   const pods = scenario.pods ?? 2;
   sampler.start();
   const up = await attempt(world, 'died', 'boot', () => world.boot(pods));
-  if (up && pods > 0) await attempt(world, 'scenario', 'business', () => underLoad(world, scenario));
+  if (up && pods > 0) await attempt(world, 'scenario', 'wait for load', () => waitForLoad(world, scenario));
   if (up) await attempt(world, 'scenario', 'run', () => scenario.run(world, length));
   if (!(await attempt(world, 'died', 'heal', () => world.heal(pods)))) return undefined;
-  for (const pod of world.alive) pod.tell({ do: 'produce', per_s: 0 });
+  for (const pod of world.alive) pod.send({ do: 'produce', per_s: 0 });
   let drained: Drained | undefined;
   await attempt(world, 'scenario', 'drain', async () => void (drained = await drain(world, length)));
-  await attempt(world, 'scenario', 'settle', () => settle(world));
+  await attempt(world, 'scenario', 'wait for partition owners', () => waitForPartitionOwners(world));
   return drained;
 }
 
-/** Waits until there are rows of each kind for the harm to meet. If some never come, `missingKinds` reports it. */
-async function underLoad(world: World, { kinds }: Scenario): Promise<void> {
+/**
+ * Waits until jobs exist for each lane and delivery mode, so that the faults affect them all. `missingKinds` reports
+ * any gap later.
+ */
+async function waitForLoad(world: World, { kinds }: Scenario): Promise<void> {
   const produced = world.connection.collection<{ target: string }>('produced');
   const all = async (): Promise<boolean> => {
-    const rows = await produced.find({}, { projection: { target: 1 } }).toArray();
+    const jobs = await produced.find({}, { projection: { target: 1 } }).toArray();
     return (
       kindsWithout(
-        rows.map(({ target }) => target),
+        jobs.map(({ target }) => target),
         kinds,
       ).length === 0
     );
@@ -109,77 +116,92 @@ async function underLoad(world: World, { kinds }: Scenario): Promise<void> {
   await until(all, LOAD_MS);
 }
 
-/** Runs one step. When it throws, notes a violation and returns false. */
+/** Runs one step of a round. If the step throws, records a violation and returns false. */
 export async function attempt(
-  world: Pick<World, 'violated'>,
+  world: Pick<World, 'addViolation'>,
   invariant: Violation['invariant'],
-  what: string,
+  step: string,
   act: () => unknown,
 ): Promise<boolean> {
   try {
     await act();
     return true;
   } catch (error) {
-    world.violated(invariant, `${what}: ${error instanceof Error ? error.stack : String(error)}`);
+    world.addViolation(invariant, `${step}: ${error instanceof Error ? error.stack : String(error)}`);
     return false;
   }
 }
 
-/** Adds what the judge finds to the violations of the world. */
-async function judged(world: World, sampler: Sampler, scenario: Scenario, began: number): Promise<Evidence> {
-  const seconds = (machineMs() - began) / 1_000;
+/** Collects the evidence, runs all checks and adds their results to `world.violations`. */
+async function collectAndCheck(
+  world: World,
+  sampler: Sampler,
+  scenario: Scenario,
+  startedAt: number,
+): Promise<Evidence> {
+  const seconds = (monotonicMs() - startedAt) / 1_000;
   let evidence: Evidence | undefined;
-  await attempt(world, 'scenario', 'gather', async () => void (evidence = await gather(world, sampler, scenario)));
-  if (!evidence) return withoutCollections(world, sampler, scenario);
+  await attempt(
+    world,
+    'scenario',
+    'collect evidence',
+    async () => void (evidence = await collectEvidence(world, sampler, scenario)),
+  );
+  if (!evidence) return collectPartialEvidence(world, sampler, scenario);
   const { lines, produced } = evidence;
-  await attempt(world, 'scenario', 'judge', () => scenario.judge?.(world, lines));
-  world.violations.push(...judge(evidence), ...missingKinds(lines, scenario.kinds));
-  world.violations.push(...tooLittle(produced.length, sampler, seconds));
-  for (const [fault, document] of sampler.found) world.violated('state', `${fault}: ${document}`);
+  await attempt(world, 'scenario', 'verify', () => scenario.verify?.(world, lines));
+  world.violations.push(...checkInvariants(evidence), ...missingKinds(lines, scenario.kinds));
+  world.violations.push(...checkMinimumActivity(produced.length, sampler, seconds));
+  for (const [problem, document] of sampler.found) world.addViolation('state', `${problem}: ${document}`);
   return evidence;
 }
 
-export function tooLittle(
-  rows: number,
-  { looks, failure }: Pick<Sampler, 'looks' | 'failure'>,
+export function checkMinimumActivity(
+  jobs: number,
+  { sampleCount, failure }: Pick<Sampler, 'sampleCount' | 'failure'>,
   seconds: number,
 ): Violation[] {
   const why = failure === undefined ? '' : `: ${failure}`;
   return [
-    ...(rows > LEAST_ROWS ? [] : [{ invariant: 'scenario' as const, text: `only ${rows} rows were produced` }]),
-    ...(looks > LEAST_LOOKS_PER_S * seconds
+    ...(jobs > MIN_JOBS ? [] : [{ invariant: 'scenario' as const, text: `only ${jobs} jobs were enqueued` }]),
+    ...(sampleCount > MIN_SAMPLES_PER_S * seconds
       ? []
-      : [{ invariant: 'scenario' as const, text: `only ${looks} looks in ${Math.round(seconds)} s${why}` }]),
+      : [
+          {
+            invariant: 'scenario' as const,
+            text: `only ${sampleCount} database samples in ${Math.round(seconds)} s${why}`,
+          },
+        ]),
   ];
 }
 
 async function stopAll(world: World): Promise<void> {
   const alive = world.pods.filter((pod) => pod.alive);
   for (const pod of alive) pod.terminate();
-  const late = sleep(STOP_MS, 'late', { ref: false });
+  const timeout = sleep(STOP_MS, 'late', { ref: false });
   const ends = Promise.all(alive.map((pod) => pod.ended));
-  if ((await Promise.race([ends, late])) === 'late') {
+  if ((await Promise.race([ends, timeout])) === 'late') {
     for (const pod of alive.filter((each) => each.alive)) {
-      world.violated('died', `${pod.name} did not stop within ${STOP_MS} ms:\n${pod.output.slice(-2_000)}`);
+      world.addViolation('died', `${pod.name} did not stop within ${STOP_MS} ms:\n${pod.output.slice(-2_000)}`);
       pod.kill();
     }
     await ends;
   }
 }
 
-function report(
+function buildReport(
   found: Round & {
     world: World;
     evidence: Evidence;
     drained: Drained | undefined;
-    looks: number;
-    began: number;
+    sampleCount: number;
+    startedAt: number;
   },
 ): RoundReport {
-  const { scenario, seed, length, topology, world, evidence, drained, looks, began } = found;
+  const { scenario, seed, length, topology, world, evidence, drained, sampleCount, startedAt } = found;
   const { violations } = world;
   const runs = runsOf(evidence.lines).filter(({ slot }) => slot === undefined);
-  const good = runs.filter(({ ended }) => ended?.result === 'ok').map(({ n }) => n);
+  const succeeded = runs.filter(({ ended }) => ended?.result === 'ok').map(({ n }) => n);
   const count = (invariant: Violation['invariant']): number =>
     violations.filter((each) => each.invariant === invariant).length;
   return {
@@ -196,12 +218,12 @@ function report(
     doubled: count('doubled'),
     out_of_order: count('order'),
     dead: evidence.left.filter(({ status }) => status === 'DEAD').length,
-    dead_unsent: deadUnsent(evidence.left, evidence.lines).length,
-    repeated: good.length - new Set(good).size,
+    dead_unsent: findUnsentDeadJobs(evidence.left, evidence.lines).length,
+    repeated: succeeded.length - new Set(succeeded).size,
     drained_ms: Math.round(drained?.ms ?? 0),
     longest_stall_ms: Math.round(drained?.stallMs ?? 0),
-    looks,
-    seconds: Math.round((machineMs() - began) / 100) / 10,
+    looks: sampleCount,
+    seconds: Math.round((monotonicMs() - startedAt) / 100) / 10,
     violations,
   };
 }

@@ -1,99 +1,105 @@
 /**
- * Looks at the engine's collections ten times a second, past the proxies, and reports what must never be seen there. It
- * reads one collection after the other, so each rule here is about one document alone. It also remembers what the
- * database forgets: the terms of partitions, and the slots of schedules.
+ * Reads the engine's collections ten times per second, bypassing the proxies, and reports invalid states. The
+ * collections are read one after another, so no check compares documents of different collections. The sampler also
+ * records values that the engine overwrites: partition lease tokens and schedule slots.
  */
 import type { Locks } from './left_transactions.js';
 import type { Connection } from 'mongoose';
 import type { JobDoc, PartitionDoc } from '../../../src/jobs/store/jobs.schema.js';
 import type { ScheduleDoc } from '../../../src/schedules/schedules.schema.js';
-import type { Evidence, ScheduleStory } from './invariants.js';
-import { machineMs } from './ledger.js';
+import type { Evidence, ScheduleHistory } from './invariants.js';
+import { monotonicMs } from './ledger.js';
 import { isNew } from './pod_settings.js';
 
-const EVERY_MS = 100;
-/** After a slow look it rests this many times as long: with a large backlog it would be a load of its own. */
-const REST_PER_LOOK = 3;
-const MOST_ROWS = 5_000;
-/** A term or a slot that is rolled back later must not be remembered. */
+const INTERVAL_MS = 100;
+/**
+ * After a slow sample, wait about this many times as long. Otherwise sampling a large backlog would add significant
+ * load.
+ */
+const BACKOFF_FACTOR = 3;
+const MAX_JOBS = 5_000;
+/** Use majority reads, so that the sampler never records a lease or schedule slot that is rolled back later. */
 const COMMITTED = { readConcern: { level: 'majority' } } as const;
 
-type SeenRow = Omit<JobDoc, 'payload'>;
+type SampledJob = Omit<JobDoc, 'payload'>;
 
-export function impossibleRow(row: SeenRow): string | undefined {
-  const claim = [row.claimed_by, row.claim_token, row.lease_until, row.started_at];
+export function validateJob(job: SampledJob): string | undefined {
+  const claim = [job.claimed_by, job.claim_token, job.lease_until, job.started_at];
   const claimed = claim.filter((field) => field !== undefined).length;
-  if (!['fast', 'long'].includes(row.lane)) return 'a lane that nobody reads';
-  // Every write that ends a run names `cancel_requested` in its fence, or removes it.
-  if (row.status !== 'RUNNING' && row.cancel_requested !== undefined) return `${row.status} with a wish to cancel it`;
-  switch (row.status) {
+  if (!['fast', 'long'].includes(job.lane)) return 'unknown lane';
+  // Every write that ends a run either filters on `cancel_requested` or removes it.
+  if (job.status !== 'RUNNING' && job.cancel_requested !== undefined) return `${job.status} with a cancel request`;
+  switch (job.status) {
     case 'RUNNING':
-      if (row.lane !== 'long') return 'RUNNING on the fast lane';
-      return claimed < claim.length ? 'RUNNING without all of its claim' : undefined;
+      if (job.lane !== 'long') return 'RUNNING on the fast lane';
+      return claimed < claim.length ? 'RUNNING with an incomplete claim' : undefined;
     case 'PENDING':
-      if (claimed > 0 || row.running_code !== undefined) return 'PENDING with a claim';
-      if (row.closed_at !== undefined) return 'PENDING but closed';
-      return row.next_run_at instanceof Date ? undefined : 'PENDING without a due time';
+      if (claimed > 0 || job.running_code !== undefined) return 'PENDING with a claim';
+      if (job.closed_at !== undefined) return 'PENDING but closed';
+      return job.next_run_at instanceof Date ? undefined : 'PENDING without a due time';
     case 'DEAD':
     case 'DONE':
-      if (claimed > 0 || row.running_code !== undefined) return `${row.status} with a claim`;
-      return row.closed_at === undefined ? `${row.status} without closed_at` : undefined;
+      if (claimed > 0 || job.running_code !== undefined) return `${job.status} with a claim`;
+      return job.closed_at === undefined ? `${job.status} without closed_at` : undefined;
     default:
-      return 'a status that nobody reads';
+      return 'unknown status';
   }
 }
 
-/** `locks`: a row that a transaction of somebody else holds, or held, keeps its mark, beside that of the next ones. */
-export function impossiblePartition(
+/**
+ * Returns what is invalid about a partition, if anything. A job that another transaction has locked keeps its own
+ * in-flight marker, so extra single-job markers are allowed once `locks.met` is set.
+ */
+export function validatePartition(
   { owner, lease_token, lease_until, inflight }: PartitionDoc,
   locks: Locks = { met: false },
 ): string | undefined {
   if (owner === null && (lease_token !== undefined || lease_until !== null)) return 'a lease without an owner';
   if (owner !== null && (lease_token === undefined || !lease_until)) return 'an owner without a lease';
   const targets = new Set<string>();
-  for (const mark of inflight) {
-    if (!mark.target || !mark.mode || !mark.token || !Array.isArray(mark.ids) || !(mark.at instanceof Date)) {
-      return 'an in-flight entry of unknown shape';
+  for (const marker of inflight) {
+    if (!marker.target || !marker.mode || !marker.token || !Array.isArray(marker.ids) || !(marker.at instanceof Date)) {
+      return 'a malformed in-flight marker';
     }
-    if (mark.ids.length === 1 && locks.met) continue;
-    if (targets.has(mark.target)) return 'two in-flight entries of one target';
-    targets.add(mark.target);
+    if (marker.ids.length === 1 && locks.met) continue;
+    if (targets.has(marker.target)) return 'two in-flight markers for one target';
+    targets.add(marker.target);
   }
-  // A mark whose target the last owner did not know waits for an owner that does.
+  // If the last owner did not know a marker's target, the marker stays until a pod that knows the target takes over.
   const known = inflight.filter(({ target }) => !isNew(target));
-  if (owner === null && known.length > 0) return 'in-flight entries without an owner';
+  if (owner === null && known.length > 0) return 'in-flight markers without an owner';
   return undefined;
 }
 
-/** Two RUNNING rows in one place of an exclusive code, as one read returned them. */
-export function doubledCodes(rows: readonly SeenRow[]): string[] {
+/** Finds RUNNING jobs that occupy the same concurrency slot. The jobs must come from one snapshot. */
+export function findSharedConcurrencySlots(jobs: readonly SampledJob[]): string[] {
   const seen = new Set<string>();
-  return rows.flatMap(({ status, running_code }) => {
+  return jobs.flatMap(({ status, running_code }) => {
     if (status !== 'RUNNING' || running_code === undefined) return [];
-    if (seen.has(running_code)) return [`two RUNNING rows of ${running_code}`];
+    if (seen.has(running_code)) return [`two RUNNING jobs in concurrency slot ${running_code}`];
     seen.add(running_code);
     return [];
   });
 }
 
-/** Every term of every partition, in the order in which they were first seen. */
-export class SeenTerms {
-  readonly list: { partition: number; term: string; at: number }[] = [];
+/** Records every lease token of every partition, in the order in which they were first seen. */
+export class SeenLeases {
+  readonly list: { partition: number; leaseToken: string; at: number }[] = [];
   private readonly known = new Set<string>();
 
-  /** `at`: when the look that saw them was over. */
+  /** `at` is the time when the read of these partitions returned. */
   see(partitions: readonly Pick<PartitionDoc, 'partition' | 'lease_token'>[], at: number): void {
     for (const { partition, lease_token } of partitions) {
       if (lease_token === undefined || this.known.has(`${partition} ${lease_token}`)) continue;
       this.known.add(`${partition} ${lease_token}`);
-      this.list.push({ partition, term: lease_token, at });
+      this.list.push({ partition, leaseToken: lease_token, at });
     }
   }
 }
 
 type SeenSchedule = Pick<ScheduleDoc, 'code' | 'last_slot_at' | 'last_skipped_at' | 'next_run_at'>;
 
-/** The slots that schedules dealt with or skipped. */
+/** Records the slots that each schedule processed or skipped. */
 export class SeenSchedules {
   private readonly seen = new Map<string, { slots: Set<string>; skipped: Set<string>; next_run_at?: string }>();
 
@@ -106,7 +112,7 @@ export class SeenSchedules {
     }
   }
 
-  get stories(): ScheduleStory[] {
+  get histories(): ScheduleHistory[] {
     return [...this.seen].map(([code, { slots, skipped, ...next }]) => ({
       code,
       slots: [...slots],
@@ -118,15 +124,15 @@ export class SeenSchedules {
 
 export class Sampler {
   readonly found = new Map<string, string>();
-  looks = 0;
-  /** The error of the last look that failed. */
+  sampleCount = 0;
+  /** The error from the most recent failed sample. */
   failure: string | undefined;
-  private readonly seenTerms = new SeenTerms();
+  private readonly seenLeases = new SeenLeases();
   private readonly seenSchedules = new SeenSchedules();
   private timer: NodeJS.Timeout | undefined;
-  private looking: Promise<void> = Promise.resolve();
+  private sampling: Promise<void> = Promise.resolve();
   private busy = false;
-  private restUntil = 0;
+  private nextSampleAt = 0;
   private lastMs = 0;
 
   constructor(
@@ -134,44 +140,44 @@ export class Sampler {
     private readonly locks: Locks = { met: false },
   ) {}
 
-  get terms(): Evidence['terms'] {
-    return this.seenTerms.list;
+  get leaseTokens(): Evidence['leaseTokens'] {
+    return this.seenLeases.list;
   }
 
   get schedules(): Evidence['schedules'] {
-    return this.seenSchedules.stories;
+    return this.seenSchedules.histories;
   }
 
   start(): void {
     this.timer = setInterval(() => {
-      const began = machineMs();
-      if (this.busy || began < this.restUntil) return; // a slow machine looks less often, never twice at once
+      const startedAt = monotonicMs();
+      if (this.busy || startedAt < this.nextSampleAt) return; // samples must not overlap
       this.busy = true;
-      this.looking = this.look()
+      this.sampling = this.sample()
         .catch((error: unknown) => void (this.failure = String(error)))
         .finally(() => {
           this.busy = false;
-          const ms = machineMs() - began;
-          // A backlog makes every look slow, and an outage only one.
-          this.restUntil = machineMs() + REST_PER_LOOK * (Math.min(ms, this.lastMs) - EVERY_MS);
+          const ms = monotonicMs() - startedAt;
+          // Use the faster of the last two samples: a backlog slows every sample, but an outage slows only one.
+          this.nextSampleAt = monotonicMs() + BACKOFF_FACTOR * (Math.min(ms, this.lastMs) - INTERVAL_MS);
           this.lastMs = ms;
         });
-    }, EVERY_MS);
+    }, INTERVAL_MS);
   }
 
   async stop(): Promise<void> {
     clearInterval(this.timer);
-    await this.looking;
-    await this.look();
+    await this.sampling;
+    await this.sample();
   }
 
-  private async look(): Promise<void> {
-    const rows = await this.rows();
-    for (const row of rows) this.note(impossibleRow(row as SeenRow), row);
-    for (const fault of doubledCodes(rows as SeenRow[])) this.note(fault, {});
+  private async sample(): Promise<void> {
+    const jobs = await this.readJobs();
+    for (const job of jobs) this.recordProblem(validateJob(job as SampledJob), job);
+    for (const problem of findSharedConcurrencySlots(jobs as SampledJob[])) this.recordProblem(problem, {});
     const partitions = await this.connection.collection<PartitionDoc>('job_partitions').find({}, COMMITTED).toArray();
-    this.seenTerms.see(partitions, machineMs());
-    for (const partition of partitions) this.note(impossiblePartition(partition, this.locks), partition);
+    this.seenLeases.see(partitions, monotonicMs());
+    for (const partition of partitions) this.recordProblem(validatePartition(partition, this.locks), partition);
     const projection = { code: 1, last_slot_at: 1, last_skipped_at: 1, next_run_at: 1 } as const;
     this.seenSchedules.see(
       await this.connection
@@ -179,21 +185,21 @@ export class Sampler {
         .find({}, { projection, ...COMMITTED })
         .toArray(),
     );
-    this.looks++;
+    this.sampleCount++;
   }
 
-  /** All of one moment: later batches of a usual read are newer. */
-  private async rows(): Promise<object[]> {
+  /** Reads the jobs from a snapshot. In a normal read, later cursor batches would contain newer data. */
+  private async readJobs(): Promise<object[]> {
     const session = await this.connection.startSession({ snapshot: true });
     try {
       const projection = { payload: 0, history: 0, headers: 0 } as const;
-      return await this.connection.collection('jobs').find({}, { projection, limit: MOST_ROWS, session }).toArray();
+      return await this.connection.collection('jobs').find({}, { projection, limit: MAX_JOBS, session }).toArray();
     } finally {
       await session.endSession();
     }
   }
 
-  private note(fault: string | undefined, document: object): void {
-    if (fault !== undefined && !this.found.has(fault)) this.found.set(fault, JSON.stringify(document));
+  private recordProblem(problem: string | undefined, document: object): void {
+    if (problem !== undefined && !this.found.has(problem)) this.found.set(problem, JSON.stringify(document));
   }
 }

@@ -1,44 +1,50 @@
 import type { Violation } from './invariants.js';
 import type { Kind } from './kinds.js';
-import type { LedgerLine } from './ledger.js';
+import type { LogLine } from './ledger.js';
 import type { Topology } from './topology.js';
 import type { World } from './world.js';
 
 export interface Scenario {
   readonly name: string;
-  /** What it does to the engine, in a line. */
+  /** A one-line description, shown in the usage text and the test title. */
   readonly about: string;
-  /** Pods that run at the beginning, and at the end. Default 2. */
+  /** The number of pods at the start and at the end of a round. Default 2. */
   readonly pods?: number;
-  /** Harms no process and no connection to the database: so no row may run twice, be reclaimed or go DEAD. */
-  readonly calm?: boolean;
-  /** The kinds of rows that it must run. Default: both lanes, in both delivery modes. */
+  /**
+   * True if the scenario injects no process faults and cuts no database connections. Stricter invariants then apply: no
+   * duplicate runs, expired claims or unexpected DEAD jobs.
+   */
+  readonly healthyPods?: boolean;
+  /** The kinds of jobs that must run. Default: both lanes in both delivery modes. */
   readonly kinds?: readonly Kind[];
-  /** Runs on a server of its own, which it may kill: `world.server`. */
+  /** Runs the scenario on a dedicated MongoDB server (`world.server`), which it may kill. */
   readonly ownServer?: boolean;
-  /** The topologies that it supports, its default first. Default: all, `single` first. */
+  /**
+   * The supported MongoDB topologies. The first is used unless `--topology` is given. Default: all, starting with
+   * `single`.
+   */
   readonly topologies?: readonly Topology[];
-  /** Its cluster has a delay between the members, and every shard has three members. */
+  /** Prepares the cluster for failovers: adds latency between the members, and gives every shard three members. */
   readonly failovers?: boolean;
   /** Called before the first pod starts. */
   prepare?(world: World): Promise<void> | void;
-  /** Does the harm; then the bench heals, drains and judges. `length`: 1 for a short round, more for longer ones. */
+  /** Injects the faults. `length` is 1 for a short round, and higher for longer rounds. */
   run(world: World, length: number): Promise<void>;
-  /** Called after every pod has stopped; judges what only the scenario can see. */
-  judge?(world: World, lines: readonly LedgerLine[]): Promise<void> | void;
-  /** Ends what the scenario holds, whatever happened. */
+  /** Runs the scenario's own checks after all pods have stopped. */
+  verify?(world: World, lines: readonly LogLine[]): Promise<void> | void;
+  /** Releases the scenario's resources. Called even if the round failed. */
   release?(world: World): Promise<void>;
 }
 
-/** The figures of one round. */
+/** The results of one round, as printed by `--json`. */
 export interface RoundReport {
   scenario: string;
   seed: string;
   length: number;
   topology: Topology;
-  /** Hash of the sources that were run: those of the engine and of the bench. */
+  /** Hash of the source code of the engine and the test harness. */
   code: string;
-  /** Rows whose transaction committed. */
+  /** The number of jobs whose transaction committed. */
   rows: number;
   runs: number;
   faults: number;
@@ -49,12 +55,12 @@ export interface RoundReport {
   dead: number;
   /** DEAD jobs that never reached their target. */
   dead_unsent: number;
-  /** Rows that succeeded more than once, as at-least-once rows may. */
+  /** The number of repeated successful runs. At-least-once delivery allows them. */
   repeated: number;
-  /** After the healing: how long it took to drain, and the longest time without any progress, in ms. */
+  /** How long the queue took to drain after the faults were removed. */
   drained_ms: number;
   longest_stall_ms: number;
-  /** Looks of the sampler. */
+  /** How many times the database was sampled. */
   looks: number;
   seconds: number;
   violations: Violation[];

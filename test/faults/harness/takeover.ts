@@ -1,58 +1,67 @@
-/** Checks that a fault had its effect: what the pod owned before must have gone to a new term. */
+/** Helpers that check whether a pod kept its partition leases or lost them to another pod. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineMs } from './ledger.js';
+import { monotonicMs } from './ledger.js';
 import type { PodProcess } from './pod_process.js';
 import { LEASE_MS, PARTITIONS } from './pod_settings.js';
 import type { World } from './world.js';
 
-const PATIENCE_MS = 20_000;
-/** The next owner needs a few heartbeats, and on a busy machine more. Who wrongly keeps a term keeps it for longer. */
+const WAIT_TIMEOUT_MS = 20_000;
+/** Timeout for a takeover. The next owner needs a few heartbeats, or more on a busy machine. */
 const TAKEOVER_MS = 8 * LEASE_MS;
 
-/** Matches the names under which a pod owns partitions and claims rows. */
-export const namesOf = ({ pid }: PodProcess): RegExp => new RegExp(`:${pid}:`);
+/** Matches the owner name that the pod writes to its partitions and claimed jobs. */
+export const ownerPattern = ({ pid }: PodProcess): RegExp => new RegExp(`:${pid}:`);
 
-export async function until(holds: () => boolean | Promise<boolean>, ms = PATIENCE_MS): Promise<boolean> {
-  const end = machineMs() + ms;
-  while (machineMs() < end) {
-    if (await holds()) return true;
+export async function until(condition: () => boolean | Promise<boolean>, ms = WAIT_TIMEOUT_MS): Promise<boolean> {
+  const end = monotonicMs() + ms;
+  while (monotonicMs() < end) {
+    if (await condition()) return true;
     await sleep(50);
   }
   return false;
 }
 
-/** Tokens of the pod's terms; waits until the pod has its share of the partitions. */
-export async function termsOf(world: World, pod: PodProcess): Promise<string[]> {
+/** Waits until the pod owns at least one partition, and returns its lease tokens. */
+export async function waitForLeases(world: World, pod: PodProcess): Promise<string[]> {
   const partitions = world.connection.collection('job_partitions');
-  let terms: string[] = [];
+  let leaseTokens: string[] = [];
   await until(async () => {
-    const owned = await partitions.find({ owner: namesOf(pod) }).toArray();
-    terms = owned.map((row) => String(row['lease_token']));
-    return terms.length > 0;
+    const owned = await partitions.find({ owner: ownerPattern(pod) }).toArray();
+    leaseTokens = owned.map((doc) => String(doc['lease_token']));
+    return leaseTokens.length > 0;
   });
-  return terms;
+  return leaseTokens;
 }
 
-/** As `termsOf`, once the pod has its whole share of two pods: until then partitions change hands in order. */
-export async function shareOf(world: World, pod: PodProcess): Promise<string[]> {
-  let terms: string[] = [];
-  const whole = async (): Promise<boolean> => (terms = await termsOf(world, pod)).length === PARTITIONS / 2;
-  if (!(await until(whole))) world.violated('scenario', `${pod.name} never had its share`);
-  return terms;
+/**
+ * Waits until the pod owns half of the partitions, which means that two pods have finished rebalancing. Returns its
+ * lease tokens.
+ */
+export async function waitForBalancedLeases(world: World, pod: PodProcess): Promise<string[]> {
+  let leaseTokens: string[] = [];
+  const ownsHalf = async (): Promise<boolean> =>
+    (leaseTokens = await waitForLeases(world, pod)).length === PARTITIONS / 2;
+  if (!(await until(ownsHalf))) world.addViolation('scenario', `${pod.name} never owned half of the partitions`);
+  return leaseTokens;
 }
 
-/** Notes a violation if one of these terms has ended, though nothing was done to the pod. */
-export async function expectKept(world: World, pod: PodProcess, terms: readonly string[]): Promise<void> {
-  const left = await termsOf(world, pod);
-  const lost = terms.filter((term) => !left.includes(term)).length;
-  if (lost > 0) world.violated('owner', `${pod.name} lost ${lost} leases though nothing was done to it`);
+/** Records a violation if the pod has lost any of these leases. */
+export async function expectLeasesKept(world: World, pod: PodProcess, leaseTokens: readonly string[]): Promise<void> {
+  const current = await waitForLeases(world, pod);
+  const lost = leaseTokens.filter((leaseToken) => !current.includes(leaseToken)).length;
+  if (lost > 0) world.addViolation('owner', `${pod.name} unexpectedly lost ${lost} leases`);
 }
 
-/** Waits until other pods have taken over these terms. A pod that returns before then renews its expired leases. */
-export async function expectTakeover(world: World, pod: PodProcess, terms: readonly string[]): Promise<void> {
+/**
+ * Waits until other pods have taken over these leases. If the pod recovered earlier, it would just renew its expired
+ * leases.
+ */
+export async function expectTakeover(world: World, pod: PodProcess, leaseTokens: readonly string[]): Promise<void> {
   const partitions = world.connection.collection('job_partitions');
-  const over = async (): Promise<boolean> =>
-    (await partitions.countDocuments({ lease_token: { $in: [...terms] } })) === 0;
-  if (terms.length === 0) world.violated('scenario', `${pod.name} owned nothing that could be taken over`);
-  else if (!(await until(over, TAKEOVER_MS))) world.violated('scenario', `${pod.name} kept its terms past its lease`);
+  const isTakenOver = async (): Promise<boolean> =>
+    (await partitions.countDocuments({ lease_token: { $in: [...leaseTokens] } })) === 0;
+  if (leaseTokens.length === 0)
+    world.addViolation('scenario', `${pod.name} owned no partition that could be taken over`);
+  else if (!(await until(isTakenOver, TAKEOVER_MS)))
+    world.addViolation('scenario', `the partitions of ${pod.name} were not taken over after its leases expired`);
 }

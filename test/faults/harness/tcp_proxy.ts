@@ -1,36 +1,36 @@
 /**
- * A proxy in front of a server whose protocol does not matter. Its networks:
- * - `pass`
- * - `delay`: everything arrives later, in order
- * - `hole`: connections stay open, but nothing that was sent ever arrives
- * - `reset`: nobody is there, and open connections are cut off
+ * A fault-injecting TCP proxy for any protocol. Network modes:
+ * - `pass`: forwards everything
+ * - `delay`: forwards everything late, in order
+ * - `hole`: keeps connections open, but drops all data
+ * - `reset`: resets open and new connections
  *
- * In each of them one reply can be lost: the request is carried out, and the client is cut off without an answer.
+ * The proxy can also drop a single reply: the server handles the request, and the client's connection is reset.
  */
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineMs } from './ledger.js';
+import { monotonicMs } from './ledger.js';
 
 export type Network = 'pass' | 'delay' | 'hole' | 'reset';
 
-/** Gets what a client sent. To lose the reply to it, returns a text that only this reply holds. */
-export type ReplyTrap = (sent: Buffer) => string | undefined;
+/** Inspects a request. To drop its reply, returns a string that only this reply contains. */
+export type ReplyMatcher = (sent: Buffer) => string | undefined;
 
-/** The text of the reply that a connection is going to lose. */
-interface Doom {
+/** The string that identifies the reply to drop on one connection. */
+interface ReplyToDrop {
   text?: string | undefined;
 }
 
-type Passing = 'passes' | 'swallowed';
+type ChunkAction = 'forward' | 'drop';
 
 export class TcpProxy {
-  private readonly server = net.createServer((client) => this.join(client));
+  private readonly server = net.createServer((client) => this.handleConnection(client));
   private readonly sockets = new Set<net.Socket>();
   private network: Network = 'pass';
-  private trap: ReplyTrap | undefined;
-  /** How much later data arrives with `delay`, in ms. */
+  private matcher: ReplyMatcher | undefined;
+  /** The latency in the mode `delay`, in ms. */
   delayMs = 0;
-  /** The texts of the replies that were lost, oldest first. */
+  /** The identifying strings of the dropped replies, oldest first. */
   readonly lost: string[] = [];
 
   private constructor(
@@ -38,7 +38,7 @@ export class TcpProxy {
     private readonly onData: (chunk: Buffer) => void,
   ) {}
 
-  /** `onData` sees what clients sent, as far as it is passed on. */
+  /** `onData` is called with each chunk that is forwarded from a client to the server. */
   static async open(target: number, onData: (chunk: Buffer) => void = () => undefined): Promise<TcpProxy> {
     const proxy = new TcpProxy(target, onData);
     await new Promise<void>((resolve) => proxy.server.listen(0, '127.0.0.1', resolve));
@@ -52,32 +52,32 @@ export class TcpProxy {
   become(network: Network): void {
     const before = this.network;
     this.network = network;
-    // A hole leaves a gap in the middle of a stream: nobody could go on reading it.
-    if (network === 'reset' || (before === 'hole' && network !== 'hole')) this.cut();
+    // Dropped data leaves a gap in the stream, so the connections are unusable after the mode `hole`.
+    if (network === 'reset' || (before === 'hole' && network !== 'hole')) this.resetConnections();
   }
 
   /**
-   * Loses the next reply that the trap asks for: swallows it and resets the connection. The reply is known by its text,
-   * not by its turn, because the server may answer an older request first.
+   * Drops the next matching reply and resets its connection. The reply is identified by content rather than position,
+   * because the server may respond to an older request first.
    */
-  loseReply(trap: ReplyTrap): void {
-    this.trap = trap;
+  loseReply(matcher: ReplyMatcher): void {
+    this.matcher = matcher;
   }
 
   async close(): Promise<void> {
-    this.cut();
+    this.resetConnections();
     await new Promise<void>((resolve) => this.server.close(() => resolve()));
   }
 
-  private cut(): void {
+  private resetConnections(): void {
     for (const socket of this.sockets) socket.resetAndDestroy();
   }
 
-  private join(client: net.Socket): void {
+  private handleConnection(client: net.Socket): void {
     client.on('error', () => undefined);
     if (this.network === 'reset') return void client.resetAndDestroy();
     const server = net.connect(this.target, '127.0.0.1');
-    const doom: Doom = {};
+    const replyToDrop: ReplyToDrop = {};
     for (const [socket, other] of [
       [client, server],
       [server, client],
@@ -89,40 +89,40 @@ export class TcpProxy {
         this.sockets.delete(socket);
         other.destroy();
       });
-      if (socket === client) this.carry(client, server, (chunk) => this.asks(chunk, doom));
-      else this.carry(server, client, (chunk) => this.loses(chunk, doom, client));
+      if (socket === client) this.forward(client, server, (chunk) => this.inspectRequest(chunk, replyToDrop));
+      else this.forward(server, client, (chunk) => this.inspectReply(chunk, replyToDrop, client));
     }
   }
 
-  private asks(chunk: Buffer, doom: Doom): Passing {
+  private inspectRequest(chunk: Buffer, replyToDrop: ReplyToDrop): ChunkAction {
     this.onData(chunk);
-    if (doom.text === undefined && this.trap) {
-      doom.text = this.trap(chunk);
-      if (doom.text !== undefined) this.trap = undefined;
+    if (replyToDrop.text === undefined && this.matcher) {
+      replyToDrop.text = this.matcher(chunk);
+      if (replyToDrop.text !== undefined) this.matcher = undefined;
     }
-    return 'passes';
+    return 'forward';
   }
 
-  private loses(chunk: Buffer, { text }: Doom, client: net.Socket): Passing {
-    if (text === undefined || !chunk.includes(text)) return 'passes';
+  private inspectReply(chunk: Buffer, { text }: ReplyToDrop, client: net.Socket): ChunkAction {
+    if (text === undefined || !chunk.includes(text)) return 'forward';
     this.lost.push(text);
     client.resetAndDestroy();
-    return 'swallowed';
+    return 'drop';
   }
 
-  /** `look` sees each chunk before it is passed on, and may swallow it. */
-  private carry(from: net.Socket, to: net.Socket, look: (chunk: Buffer) => Passing): void {
-    let line = Promise.resolve(); // data that was not delayed must not overtake data that was
+  /** `inspect` is called before each chunk is forwarded, and may drop it. */
+  private forward(from: net.Socket, to: net.Socket, inspect: (chunk: Buffer) => ChunkAction): void {
+    let queue = Promise.resolve(); // keeps the chunks in order when the delay changes
     const write = async (chunk: Buffer, due: number): Promise<void> => {
-      const wait = due - machineMs();
+      const wait = due - monotonicMs();
       if (wait > 0) await sleep(wait);
       if (this.network === 'hole' || to.destroyed) return;
-      if (look(chunk) === 'passes') to.write(chunk);
+      if (inspect(chunk) === 'forward') to.write(chunk);
     };
     from.on('data', (chunk: Buffer) => {
       if (this.network === 'hole') return;
-      const due = machineMs() + (this.network === 'delay' ? this.delayMs : 0);
-      line = line.then(() => write(chunk, due));
+      const due = monotonicMs() + (this.network === 'delay' ? this.delayMs : 0);
+      queue = queue.then(() => write(chunk, due));
     });
   }
 }

@@ -1,7 +1,7 @@
-/** The MongoDB deployments that a round can run on, and which of them a scenario supports. Pure. */
+/** The MongoDB deployments that a scenario can run on. */
 export const TOPOLOGIES = ['single', 'three', 'arbiter', 'sharded'] as const;
 export type Topology = (typeof TOPOLOGIES)[number];
 
-/** The first one is the scenario's default. */
+/** Returns the topologies that the scenario supports, with its default first. */
 export const topologiesOf = (scenario: { readonly topologies?: readonly Topology[] }): readonly Topology[] =>
   scenario.topologies ?? TOPOLOGIES;

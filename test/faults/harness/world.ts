@@ -1,4 +1,7 @@
-/** What a scenario works with: a database of its own, pods behind proxies, and the list of its faults. */
+/**
+ * The environment of one scenario run: a dedicated database, pods behind proxies, and the recorded faults and
+ * violations.
+ */
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,51 +13,52 @@ import type { CrashPoint } from '../../../src/common/ports/crash_points.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { abortLeft } from '../../support/left_transactions.js';
 import type { Cluster } from './cluster.js';
-import type { DurableDatabase } from './durable_database.js';
+import type { RestartableMongod } from './durable_database.js';
 import { TransactionLimit, type Locks } from './left_transactions.js';
 import { MongoProxy } from './mongo_proxy.js';
 import { PodProcess } from './pod_process.js';
 import { LEASE_MS, type PodSettings } from './pod_settings.js';
 import { SeededRandom } from './random.js';
-import type { ProducedRow, Violation } from './invariants.js';
+import type { ProducedJob, Violation } from './invariants.js';
 import { until } from './takeover.js';
 
-export type Wishes = Partial<Omit<PodSettings, 'name' | 'uri' | 'db' | 'folder'>> & {
+export type PodOverrides = Partial<Omit<PodSettings, 'name' | 'uri' | 'db' | 'folder'>> & {
   crash?: { point: CrashPoint; nth: number };
 };
 
-/** A server that went away is found again soon after it is back. */
-const PATIENCE = { heartbeatFrequencyMS: 500 };
+/** Frequent heartbeats let the driver reconnect soon after a server restarts. */
+const FAST_RECONNECT = { heartbeatFrequencyMS: 500 };
 /** With an arbiter the default is w:1. The connect timeout also limits how long a frozen member goes unnoticed. */
-const ON_CLUSTER = { w: 'majority', connectTimeoutMS: 3_000 } as const;
+const CLUSTER_OPTIONS = { w: 'majority', connectTimeoutMS: 3_000 } as const;
 
 export class World {
   readonly random: SeededRandom;
   readonly folder = mkdtempSync(join(tmpdir(), 'sidelane-faults-'));
   readonly pods: PodProcess[] = [];
-  /** Every fault, in order: the same for the same seed. */
+  /** Descriptions of the injected faults, in order. The same seed gives the same list. */
   readonly faults: string[] = [];
-  /** Rows that an admin acted on: afterwards they may be gone. */
+  /** The ids and names of jobs that an admin acted on. They are recorded here because the action may delete the job. */
   readonly touched: { id: string; n: string }[] = [];
-  /** Rows that an admin removed (cancel, skip); `at`: the machine's time when they were seen gone. */
+  /**
+   * Jobs that an admin cancelled or skipped. `at` is the monotonic time at which the test saw that the job was gone.
+   */
   readonly removed: { n: string; at: number }[] = [];
   readonly locks: Locks = { met: false };
-  /** Everything that was found broken. */
   readonly violations: Violation[] = [];
-  /** True for a row that may be DEAD at the end. */
-  expectDead: (row: ProducedRow) => boolean = (row) => row.behaviour === 'reject';
-  /** Settings of new pods, unless `start` is given others. */
+  /** Whether the job is allowed to be DEAD at the end of the round. */
+  expectDead: (job: ProducedJob) => boolean = (job) => job.behaviour === 'reject';
+  /** Default settings for new pods. The argument of `start` overrides them. */
   defaults: Partial<PodSettings> = {};
-  /** How far ahead every pod sees the database's clock, in ms. Must not change while pods run. */
+  /** The offset that the proxies add to the database clock, in ms. Must not change while pods run. */
   databaseClockMs = 0;
 
-  /** As `Scenario.calm`. */
-  calm = false;
+  /** True if the scenario injects no process faults and cuts no database connections. */
+  healthyPods = false;
 
-  /** False: pods bypass their proxies, which lead to one member only, and can follow a failover. */
+  /** Set to false to connect pods directly, so that they can follow a failover. A proxy reaches only one member. */
   proxied = true;
 
-  private kept = false;
+  private keepFolder = false;
   private readonly limit: TransactionLimit;
 
   private constructor(
@@ -62,8 +66,8 @@ export class World {
     readonly connection: Connection,
     private readonly uri: string,
     readonly db: string,
-    /** The scenario's own server, where it has one. */
-    readonly server: DurableDatabase | undefined,
+    /** The dedicated MongoDB server, if the scenario sets `ownServer`. */
+    readonly server: RestartableMongod | undefined,
     /** Undefined on the `single` topology. */
     readonly cluster: Cluster | undefined,
   ) {
@@ -71,19 +75,19 @@ export class World {
     this.limit = new TransactionLimit(connection, this.podNames, this.locks);
   }
 
-  static async open(seed: string, server?: DurableDatabase, cluster?: Cluster): Promise<World> {
+  static async open(seed: string, server?: RestartableMongod, cluster?: Cluster): Promise<World> {
     const uri = cluster?.uri ?? server?.uri ?? process.env['MONGO_URI'];
     if (!uri) throw new Error('MONGO_URI is not set: start the services first');
     const db = cluster?.db ?? `faults_${randomUUID().slice(0, 8)}`;
     const connection = await mongoose
-      .createConnection(uri, { dbName: db, ...PATIENCE, ...(cluster && ON_CLUSTER) })
+      .createConnection(uri, { dbName: db, ...FAST_RECONNECT, ...(cluster && CLUSTER_OPTIONS) })
       .asPromise();
-    // Two transactions that create a collection conflict.
-    for (const name of ['produced', 'mourned']) await connection.createCollection(name);
+    // Create the collections now, because two transactions that both create a collection would conflict.
+    for (const name of ['produced', 'on_end_calls']) await connection.createCollection(name);
     return new World(seed, connection, uri, db, server, cluster);
   }
 
-  /** `appName` of every pod. */
+  /** Matches the MongoDB `appName` of every pod in this round. */
   get podNames(): RegExp {
     return new RegExp(`^${this.db}\\.`);
   }
@@ -100,8 +104,8 @@ export class World {
     return this.pods.filter((pod) => pod.alive && !pod.stopping);
   }
 
-  /** Starts a pod; it may not be up yet. */
-  async start({ crash, ...wishes }: Wishes = {}): Promise<PodProcess> {
+  /** Starts a pod without waiting until it is ready. */
+  async start({ crash, ...overrides }: PodOverrides = {}): Promise<PodProcess> {
     const proxy = await MongoProxy.open(this.databasePort);
     proxy.clockMs = this.databaseClockMs;
     const name = `p${this.pods.length + 1}`;
@@ -112,23 +116,23 @@ export class World {
       db: this.db,
       folder: this.folder,
       version: 1,
-      patient: this.calm,
+      long_db_timeouts: this.healthyPods,
       clock_offset_ms: 0,
       produce_per_s: 5,
       max_crashes: 50,
-      // Nothing has to run out there, and a machine that stands still for a moment is no fault of the engine.
-      ...(this.calm && { leases: { partition_ms: 10 * LEASE_MS, claim_ms: 20 * LEASE_MS } }),
+      // These scenarios need no lease to expire. Long leases keep a short stall of the machine from failing the test.
+      ...(this.healthyPods && { leases: { partition_ms: 10 * LEASE_MS, claim_ms: 20 * LEASE_MS } }),
       ...this.defaults,
-      ...wishes,
+      ...overrides,
     };
     const pod = new PodProcess(settings, proxy, crash);
     this.pods.push(pod);
     return pod;
   }
 
-  /** Starts pods and waits until they run. */
-  async boot(count: number, wishes: Wishes = {}): Promise<PodProcess[]> {
-    const pods = await Promise.all(Array.from({ length: count }, () => this.start(wishes)));
+  /** Starts pods and waits until they are ready. */
+  async boot(count: number, overrides: PodOverrides = {}): Promise<PodProcess[]> {
+    const pods = await Promise.all(Array.from({ length: count }, () => this.start(overrides)));
     await Promise.all(pods.map((pod) => this.up(pod)));
     return pods;
   }
@@ -137,55 +141,55 @@ export class World {
     if (!(await pod.ready())) throw new Error(`${pod.name} did not start:\n${pod.output}`);
   }
 
-  /** Adds a fault to the list. */
+  /** Records the description of an injected fault. */
   fault(text: string): void {
     this.faults.push(text);
   }
 
-  violated(invariant: Violation['invariant'], text: string): void {
+  addViolation(invariant: Violation['invariant'], text: string): void {
     this.violations.push({ invariant, text });
   }
 
-  /** Waits for a time that is drawn from the seed; returns it in ms. */
+  /** Sleeps for a seeded random time, and returns that time in ms. */
   async wait(from: number, to = from): Promise<number> {
     const ms = this.random.int(from, to);
     await sleep(ms);
     return ms;
   }
 
-  /** Waits until this many more rows were committed: on a slow machine a fixed time would mean little load. */
-  async business(rows: number): Promise<void> {
+  /** Waits until this many more jobs are committed. A fixed delay would produce too little load on a slow machine. */
+  async waitForCommits(count: number): Promise<void> {
     const produced = this.connection.collection('produced');
     const before = await produced.countDocuments();
-    await until(async () => (await produced.countDocuments()) >= before + rows);
+    await until(async () => (await produced.countDocuments()) >= before + count);
   }
 
-  /** The target's handlers say that it is down, until the returned function is called. */
+  /** Makes the target's handlers throw `TargetUnreachable` until the returned function is called. */
   takeDown(target: string): () => void {
     const file = join(this.folder, `down ${target.replace(':', ' ')}`);
     writeFileSync(file, '');
     return () => rmSync(file, { force: true });
   }
 
-  /** Ends what hinders the pods, and starts new ones until at least `count` run. */
+  /** Removes all network faults, resumes frozen pods, and starts new pods until at least `count` are running. */
   async heal(count: number): Promise<void> {
     for (const pod of this.pods) {
-      pod.proxy.clearTraps();
+      pod.proxy.clearMatchers();
       pod.proxy.delayMs = () => 0;
       pod.proxy.become('pass');
       if (pod.alive) pod.resume();
     }
     await Promise.all(this.alive.map((pod) => pod.ready()));
-    const missing = count - this.alive.filter(({ doomed }) => !doomed).length;
+    const missing = count - this.alive.filter(({ expectsKill }) => !expectsKill).length;
     if (missing > 0) await this.boot(missing);
   }
 
-  /** Keeps what is needed to look into a broken invariant: ledgers, collections, and the pods' output. */
-  keep(violations: readonly Violation[], evidence: object): void {
-    this.kept = true;
+  /** Keeps the event logs, the evidence and the pods' output on disk, for debugging a violation. */
+  saveEvidence(violations: readonly Violation[], evidence: object): void {
+    this.keepFolder = true;
     writeFileSync(join(this.folder, 'evidence.json'), JSON.stringify({ violations, faults: this.faults, ...evidence }));
     for (const pod of this.pods) writeFileSync(join(this.folder, `${pod.name}.log`), pod.output);
-    process.stderr.write(`broken: the evidence is kept in ${this.folder}\n`);
+    process.stderr.write(`invariant violated: the evidence is saved in ${this.folder}\n`);
   }
 
   async close(): Promise<void> {
@@ -197,6 +201,6 @@ export class World {
     }
     await this.connection.close(true);
     await this.server?.close();
-    if (!this.kept) rmSync(this.folder, { recursive: true, force: true });
+    if (!this.keepFolder) rmSync(this.folder, { recursive: true, force: true });
   }
 }

@@ -1,16 +1,21 @@
-/** When the clocks of a zone change in a year, computed without the engine's code, to compare it with. Pure. */
+/**
+ * Finds a time zone's daylight saving transitions. It uses no engine code, so that it can serve as an independent
+ * reference.
+ */
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
 
-export interface ZoneChange {
+export interface DstTransition {
   /** The first instant of the new offset. */
   at: number;
-  /** What the wall clock would have shown at that instant without the change, and what it shows; read as UTC. */
+  /**
+   * The local time at that instant with the old offset (`before`) and the new one (`after`), encoded as UTC timestamps.
+   */
   before: number;
   after: number;
 }
 
-/** Wall minus UTC, in ms. */
+/** Returns the zone's UTC offset at the instant, in ms. */
 function offsetAt(zone: string, instant: number): number {
   const format = new Intl.DateTimeFormat('en-US', { timeZone: zone, timeZoneName: 'longOffset' });
   const name = format.formatToParts(instant).find(({ type }) => type === 'timeZoneName')!.value;
@@ -18,8 +23,8 @@ function offsetAt(zone: string, instant: number): number {
   return sign === undefined ? 0 : Number(`${sign}1`) * (Number(hours) * HOUR + Number(minutes) * 60_000);
 }
 
-export function changesOf(zone: string, year: number): ZoneChange[] {
-  const changes: ZoneChange[] = [];
+export function findDstTransitions(zone: string, year: number): DstTransition[] {
+  const changes: DstTransition[] = [];
   for (let day = Date.UTC(year, 0, 1); day < Date.UTC(year + 1, 0, 1); day += DAY) {
     const [old, fresh] = [offsetAt(zone, day), offsetAt(zone, day + DAY)];
     if (old === fresh) continue;

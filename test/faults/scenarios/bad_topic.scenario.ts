@@ -5,29 +5,28 @@ import type { Scenario } from '../harness/scenario.types.js';
 import { until } from '../harness/takeover.js';
 import type { World } from '../harness/world.js';
 
-/** What Kafka says when it is asked for the topic. */
-const BAD = { missing: ErrorCode.unknownTopic, forbidden: ErrorCode.topicForbidden } as const;
-const BAD_TARGETS = Object.keys(BAD).map((topic) => `kafka:${topic}`);
-const GOOD: readonly string[] = ['once', 'again'];
-/** How often each bad topic must be asked for, and how many records each good one must get meanwhile. */
-const LEAST = 5;
-const PATIENCE_MS = 60_000;
+/** The error code that a metadata request returns for each bad topic. */
+const TOPIC_ERRORS = { missing: ErrorCode.unknownTopic, forbidden: ErrorCode.topicForbidden } as const;
+const BAD_TARGETS = Object.keys(TOPIC_ERRORS).map((topic) => `kafka:${topic}`);
+const GOOD_TOPICS: readonly string[] = ['once', 'again'];
+/** The minimum number of failed metadata requests per bad topic, and of records accepted per good topic. */
+const MIN_COUNT = 5;
+const WAIT_TIMEOUT_MS = 60_000;
 
 const brokers = new WeakMap<World, KafkaStandIn>();
 
-/** Topics that do not exist or are closed to us get rows all the time; the others must not feel it. */
+/** Jobs for missing or forbidden Kafka topics must not affect the other topics. */
 export const badTopic: Scenario = {
   name: 'bad_topic',
-  calm: true,
-  about:
-    'a topic that Kafka does not have, and one that it does not let us write to, beside good ones; then the first one is made',
+  healthyPods: true,
+  about: 'one Kafka topic is missing (and created later) and one is forbidden; other topics must be unaffected',
   async prepare(world) {
     const kafka = await KafkaStandIn.open(world.folder);
-    for (const [topic, error] of Object.entries(BAD)) kafka.topicErrors.set(topic, error);
+    for (const [topic, error] of Object.entries(TOPIC_ERRORS)) kafka.topicErrors.set(topic, error);
     brokers.set(world, kafka);
-    const topics = Object.keys(BAD).map((topic) => `${topic}:at_least_once`);
+    const topics = Object.keys(TOPIC_ERRORS).map((topic) => `${topic}:at_least_once`);
     world.defaults = {
-      // Nobody is slow on purpose here, but the machine may be, and then an end is truly unknown.
+      // Use a long timeout, so that a slow machine does not cause sends with an unknown outcome.
       kafka: { brokers: kafka.brokers, request_timeout_ms: 10_000, topics },
       leases: { partition_ms: 30_000, claim_ms: 60_000 },
       targets: [...KAFKA_TARGETS, ...BAD_TARGETS, ...FAST_TARGETS, ...LONG_TARGETS],
@@ -39,18 +38,22 @@ export const badTopic: Scenario = {
     world.fault('no topic "missing", no access to "forbidden"');
     const accepted = (topic: string): number =>
       BROKERS.reduce<number>((sum, id) => sum + kafka.acceptedBy(id, topic), 0);
-    const least = LEAST * length;
-    const beside = (): boolean =>
-      Object.keys(BAD).every((topic) => kafka.refused(topic) >= least) &&
-      GOOD.every((topic) => accepted(topic) >= least);
-    if (!(await until(beside, PATIENCE_MS * length)))
-      world.violated('scenario', 'too little was sent to good topics beside bad ones');
+    const minCount = MIN_COUNT * length;
+    const hasEnoughTraffic = (): boolean =>
+      Object.keys(TOPIC_ERRORS).every((topic) => kafka.refused(topic) >= minCount) &&
+      GOOD_TOPICS.every((topic) => accepted(topic) >= minCount);
+    if (!(await until(hasEnoughTraffic, WAIT_TIMEOUT_MS * length)))
+      world.addViolation('scenario', 'too few sends to the good and bad topics before the timeout');
     kafka.topicErrors.delete('missing');
   },
-  judge(world, lines) {
+  verify(world, lines) {
     for (const line of lines) {
-      if (line.what === 'not_sent' && GOOD.includes(line.target.slice('kafka:'.length)) && /topic/i.test(line.error))
-        world.violated('scenario', `${line.target} paid for another topic: ${line.error}`);
+      if (
+        line.what === 'not_sent' &&
+        GOOD_TOPICS.includes(line.target.slice('kafka:'.length)) &&
+        /topic/i.test(line.error)
+      )
+        world.addViolation('scenario', `${line.target} failed because of another topic: ${line.error}`);
     }
   },
   async release(world) {

@@ -1,16 +1,16 @@
 import { CHUNK_TARGETS } from '../harness/job_chunks.js';
-import { PAIR_TARGET, type PlannedRow } from '../harness/pod_settings.js';
+import { PAIR_TARGET, type PlannedJob } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
 import { until } from '../harness/takeover.js';
 import type { World } from '../harness/world.js';
 import { enqueue, jobsOf } from '../failover/traffic.js';
-import { judgePlaces } from './limits.scenario.js';
+import { verifyMaxRunning } from './limits.scenario.js';
 
 const DAY_MS = 86_400_000;
 const MOVE_TIMEOUT_MS = 120_000;
 
-/** A job that holds its dedupe key until all moves are over. */
-const originalOf = (target: string): PlannedRow => ({
+/** Plans a delayed job that keeps its dedupe key in use until all chunks have moved. */
+const originalOf = (target: string): PlannedJob => ({
   n: `original ${target}`,
   target,
   behaviour: 'ok',
@@ -22,7 +22,7 @@ export const chunkMoves: Scenario = {
   name: 'chunk_moves',
   about: 'busy targets move between two shards; dedupe keys and max_running must hold',
   topologies: ['sharded'],
-  calm: true,
+  healthyPods: true,
   prepare(world) {
     world.defaults = { limits: true };
   },
@@ -34,24 +34,27 @@ export const chunkMoves: Scenario = {
     for (const { n, target } of originals)
       await world.jobs.updateOne({ target, dedupe_key: n }, { $set: { next_run_at: new Date() } });
   },
-  judge: judgePlaces,
+  verify: verifyMaxRunning,
 };
 
 async function moveUnderTraffic(world: World, target: string): Promise<void> {
   const chunks = world.cluster!.chunks!;
   const before = await chunks.committedMoves();
   await enqueueBurst(world, target);
-  let over = false;
+  let moved = false;
   await Promise.all([
-    chunks.move(target).finally(() => (over = true)),
-    until(() => enqueueBurst(world, target).then(() => over), MOVE_TIMEOUT_MS),
+    chunks.move(target).finally(() => (moved = true)),
+    until(() => enqueueBurst(world, target).then(() => moved), MOVE_TIMEOUT_MS),
   ]);
   await enqueueBurst(world, target);
   if ((await chunks.committedMoves()) === before) throw new Error(`the chunk of ${target} did not move`);
   world.fault(`${target} moves to shard${chunks.shardOf(target)}`);
 }
 
-/** Includes a duplicate of the original. If the engine stores it, the `phantom` invariant fails. */
+/**
+ * Enqueues a few jobs, plus one whose dedupe key is already in use. The invariant check fails if the engine stores that
+ * duplicate.
+ */
 function enqueueBurst(world: World, target: string): Promise<void> {
   const jobs = jobsOf(target, 4, target === PAIR_TARGET ? { code: 'pair', behaviour: 'slow' } : {});
   const duplicate = { ...jobs[0]!, n: `duplicate ${jobs[0]!.n}`, duplicate_of: originalOf(target).n };

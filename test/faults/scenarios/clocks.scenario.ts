@@ -2,13 +2,13 @@ import type { Scenario } from '../harness/scenario.types.js';
 
 const MINUTE = 60_000;
 
-/** Wall clocks of pods mean nothing. */
+/** The engine must not depend on the wall clocks of its pods. */
 export const clocks: Scenario = {
   name: 'clocks',
   about:
-    'pods whose wall clocks are five minutes off in both directions, and jump, also by an hour, beside one that is right',
+    'the clocks of two of three pods are five minutes ahead and behind, then clocks jump to offsets of up to an hour',
   pods: 1,
-  calm: true,
+  healthyPods: true,
   async run(world, length) {
     const offsets = world.random.shuffle([5 * MINUTE, -5 * MINUTE]);
     await Promise.all(offsets.map((clock_offset_ms) => world.boot(1, { clock_offset_ms })));
@@ -17,8 +17,8 @@ export const clocks: Scenario = {
       const before = await world.wait(300, 1_200);
       const index = world.random.int(0, 2);
       const minutes = world.random.pick([-60, -5, -1, 0, 1, 5, 60]);
-      world.alive[index]?.tell({ do: 'clock', offset_ms: minutes * MINUTE });
-      world.fault(`after ${before} ms the clock of pod ${index} jumps to ${minutes} minutes off`);
+      world.alive[index]?.send({ do: 'clock', offset_ms: minutes * MINUTE });
+      world.fault(`after ${before} ms the clock offset of pod ${index} jumps to ${minutes} minutes`);
     }
     await world.wait(500);
   },

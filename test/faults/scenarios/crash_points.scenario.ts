@@ -1,30 +1,38 @@
 import { CRASH_POINTS, type CrashPoint } from '../../../src/common/ports/crash_points.js';
 import { runsOf } from '../harness/invariants.js';
-import { readLedgers } from '../harness/ledger.js';
+import { readEventLogs } from '../harness/ledger.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { FAST_TARGETS, LEASE_MS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { termsOf, until } from '../harness/takeover.js';
-import type { Wishes, World } from '../harness/world.js';
+import { waitForLeases, until } from '../harness/takeover.js';
+import type { PodOverrides, World } from '../harness/world.js';
 
-/** Pods that are about to die, side by side. */
-const AT_ONCE = 4;
-const PATIENCE_MS = 40_000;
-/** A lease, and a few heartbeats to find it free and to judge it. */
+/** How many pods with a crash point run concurrently. */
+const CONCURRENCY = 4;
+const WAIT_TIMEOUT_MS = 40_000;
+/** Time for a lease to expire, plus a few heartbeats for another pod to take over and recover the jobs. */
 const TAKEOVER_MS = 2 * LEASE_MS;
 const PRODUCE_PER_S = 10;
-/** What a dead pod leaves may all fall to one judge, or have ended just before it died: then another one dies. */
-const MOST_BUSY_DEATHS = 4;
+/**
+ * How many busy pods may be killed to trigger takeover recovery. One may not be enough: its jobs can finish just before
+ * the kill, or a single pod can take over all of them.
+ */
+const MAX_BUSY_KILLS = 4;
 const BATCH = 'fast:batch:at_most_once';
 const BURST = 24;
 const BURST_MS = 2_000;
-const MOST_BURSTS = 30;
-/** Passed by whoever takes over what somebody left in flight. */
-const JUDGED: ReadonlySet<CrashPoint> = new Set(['before_judge', 'after_judge']);
-/** Passed on the way out. */
-const RELEASED: ReadonlySet<CrashPoint> = new Set(['before_release', 'after_release']);
-/** Passed once, or by the next tick of a schedule. */
-const ONCE: ReadonlySet<CrashPoint> = new Set([...JUDGED, ...RELEASED, 'before_slot', 'after_slot']);
+const MAX_BURSTS = 30;
+/** Crash points that a pod reaches when it recovers the in-flight jobs of another pod. */
+const RECOVERY_POINTS: ReadonlySet<CrashPoint> = new Set(['before_judge', 'after_judge']);
+/** Crash points that a pod reaches when it releases its partitions at shutdown. */
+const RELEASE_POINTS: ReadonlySet<CrashPoint> = new Set(['before_release', 'after_release']);
+/** Crash points that are reached rarely, so the pod must crash the first time. */
+const RARE_POINTS: ReadonlySet<CrashPoint> = new Set([
+  ...RECOVERY_POINTS,
+  ...RELEASE_POINTS,
+  'before_slot',
+  'after_slot',
+]);
 
 interface Crash {
   point: CrashPoint;
@@ -32,110 +40,118 @@ interface Crash {
 }
 
 const died = (pod: PodProcess): boolean => pod.end?.signal === 'SIGKILL';
-const endOf = ({ end, output }: PodProcess): string =>
-  end ? `code ${end.code}, signal ${end.signal}\n${output.slice(-2_000)}` : 'it lives';
+const describeExit = ({ end, output }: PodProcess): string =>
+  end ? `code ${end.code}, signal ${end.signal}\n${output.slice(-2_000)}` : 'the pod is still running';
 
-async function dieAt(world: World, crash: Crash, settings: Wishes): Promise<void> {
+async function crashPodAt(world: World, crash: Crash, settings: PodOverrides): Promise<void> {
   const pod = await world.start({ crash, ...settings });
-  const isUp = await pod.ready(); // some points are passed while it boots
-  if (isUp && RELEASED.has(crash.point)) {
-    await termsOf(world, pod);
+  const isUp = await pod.ready(); // the pod may reach its crash point during startup
+  if (isUp && RELEASE_POINTS.has(crash.point)) {
+    await waitForLeases(world, pod);
     pod.terminate();
   }
-  await within(PATIENCE_MS, pod.ended);
-  if (!died(pod)) world.violated('scenario', `nobody passed ${crash.point}: ${endOf(pod)}`);
+  await within(WAIT_TIMEOUT_MS, pod.ended);
+  if (!died(pod)) world.addViolation('scenario', `no pod reached ${crash.point}: ${describeExit(pod)}`);
   if (pod.alive) pod.kill();
 }
 
-/** Partitions of what it runs. */
+/** Returns the partition of each fast-lane job that the pod is running. */
 function openPartitions(world: World, { name }: PodProcess, target?: string): number[] {
-  const lines = readLedgers(world.folder).filter(({ pod }) => pod === name);
+  const lines = readEventLogs(world.folder).filter(({ pod }) => pod === name);
   const open = runsOf(lines).filter((run) => !run.ended && (target === undefined || run.target === target));
   return open.flatMap(({ partition }) => partition ?? []);
 }
 
-/** It runs enough for so many judges, and at most once several rows under one mark. */
-function isInTheMiddle(world: World, pod: PodProcess, judges: number): boolean {
+/**
+ * Whether the pod is running jobs in at least `minPartitions` partitions, including an at-most-once batch of several
+ * jobs.
+ */
+function hasEnoughInFlight(world: World, pod: PodProcess, minPartitions: number): boolean {
   const batches = openPartitions(world, pod, BATCH);
-  return new Set(openPartitions(world, pod)).size >= judges && new Set(batches).size < batches.length;
+  return new Set(openPartitions(world, pod)).size >= minPartitions && new Set(batches).size < batches.length;
 }
 
-/** A few rows for each partition at once, again and again: some of them must go out together. */
-async function bringToTheMiddle(world: World, pod: PodProcess, judges: number): Promise<boolean> {
-  for (let bursts = 0; bursts < MOST_BURSTS; bursts++) {
+/** Enqueues bursts with several jobs per partition, so that batches form, until the pod has enough jobs in flight. */
+async function loadUntilBusy(world: World, pod: PodProcess, minPartitions: number): Promise<boolean> {
+  for (let bursts = 0; bursts < MAX_BURSTS; bursts++) {
     const items = Array.from({ length: BURST }, (_, at) => {
       return { n: `${pod.name}-burst-${bursts}-${at}`, target: BATCH, behaviour: 'ok' as const };
     });
     await pod.call({ do: 'enqueue', items });
-    if (await until(() => isInTheMiddle(world, pod, judges), BURST_MS)) return true;
+    if (await until(() => hasEnoughInFlight(world, pod, minPartitions), BURST_MS)) return true;
   }
   return false;
 }
 
-/** A pod dies in the middle of many runs, and nobody is there to judge them but pods that die of it. */
-async function dieJudging(world: World, judges: readonly Crash[]): Promise<void> {
+/** Kills a pod with many jobs in flight. The only pods that can take over are set to crash during takeover recovery. */
+async function crashDuringRecovery(world: World, crashes: readonly Crash[]): Promise<void> {
   const others = world.alive;
-  const pods = await Promise.all(judges.map((crash) => world.start({ crash })));
+  const pods = await Promise.all(crashes.map((crash) => world.start({ crash })));
   await Promise.all(pods.map((pod) => pod.ready()));
   for (const other of others) other.terminate();
   await Promise.all(others.map((other) => other.ended));
-  for (let deaths = 0; deaths < MOST_BUSY_DEATHS && pods.some(({ alive }) => alive); deaths++) {
+  for (let deaths = 0; deaths < MAX_BUSY_KILLS && pods.some(({ alive }) => alive); deaths++) {
     const busy = await world.start({ handler_ms: 500, produce_per_s: 20, targets: FAST_TARGETS });
     await busy.ready();
-    const judges = pods.filter(({ alive }) => alive).length;
-    if (!(await bringToTheMiddle(world, busy, judges))) world.violated('scenario', 'nothing much was in flight');
+    const minPartitions = pods.filter(({ alive }) => alive).length;
+    if (!(await loadUntilBusy(world, busy, minPartitions)))
+      world.addViolation('scenario', 'too few jobs were in flight before the kill');
     busy.kill();
     await Promise.all(pods.map((pod) => within(TAKEOVER_MS, pod.ended)));
   }
   for (const pod of pods) {
-    if (!died(pod)) world.violated('scenario', `nobody passed ${pod.crash!.point}: ${endOf(pod)}`);
+    if (!died(pod)) world.addViolation('scenario', `no pod reached ${pod.crash!.point}: ${describeExit(pod)}`);
     if (pod.alive) pod.kill();
   }
 }
 
 async function within(ms: number, end: Promise<unknown>): Promise<boolean> {
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<false>((resolve) => (timer = setTimeout(resolve, ms, false)));
-  const ended = await Promise.race([end.then(() => true), late]);
+  const timeout = new Promise<false>((resolve) => (timer = setTimeout(resolve, ms, false)));
+  const ended = await Promise.race([end.then(() => true), timeout]);
   clearTimeout(timer);
   return ended;
 }
 
-interface Surroundings {
-  /** What everybody enqueues. */
-  business?: World['defaults'];
-  /** What those that die do besides. */
-  victims?: Wishes;
-  /** They die at this passing of their point, or before. */
-  most?: number;
+interface CrashOptions {
+  /** Workload settings for all pods. */
+  workload?: World['defaults'];
+  /** Additional settings for the pods that crash. */
+  victims?: PodOverrides;
+  /** A pod crashes the nth time that it reaches its crash point, with n chosen at random up to this value. */
+  maxHits?: number;
 }
 
-/** Pods that die of `kill -9` at named points, some at once, beside two that live. */
+/**
+ * Builds a scenario in which pods are killed at the given crash points, several at a time, while two other pods keep
+ * running.
+ */
 function crashesAt(
   part: string,
   chosen: readonly CrashPoint[],
-  { business = {}, victims: settings = { produce_per_s: PRODUCE_PER_S }, most = 4 }: Surroundings = {},
+  { workload = {}, victims: settings = { produce_per_s: PRODUCE_PER_S }, maxHits = 4 }: CrashOptions = {},
 ): Scenario {
   return {
     name: `crash_points_${part}`,
-    about: `kill -9 at named crash points, ${part}`,
+    about: `pods are killed with SIGKILL at the crash points of the "${part}" phase`,
     prepare(world) {
-      world.defaults = business;
+      world.defaults = workload;
     },
     async run(world, length) {
       const points = world.random.shuffle(chosen.flatMap((point) => Array(length).fill(point) as CrashPoint[]));
       const crashes = points.map((point): Crash => {
-        const nth = ONCE.has(point) ? 1 : world.random.int(1, most);
-        world.fault(`kill -9 at ${point}, passing ${nth}`);
+        const nth = RARE_POINTS.has(point) ? 1 : world.random.int(1, maxHits);
+        world.fault(`SIGKILL at ${point}, on hit ${nth}`);
         return { point, nth };
       });
-      const victims = crashes.filter((crash) => !JUDGED.has(crash.point));
-      const line = async (): Promise<void> => {
-        for (let crash = victims.shift(); crash; crash = victims.shift()) await dieAt(world, crash, settings);
+      const victims = crashes.filter((crash) => !RECOVERY_POINTS.has(crash.point));
+      const worker = async (): Promise<void> => {
+        for (let crash = victims.shift(); crash; crash = victims.shift()) await crashPodAt(world, crash, settings);
       };
-      await Promise.all(Array.from({ length: AT_ONCE }, line));
-      const judges = crashes.filter((crash) => JUDGED.has(crash.point));
-      for (let next = judges.splice(0, 2); next.length > 0; next = judges.splice(0, 2)) await dieJudging(world, next);
+      await Promise.all(Array.from({ length: CONCURRENCY }, worker));
+      const inRecovery = crashes.filter((crash) => RECOVERY_POINTS.has(crash.point));
+      for (let next = inRecovery.splice(0, 2); next.length > 0; next = inRecovery.splice(0, 2))
+        await crashDuringRecovery(world, next);
     },
   };
 }
@@ -143,7 +159,7 @@ function crashesAt(
 const ENQUEUE = /insert|commit|hook|slot/;
 const RUN = /mark|send|answer/;
 
-/** Where a death between two steps of a run hurts most. */
+/** Mostly at-most-once targets, because a crash in the middle of a run is most dangerous for them. */
 const AT_MOST_ONCE_MOSTLY = [
   'fast:at_most_once',
   'fast:at_most_once',
@@ -157,19 +173,19 @@ const AT_MOST_ONCE_MOSTLY = [
   'long:exclusive',
 ];
 
-const named = (chosen: RegExp): CrashPoint[] => CRASH_POINTS.filter((point) => chosen.test(point));
+const pointsMatching = (chosen: RegExp): CrashPoint[] => CRASH_POINTS.filter((point) => chosen.test(point));
 
 export const crashPoints: readonly Scenario[] = [
-  crashesAt('enqueue', named(ENQUEUE)),
-  crashesAt('run', named(RUN), { business: { targets: AT_MOST_ONCE_MOSTLY } }),
+  crashesAt('enqueue', pointsMatching(ENQUEUE)),
+  crashesAt('run', pointsMatching(RUN), { workload: { targets: AT_MOST_ONCE_MOSTLY } }),
   crashesAt(
     'hand_over',
     CRASH_POINTS.filter((point) => !ENQUEUE.test(point) && !RUN.test(point)),
   ),
-  // Pods that enqueue nothing: what they commit are `ctx.complete`, `on_end` and slots.
+  // The crashing pods have no producer, so their only commits come from `ctx.complete`, `on_end` and schedules.
   crashesAt('end', ['before_commit', 'before_commit', 'after_commit', 'after_commit'], {
-    business: { behaviours: { reject: 0.25, complete: 0.25 } },
+    workload: { behaviours: { reject: 0.25, complete: 0.25 } },
     victims: { produce_per_s: 0 },
-    most: 10,
+    maxHits: 10,
   }),
 ];

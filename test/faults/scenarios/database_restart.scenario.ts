@@ -1,25 +1,24 @@
-import { readLedgers } from '../harness/ledger.js';
+import { readEventLogs } from '../harness/ledger.js';
 import { LEASE_MS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
 import type { World } from '../harness/world.js';
 
 const MINUTE = 60_000;
-const LEAST_ROWS = 20;
+const MIN_JOBS = 20;
 
-/** What producers were told is committed, by the names of the rows. */
+/** Returns the names of the jobs whose commit was acknowledged to a producer. */
 const committed = (world: World): string[] =>
-  readLedgers(world.folder).flatMap((line) => (line.what === 'hook' ? line.rows : []));
+  readEventLogs(world.folder).flatMap((line) => (line.what === 'hook' ? line.jobs : []));
 
-async function missing(world: World, names: readonly string[]): Promise<string[]> {
-  const rows = await world.connection.collection('produced').find().toArray();
-  const there = new Set(rows.map((row) => String(row['n'])));
-  return names.filter((name) => !there.has(name));
+async function findMissing(world: World, names: readonly string[]): Promise<string[]> {
+  const jobs = await world.connection.collection('produced').find().toArray();
+  const stored = new Set(jobs.map((job) => String(job['n'])));
+  return names.filter((name) => !stored.has(name));
 }
 
-/** The server itself dies under load, and comes back on what it had on disk. */
 export const databaseRestart: Scenario = {
   name: 'database_restart',
-  about: 'the database server is killed under load, is away for longer than a lease, and starts again on its disk',
+  about: 'the database server is killed under load, stays down for longer than a lease, and restarts on the same data',
   topologies: ['single'],
   ownServer: true,
   prepare(world) {
@@ -29,17 +28,17 @@ export const databaseRestart: Scenario = {
     const server = world.server!;
     for (let round = 0; round < length; round++) {
       const before = await world.wait(1_500, 2_500);
-      await world.business(LEAST_ROWS); // on a busy machine that was little
+      await world.waitForCommits(MIN_JOBS); // a busy machine may have committed few jobs so far
       await server.kill();
-      const promised = committed(world);
+      const acknowledged = committed(world);
       const long = length > 1 && round === 0;
       const ms = await world.wait(long ? MINUTE : LEASE_MS + 200, long ? MINUTE : LEASE_MS + 1_500);
       await server.start();
-      world.fault(`after ${before} ms the server is killed and away for ${ms} ms`);
-      if (promised.length < LEAST_ROWS / 2)
-        world.violated('scenario', `only ${promised.length} rows were committed before the kill`);
-      const gone = await missing(world, promised);
-      if (gone.length > 0) world.violated('lost', `committed before the kill, gone after it: ${gone.join(', ')}`);
+      world.fault(`after ${before} ms the server is killed and stays down for ${ms} ms`);
+      if (acknowledged.length < MIN_JOBS / 2)
+        world.addViolation('scenario', `only ${acknowledged.length} jobs were committed before the kill`);
+      const gone = await findMissing(world, acknowledged);
+      if (gone.length > 0) world.addViolation('lost', `jobs committed before the kill are missing: ${gone.join(', ')}`);
     }
     await world.wait(500);
   },

@@ -1,25 +1,25 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readLedgers, type LedgerLine } from '../harness/ledger.js';
+import { readEventLogs, type LogLine } from '../harness/ledger.js';
 import { PodProcess } from '../harness/pod_process.js';
 import type { Scenario } from '../harness/scenario.types.js';
 import { until } from '../harness/takeover.js';
 import type { World } from '../harness/world.js';
-import { changesOf, type ZoneChange } from '../harness/zone_changes.js';
+import { findDstTransitions, type DstTransition } from '../harness/zone_changes.js';
 
 const MINUTE = 60_000;
-/** An hour in Europe; half an hour on Lord Howe; a midnight that does not exist in Chile. */
+/** Berlin and New York shift by an hour, Lord Howe shifts by 30 minutes, and Santiago skips midnight. */
 const ZONES = ['Europe/Berlin', 'Australia/Lord_Howe', 'America/Santiago', 'America/New_York'];
-const YEAR = 2028; // all of it lies ahead: the database's clock only ever moves forward
-/** Pods are up about so long before a slot or a change, and stay so long after it. */
+const YEAR = 2028; // must be in the future, because the database clock may only move forward
+/** Pods run from about `LEAD_MS` before the instant under test until `TAIL_MS` after it. */
 const LEAD_MS = 1_500;
 const TAIL_MS = 4_000;
-/** At least. */
-const UP_MS = 500;
+/** The pods must be ready at least this long before the instant under test. */
+const MIN_LEAD_MS = 500;
 
-/** A time of day, as a cron expression with seconds. */
+/** Returns a cron expression, with seconds, that fires daily at this local time. */
 function daily(wall: number): string {
-  const shown = new Date(wall);
-  return `${shown.getUTCSeconds()} ${shown.getUTCMinutes()} ${shown.getUTCHours()} * * *`;
+  const local = new Date(wall);
+  return `${local.getUTCSeconds()} ${local.getUTCMinutes()} ${local.getUTCHours()} * * *`;
 }
 
 interface Expected {
@@ -31,25 +31,29 @@ interface Expected {
 }
 
 interface Year {
-  gap: ZoneChange;
-  overlap: ZoneChange;
+  gap: DstTransition;
+  overlap: DstTransition;
 }
 
-/** When pods live, and which slots of a schedule they must see then. */
-interface Visit {
+/** An instant around which the pods run, and the slots that the schedule `code` must produce in that period. */
+interface TestCase {
   code: string;
   at(year: Year): number;
   slots(year: Year): number[];
 }
 
-const IN_GAP: Visit = { code: 'in_gap', at: ({ gap }) => gap.at, slots: ({ gap }) => [gap.at] };
-/** The first time that the wall shows it, before the clocks go back. */
-const firstShown = ({ overlap }: Year): number => overlap.at - (overlap.before - overlap.after) + 1_000;
-const SHOWN: Visit = { code: 'in_overlap', at: firstShown, slots: (year) => [firstShown(year)] };
-const AGAIN: Visit = { code: 'in_overlap', at: ({ overlap }) => overlap.at + 1_000, slots: () => [] };
+const IN_GAP: TestCase = { code: 'in_gap', at: ({ gap }) => gap.at, slots: ({ gap }) => [gap.at] };
+/** The first occurrence of the local time that repeats when the clocks go back. */
+const firstOccurrence = ({ overlap }: Year): number => overlap.at - (overlap.before - overlap.after) + 1_000;
+const FIRST_OCCURRENCE: TestCase = {
+  code: 'in_overlap',
+  at: firstOccurrence,
+  slots: (year) => [firstOccurrence(year)],
+};
+const SECOND_OCCURRENCE: TestCase = { code: 'in_overlap', at: ({ overlap }) => overlap.at + 1_000, slots: () => [] };
 
 function inYear(zone: string, year: number): Year {
-  const changes = changesOf(zone, year);
+  const changes = findDstTransitions(zone, year);
   const gap = changes.find(({ before, after }) => after > before)!;
   const overlap = changes.find(({ before, after }) => after < before)!;
   return { gap, overlap };
@@ -59,10 +63,13 @@ const expectations = new WeakMap<World, Expected[]>();
 
 const databaseNow = (world: World): number => Date.now() + world.databaseClockMs;
 
-/** Pods run from a little before a slot or a change to a little after it, by the database's clock; their own is off. */
-async function live(
+/**
+ * Shifts the database clock to just before the instant under test, and runs pods with skewed clocks until just after
+ * it. Returns undefined if the pods started too late.
+ */
+async function runPodsAround(
   world: World,
-  { code, at, slots }: Visit,
+  { code, at, slots }: TestCase,
   { year, signs }: { year: Year; signs: readonly number[] },
 ): Promise<Expected | undefined> {
   const instant = at(year);
@@ -72,12 +79,13 @@ async function live(
   }
   await Promise.all(world.alive.map((pod) => world.up(pod)));
   const from = databaseNow(world);
-  if (from > instant - UP_MS) return undefined;
+  if (from > instant - MIN_LEAD_MS) return undefined;
   await sleep(instant + TAIL_MS - from);
-  // Of slots that came due together only the newest runs: a machine that is busy just now may leave out several seconds.
+  // If several slots are due at once, only the newest runs. A busy machine may skip several seconds, so wait for the
+  // runs.
   const expected = slots(year).length;
   await until(() => {
-    const lines = readLedgers(world.folder);
+    const lines = readEventLogs(world.folder);
     const ran = slotsOf(lines, code, { from, to: Infinity });
     return ran.length >= expected && slotsOf(lines, 'often', { from: instant, to: Infinity }).length > 0;
   });
@@ -90,57 +98,64 @@ async function stop(world: World): Promise<void> {
   await Promise.all(pods.map((pod) => pod.ended));
 }
 
-/** The clocks change while pods run: one job per slot over the gap and over the overlap. */
+/** Each schedule slot must get exactly one job, even if daylight saving time skips or repeats its local time. */
 export const daylightSaving: Scenario = {
   name: 'daylight_saving',
-  about:
-    'the clocks of a zone go forward and back while pods run whose own clocks are five minutes off: one job per slot',
+  about: 'daylight saving time starts and ends while pod clocks are five minutes off; each slot must get one job',
   pods: 0,
   async run(world) {
     const zone = world.random.pick(ZONES);
-    const [first] = changesOf(zone, YEAR);
+    const [first] = findDstTransitions(zone, YEAR);
     const { gap, overlap } = inYear(zone, YEAR);
     world.defaults = { schedules: schedulesOf(zone, gap, overlap), produce_per_s: 5 };
-    world.fault(`${zone}: pods live around a gap, and around both times that an overlap shows`);
-    const order = first!.at === gap.at ? [IN_GAP, SHOWN, AGAIN] : [SHOWN, AGAIN, IN_GAP];
+    world.fault(`${zone}: pods run around a skipped local time and both occurrences of a repeated one`);
+    const order =
+      first!.at === gap.at
+        ? [IN_GAP, FIRST_OCCURRENCE, SECOND_OCCURRENCE]
+        : [FIRST_OCCURRENCE, SECOND_OCCURRENCE, IN_GAP];
     const expected: Expected[] = [];
     let year = YEAR;
-    for (const visit of order) {
+    for (const testCase of order) {
       let found: Expected | undefined;
       const signs = world.random.shuffle([1, -1]);
       world.fault(
-        `${visit.code}: the first pod is 5 minutes ${signs[0] === 1 ? 'ahead' : 'behind'}, the other the other way`,
+        `${testCase.code}: the first pod is 5 minutes ${signs[0] === 1 ? 'ahead' : 'behind'}, and the second has the opposite offset`,
       );
-      // A machine that was too slow to have pods up in time gets another year.
+      // If the pods started too late, try again with the next year's transition.
       for (let tries = 3; tries > 0 && !found; tries--) {
-        if (databaseNow(world) > visit.at(inYear(zone, year))) year++;
-        found = await live(world, visit, { year: inYear(zone, year), signs });
-        if (visit !== order.at(-1) || !found) await stop(world);
+        if (databaseNow(world) > testCase.at(inYear(zone, year))) year++;
+        found = await runPodsAround(world, testCase, { year: inYear(zone, year), signs });
+        if (testCase !== order.at(-1) || !found) await stop(world);
       }
       if (found) expected.push(found);
-      else world.violated('scenario', 'the pods were up too late to see the change');
+      else world.addViolation('scenario', 'the pods started too late for the daylight saving transition');
     }
     expectations.set(world, expected);
   },
-  judge(world, lines) {
+  verify(world, lines) {
     for (const { code, from, instant, to, slots } of expectations.get(world)!) {
       const found = slotsOf(lines, code, { from, to });
       if (found.join() !== slots.join())
-        world.violated('slot', `${code}: expected [${slots.map(iso).join()}], got [${found.map(iso).join()}]`);
+        world.addViolation('slot', `${code}: expected [${slots.map(iso).join()}], got [${found.map(iso).join()}]`);
       const often = slotsOf(lines, 'often', { from, to });
       if (!often.some((slot) => slot >= instant) || often.some((slot) => slot % 1_000 !== 0))
-        world.violated('slot', `often: rests over the change, only [${often.map(iso).join()}]`);
+        world.addViolation(
+          'slot',
+          `the every-second schedule did not continue correctly after the transition: got [${often.map(iso).join()}]`,
+        );
     }
   },
 };
 
 const iso = (at: number): string => new Date(at).toISOString();
 
-/** One time of day that is left out, one that comes twice, and what runs all the time. */
+/**
+ * Returns three schedules: one at a skipped local time, one at a repeated local time, and one that fires every second.
+ */
 function schedulesOf(
   timezone: string,
-  gap: ZoneChange,
-  overlap: ZoneChange,
+  gap: DstTransition,
+  overlap: DstTransition,
 ): { code: string; cron: string; timezone: string }[] {
   return [
     { code: 'in_gap', cron: daily(gap.before + 1_000), timezone },
@@ -149,13 +164,13 @@ function schedulesOf(
   ];
 }
 
-/** Slots that became runs, each once for each row it became. */
-function slotsOf(lines: readonly LedgerLine[], code: string, { from, to }: { from: number; to: number }): number[] {
-  const rows = new Map<string, number>();
+/** Returns the slot time of each job of the schedule that started. A slot with two jobs appears twice. */
+function slotsOf(lines: readonly LogLine[], code: string, { from, to }: { from: number; to: number }): number[] {
+  const jobs = new Map<string, number>();
   for (const line of lines) {
     if (line.what === 'start' && line.slot !== undefined && line.target === `schedule:${code}`) {
-      rows.set(line.id, Date.parse(line.slot));
+      jobs.set(line.id, Date.parse(line.slot));
     }
   }
-  return [...rows.values()].filter((slot) => slot >= from && slot <= to).sort((a, b) => a - b);
+  return [...jobs.values()].filter((slot) => slot >= from && slot <= to).sort((a, b) => a - b);
 }

@@ -1,17 +1,26 @@
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
-import { deadUnsent } from '../harness/dead_unsent.js';
+import { findUnsentDeadJobs } from '../harness/dead_unsent.js';
 import { Deck, type SeededRandom } from '../harness/random.js';
-import { LEAST_ROWS } from '../harness/run_round.js';
+import { MIN_JOBS } from '../harness/run_round.js';
 import type { Scenario } from '../harness/scenario.types.js';
 import { injectAt, type Fault } from '../failover/aimed_fault.js';
-import { AFTER_DELETE, allAims, BEFORE_DELETE, planAims, type Aim } from '../failover/aims.js';
+import {
+  AFTER_DELETE,
+  allInjectionPoints,
+  BEFORE_DELETE,
+  planInjectionPoints,
+  type InjectionPoint,
+} from '../failover/aims.js';
 import { kill, rollback, rollingRestart, stepDown } from '../failover/elections.js';
 import { freeze, loseMajority } from '../failover/outages.js';
 import { quiesce, resumeSchedule } from '../failover/traffic.js';
 
-type Plan = (random: SeededRandom, length: number) => (readonly [Fault, Aim])[];
+type Plan = (random: SeededRandom, length: number) => (readonly [Fault, InjectionPoint])[];
 
-/** Production leases, which outlast an election. An extra pod that has died stops counting after `worker_ms`. */
+/**
+ * Production lease times, which outlast an election. A crashed pod is excluded from partition balancing after
+ * `worker_ms`.
+ */
 const LEASES = {
   partition_ms: JOBS_DEFAULTS.lease.ttl_ms,
   claim_ms: JOBS_DEFAULTS.long_lane.lease_ms,
@@ -24,12 +33,12 @@ function failoverScenario({ plan, ...scenario }: Omit<Scenario, 'run'> & { plan:
     failovers: true,
     prepare(world) {
       world.proxied = false;
-      world.defaults = { patient: true, breakpoints: true, leases: LEASES };
+      world.defaults = { long_db_timeouts: true, breakpoints: true, leases: LEASES };
     },
     async run(world, length) {
-      await world.business(LEAST_ROWS); // few transactions commit during a failover
+      await world.waitForCommits(MIN_JOBS); // few transactions commit during a failover
       try {
-        for (const [fault, aim] of plan(world.random, length)) await injectAt(world, fault, aim);
+        for (const [fault, injection] of plan(world.random, length)) await injectAt(world, fault, injection);
         await quiesce(world);
       } finally {
         await resumeSchedule(world);
@@ -40,17 +49,24 @@ function failoverScenario({ plan, ...scenario }: Omit<Scenario, 'run'> & { plan:
 }
 
 const repeat =
-  (fault: Fault, perLength: number, first: readonly Aim[] = []): Plan =>
+  (fault: Fault, perLength: number, first: readonly InjectionPoint[] = []): Plan =>
   (random, length) =>
-    planAims(random, perLength * length, first).map((aim) => [fault, aim]);
+    planInjectionPoints(random, perLength * length, first).map((injection) => [fault, injection]);
 
-/** Starts with the two failovers that are most likely to repeat a job, and continues through all aims. */
+/**
+ * Plans the two failovers that are most likely to cause a duplicate delivery, then mixed faults at all injection
+ * points.
+ */
 export const mixed =
   (perLength: number): Plan =>
   (random, length) => {
     const faults = new Deck(random, [stepDown, kill, rollback]);
-    const rest = planAims(random, perLength * length - 2, allAims(random));
-    return [[rollback, BEFORE_DELETE], [kill, AFTER_DELETE], ...rest.map((aim) => [faults.deal(), aim] as const)];
+    const rest = planInjectionPoints(random, perLength * length - 2, allInjectionPoints(random));
+    return [
+      [rollback, BEFORE_DELETE],
+      [kill, AFTER_DELETE],
+      ...rest.map((injection) => [faults.deal(), injection] as const),
+    ];
   };
 
 export const failovers: readonly Scenario[] = [
@@ -86,10 +102,10 @@ export const failovers: readonly Scenario[] = [
     about: 'the secondaries are down for 110 s; no job may end DEAD without being sent',
     topologies: ['arbiter', 'three'],
     plan: repeat(loseMajority, 1, [{ point: 'before_claim', target: 'long:at_most_once' }]),
-    async judge(world, lines) {
+    async verify(world, lines) {
       const dead = await world.jobs.find({ status: 'DEAD' }).toArray();
       const jobs = dead.map(({ payload, status }) => ({ n: (payload as { n: string }).n, status }));
-      for (const n of deadUnsent(jobs, lines)) world.violated('dead', `${n} is DEAD, but was never sent`);
+      for (const n of findUnsentDeadJobs(jobs, lines)) world.addViolation('dead', `${n} is DEAD, but was never sent`);
     },
   }),
   failoverScenario({
@@ -100,7 +116,7 @@ export const failovers: readonly Scenario[] = [
   }),
   failoverScenario({
     name: 'aimed_failovers',
-    about: 'ten step-downs, kills and rollbacks per length, over all crash points, lanes and delivery modes',
+    about: 'ten step-downs, kills and rollbacks (times --length) across crash points, lanes and delivery modes',
     plan: mixed(10),
   }),
 ];

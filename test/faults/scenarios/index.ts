@@ -1,4 +1,4 @@
-/** Every scenario of the bench, in the order they are run. */
+/** All fault-injection scenarios, in the order in which they run. */
 import type { Scenario } from '../harness/scenario.types.js';
 import { badTopic } from './bad_topic.scenario.js';
 import { chunkMoves } from './chunk_moves.scenario.js';

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { KafkaStandIn, BROKERS, type Broker } from '../harness/kafka_stand_in.js';
 import {
-  KAFKA_TROUBLES,
-  kafkaTroubles,
-  troubleText,
-  type KafkaTrouble,
-  type OneAway,
+  KAFKA_FAULT_KINDS,
+  planKafkaFaults,
+  describeKafkaFault,
+  type KafkaFault,
+  type BrokerOutage,
 } from '../harness/kafka_troubles.js';
 import { SeededRandom } from '../harness/random.js';
 import { Rests } from '../harness/rests.js';
@@ -14,107 +14,116 @@ import { until } from '../harness/takeover.js';
 import type { World } from '../harness/world.js';
 
 const REQUEST_MS = 400;
-/** At most once and at least once: what one of them met says nothing about the other. */
+/** One at-most-once topic and one at-least-once topic. Each fault must affect both. */
 const TOPICS = ['once', 'again'] as const;
 const TARGETS = TOPICS.map((topic) => `kafka:${topic}`);
-/** A target that rests is tried by its probe alone. */
-const MET_MS = 30_000;
+/** Timeout for a fault to take effect. It is long because a paused target sends only occasional probes. */
+const EFFECT_TIMEOUT_MS = 30_000;
 
 const brokers = new WeakMap<World, KafkaStandIn>();
 
-function begin(kafka: KafkaStandIn, trouble: KafkaTrouble, seed: string): void {
-  switch (trouble.kind) {
+function startFault(kafka: KafkaStandIn, fault: KafkaFault, seed: string): void {
+  switch (fault.kind) {
     case 'one silent':
-      kafka.become(trouble.broker, 'hole');
-      return void (trouble.cut && kafka.cut(trouble.broker));
-    case 'one gone':
-      return kafka.become(trouble.broker, 'reset');
+      kafka.become(fault.broker, 'hole');
+      return void (fault.cut && kafka.cut(fault.broker));
+    case 'one down':
+      return kafka.become(fault.broker, 'reset');
     case 'one slow':
-      return kafka.become(trouble.broker, 'delay', trouble.delay_ms);
-    case 'both away':
-      return BROKERS.forEach((broker) => kafka.become(broker, trouble.network));
+      return kafka.become(fault.broker, 'delay', fault.delay_ms);
+    case 'both down':
+      return BROKERS.forEach((broker) => kafka.become(broker, fault.network));
     default: {
-      const sick = new SeededRandom(seed); // what is drawn here depends on time
-      kafka.mood = () => (sick.chance(trouble.share) ? trouble.kind : 'well');
-      if (trouble.moves) kafka.moveLeaders();
+      const random = new SeededRandom(seed); // Use a separate generator, because the number of draws depends on timing.
+      kafka.mood = () => (random.chance(fault.share) ? fault.kind : 'normal');
+      if (fault.moves) kafka.moveLeaders();
     }
   }
 }
 
-/** Lets it begin. Resolves when it has done all its harm, with false if it does not come to that. */
-async function harm(world: World, rests: Rests, trouble: KafkaTrouble, begins: () => void): Promise<boolean> {
+/** Starts the fault. Resolves with true when it has affected both topics, or with false after a timeout. */
+async function injectFault(world: World, breakers: Rests, fault: KafkaFault, start: () => void): Promise<boolean> {
   const kafka = brokers.get(world)!;
-  switch (trouble.kind) {
+  switch (fault.kind) {
     case 'one silent':
-    case 'one gone': {
-      const before = kafka.connections(trouble.broker);
-      begins();
-      return (await oneTried(kafka, rests, trouble, before)) && otherServes(world, trouble);
+    case 'one down': {
+      const before = kafka.connections(fault.broker);
+      start();
+      return (await waitForFailedSends(kafka, breakers, fault, before)) && failOverToOtherBroker(world, fault);
     }
     case 'one slow':
-      begins();
-      await sleep(2 * trouble.delay_ms); // what was on its way when it began
-      return more(kafka, trouble.broker);
-    case 'both away':
-      begins();
-      return (await rests.found(1, MET_MS)) && bothAway(world);
+      start();
+      await sleep(2 * fault.delay_ms); // let requests from before the fault finish
+      return waitForRecords(kafka, fault.broker);
+    case 'both down':
+      start();
+      return (await breakers.found(1, EFFECT_TIMEOUT_MS)) && expectNoAttemptsUsed(world);
     default: {
-      const before = TOPICS.map((topic) => kafka.met(trouble.kind, topic));
-      begins();
-      return until(() => TOPICS.every((topic, at) => kafka.met(trouble.kind, topic) > before[at]!), MET_MS);
+      const before = TOPICS.map((topic) => kafka.met(fault.kind, topic));
+      start();
+      return until(() => TOPICS.every((topic, at) => kafka.met(fault.kind, topic) > before[at]!), EFFECT_TIMEOUT_MS);
     }
   }
-}
-
-/** Records of both targets did not reach it, and nobody has the connections of before any more. */
-async function oneTried(kafka: KafkaStandIn, rests: Rests, trouble: OneAway, before: number): Promise<boolean> {
-  const { kind, broker } = trouble;
-  const tried = (): boolean => kind === 'one gone' || kafka.connections(broker) > before;
-  return (await rests.found(1, MET_MS)) && until(tried, MET_MS);
 }
 
 /**
- * The broker that is left leads all from now on, and takes all, whichever of both is asked first. Before, a target's rows
- * for the one that is away may keep its other rows waiting: it rests as a whole.
+ * Waits until both targets have failed to reach the broker and, if it accepts connections, a client has reconnected.
  */
-async function otherServes(world: World, { kind, broker }: OneAway): Promise<boolean> {
+async function waitForFailedSends(
+  kafka: KafkaStandIn,
+  breakers: Rests,
+  fault: BrokerOutage,
+  before: number,
+): Promise<boolean> {
+  const { kind, broker } = fault;
+  const tried = (): boolean => kind === 'one down' || kafka.connections(broker) > before;
+  return (await breakers.found(1, EFFECT_TIMEOUT_MS)) && until(tried, EFFECT_TIMEOUT_MS);
+}
+
+/**
+ * Makes the remaining broker the leader of all partitions, and checks that it receives records of both topics. Until
+ * then, jobs for the failed broker may block the others, because the circuit breaker pauses the whole target.
+ */
+async function failOverToOtherBroker(world: World, { kind, broker }: BrokerOutage): Promise<boolean> {
   const kafka = brokers.get(world)!;
-  const left = broker === 0 ? 1 : 0;
-  kafka.takeOver(left);
-  if (!(await more(kafka, left))) world.violated('scenario', `the broker that led all got no records while ${kind}`);
+  const survivor = broker === 0 ? 1 : 0;
+  kafka.takeOver(survivor);
+  if (!(await waitForRecords(kafka, survivor)))
+    world.addViolation('scenario', `the remaining broker received no records during the fault "${kind}"`);
   return true;
 }
 
-/** The broker accepts records of both topics from here on. */
-async function more(kafka: KafkaStandIn, broker: Broker): Promise<boolean> {
+/** Waits until the broker has accepted new records of both topics. */
+async function waitForRecords(kafka: KafkaStandIn, broker: Broker): Promise<boolean> {
   const before = TOPICS.map((topic) => kafka.acceptedBy(broker, topic));
-  return until(() => TOPICS.every((topic, at) => kafka.acceptedBy(broker, topic) > before[at]!), MET_MS);
+  return until(() => TOPICS.every((topic, at) => kafka.acceptedBy(broker, topic) > before[at]!), EFFECT_TIMEOUT_MS);
 }
 
-/** Rows that were on their way may be charged, or die of it; probes that reach nobody charge nothing. */
-async function bothAway(world: World): Promise<boolean> {
-  const free = await until(async () => {
-    const rests = await Rests.of(world, TARGETS);
-    const before = await charges(world);
-    return (await rests.found(2, MET_MS)) && (await charges(world)) === before;
-  }, MET_MS);
-  if (!free)
-    world.violated('scenario', 'while both brokers were away no two probes of a target left every row uncharged');
-  return free;
+/**
+ * Checks that probes use no attempts while both brokers are down. Jobs that were already in flight may use an attempt
+ * or become DEAD, so the check repeats until the totals are stable.
+ */
+async function expectNoAttemptsUsed(world: World): Promise<boolean> {
+  const isStable = await until(async () => {
+    const breakers = await Rests.of(world, TARGETS);
+    const before = await summarizeAttempts(world);
+    return (await breakers.found(2, EFFECT_TIMEOUT_MS)) && (await summarizeAttempts(world)) === before;
+  }, EFFECT_TIMEOUT_MS);
+  if (!isStable)
+    world.addViolation('scenario', 'jobs kept using attempts or becoming DEAD while both brokers were unavailable');
+  return isStable;
 }
 
-/** Attempts and deaths so far, of rows that cannot end well meanwhile. */
-async function charges(world: World): Promise<string> {
-  const rows = await world.jobs.find({ target: { $in: TARGETS } }).toArray();
-  const dead = rows.filter(({ status }) => status === 'DEAD').length;
-  return `${rows.reduce((sum, { attempts }) => sum + attempts, 0)} attempts, ${dead} dead`;
+/** Returns the total attempts and DEAD count of the stored Kafka jobs, as a string for comparison. */
+async function summarizeAttempts(world: World): Promise<string> {
+  const jobs = await world.jobs.find({ target: { $in: TARGETS } }).toArray();
+  const dead = jobs.filter(({ status }) => status === 'DEAD').length;
+  return `${jobs.reduce((sum, { attempts }) => sum + attempts, 0)} attempts, ${dead} dead`;
 }
 
-/** Brokers that hang, reset, are slow or gone and move their leaders, in front of both delivery modes. */
 export const kafkaTrouble: Scenario = {
   name: 'kafka_trouble',
-  about:
-    'Kafka answers late or never, resets before and after it accepted, moves leaders; brokers are silent, gone or slow; at most once and at least once',
+  about: 'Kafka brokers respond late or never, reset connections, change leaders or go down, in both delivery modes',
   async prepare(world) {
     const kafka = await KafkaStandIn.open(world.folder);
     kafka.lateMs = 3 * REQUEST_MS;
@@ -123,20 +132,21 @@ export const kafkaTrouble: Scenario = {
   },
   async run(world, length) {
     const kafka = brokers.get(world)!;
-    const missing = new Set(KAFKA_TROUBLES);
-    for (const [index, trouble] of kafkaTroubles(world.random, length).entries()) {
-      world.fault(troubleText(trouble));
-      const rests = await Rests.of(world, TARGETS);
-      const begins = (): void => begin(kafka, trouble, `${world.seed} ${index}`);
-      const harmed = harm(world, rests, trouble, begins);
-      const [met] = await Promise.all([harmed, sleep(trouble.ms)]).finally(() => kafka.heal());
-      if (met) missing.delete(trouble.kind);
-      await sleep(trouble.well_ms);
-      // A mood may meet what the one before it left.
-      if (!('share' in trouble) && !(await rests.over(MET_MS)))
-        world.violated('scenario', `a target rests ${MET_MS} ms after brokers were reached again`);
+    const missing = new Set(KAFKA_FAULT_KINDS);
+    for (const [index, fault] of planKafkaFaults(world.random, length).entries()) {
+      world.fault(describeKafkaFault(fault));
+      const breakers = await Rests.of(world, TARGETS);
+      const start = (): void => startFault(kafka, fault, `${world.seed} ${index}`);
+      const effect = injectFault(world, breakers, fault, start);
+      const [tookEffect] = await Promise.all([effect, sleep(fault.ms)]).finally(() => kafka.heal());
+      if (tookEffect) missing.delete(fault.kind);
+      await sleep(fault.healthy_ms);
+      // Wait for the targets to resume only after a network fault. After other faults, the next one may start during
+      // recovery.
+      if (!('share' in fault) && !(await breakers.over(EFFECT_TIMEOUT_MS)))
+        world.addViolation('scenario', `a target is still paused ${EFFECT_TIMEOUT_MS} ms after the brokers recovered`);
     }
-    for (const kind of missing) world.violated('scenario', `Kafka: "${kind}" was not met by both targets`);
+    for (const kind of missing) world.addViolation('scenario', `the Kafka fault "${kind}" did not affect both targets`);
   },
   async release(world) {
     await brokers.get(world)?.close();

@@ -1,26 +1,26 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { runsOf } from '../harness/invariants.js';
 import type { PartitionDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { machineMs, readLedgers } from '../harness/ledger.js';
+import { monotonicMs, readEventLogs } from '../harness/ledger.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { isNew, LEASE_MS, NEW_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { expectTakeover, namesOf, termsOf, until } from '../harness/takeover.js';
-import type { Wishes, World } from '../harness/world.js';
+import { expectTakeover, ownerPattern, waitForLeases, until } from '../harness/takeover.js';
+import type { PodOverrides, World } from '../harness/world.js';
 
 const FAST_MS = 700;
 const LONG_MS = 1_400;
-/** Runs that go on for longer do not end between the look and the kill. */
+/** A run must have at least this much time left, so that it does not finish between the check and the kill. */
 const MARGIN_MS = 200;
-/** What a pod had sent when it was killed is still carried out. */
+/** Time for the server to apply commands that a pod sent just before it was killed. */
 const LATE_MS = 1_500;
-/** So many rows of each target at once: some of them fall into the pod's own share of the partitions. */
+/** Jobs per fast-lane target in one burst. With this many, some land in the pod's own partitions. */
 const WAVE = 12;
 const WAVE_MS = 3_000;
-const MOST_WAVES = 8;
+const MAX_WAVES = 8;
 
-/** It enqueues what it alone knows, and takes its time with it. */
-const FIRST: Wishes = {
+/** Settings of the first upgraded pod. It enqueues jobs only for the new targets, and runs them slowly. */
+const UPGRADED_POD: PodOverrides = {
   version: 2,
   targets: NEW_TARGETS,
   produce_per_s: 12,
@@ -28,88 +28,104 @@ const FIRST: Wishes = {
   long_handler_ms: LONG_MS,
 };
 
-/** What a killed pod left in flight of the targets that only its version knows. */
-interface Left {
-  /** Names of rows. */
-  rows: string[];
-  marks: string[];
+/** The in-flight work that a killed pod left for targets that only its application version knows. */
+interface OrphanedWork {
+  /** Job names. */
+  jobs: string[];
+  markers: string[];
   claims: string[];
-  /** Of the rows: those that were charged with a crash before, or were DEAD. */
-  charged: number;
+  /** How many of these jobs already had a crash counted or were DEAD. */
+  penalized: number;
 }
 
 const openRuns = (world: World, { name }: PodProcess): { n: string; target: string; at: number }[] =>
-  runsOf(readLedgers(world.folder)).filter((run) => run.pod === name && !run.ended && isNew(run.target));
+  runsOf(readEventLogs(world.folder)).filter((run) => run.pod === name && !run.ended && isNew(run.target));
 
-/** Rows of each of them run, and go on for a while. */
-function isInTheMiddle(world: World, pod: PodProcess): boolean {
+/** Whether the pod is running a job of every new target, each with at least `MARGIN_MS` left. */
+function isRunningAllNewTargets(world: World, pod: PodProcess): boolean {
   const lasting = openRuns(world, pod).filter(({ at, target }) => {
     const ms = target.startsWith('fast:') ? FAST_MS : LONG_MS;
-    return machineMs() - at < ms - MARGIN_MS;
+    return monotonicMs() - at < ms - MARGIN_MS;
   });
   return NEW_TARGETS.every((target) => lasting.some((run) => run.target === target));
 }
 
-/** Its own share is small, and by chance alone rows of all targets rarely run in it at the same moment. */
-async function fillUp(world: World, pod: PodProcess): Promise<void> {
-  for (let wave = 1; wave <= MOST_WAVES; wave++) {
+/**
+ * Enqueues bursts until the pod runs jobs of all new targets at once. It owns few partitions, so this rarely happens by
+ * chance.
+ */
+async function loadUntilBusy(world: World, pod: PodProcess): Promise<void> {
+  for (let wave = 1; wave <= MAX_WAVES; wave++) {
     const items = NEW_TARGETS.flatMap((target) =>
       Array.from({ length: target.startsWith('fast:') ? WAVE : 1 }, (_, index) => {
         return { n: `${pod.name}-wave-${wave}-${target}-${index}`, target, behaviour: 'ok' as const };
       }),
     );
     const failed = await pod.call({ do: 'enqueue', items });
-    if (failed) world.violated('scenario', `could not be enqueued: ${failed}`);
-    if (await until(() => isInTheMiddle(world, pod), WAVE_MS)) return;
+    if (failed) world.addViolation('scenario', `enqueue failed: ${failed}`);
+    if (await until(() => isRunningAllNewTargets(world, pod), WAVE_MS)) return;
   }
 }
 
 const partitionsOf = (world: World) => world.connection.collection<PartitionDoc>('job_partitions');
 
-const chargedOf = (world: World, rows: readonly string[]): Promise<number> =>
-  world.jobs.countDocuments({ 'payload.n': { $in: [...rows] }, $or: [{ crashes: { $gt: 0 } }, { status: 'DEAD' }] });
+const countCrashedOrDead = (world: World, jobs: readonly string[]): Promise<number> =>
+  world.jobs.countDocuments({ 'payload.n': { $in: [...jobs] }, $or: [{ crashes: { $gt: 0 } }, { status: 'DEAD' }] });
 
-async function marksOf(world: World): Promise<string[]> {
+async function readMarkers(world: World): Promise<string[]> {
   const partitions = await partitionsOf(world).find().toArray();
   return partitions.flatMap(({ inflight }) => inflight.flatMap(({ target, token }) => (isNew(target) ? token : [])));
 }
 
-async function leftBy(world: World, pod: PodProcess): Promise<Left> {
+async function findOrphanedWork(world: World, pod: PodProcess): Promise<OrphanedWork> {
   const open = openRuns(world, pod);
   for (const target of NEW_TARGETS) {
-    if (!open.some((run) => run.target === target)) world.violated('scenario', `nothing of ${target} was in flight`);
+    if (!open.some((run) => run.target === target)) world.addViolation('scenario', `no job of ${target} was in flight`);
   }
-  const running = await world.jobs.find({ status: 'RUNNING', claimed_by: namesOf(pod) }).toArray();
-  const rows = open.map(({ n }) => n);
+  const running = await world.jobs.find({ status: 'RUNNING', claimed_by: ownerPattern(pod) }).toArray();
+  const jobs = open.map(({ n }) => n);
   return {
-    rows,
-    marks: await marksOf(world),
+    jobs,
+    markers: await readMarkers(world),
     claims: running.flatMap(({ target, claim_token }) => (isNew(target) && claim_token ? claim_token : [])),
-    charged: await chargedOf(world, rows),
+    penalized: await countCrashedOrDead(world, jobs),
   };
 }
 
-/** Pods that do not know a target cannot tell what it allows: they charge nothing, and keep what tells of its runs. */
-async function expectUntouched(world: World, when: string, { rows, marks, claims, charged }: Left): Promise<void> {
-  const stand = new Set(await marksOf(world));
-  const pulled = marks.filter((token) => !stand.has(token)).length;
-  // One token stands for all that one look claimed.
+/**
+ * Pods that do not know a target cannot apply its rules. They must keep its markers and claims, and count no crashes.
+ */
+async function expectUntouched(
+  world: World,
+  when: string,
+  { jobs, markers, claims, penalized }: OrphanedWork,
+): Promise<void> {
+  const stored = new Set(await readMarkers(world));
+  const pulled = markers.filter((token) => !stored.has(token)).length;
+  // Jobs that were claimed together share a token, so also filter by target.
   const claim = { status: 'RUNNING' as const, target: { $in: [...NEW_TARGETS] }, claim_token: { $in: claims } };
   const claimed = await world.jobs.countDocuments(claim);
-  const more = (await chargedOf(world, rows)) - charged;
-  if (pulled > 0) world.violated('scenario', `${when}: ${pulled} of ${marks.length} marks are gone`);
+  const more = (await countCrashedOrDead(world, jobs)) - penalized;
+  if (pulled > 0)
+    world.addViolation('scenario', `${when}: ${pulled} of ${markers.length} in-flight markers were removed`);
   if (claimed < claims.length)
-    world.violated('scenario', `${when}: ${claimed} of ${claims.length} rows are still claimed`);
-  if (more > 0) world.violated('scenario', `${when}: ${more} rows were charged by pods that do not know their target`);
+    world.addViolation('scenario', `${when}: only ${claimed} of ${claims.length} jobs are still claimed`);
+  if (more > 0)
+    world.addViolation(
+      'scenario',
+      `${when}: ${more} jobs had a crash counted or were made DEAD by pods that do not know their target`,
+    );
 }
 
-/** What they become then is judged as in every round. */
-async function expectJudged(world: World, { marks, claims }: Left): Promise<void> {
-  const judged = await until(async () => {
-    const standing = await partitionsOf(world).countDocuments({ 'inflight.token': { $in: marks } });
-    return standing + (await world.jobs.countDocuments({ claim_token: { $in: claims } })) === 0;
+/**
+ * Waits until the markers and claims of the killed pod are gone. The general invariants check the outcomes of the jobs.
+ */
+async function expectRecovered(world: World, { markers, claims }: OrphanedWork): Promise<void> {
+  const recovered = await until(async () => {
+    const markerCount = await partitionsOf(world).countDocuments({ 'inflight.token': { $in: markers } });
+    return markerCount + (await world.jobs.countDocuments({ claim_token: { $in: claims } })) === 0;
   });
-  if (!judged) world.violated('scenario', 'nobody judged what the killed pod had left');
+  if (!recovered) world.addViolation('scenario', 'the in-flight jobs of the killed pod were not recovered');
 }
 
 async function stop(pods: readonly PodProcess[]): Promise<void> {
@@ -117,32 +133,32 @@ async function stop(pods: readonly PodProcess[]): Promise<void> {
   await Promise.all(pods.map((pod) => pod.ended));
 }
 
-/** The first pod of a new version dies, and for a while nobody is there who knows what it left in flight. */
+/** Kills the first upgraded pod. For a while, no running pod knows the targets of its in-flight jobs. */
 async function crash(world: World): Promise<void> {
   const [one, other] = world.alive as [PodProcess, PodProcess];
-  const [first] = (await world.boot(1, FIRST)) as [PodProcess];
+  const [first] = (await world.boot(1, UPGRADED_POD)) as [PodProcess];
   const before = await world.wait(300, 1_200);
-  const terms = await termsOf(world, first);
-  await fillUp(world, first);
+  const leaseTokens = await waitForLeases(world, first);
+  await loadUntilBusy(world, first);
   first.kill();
   await first.ended;
   await sleep(LATE_MS);
-  const left = await leftBy(world, first);
+  const orphaned = await findOrphanedWork(world, first);
   const alone = await world.wait(LEASE_MS + 500, LEASE_MS + 1_500);
   world.fault(`${before} ms after its start a pod of version 2 is killed; ${alone} ms later one of version 1 stops`);
-  await expectTakeover(world, first, terms);
-  await expectUntouched(world, 'after the takeover', left);
+  await expectTakeover(world, first, leaseTokens);
+  await expectUntouched(world, 'after the takeover', orphaned);
   await stop([one]);
-  await expectUntouched(world, 'after a clean stop', left);
+  await expectUntouched(world, 'after a graceful shutdown', orphaned);
   await world.boot(1, { version: 2 });
   await stop([other]);
   await world.boot(1, { version: 2 });
-  await expectJudged(world, left);
+  await expectRecovered(world, orphaned);
 }
 
 export const versionCrash: Scenario = {
   name: 'version_crash',
-  about: 'the only pod of a new version is killed; old ones, which do not know its targets, take over and stop',
+  about: 'the only upgraded pod is killed; old pods that do not know its targets take over and then shut down',
   async run(world, length) {
     await crash(world);
     for (let round = 1; round < length; round++) {
