@@ -1,6 +1,6 @@
 /**
- * How a pod reaches the cluster: addresses, TLS and login. The module's options say it, and the host's settings may say
- * something else while the application runs.
+ * Connection settings for a Kafka cluster: brokers, TLS and SASL. They come from the module options, and the `settings`
+ * callback can override them at runtime.
  */
 import type { ClientConfig, OauthbearerProviderResponse, SASLOptions } from './kafkajs.js';
 import type { ConnectionOptions } from 'node:tls';
@@ -10,68 +10,75 @@ import { machineTimers } from '../common/ports/clock.js';
 import { kafkaTimeout, KafkaLoginFailed } from './kafka.errors.js';
 
 /**
- * `mechanism` is `plain`, `scram-sha-256` or `scram-sha-512` with `username` and `password`, or `oauthbearer` with
- * `oauthBearerProvider`, which is asked for a token at every login.
+ * SASL credentials. The mechanisms `plain`, `scram-sha-256` and `scram-sha-512` need `username` and `password`.
+ * `oauthbearer` needs `oauthBearerProvider`, which is called for a token at every login.
  */
 export type KafkaSasl = Exclude<SASLOptions, { mechanism: 'aws' }>;
 
 export interface KafkaAccess {
-  /** Each `host:port`. */
+  /** Broker addresses, each as `host:port`. */
   readonly brokers: readonly string[];
-  /** TLS. `true`: trusts the authorities that Node trusts; else what `tls.connect` takes, such as `ca`, `cert`, `key`. */
+  /**
+   * Enables TLS. Pass `true` to trust Node's default certificate authorities, or `tls.connect` options such as `ca`,
+   * `cert` and `key`. Default: no TLS.
+   */
   readonly ssl?: boolean | ConnectionOptions | undefined;
+  /** SASL credentials. Default: no authentication. */
   readonly sasl?: KafkaSasl | undefined;
 }
 
-const WITH_PASSWORD: readonly unknown[] = ['plain', 'scram-sha-256', 'scram-sha-512'];
+const PASSWORD_MECHANISMS: readonly unknown[] = ['plain', 'scram-sha-256', 'scram-sha-512'];
 
-/** What is wrong, each with the name of its field. Names no secret. Settings come from anywhere: types prove nothing. */
+/**
+ * Returns the validation errors, which name the field but never include a secret. Checks types too, because runtime
+ * settings may come from an untyped source.
+ */
 export function accessFaults({ brokers, ssl, sasl }: KafkaAccess): string[] {
-  const faults: string[] = [];
-  if (!Array.isArray(brokers)) faults.push('kafka.brokers: expected a list of host:port');
+  const errors: string[] = [];
+  if (!Array.isArray(brokers)) errors.push('kafka.brokers: expected a list of host:port');
   else {
-    const wrong = brokers.filter((broker) => !/^\S+:\d+$/.test(String(broker)));
-    faults.push(...wrong.map((broker) => `kafka.brokers: expected host:port, got ${JSON.stringify(broker)}`));
+    const invalid = brokers.filter((broker) => !/^\S+:\d+$/.test(String(broker)));
+    errors.push(...invalid.map((broker) => `kafka.brokers: expected host:port, got ${JSON.stringify(broker)}`));
   }
   if (ssl !== undefined && typeof ssl !== 'boolean' && (typeof ssl !== 'object' || ssl === null)) {
-    faults.push('kafka.ssl: expected true, false or options of tls.connect');
+    errors.push('kafka.ssl: expected true, false or options of tls.connect');
   }
-  return sasl === undefined ? faults : [...faults, ...saslFaults(sasl)];
+  return sasl === undefined ? errors : [...errors, ...validateSasl(sasl)];
 }
 
-function saslFaults(sasl: KafkaSasl): string[] {
+function validateSasl(sasl: KafkaSasl): string[] {
   const { mechanism, ...login } = (sasl ?? {}) as unknown as Record<string, unknown>;
   if (mechanism === 'oauthbearer') {
     const known = typeof login['oauthBearerProvider'] === 'function';
-    return known ? [] : ['kafka.sasl.oauthBearerProvider: expected a function that gives a token'];
+    return known ? [] : ['kafka.sasl.oauthBearerProvider: expected a function that returns a token'];
   }
-  if (!WITH_PASSWORD.includes(mechanism)) {
-    const known = [...WITH_PASSWORD, 'oauthbearer'].join(', ');
+  if (!PASSWORD_MECHANISMS.includes(mechanism)) {
+    const known = [...PASSWORD_MECHANISMS, 'oauthbearer'].join(', ');
     return [`kafka.sasl.mechanism: expected one of ${known}, got ${JSON.stringify(mechanism)}`];
   }
   const missing = ['username', 'password'].filter((field) => typeof login[field] !== 'string' || login[field] === '');
-  return missing.map((field) => `kafka.sasl.${field}: expected a text that is not empty`);
+  return missing.map((field) => `kafka.sasl.${field}: expected a non-empty string`);
 }
 
-/** Functions do not count: a host may build new ones at every reading of its settings. */
+/** Ignores functions, because the application may create new ones each time its settings are read. */
 export function sameAccess(one: KafkaAccess, other: KafkaAccess): boolean {
-  const untouched = one.brokers === other.brokers && one.ssl === other.ssl && one.sasl === other.sasl;
-  return untouched || isDeepStrictEqual(dataOf(one), dataOf(other));
+  const isIdentical = one.brokers === other.brokers && one.ssl === other.ssl && one.sasl === other.sasl;
+  return isIdentical || isDeepStrictEqual(toComparable(one), toComparable(other));
 }
 
-function dataOf({ brokers, ssl, sasl }: KafkaAccess): unknown {
+function toComparable({ brokers, ssl, sasl }: KafkaAccess): unknown {
   const fields = (of: object | undefined): unknown =>
     Object.entries(of ?? {}).filter(([, value]) => typeof value !== 'function');
-  // A lookup of addresses may answer them in another order each time.
+  // Service discovery may return the brokers in a different order each time.
   return [[...brokers].sort(), typeof ssl === 'object' ? fields(ssl) : (ssl ?? false), fields(sasl)];
 }
 
-/** The client's own options. It writes into them, so they are copies. */
+/** Builds the `ssl` and `sasl` options for kafkajs. Copies `sasl`, because kafkajs mutates it. */
 export function clientAccess({ ssl, sasl }: KafkaAccess, login_ms: number): Pick<ClientConfig, 'ssl' | 'sasl'> {
-  return { ...(ssl && { ssl }), ...(sasl && { sasl: clientLogin(sasl, login_ms) }) };
+  return { ...(ssl && { ssl }), ...(sasl && { sasl: toClientSasl(sasl, login_ms) }) };
 }
 
-function clientLogin(sasl: KafkaSasl, login_ms: number): NonNullable<ClientConfig['sasl']> {
+function toClientSasl(sasl: KafkaSasl, login_ms: number): NonNullable<ClientConfig['sasl']> {
   if (sasl.mechanism !== 'oauthbearer') return { ...sasl };
   const oauthBearerProvider = async (): Promise<OauthbearerProviderResponse> => {
     try {
@@ -82,7 +89,7 @@ function clientLogin(sasl: KafkaSasl, login_ms: number): NonNullable<ClientConfi
         kafkaTimeout('Kafka token'),
       );
     } catch (cause) {
-      // Whatever the host's function throws: no record has left, and none is to blame.
+      // Any error from the token provider is a login failure: no record was sent, and no job caused it.
       throw new KafkaLoginFailed(cause);
     }
   };

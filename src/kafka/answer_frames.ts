@@ -1,6 +1,6 @@
 /**
- * A broker's answers as they come off a socket: cuts the stream into messages and finds what a produce answer says of
- * its records. Pure. Returns nothing where it is not certain: a wrong code would give a row the wrong outcome.
+ * Parses raw broker responses: splits the socket stream into frames and reads the result of a produce request. Returns
+ * no error code if in doubt, because a wrong code would give a job the wrong outcome.
  */
 
 const SIZE_BYTES = 4;
@@ -10,23 +10,23 @@ const COUNT_BYTES = 4;
 const PARTITION_BYTES = 4;
 const ERROR_CODE_BYTES = 2;
 
-/** Cuts a stream into messages, each with its size in front. */
+/** Splits a byte stream into length-prefixed frames. */
 export class AnswerFrames {
-  private rest: Buffer = Buffer.alloc(0);
-  private lost = false;
+  private buffered: Buffer = Buffer.alloc(0);
+  private isCorrupt = false;
 
-  /** The messages that are complete with `chunk`, without their size. */
+  /** Returns the frames that `chunk` completes, without their length prefix. */
   push(chunk: Buffer): Buffer[] {
     const frames: Buffer[] = [];
-    if (this.lost) return frames;
-    this.rest = this.rest.length === 0 ? chunk : Buffer.concat([this.rest, chunk]);
-    while (this.rest.length >= SIZE_BYTES) {
-      const size = this.rest.readInt32BE(0);
-      // Not a message of the protocol: all that follows would be cut wrongly as well.
-      this.lost = size < CORRELATION_BYTES;
-      if (this.lost || this.rest.length < SIZE_BYTES + size) break;
-      frames.push(this.rest.subarray(SIZE_BYTES, SIZE_BYTES + size));
-      this.rest = this.rest.subarray(SIZE_BYTES + size);
+    if (this.isCorrupt) return frames;
+    this.buffered = this.buffered.length === 0 ? chunk : Buffer.concat([this.buffered, chunk]);
+    while (this.buffered.length >= SIZE_BYTES) {
+      const size = this.buffered.readInt32BE(0);
+      // After an invalid length the frame boundaries are unknown, so ignore the rest of the stream.
+      this.isCorrupt = size < CORRELATION_BYTES;
+      if (this.isCorrupt || this.buffered.length < SIZE_BYTES + size) break;
+      frames.push(this.buffered.subarray(SIZE_BYTES, SIZE_BYTES + size));
+      this.buffered = this.buffered.subarray(SIZE_BYTES + size);
     }
     return frames;
   }
@@ -34,27 +34,29 @@ export class AnswerFrames {
 
 export const correlationOf = (frame: Buffer): number => frame.readInt32BE(0);
 
-/** The answer's error code; 0: written. Undefined when it is about several partitions, or cannot be read. */
+/** Returns the error code (0 is success), or `undefined` if the response is unreadable or covers several partitions. */
 export function onlyErrorCode(frame: Buffer): number | undefined {
-  return ofOnlyPartition(frame, (errorCode) => frame.readInt16BE(errorCode));
+  return readSinglePartition(frame, (errorCodeAt) => frame.readInt16BE(errorCodeAt));
 }
 
 /**
- * False when the answer certainly says that its records are in nobody's log: it names no offset. A leader that appends
- * them and loses its office before enough replicas have them answers "not the leader" as well, but with their offset: the
- * next leader may have them.
+ * False only if the response has no offset, which proves that the records were not appended. A broker that appends
+ * records and loses leadership before they are fully replicated also responds NOT_LEADER, but with an offset. The new
+ * leader may have those records.
  */
 export function mayBeAppended(frame: Buffer): boolean {
-  return ofOnlyPartition(frame, (errorCode) => frame.readBigInt64BE(errorCode + ERROR_CODE_BYTES) >= 0n) ?? true;
+  return (
+    readSinglePartition(frame, (errorCodeAt) => frame.readBigInt64BE(errorCodeAt + ERROR_CODE_BYTES) >= 0n) ?? true
+  );
 }
 
-/** `read` gets the place of the error code. */
-function ofOnlyPartition<T>(frame: Buffer, read: (errorCode: number) => T): T | undefined {
+/** If the response covers exactly one partition, calls `read` with the byte position of its error code. */
+function readSinglePartition<T>(frame: Buffer, read: (errorCodeAt: number) => T): T | undefined {
   try {
-    const name = CORRELATION_BYTES + COUNT_BYTES;
-    const partitions = name + STRING_SIZE_BYTES + frame.readInt16BE(name);
-    const one = frame.readInt32BE(CORRELATION_BYTES) === 1 && frame.readInt32BE(partitions) === 1;
-    return one ? read(partitions + COUNT_BYTES + PARTITION_BYTES) : undefined;
+    const nameAt = CORRELATION_BYTES + COUNT_BYTES;
+    const partitionCountAt = nameAt + STRING_SIZE_BYTES + frame.readInt16BE(nameAt);
+    const isSingle = frame.readInt32BE(CORRELATION_BYTES) === 1 && frame.readInt32BE(partitionCountAt) === 1;
+    return isSingle ? read(partitionCountAt + COUNT_BYTES + PARTITION_BYTES) : undefined;
   } catch {
     return undefined;
   }

@@ -1,6 +1,6 @@
 /**
- * One kafkajs client with its one producer, for one topic, from the first connect to the end. Every call that can hang
- * has a deadline of our own. Never retries, never creates a topic, and never disconnects while a send is under way.
+ * One kafkajs client and producer for one topic. Every call that can hang gets an additional timeout. The connection
+ * never retries a send, never creates a topic, and does not disconnect during a send.
  */
 import { kafkajs, type Producer, type RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
@@ -23,48 +23,48 @@ import { createPartitioner, placeIn, PartitionsQuestion, type Place } from './pa
 import { ProduceWatch, type WatchedSend } from './produce_watch.js';
 
 const ALL_REPLICAS = -1;
-/** How long after the client's own timeout ours comes, for a request that the client fails to end. */
+/** Our timeout fires this long after the kafkajs timeout, in case kafkajs fails to end the request. */
 export const DEADLINE_GRACE_MS = 500;
 const METADATA_MAX_AGE_MS = 300_000;
-/** After a standstill, timers fire before the answers are read that came meanwhile. */
-const LAST_LOOK_MS = 100;
+/** Minimum extra wait for a response: after a process stall, timers fire before buffered responses are read. */
+const MIN_RESPONSE_WAIT_MS = 100;
 
 /**
- * If the client retried, a send over several partitions could resolve although one was never written, and a record that
- * may have arrived would be sent again. All values are given because the client's defaults change with NODE_ENV.
+ * With kafkajs retries, a multi-partition send could resolve although one partition was never written, and a record
+ * that may have arrived would be sent again. All values are explicit because the kafkajs defaults depend on NODE_ENV.
  */
 const NO_RETRIES = { retries: 0, initialRetryTime: 100, maxRetryTime: 1_000, factor: 0.2, multiplier: 2 };
 
 export class KafkaConnection {
-  private readonly watch = new ProduceWatch();
+  private readonly tracker = new ProduceWatch();
   private readonly producer: Producer;
   private connecting: Promise<void> | undefined;
   private connected = false;
-  /** How many calls need the connection open. */
-  private users = 0;
+  /** The connection stays open while this is above zero. */
+  private activeCalls = 0;
   private closed = false;
   private whenIdle: (() => void) | undefined;
 
   /**
-   * `nth`: the broker of the list to begin with. Each connection begins with the next one, so that a broker which
-   * accepts connections and stays silent is not always asked first.
+   * `firstBroker` is the index of the broker to try first. Callers rotate it, so that a broker that accepts connections
+   * but never responds is not always tried first.
    */
   constructor(
     private readonly config: KafkaConfig,
-    nth = 0,
+    firstBroker = 0,
   ) {
     const { brokers } = config;
     const { Kafka, logLevel } = kafkajs();
     const kafka = new Kafka({
       clientId: config.client_id,
-      brokers: brokers.map((_, index) => brokers[(nth + index) % brokers.length]!),
+      brokers: brokers.map((_, index) => brokers[(firstBroker + index) % brokers.length]!),
       connectionTimeout: config.connect_timeout_ms,
       authenticationTimeout: config.connect_timeout_ms,
       requestTimeout: config.request_timeout_ms,
       enforceRequestTimeout: true,
       logLevel: logLevel.NOTHING, // every failure is stored with its job
       retry: NO_RETRIES,
-      socketFactory: this.watch.socketFactory,
+      socketFactory: this.tracker.socketFactory,
       ...clientAccess(config, config.connect_timeout_ms),
     });
     this.producer = kafka.producer({
@@ -77,128 +77,134 @@ export class KafkaConnection {
   }
 
   /**
-   * One call of the client for all records, after a wait of `connect_ms` at most for the connection. Throws
-   * `KafkaSendFailure`, which applies to all of them.
+   * Sends all records in one kafkajs call, after waiting up to `connect_ms` for the connection. Throws a
+   * `KafkaSendFailure` that applies to all of the records.
    */
-  send(parcel: KafkaParcel, connect_ms = this.config.connect_timeout_ms): Promise<RecordMetadata[]> {
-    return this.inUse(() => this.sendWatched(parcel, connect_ms));
+  send(batch: KafkaParcel, connect_ms = this.config.connect_timeout_ms): Promise<RecordMetadata[]> {
+    return this.inUse(() => this.sendTracked(batch, connect_ms));
   }
 
-  /** Keeps the connection open until `work` has ended, also when `close` is called meanwhile. */
+  /** Keeps the connection open until `work` settles, even if `close` is called meanwhile. */
   async inUse<T>(work: () => Promise<T>): Promise<T> {
-    this.users++;
+    this.activeCalls++;
     try {
       return await work();
     } finally {
-      this.users--;
-      if (this.users === 0) this.whenIdle?.();
+      this.activeCalls--;
+      if (this.activeCalls === 0) this.whenIdle?.();
     }
   }
 
   /**
-   * Groups records by partition, in the order given. Records that cannot be placed come back with their failure.
-   * Takes `connect_ms` at most and leaves the client connected, so that with the send after it the time is that of a
-   * plain send.
+   * Groups records by partition, keeping their order. If the metadata is unavailable, returns one group with the
+   * failure. Takes at most `connect_ms` and leaves the client connected, so grouping and sending together fit the time
+   * limit of a plain send.
    */
   async parcels(records: readonly KafkaRecord[], connect_ms = this.config.connect_timeout_ms): Promise<KafkaSent[]> {
-    const ask = async (): Promise<Place | KafkaSendFailure> => {
+    const connectAndLoad = async (): Promise<Place | KafkaSendFailure> => {
       await this.connect(connect_ms);
-      return this.placesOf(records[0]!.topic);
+      return this.loadPartitioner(records[0]!.topic);
     };
     try {
-      const place = await rejectOnTimeout(machineTimers, connect_ms, ask(), kafkaTimeout('Kafka partitions'));
-      if (place instanceof KafkaSendFailure) return [{ records, failure: place }];
-      return [...groupBy(records, place)].map(([partition, group]) => ({ records: group, partition }));
+      const partitioner = await rejectOnTimeout(
+        machineTimers,
+        connect_ms,
+        connectAndLoad(),
+        kafkaTimeout('Kafka partitions'),
+      );
+      if (partitioner instanceof KafkaSendFailure) return [{ records, failure: partitioner }];
+      return [...groupBy(records, partitioner)].map(([partition, group]) => ({ records: group, partition }));
     } catch (error) {
       return [{ records, failure: new KafkaSendFailure('connect', error) }];
     }
   }
 
-  private async placesOf(topic: string): Promise<Place | KafkaSendFailure> {
-    const question = new PartitionsQuestion();
-    const asked = this.producer.send({ topic, messages: [question] });
-    const failure = await asked.then(
-      () => new Error('the client placed no record'),
+  private async loadPartitioner(topic: string): Promise<Place | KafkaSendFailure> {
+    const probe = new PartitionsQuestion();
+    const sending = this.producer.send({ topic, messages: [probe] });
+    const failure = await sending.then(
+      () => new Error('kafkajs did not call the partitioner, so the partitions are unknown'),
       (error: unknown) => error,
     );
-    return question.partitions ? placeIn(topic, question.partitions) : this.unsent(failure, topic);
+    return probe.partitions ? placeIn(topic, probe.partitions) : this.toUnsentFailure(failure, topic);
   }
 
-  /** Nothing was written: the client's error is about its question for the topic's partitions. */
-  private unsent(error: unknown, topic: string, facts: KafkaSendFacts = {}): KafkaSendFailure {
+  /** Wraps an error of the metadata request, which happens before any record is written. */
+  private toUnsentFailure(error: unknown, topic: string, facts: KafkaSendFacts = {}): KafkaSendFailure {
     const missing = isTopicMissing(error) && new KafkaTopicMissing(topic, this.config.brokers[0]!, error);
     return new KafkaSendFailure('send', missing || error, facts);
   }
 
-  private async sendWatched({ records, partition }: KafkaParcel, connect_ms: number): Promise<RecordMetadata[]> {
+  private async sendTracked({ records, partition }: KafkaParcel, connect_ms: number): Promise<RecordMetadata[]> {
     let phase = (): KafkaPhase => 'connect';
-    let begun = 0;
-    const watched = this.watch.begin(records[0]!);
+    let startedAt = 0;
+    const tracked = this.tracker.begin(records[0]!);
     try {
       await this.connect(connect_ms);
-      phase = () => watched.phase;
-      begun = machineTimers.monotonic();
+      phase = () => tracked.phase;
+      startedAt = machineTimers.monotonic();
       const { request_timeout_ms } = this.config;
       const sent = this.producer.send({
         acks: ALL_REPLICAS,
-        timeout: Math.ceil(request_timeout_ms * 0.8), // the broker gives up, and says so, before the client does
+        timeout: Math.ceil(request_timeout_ms * 0.8), // so that the broker reports a timeout before kafkajs does
         topic: records[0]!.topic,
         messages: toMessages(records, partition),
       });
-      const answer = await rejectOnTimeout(
+      const response = await rejectOnTimeout(
         machineTimers,
         request_timeout_ms + DEADLINE_GRACE_MS,
         sent,
         kafkaTimeout('Kafka send'),
       );
-      assertCovers(answer, records[0]!.topic);
-      return answer;
+      assertCovers(response, records[0]!.topic);
+      return response;
     } catch (error) {
       const spread = partition === undefined && records.length > 1;
       if (
         !spread &&
-        watched.phase !== 'send' &&
+        tracked.phase !== 'send' &&
         isRequestTimeout(error) &&
-        (await this.isTakenAfterAll(watched, begun))
+        (await this.isAcknowledgedLate(tracked, startedAt))
       )
         return [];
-      const facts = spread ? {} : { code: this.watch.codeOf(watched), appended: watched.appended };
-      if (phase() === 'send') throw this.unsent(error, records[0]!.topic, { spread, ...facts });
+      const facts = spread ? {} : { code: this.tracker.codeOf(tracked), appended: tracked.appended };
+      if (phase() === 'send') throw this.toUnsentFailure(error, records[0]!.topic, { spread, ...facts });
       throw new KafkaSendFailure(phase(), error, { spread, ...facts });
     } finally {
-      this.watch.end(watched);
+      this.tracker.end(tracked);
     }
   }
 
   /**
-   * The client waits by the wall clock, which may jump, or go on while this process stands still. Then the broker has all
-   * its time left to answer: an unknown end makes an at-most-once row DEAD.
+   * Waits for a response after kafkajs has timed out. kafkajs uses the wall clock, which can jump, or advance while
+   * this process is stalled. The broker gets its full time to respond, because an unknown outcome makes an at-most-once
+   * job DEAD.
    */
-  private async isTakenAfterAll(send: WatchedSend, begun: number): Promise<boolean> {
-    const left_ms = begun + this.config.request_timeout_ms - machineTimers.monotonic();
-    await withTimeout(machineTimers, Math.max(left_ms, LAST_LOOK_MS), this.watch.answer(send));
-    return this.watch.codeOf(send) === 0;
+  private async isAcknowledgedLate(send: WatchedSend, startedAt: number): Promise<boolean> {
+    const left_ms = startedAt + this.config.request_timeout_ms - machineTimers.monotonic();
+    await withTimeout(machineTimers, Math.max(left_ms, MIN_RESPONSE_WAIT_MS), this.tracker.answer(send));
+    return this.tracker.codeOf(send) === 0;
   }
 
-  /** Ends the connection after the sends under way have ended. Never throws. */
+  /** Disconnects after the sends in progress have finished. Never throws. */
   async close(): Promise<void> {
     this.closed = true;
-    if (this.users > 0) await new Promise<void>((resolve) => (this.whenIdle = resolve));
-    this.watch.close();
-    // `disconnect` can hang on a request that nobody answers, and then closes no socket.
+    if (this.activeCalls > 0) await new Promise<void>((resolve) => (this.whenIdle = resolve));
+    this.tracker.close();
+    // `disconnect` can hang on a request that gets no response, and then leaves the sockets open.
     await rejectOnTimeout(
       machineTimers,
       this.config.connect_timeout_ms,
       this.producer.disconnect(),
       kafkaTimeout('Kafka disconnect'),
     ).catch(() => undefined);
-    this.watch.destroySockets();
+    this.tracker.destroySockets();
   }
 
-  /** Ends the sends under way now. One that has written something ends as unknown. */
+  /** Aborts the sends in progress. A send that has already written to a socket gets an unknown outcome. */
   destroy(): void {
-    this.watch.close();
-    this.watch.destroySockets(new Error('the connection is closed'));
+    this.tracker.close();
+    this.tracker.destroySockets(new Error('the connection is closed'));
   }
 
   private async connect(ms: number): Promise<void> {
@@ -209,20 +215,20 @@ export class KafkaConnection {
   }
 
   /**
-   * The client turns to its next broker only when it is told to connect again, and waits for a silent one longer than
-   * we do. So each broker gets half of the time that is left, and the last one all of it. No record is sent before this
-   * ends, so trying again cannot send one twice.
+   * kafkajs tries the next broker only when `connect` is called again, and it waits longer than our timeout for an
+   * unresponsive broker. So each broker gets half of the remaining time, and the last broker gets all of it. No record
+   * is sent until this finishes, so these retries cannot cause duplicates.
    */
   private async connectToAny(): Promise<void> {
     let left_ms = this.config.connect_timeout_ms;
-    for (let left = this.config.brokers.length; ; left--) {
+    for (let brokersLeft = this.config.brokers.length; ; brokersLeft--) {
       left_ms /= 2;
-      const giveUp = (): void => this.watch.destroySockets(new Error('no answer in time'));
-      const timer = left > 1 ? machineTimers.after(left_ms, giveUp) : undefined;
+      const giveUp = (): void => this.tracker.destroySockets(new Error('the broker did not respond in time'));
+      const timer = brokersLeft > 1 ? machineTimers.after(left_ms, giveUp) : undefined;
       try {
         return await this.producer.connect();
       } catch (error) {
-        if (left <= 1 || this.closed || isLoginFailure(error)) throw error;
+        if (brokersLeft <= 1 || this.closed || isLoginFailure(error)) throw error;
       } finally {
         timer?.cancel();
       }

@@ -1,29 +1,35 @@
 /**
- * Decides what a failed send means for its records, by how far it had come and what the broker answered. Pure.
+ * Classifies a failed send by how far it got and by the broker's response.
  *
- * The client's error alone proves nothing: its "retries exceeded" extends its non-retriable class, and when it
- * reconnects or asks for metadata after a failure, it reports what went wrong with that instead.
+ * The kafkajs error alone is unreliable. Its "retries exceeded" error extends the non-retriable class. And if kafkajs
+ * reconnects or refreshes metadata after a failure, it reports the error of that step instead of the original one.
  */
 
 /**
- * `connect`: the client was not connected yet. `send`: nothing was written to a socket. `written`: records left this
- * process and no broker has answered. `answered`: a broker has.
+ * How far a send got:
+ * - `connect`: the client was not connected yet.
+ * - `send`: nothing was written to a socket.
+ * - `written`: the records were written to a socket, but there is no response.
+ * - `answered`: a broker responded.
  */
 export type KafkaPhase = 'connect' | 'send' | 'written' | 'answered';
 
 export type KafkaFailureClass = 'answered' | 'not_sent' | 'unknown' | 'timed_out' | 'invalid';
 
-/** What is known of a send besides the client's error. */
+/** Details of a failed send that the kafkajs error does not contain. */
 export interface KafkaSendFacts {
-  /** The error code that the broker answered to exactly these records. */
+  /** The error code that the broker returned for exactly these records. */
   readonly code?: number | undefined;
-  /** The broker had appended them before it met the error. */
+  /** The broker may have appended the records before the error occurred. */
   readonly appended?: boolean;
-  /** One call carried several partitions. Only at-least-once targets do that: a wrong guess costs a resend at most. */
+  /**
+   * The send may cover several partitions. Only at-least-once targets do that, so a wrong classification causes a
+   * resend at worst.
+   */
   readonly spread?: boolean;
 }
 
-/** A send that did not succeed, with how far it had come; the client's error is the `cause`. */
+/** A failed send. `phase` is how far it got, and `cause` is the kafkajs error. */
 export class KafkaSendFailure extends Error {
   constructor(
     readonly phase: KafkaPhase,
@@ -35,58 +41,65 @@ export class KafkaSendFailure extends Error {
   }
 }
 
-/** Our own deadline ran out. The client may still be at work, and may send the records later. */
+/** Sidelane's own timeout expired. kafkajs may still send the records later. */
 export class KafkaDeadlineExceeded extends Error {
-  constructor(what: string, ms: number) {
-    super(`${what}: no answer within ${ms} ms`);
+  constructor(operation: string, ms: number) {
+    super(`${operation}: timed out after ${ms} ms`);
     this.name = 'KafkaDeadlineExceeded';
   }
 }
 
-/** The host's function gave no token to log in with. */
+/** The application's `oauthBearerProvider` failed or timed out. */
 export class KafkaLoginFailed extends Error {
   constructor(cause: unknown) {
-    super(`no token to log in to Kafka with: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+    super(
+      `cannot get a Kafka login token from oauthBearerProvider: ${cause instanceof Error ? cause.message : String(cause)}`,
+      { cause },
+    );
     this.name = 'KafkaLoginFailed';
   }
 }
 
-/** A send resolved without an answer for some records: the client silently skips a partition that it does not know. */
+/** A send resolved without acknowledging its records. kafkajs silently skips partitions that it does not know. */
 export class KafkaNotCovered extends Error {
-  constructor(where: string) {
-    super(`Kafka answered without a word on ${where}`);
+  constructor(destination: string) {
+    super(`Kafka did not acknowledge the records for ${destination}`);
     this.name = 'KafkaNotCovered';
   }
 }
 
-/** The broker's own words for it, "This server does not host this topic-partition", say neither which topic nor what to do. */
+/** Replaces the broker's "This server does not host this topic-partition", which names neither the topic nor a fix. */
 export class KafkaTopicMissing extends Error {
   constructor(topic: string, broker: string, cause: unknown) {
     super(
-      `topic ${topic} does not exist, and the engine creates none: kafka-topics.sh --bootstrap-server ${broker} --create --topic ${topic}`,
+      `topic ${topic} does not exist, and Sidelane does not create topics. Run: kafka-topics.sh --bootstrap-server ${broker} --create --topic ${topic}`,
       { cause },
     );
     this.name = 'KafkaTopicMissing';
   }
 }
 
-/** Asked for the partitions of a topic, the broker said that there is none of this name. */
+/** True if a metadata request failed because the topic does not exist. */
 export function isTopicMissing(error: unknown): boolean {
-  return chainOf(error).some(({ type }) => type === 'UNKNOWN_TOPIC_OR_PARTITION');
+  return causeChain(error).some(({ type }) => type === 'UNKNOWN_TOPIC_OR_PARTITION');
 }
 
-/** UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER, NOT_ENOUGH_REPLICAS: not appended, unless the answer names an offset. */
+/**
+ * UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER, NOT_ENOUGH_REPLICAS: nothing was appended, unless the response has an offset.
+ */
 const NOT_WRITTEN = new Set<unknown>([3, 6, 19]);
-/** REQUEST_TIMED_OUT, NETWORK_EXCEPTION. */
+/** The Kafka error codes REQUEST_TIMED_OUT and NETWORK_EXCEPTION. */
 const TIMED_OUT = new Set<unknown>([7, 13]);
-/** CORRUPT_MESSAGE: the broker refuses this record. Kafka calls it retriable, but a pause would hold up all others. */
+/**
+ * CORRUPT_MESSAGE. Kafka marks it retriable, but it concerns one record, and pausing the target would block all jobs.
+ */
 const REFUSED = new Set<unknown>([2]);
-/** UNSUPPORTED_SASL_MECHANISM, SASL_AUTHENTICATION_FAILED. */
+/** The Kafka error codes UNSUPPORTED_SASL_MECHANISM and SASL_AUTHENTICATION_FAILED. */
 const LOGIN_REFUSED = new Set<unknown>([33, 58]);
 const ILLEGAL_SASL_STATE = 34;
 const NETWORK_CODES = /^(ECONN|ENOTFOUND|EAI_|EHOST|ENET|ETIMEDOUT|EPIPE)/;
 
-interface ErrorFacts {
+interface ErrorFields {
   name?: unknown;
   type?: unknown;
   code?: unknown;
@@ -97,23 +110,23 @@ interface ErrorFacts {
 
 export function kafkaFailure({ phase, cause, facts }: KafkaSendFailure): KafkaFailureClass {
   if (phase === 'connect') return 'not_sent';
-  const chain = chainOf(cause);
+  const chain = causeChain(cause);
   if (phase === 'send' && isLoginFailure(cause)) return 'not_sent';
   if (facts.appended && NOT_WRITTEN.has(facts.code)) return 'unknown';
-  if (facts.code !== undefined) return answeredClass(facts.code, chain);
+  if (facts.code !== undefined) return classifyResponse(facts.code, chain);
   if (chain.some(({ name }) => name === 'KafkaDeadlineExceeded')) return 'unknown';
-  const said = chain.find(({ type }) => typeof type === 'string');
-  if (phase === 'send') return said ? refusedBeforeSend(said) : unsentClass(chain);
-  // Without the broker's own code the client's error may be about its question for metadata.
-  if (!facts.spread || !said) return 'unknown';
-  const answer = answeredClass(said.code, chain);
-  // One broker may have refused while the one that has the watched records is still to answer.
-  return phase === 'answered' || answer === 'answered' ? answer : 'unknown';
+  const protocolError = chain.find(({ type }) => typeof type === 'string');
+  if (phase === 'send') return protocolError ? classifyMetadataError(protocolError) : classifyClientError(chain);
+  // Without the code from the produce response, the kafkajs error may come from a later metadata request.
+  if (!facts.spread || !protocolError) return 'unknown';
+  const failureClass = classifyResponse(protocolError.code, chain);
+  // One broker may have returned an error while the broker with the tracked record has not responded yet.
+  return phase === 'answered' || failureClass === 'answered' ? failureClass : 'unknown';
 }
 
-/** The broker, or the one who gives out tokens, does not let us in. To ask again at once may get an account locked. */
+/** True if the broker or the token provider rejected the login. An immediate retry could get the account locked. */
 export function isLoginFailure(error: unknown): boolean {
-  return chainOf(error).some(
+  return causeChain(error).some(
     ({ name, type, code }) =>
       name === 'KafkaJSSASLAuthenticationError' ||
       name === 'KafkaLoginFailed' ||
@@ -121,30 +134,30 @@ export function isLoginFailure(error: unknown): boolean {
   );
 }
 
-/** The client has given up waiting for an answer. */
+/** True if kafkajs timed out while waiting for a response. */
 export const isRequestTimeout = (error: unknown): boolean =>
-  chainOf(error).some(({ name }) => name === 'KafkaJSRequestTimeoutError');
+  causeChain(error).some(({ name }) => name === 'KafkaJSRequestTimeoutError');
 
-/** A broker's answer is final, because the client does not retry. */
-function answeredClass(code: unknown, chain: readonly ErrorFacts[]): KafkaFailureClass {
+/** A broker's response is final, because kafkajs retries are disabled. */
+function classifyResponse(code: unknown, chain: readonly ErrorFields[]): KafkaFailureClass {
   if (NOT_WRITTEN.has(code)) return 'not_sent';
   if (TIMED_OUT.has(code)) return 'timed_out';
-  const said = chain.find(({ type, code: own }) => typeof type === 'string' && own === code);
-  return said?.retriable === false || REFUSED.has(code) ? 'answered' : 'unknown';
+  const protocolError = chain.find(({ type, code: own }) => typeof type === 'string' && own === code);
+  return protocolError?.retriable === false || REFUSED.has(code) ? 'answered' : 'unknown';
 }
 
 /**
- * Nothing was written, so the error answers a request for metadata. Where the broker does not know of our login (any more),
- * the next connection logs in anew.
+ * Nothing was written, so the error comes from a metadata request. ILLEGAL_SASL_STATE counts as not sent, because the
+ * next connection logs in again.
  */
-function refusedBeforeSend({ retriable, code }: ErrorFacts): KafkaFailureClass {
+function classifyMetadataError({ retriable, code }: ErrorFields): KafkaFailureClass {
   return retriable === false && code !== ILLEGAL_SASL_STATE ? 'answered' : 'not_sent';
 }
 
-function unsentClass(chain: readonly ErrorFacts[]): KafkaFailureClass {
+function classifyClientError(chain: readonly ErrorFields[]): KafkaFailureClass {
   const root = chain.at(-1);
   if (root?.name === 'KafkaJSNonRetriableError') {
-    // "Disconnecting" means that the client stops, and says nothing about the record.
+    // "Disconnecting" means that the client is shutting down, not that the record is invalid.
     return /disconnecting/.test(String(root.message)) ? 'not_sent' : 'invalid';
   }
   if (typeof root?.name === 'string' && root.name.startsWith('KafkaJS')) return 'not_sent';
@@ -152,17 +165,21 @@ function unsentClass(chain: readonly ErrorFacts[]): KafkaFailureClass {
   return NETWORK_CODES.test(String(root?.code)) ? 'not_sent' : 'answered';
 }
 
-/** The error and its causes, outermost first; ends even where causes form a ring. */
-function chainOf(error: unknown): ErrorFacts[] {
-  const chain: ErrorFacts[] = [];
-  for (let at = error; typeof at === 'object' && at !== null && chain.length < 10; at = (at as ErrorFacts).cause) {
-    if (chain.includes(at)) break;
-    chain.push(at);
+/** Returns the error and its causes, outermost first. Handles circular causes. */
+function causeChain(error: unknown): ErrorFields[] {
+  const chain: ErrorFields[] = [];
+  for (
+    let current = error;
+    typeof current === 'object' && current !== null && chain.length < 10;
+    current = (current as ErrorFields).cause
+  ) {
+    if (chain.includes(current)) break;
+    chain.push(current);
   }
   return chain;
 }
 
-/** Error factory for `rejectOnTimeout`. Without a timeout, kafkajs can wait forever for a silent broker. */
+/** Error factory for `rejectOnTimeout`. Without a timeout, kafkajs can wait forever for an unresponsive broker. */
 export const kafkaTimeout =
   (operation: string) =>
   (ms: number): Error =>

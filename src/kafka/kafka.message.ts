@@ -1,4 +1,6 @@
-/** Turns a job into a Kafka record: the wire contract. Pure. A `null` payload is the text `null`, never a tombstone. */
+/**
+ * Converts a job to the Kafka record that consumers see. A `null` payload becomes the string `null`, not a tombstone.
+ */
 import { hash } from 'node:crypto';
 import type { Job } from '../jobs/jobs.types.js';
 import { JobRejected } from '../jobs/targets/target_errors.js';
@@ -12,7 +14,7 @@ export interface KafkaRecord {
 
 export const INVALID_RECORD = 'not-sent, invalid record';
 
-/** As W3C has it: version, trace, span, flags. Ids of zeros alone are invalid. */
+/** The W3C format: version, trace id, span id, flags. All-zero ids are invalid. */
 const TRACEPARENT = /^00-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
 const TRACE_ID = /^(?!0{32})[\da-f]{32}$/;
 
@@ -29,11 +31,14 @@ export function toRecord(job: Job, topic: string): KafkaRecord {
   return { topic, key: job.key ?? null, value, headers };
 }
 
-/** The run's own, or the caller's; else one of the job's `trace_id`, which is the same at every try. */
+/**
+ * Uses the traceparent of the run, then the one in the job's headers. Otherwise derives one from `trace_id`, so that it
+ * is the same for every attempt.
+ */
 function traceparentOf({ id, traceparent, trace_id = id, headers }: Job): string {
   const known = [traceparent, headers['traceparent']].find((text) => text !== undefined && TRACEPARENT.test(text));
   if (known !== undefined) return known;
   const plain = trace_id.replaceAll('-', '').toLowerCase();
-  // `01`: nobody has decided against recording, and with `00` most receivers would record nothing.
+  // Set the sampled flag (`01`): no sampling decision was made, and with `00` most consumers would record nothing.
   return `00-${TRACE_ID.test(plain) ? plain : hash('md5', trace_id, 'hex')}-${id.slice(-16)}-01`;
 }

@@ -1,4 +1,3 @@
-/** Kafka topics as job targets. Needs the global `JobsModule`. */
 import { ConfigurableModuleBuilder, Module } from '@nestjs/common';
 import { KAFKA_CONFIG, resolveKafkaOptions, type KafkaModuleOptions } from './kafka.options.js';
 import { KafkaProducer } from './kafka.producer.js';
@@ -11,6 +10,7 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
   .setClassMethodName('forRoot')
   .build();
 
+/** Registers Kafka topics as job targets named `kafka:<topic>`. Requires `JobsModule` and the `kafkajs` package. */
 @Module({
   providers: [
     {

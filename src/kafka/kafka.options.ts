@@ -1,54 +1,67 @@
 /**
- * The options of `KafkaModule`, checked once; code injects the resolved `KafkaConfig`. Both timeouts together must stay
- * below the fast lane's `timeout_ms` (kafka.target.ts checks it).
+ * Validates the options of `KafkaModule` and resolves them to a `KafkaConfig`. kafka.target.ts also checks that the
+ * connect and request timeouts together fit within the fast lane's `timeout_ms`.
  */
 import { BootError } from '../common/errors.js';
 import { DeliveryMode } from '../jobs/jobs.types.js';
 import { accessFaults, type KafkaAccess } from './access.js';
 
+/** Maps an event to a topic. Events that share a `default_topic` must have the same delivery and retention options. */
 export interface KafkaTopicOptions {
-  /** Code of the jobs that carry this event. */
+  /** The event name. Pass it as `code` when you enqueue a job. */
   event: string;
-  /** The target is `kafka:<default_topic>`, even when the jobs go to another topic. */
+  /** The topic to publish to. The target is always named `kafka:<default_topic>`, even if the topic is overridden. */
   default_topic: string;
-  /** The topic that jobs of this event go to instead. `KafkaSettings.topic_names` goes before it. */
+  /** Publishes this event to another topic than `default_topic`. `KafkaSettings.topic_names` takes precedence. */
   topic_name?: string;
-  /** Default `at_most_once`. `KAFKA_TARGET_TOPICS` can switch it to `at_least_once`. */
+  /** The delivery guarantee. Default: `at_most_once`. `KAFKA_TARGET_TOPICS` can switch it to `at_least_once`. */
   delivery_mode?: DeliveryMode;
   /**
-   * How many rows are sent at once. When a pod dies, that many at-most-once rows may end as DEAD: their default is 1,
-   * otherwise it is the whole batch. At most once with more than 1: one call per topic-partition, side by side.
+   * How many jobs of one Sidelane partition are sent at once. If a pod crashes, that many at-most-once jobs can become
+   * DEAD. Default: 1 for `at_most_once`, the whole batch for `at_least_once`. Above 1, at-most-once jobs are sent in
+   * concurrent requests, one per Kafka partition.
    */
   max_in_flight?: number;
-  /** How long events that arrived can still be found, in ms. Default: their jobs are deleted. */
+  /** How long to keep delivered jobs, in ms. Default: they are deleted immediately. */
   keep_done_ms?: number;
-  /** Deletes dead jobs after this long, in ms. Default: they stay for ever. */
+  /** How long to keep dead jobs, in ms. Default: forever. */
   keep_dead_ms?: number;
 }
 
-/** What is said of a topic itself: a target has one set of rules. */
+/** Options that apply to the whole target, so all events of a topic must agree on them. */
 type TopicRules = Pick<KafkaTopicOptions, 'max_in_flight' | 'keep_done_ms' | 'keep_dead_ms'>;
 
-/**
- * What an administrator may change while the application runs: what it names goes before the module's options. Read before
- * every send: keep it cheap.
- */
+/** Settings that can change at runtime. Each field that is set overrides the module option. */
 export interface KafkaSettings extends Partial<KafkaAccess> {
+  /** If false, nothing is sent and jobs wait without using attempts. */
   enabled?: boolean;
-  /** Topic by event. */
+  /** Topic overrides, by event name. */
   topic_names?: Readonly<Record<string, string>>;
 }
 
-/** Default of `brokers`: the environment's `KAFKA_BROKERS`, separated by commas. */
+/**
+ * Options of `KafkaModule.forRoot()`. `brokers` defaults to the comma-separated environment variable `KAFKA_BROKERS`.
+ */
 export interface KafkaModuleOptions extends Partial<KafkaAccess> {
+  /** The Kafka client id. Default: `sidelane`. */
   client_id?: string;
-  /** Default true. While disabled, jobs wait as if their target were paused. */
+  /** If false, nothing is sent and jobs wait as if their target were paused. Default: true. */
   enabled?: boolean;
+  /** Timeout for connecting and logging in, in ms. Default: 3,000. */
   connect_timeout_ms?: number;
+  /**
+   * Timeout for a broker's response, in ms. Default: 10,000. The two timeouts plus 1,500 ms must not exceed
+   * `fast_lane.timeout_ms`.
+   */
   request_timeout_ms?: number;
+  /** The events to publish, with their topics. Default: none. */
   topics?: readonly KafkaTopicOptions[];
-  /** Default: the environment's `KAFKA_TARGET_TOPICS`: `topic[:at_least_once]`, separated by commas. */
+  /**
+   * Additional topics to register as targets, as a comma-separated list of `topic[:at_least_once]`. Default: the
+   * environment variable `KAFKA_TARGET_TOPICS`.
+   */
   target_topics?: string;
+  /** Returns runtime overrides. Called before every send with a timeout of 1 s, so keep it fast. */
   settings?(): KafkaSettings | Promise<KafkaSettings>;
 }
 
@@ -62,9 +75,9 @@ export interface KafkaConfig extends KafkaAccess {
   readonly enabled: boolean;
   readonly connect_timeout_ms: number;
   readonly request_timeout_ms: number;
-  /** Each topic is a target. */
+  /** One target per topic. */
   readonly targets: readonly KafkaTopic[];
-  /** Topic by event, where it is not the target's own. */
+  /** Topic overrides, by event name. */
   readonly topic_names: Readonly<Record<string, string>>;
   readonly events: ReadonlySet<string>;
   readonly settings?: () => KafkaSettings | Promise<KafkaSettings>;
@@ -74,19 +87,19 @@ export const KAFKA_CONFIG = Symbol('sidelane.kafka.config');
 
 type Env = Readonly<Record<string, string | undefined>>;
 
-/** Throws `BootError('invalid_options')` that lists every fault. */
+/** Throws a `BootError('invalid_options')` that lists all validation errors. */
 export function resolveKafkaOptions(raw: KafkaModuleOptions = {}, env: Env = process.env): KafkaConfig {
   const errors: string[] = [];
   const topics = raw.topics ?? [];
   const config: KafkaConfig = {
-    brokers: raw.brokers ?? listOf(env['KAFKA_BROKERS']),
+    brokers: raw.brokers ?? splitList(env['KAFKA_BROKERS']),
     ssl: raw.ssl,
     sasl: raw.sasl,
     client_id: raw.client_id ?? 'sidelane',
     enabled: raw.enabled ?? true,
     connect_timeout_ms: raw.connect_timeout_ms ?? 3_000,
     request_timeout_ms: raw.request_timeout_ms ?? 10_000,
-    targets: targetsOf(topics, parseTargetTopics(raw.target_topics ?? env['KAFKA_TARGET_TOPICS'], errors), errors),
+    targets: resolveTargets(topics, parseTargetTopics(raw.target_topics ?? env['KAFKA_TARGET_TOPICS'], errors), errors),
     topic_names: Object.fromEntries(
       topics.flatMap((topic) => (topic.topic_name ? [[topic.event, topic.topic_name]] : [])),
     ),
@@ -95,9 +108,10 @@ export function resolveKafkaOptions(raw: KafkaModuleOptions = {}, env: Env = pro
   };
   for (const field of ['connect_timeout_ms', 'request_timeout_ms'] as const) {
     const ms = config[field];
-    if (!Number.isSafeInteger(ms) || ms < 10) errors.push(`kafka.${field}: expected a whole number from 10, got ${ms}`);
+    if (!Number.isSafeInteger(ms) || ms < 10)
+      errors.push(`kafka.${field}: expected a whole number of at least 10, got ${ms}`);
   }
-  if (config.events.size < topics.length) errors.push('kafka.topics: expected every event once');
+  if (config.events.size < topics.length) errors.push('kafka.topics: expected each event to be listed only once');
   errors.push(...accessFaults(config));
   if (errors.length > 0) throw new BootError('invalid_options', errors.join('\n'), errors[0]?.split(':')[0]);
   return config;
@@ -105,30 +119,30 @@ export function resolveKafkaOptions(raw: KafkaModuleOptions = {}, env: Env = pro
 
 const RULES = ['max_in_flight', 'keep_done_ms', 'keep_dead_ms'] as const satisfies (keyof TopicRules)[];
 
-/** `topic[:at_least_once]`, separated by commas; faults go to `errors`. */
+/** Parses a comma-separated list of `topic[:at_least_once]`. Appends validation errors to `errors`. */
 export function parseTargetTopics(text: string | undefined, errors: string[]): KafkaTopic[] {
   const found = new Map<string, KafkaTopic>();
-  for (const entry of listOf(text)) {
+  for (const entry of splitList(text)) {
     const [topic = '', mode, ...rest] = entry.split(':');
     if (rest.length > 0 || (mode !== undefined && mode !== DeliveryMode.atLeastOnce)) {
       errors.push(`KAFKA_TARGET_TOPICS: expected topic or topic:at_least_once, got ${JSON.stringify(entry)}`);
-    } else if (found.has(topic)) errors.push(`KAFKA_TARGET_TOPICS: ${topic} stands there twice`);
+    } else if (found.has(topic)) errors.push(`KAFKA_TARGET_TOPICS: ${topic} is listed twice`);
     else {
-      const fault = topicFault(topic);
-      if (fault) errors.push(`KAFKA_TARGET_TOPICS: ${fault}`);
+      const error = topicFault(topic);
+      if (error) errors.push(`KAFKA_TARGET_TOPICS: ${error}`);
       found.set(topic, { topic, delivery_mode: mode ?? DeliveryMode.atMostOnce });
     }
   }
   return [...found.values()];
 }
 
-function targetsOf(declared: readonly KafkaTopicOptions[], fromEnv: KafkaTopic[], errors: string[]): KafkaTopic[] {
+function resolveTargets(declared: readonly KafkaTopicOptions[], fromEnv: KafkaTopic[], errors: string[]): KafkaTopic[] {
   const targets = new Map<string, KafkaTopic>();
   for (const options of declared) {
     const { event, default_topic: topic, topic_name, delivery_mode = DeliveryMode.atMostOnce } = options;
     for (const name of [topic, topic_name ?? topic]) {
-      const fault = topicFault(name);
-      if (fault) errors.push(`kafka.topics[${event}]: ${fault}`);
+      const error = topicFault(name);
+      if (error) errors.push(`kafka.topics[${event}]: ${error}`);
     }
     const rules: TopicRules = {};
     for (const field of RULES) {
@@ -136,21 +150,24 @@ function targetsOf(declared: readonly KafkaTopicOptions[], fromEnv: KafkaTopic[]
       if (value === undefined) continue;
       rules[field] = value;
       if (!Number.isSafeInteger(value) || value < 1)
-        errors.push(`kafka.topics[${event}].${field}: expected a whole number from 1, got ${value}`);
+        errors.push(`kafka.topics[${event}].${field}: expected a whole number of at least 1, got ${value}`);
     }
     const target: KafkaTopic = { topic, delivery_mode, ...rules };
-    const known = targets.get(topic);
-    // Of two events that ask for different rules the last would win.
+    const existing = targets.get(topic);
+    // Reject conflicting options for one topic. Otherwise the last event would silently win.
     for (const field of ['delivery_mode', ...RULES] as const) {
-      if (!known || known[field] === target[field]) continue;
-      errors.push(`kafka.topics[${event}].${field}: ${topic} is declared with another ${field} already`);
+      if (!existing || existing[field] === target[field]) continue;
+      errors.push(
+        `kafka.topics[${event}].${field}: ${topic} is already declared with a different ${field}; use one value for all its events`,
+      );
     }
     targets.set(topic, target);
   }
   for (const { topic, delivery_mode } of fromEnv) {
-    // An entry without a suffix only adds its topic: it must not change what the code declared.
-    const known = targets.get(topic);
-    if (!known || delivery_mode === DeliveryMode.atLeastOnce) targets.set(topic, { ...known, topic, delivery_mode });
+    // An entry without `:at_least_once` only adds its topic. It must not change a mode that the code declared.
+    const existing = targets.get(topic);
+    if (!existing || delivery_mode === DeliveryMode.atLeastOnce)
+      targets.set(topic, { ...existing, topic, delivery_mode });
   }
   return [...targets.values()];
 }
@@ -160,7 +177,7 @@ export function topicFault(topic: unknown): string | undefined {
   return `expected a topic of 1 to 194 letters, digits, ".", "_" or "-", got ${JSON.stringify(topic)}`;
 }
 
-function listOf(text = ''): string[] {
+function splitList(text = ''): string[] {
   return text
     .split(',')
     .map((entry) => entry.trim())

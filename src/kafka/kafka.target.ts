@@ -1,7 +1,7 @@
 /**
- * Registers the `kafka:<topic>` targets. At least once, a whole batch goes out in one call of the client, or in one for
- * each topic that its rows go to. At most once, each topic-partition has a call of its own, so that an error applies to
- * exactly the rows in it: "not sent" is never said there of a record that may have left.
+ * Registers the `kafka:<topic>` targets. An at-least-once batch is sent in one kafkajs call per destination topic. An
+ * at-most-once batch is sent in one call per topic partition, so that an error applies to exactly the jobs in that
+ * call, and a record that may have been sent is never reported as "not sent".
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
@@ -25,11 +25,12 @@ import { KAFKA_CONFIG, topicFault, type KafkaConfig, type KafkaSettings, type Ka
 import { KafkaProducer } from './kafka.producer.js';
 import { groupBy } from './parcels.js';
 
-/** A broker takes 1 MiB at once by default (`message.max.bytes`), keys, headers and framing included. */
+/** By default a broker accepts 1 MiB per batch (`message.max.bytes`), including keys, headers and framing. */
 const BATCH_BYTES = 900 * 1024;
-/** Counts towards the deadline that `assertFits` checks. */
+/** Timeout for the `settings` callback. Part of the total that `assertTimeoutsFit` checks. */
 const SETTINGS_TIMEOUT_MS = 1_000;
 
+/** Returns the target name to enqueue to for a topic: `kafka:<topic>`. */
 export const kafkaTargetName = (topic: string): string => `kafka:${topic}`;
 
 @Injectable()
@@ -51,7 +52,7 @@ export class KafkaTargets implements OnModuleInit {
       { name, lane: JobLane.fast, batch_bytes: BATCH_BYTES, ...rules, ...handler },
       'by KafkaModule',
     );
-    this.assertFits(name);
+    this.assertTimeoutsFit(name);
   }
 
   private handlerOf(
@@ -64,93 +65,99 @@ export class KafkaTargets implements OnModuleInit {
     return { handler: (job) => this.sendOne(topic, job) };
   }
 
-  /** Our deadlines must end a run before the lane's does: the lane would call it unknown, even if nothing was sent. */
-  private assertFits(name: string): void {
+  /**
+   * The Kafka timeouts must fire before the lane's timeout, which records an unknown outcome even if nothing was sent.
+   */
+  private assertTimeoutsFit(name: string): void {
     const { connect_timeout_ms, request_timeout_ms } = this.config;
     const longest = SETTINGS_TIMEOUT_MS + connect_timeout_ms + request_timeout_ms + DEADLINE_GRACE_MS;
     const { timeout_ms } = this.registry.require(name);
     if (longest <= timeout_ms) return;
     throw new BootError(
       'invalid_options',
-      `kafka.request_timeout_ms: with connect_timeout_ms and ${SETTINGS_TIMEOUT_MS + DEADLINE_GRACE_MS} ms for the rest expected at most fast_lane.timeout_ms (${timeout_ms}), got ${longest}`,
+      `kafka.request_timeout_ms: expected request_timeout_ms + connect_timeout_ms + ${SETTINGS_TIMEOUT_MS + DEADLINE_GRACE_MS} to be at most fast_lane.timeout_ms (${timeout_ms}), got ${longest}`,
       'kafka.request_timeout_ms',
     );
   }
 
   private async sendOne(topic: string, job: Job): Promise<void> {
-    const topicOf = await this.topics(topic);
+    const topicOf = await this.loadTopicResolver(topic);
     await this.deliver([toRecord(job, topicOf(job))], DeliveryMode.atMostOnce);
   }
 
   private async sendBatch(topic: string, jobs: readonly Job[]): Promise<BatchAnswer> {
-    const { rows, answer } = rowsToSend(jobs, await this.topics(topic), DeliveryMode.atLeastOnce);
-    const calls = [...groupBy([...rows.keys()], (record) => record.topic).values()];
+    const { jobIndexes, results } = prepareRecords(jobs, await this.loadTopicResolver(topic), DeliveryMode.atLeastOnce);
+    const calls = [...groupBy([...jobIndexes.keys()], (record) => record.topic).values()];
     const deliver = async (records: readonly KafkaRecord[]): Promise<void> => {
       try {
         await this.deliver(records, DeliveryMode.atLeastOnce);
       } catch (error) {
-        if (calls.length === 1) throw error; // it is about the whole batch
-        for (const record of records) answer[rows.get(record)!] = rowError(error, records.length);
+        if (calls.length === 1) throw error; // the error applies to the whole batch
+        for (const record of records) results[jobIndexes.get(record)!] = toJobError(error, records.length);
       }
     };
     await Promise.all(calls.map(deliver));
-    return answer;
+    return results;
   }
 
   private async sendByPartition(topic: string, jobs: readonly Job[]): Promise<BatchAnswer> {
-    // A single record is placed by the client, which has more time for that than a batch has for its partitions. So a
-    // probe succeeds even when the cluster is slow to tell its partitions.
+    // For a single record kafkajs loads the metadata itself, with a longer timeout than a batch has for that. So a
+    // circuit-breaker probe succeeds even if metadata requests are slow.
     if (jobs.length === 1) return this.sendOne(topic, jobs[0]!);
-    const { rows, answer } = rowsToSend(jobs, await this.topics(topic), DeliveryMode.atMostOnce);
-    for (const { records, failure } of await this.producer.sendByPartition([...rows.keys()])) {
+    const { jobIndexes, results } = prepareRecords(jobs, await this.loadTopicResolver(topic), DeliveryMode.atMostOnce);
+    for (const { records, failure } of await this.producer.sendByPartition([...jobIndexes.keys()])) {
       if (!failure) continue;
-      const error = targetError(failure, records.length, DeliveryMode.atMostOnce);
-      for (const record of records) answer[rows.get(record)!] = rowError(error, records.length);
+      const error = toTargetError(failure, records.length, DeliveryMode.atMostOnce);
+      for (const record of records) results[jobIndexes.get(record)!] = toJobError(error, records.length);
     }
-    return answer;
+    return results;
   }
 
   private async deliver(records: readonly KafkaRecord[], mode: DeliveryMode): Promise<void> {
     try {
       await this.producer.send(records);
     } catch (error) {
-      throw error instanceof KafkaSendFailure ? targetError(error, records.length, mode) : error;
+      throw error instanceof KafkaSendFailure ? toTargetError(error, records.length, mode) : error;
     }
   }
 
-  /** Which topic a job goes to now, or `TargetUnreachable` with the reason why nothing may be sent. */
-  private async topics(topic: string): Promise<(job: Job) => string> {
+  /**
+   * Reads the settings and returns a function that gives each job's topic. Throws `TargetUnreachable` if Kafka is
+   * disabled or the settings are unusable.
+   */
+  private async loadTopicResolver(topic: string): Promise<(job: Job) => string> {
     const { events, topic_names } = this.config;
-    const settings = await this.settings();
+    const settings = await this.readSettings();
     if (!(settings.enabled ?? this.config.enabled)) throw new TargetUnreachable('Kafka is disabled in the settings');
-    this.followAccess(settings);
+    this.applyAccess(settings);
     const names = new Map<string, unknown>(Object.entries({ ...topic_names, ...settings.topic_names }));
     return (job) => {
       const name = (events.has(job.code) && names.get(job.code)) || topic;
-      const fault = topicFault(name);
-      if (fault) throw new TargetUnreachable(`the Kafka settings are wrong: topic_names.${job.code}: ${fault}`);
+      const problem = topicFault(name);
+      if (problem) throw new TargetUnreachable(`the Kafka settings are invalid: topic_names.${job.code}: ${problem}`);
       return name as string;
     };
   }
 
-  /** Tells the producer how to reach the cluster now. Throws `TargetUnreachable` when nobody can be reached that way. */
-  private followAccess(settings: KafkaSettings): void {
+  /** Passes the current connection settings to the producer. Throws `TargetUnreachable` if they are invalid. */
+  private applyAccess(settings: KafkaSettings): void {
     const access = {
       brokers: settings.brokers ?? this.config.brokers,
       ssl: settings.ssl ?? this.config.ssl,
       sasl: settings.sasl ?? this.config.sasl,
     };
-    const [fault] = accessFaults(access);
-    if (fault) throw new TargetUnreachable(`the Kafka settings are wrong: ${fault}`);
-    if (access.brokers.length === 0) throw new TargetUnreachable('no Kafka brokers are configured');
+    const [problem] = accessFaults(access);
+    if (problem) throw new TargetUnreachable(`the Kafka settings are invalid: ${problem}`);
+    if (access.brokers.length === 0)
+      throw new TargetUnreachable('no Kafka brokers are configured: set the brokers option or KAFKA_BROKERS');
     this.producer.reachBy(access);
   }
 
-  private async settings(): Promise<KafkaSettings> {
+  private async readSettings(): Promise<KafkaSettings> {
     const read = this.config.settings;
     if (!read) return {};
     try {
-      // In spite of the types, a host's lookup that finds no record returns null.
+      // Despite its type, the callback may return null if its database lookup finds nothing.
       const found = await rejectOnTimeout(
         machineTimers,
         SETTINGS_TIMEOUT_MS,
@@ -165,18 +172,19 @@ export class KafkaTargets implements OnModuleInit {
 }
 
 /**
- * The records that one batch may send, with their rows, and the answers for the other rows. All rows of a key must go
- * to one topic: sends to two topics run side by side, and a later row could arrive without its predecessor. At most once,
- * rows behind an invalid one of their key wait as well.
+ * Returns the records to send, each mapped to the index of its job, and an error for each job that is left out.
+ *
+ * Within a batch, all jobs of a key must go to one topic: sends to different topics are concurrent, so a later job
+ * could arrive without the earlier one. In at-most-once mode, an invalid job also blocks the later jobs of its key.
  */
-function rowsToSend(
+function prepareRecords(
   jobs: readonly Job[],
   topicOf: (job: Job) => string,
   mode: DeliveryMode,
-): { rows: Map<KafkaRecord, number>; answer: (Error | undefined)[] } {
-  const rows = new Map<KafkaRecord, number>();
+): { jobIndexes: Map<KafkaRecord, number>; results: (Error | undefined)[] } {
+  const jobIndexes = new Map<KafkaRecord, number>();
   const sentTo = new Map<string, string | undefined>();
-  const answer = jobs.map((job, index): Error | undefined => {
+  const results = jobs.map((job, index): Error | undefined => {
     const { key } = job;
     let topic: string;
     try {
@@ -187,42 +195,42 @@ function rowsToSend(
     }
     if (key !== undefined && sentTo.has(key) && sentTo.get(key) !== topic) {
       sentTo.set(key, undefined);
-      return new JobHeldBack(`key ${key}: a row before it is not sent to ${topic} by the same call`);
+      return new JobHeldBack(`key ${key}: blocked by an earlier job that is not in this request to ${topic}`);
     }
     try {
-      rows.set(toRecord(job, topic), index);
+      jobIndexes.set(toRecord(job, topic), index);
       if (key !== undefined) sentTo.set(key, topic);
       return undefined;
     } catch (error) {
       if (key !== undefined && mode === DeliveryMode.atMostOnce) sentTo.set(key, undefined);
-      return error as Error; // otherwise the client would refuse the whole batch
+      return error as Error; // leave the job out, or kafkajs would reject the whole batch
     }
   });
-  return { rows, answer };
+  return { jobIndexes, results };
 }
 
-/** The error that each row gets when the call that carried so many has failed. */
-function rowError(error: unknown, rows: number): Error {
-  const meansAll = error instanceof TargetUnreachable || error instanceof TargetOutcomeUnknown;
-  if (rows > 1 && !meansAll) return new SharedFailure(error);
+/** Returns the error for each job of a failed call that carried `jobCount` jobs. */
+function toJobError(error: unknown, jobCount: number): Error {
+  const appliesToAll = error instanceof TargetUnreachable || error instanceof TargetOutcomeUnknown;
+  if (jobCount > 1 && !appliesToAll) return new SharedFailure(error);
   return error instanceof Error ? error : new Error(String(error), { cause: error });
 }
 
-/** Translates a failed send into an error that the engine knows. */
-function targetError(failure: KafkaSendFailure, records: number, mode: DeliveryMode): unknown {
+/** Converts a failed send to the error type from which the engine decides the outcome. */
+function toTargetError(failure: KafkaSendFailure, records: number, mode: DeliveryMode): unknown {
   const { cause, message } = failure;
-  const end = kafkaFailure(failure);
-  switch (end) {
+  const failureClass = kafkaFailure(failure);
+  switch (failureClass) {
     case 'not_sent':
       return new TargetUnreachable(message, { cause });
     case 'unknown':
     case 'timed_out':
-      // At least once it goes out again, and no record makes a broker fall silent: it must not be charged with that, even
-      // if the other brokers answer meanwhile.
+      // An at-least-once job is simply sent again. A record cannot make a broker unresponsive, so this must not count
+      // as an attempt, even if other brokers are responding.
       if (mode === DeliveryMode.atLeastOnce) return new TargetUnreachable(message, { cause });
-      return new TargetOutcomeUnknown(message, { cause, target_up: end === 'timed_out' });
+      return new TargetOutcomeUnknown(message, { cause, target_up: failureClass === 'timed_out' });
     case 'invalid':
-      // One of many records is invalid, the client does not say which: each is tried alone before any goes DEAD.
+      // kafkajs does not say which record is invalid, so each job is retried alone before any becomes DEAD.
       return records > 1 ? cause : new JobRejected(`${INVALID_RECORD}: ${message}`, { cause });
     case 'answered':
       return cause;

@@ -1,6 +1,6 @@
 /**
- * kafkajs, an optional peer, loaded on first use. The root entry exports the Kafka classes, so their code and their type
- * declarations must load where the package is not installed.
+ * Loads kafkajs, an optional peer dependency, on first use. The root entry point exports the Kafka classes, so their
+ * code and type declarations must load even if kafkajs is not installed.
  */
 import { loadPackage } from '../common/setup/optional_peers.js';
 /** @ts-ignore Without the package these types become `any`. Only a doc comment is kept in the declaration file. */
@@ -16,5 +16,5 @@ export type Producer = KafkaJS.Producer;
 export type RecordMetadata = KafkaJS.RecordMetadata;
 export type SASLOptions = KafkaJS.SASLOptions;
 
-/** Throws `package_missing`. */
+/** Throws `package_missing` if kafkajs is not installed. */
 export const kafkajs = (): typeof KafkaJS => loadPackage('kafkajs', 'KafkaModule');

@@ -1,25 +1,25 @@
-/** Records that one call of the client sends together, in the client's shapes. Pure. */
+/** Groups records into batches, one per kafkajs call, and converts them to kafkajs messages. */
 import type { Message, RecordMetadata } from './kafkajs.js';
 import { KafkaNotCovered, type KafkaSendFailure } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 
-/** Records of one topic; without a partition the client places them. */
+/** A batch of records for one topic. If `partition` is absent, kafkajs chooses the partitions. */
 export interface KafkaParcel {
   readonly records: readonly KafkaRecord[];
   readonly partition?: number;
 }
 
-/** A parcel after its send: `failure` applies to exactly these records. */
+/** The outcome of sending a batch. `failure` applies to exactly these records. */
 export interface KafkaSent extends KafkaParcel {
   readonly failure?: KafkaSendFailure;
 }
 
-export function groupBy<K>(records: readonly KafkaRecord[], of: (record: KafkaRecord) => K): Map<K, KafkaRecord[]> {
+export function groupBy<K>(records: readonly KafkaRecord[], keyOf: (record: KafkaRecord) => K): Map<K, KafkaRecord[]> {
   const groups = new Map<K, KafkaRecord[]>();
   for (const record of records) {
-    const group = of(record);
-    const known = groups.get(group);
-    if (known) known.push(record);
+    const group = keyOf(record);
+    const existing = groups.get(group);
+    if (existing) existing.push(record);
     else groups.set(group, [record]);
   }
   return groups;
@@ -30,7 +30,7 @@ export function toMessages(records: readonly KafkaRecord[], partition: number | 
   return records.map(({ key, value, headers }) => ({ key, value, headers: { ...headers }, ...to }));
 }
 
-/** Throws when the answer is empty: the client may resolve a send although it left a partition out. */
-export function assertCovers(answer: readonly RecordMetadata[] | undefined, topic: string): void {
-  if (!answer?.some(({ errorCode }) => errorCode === 0)) throw new KafkaNotCovered(`topic ${topic}`);
+/** Throws if no partition was acknowledged: kafkajs can resolve a send even though it skipped a partition. */
+export function assertCovers(response: readonly RecordMetadata[] | undefined, topic: string): void {
+  if (!response?.some(({ errorCode }) => errorCode === 0)) throw new KafkaNotCovered(`topic ${topic}`);
 }

@@ -1,8 +1,9 @@
 /**
- * Watches the client's sockets to see which sends have left this process and what was answered. The client's errors do
- * not tell: after a lost connection it reports the refused reconnect, as if nothing had been sent, and after a broker's
- * error it asks for metadata and reports what went wrong with that. In doubt a send counts as written: an at-most-once
- * row may end as unknown without need, but is never sent twice.
+ * Observes the kafkajs sockets to track which produce requests were written and how the broker responded.
+ *
+ * kafkajs errors do not show this. After a lost connection kafkajs reports the failed reconnect, as if nothing had been
+ * sent. After a broker error it refreshes the metadata and reports any error from that. If in doubt, a send counts as
+ * written: an at-most-once job may get an unnecessary unknown outcome, but is never sent twice.
  */
 import type { ISocketFactory } from './kafkajs.js';
 import { connect, isIP, type Socket } from 'node:net';
@@ -19,26 +20,34 @@ const KEEP_ALIVE_MS = 60_000;
 
 export interface WatchedSend {
   phase: KafkaPhase;
-  /** Bytes of the send's first record, which tell its request from others: records are not compressed. */
-  readonly marks: readonly Buffer[];
-  readonly open: Set<string>;
-  /** The error codes that brokers answered; `undefined` for an answer about several partitions. */
+  /**
+   * Bytes of the first record, used to recognise this send's request. This works because records are not compressed.
+   */
+  readonly fingerprints: readonly Buffer[];
+  readonly pendingRequests: Set<string>;
+  /** The error codes that brokers returned. `undefined` represents a response that covers several partitions. */
   readonly codes: Set<number | undefined>;
-  /** An answer did not rule out that the records are in a log. */
+  /** True if a response indicates that the records may have been appended. */
   appended: boolean;
-  /** Called once every request of the send is answered. */
-  onAnswered?(): void;
+  /** Called when every request of the send has a response. */
+  onResponse?(): void;
 }
 
 export class ProduceWatch {
   private readonly sends = new Set<WatchedSend>();
   private readonly sockets = new Set<Socket>();
-  private opened = 0;
+  private nextSocketId = 0;
   private closed = false;
 
   begin(record: KafkaRecord): WatchedSend {
-    const marks = [record.headers['event_id'] ?? '', record.value].map((text) => Buffer.from(text));
-    const send: WatchedSend = { phase: 'send', marks, open: new Set(), codes: new Set(), appended: false };
+    const fingerprints = [record.headers['event_id'] ?? '', record.value].map((text) => Buffer.from(text));
+    const send: WatchedSend = {
+      phase: 'send',
+      fingerprints,
+      pendingRequests: new Set(),
+      codes: new Set(),
+      appended: false,
+    };
     this.sends.add(send);
     return send;
   }
@@ -47,31 +56,30 @@ export class ProduceWatch {
     this.sends.delete(send);
   }
 
-  /** Resolves when the send is answered. */
   answer(send: WatchedSend): Promise<void> {
     if (send.phase === 'answered') return Promise.resolve();
-    return new Promise((resolve) => (send.onAnswered = resolve));
+    return new Promise((resolve) => (send.onResponse = resolve));
   }
 
-  /** The broker's error code for this send; undefined without an answer that is about this send alone. */
+  /** Returns the broker's error code, or `undefined` if no response clearly belongs to this send. */
   codeOf({ phase, codes }: WatchedSend): number | undefined {
-    // Codes that differ: another send has an equal record, and nobody can tell which answer belongs to which.
+    // Different codes mean that another send has an identical record, so the responses cannot be matched to the sends.
     return phase === 'answered' && codes.size === 1 ? [...codes][0] : undefined;
   }
 
-  /** Ends every socket. With an error, the client's open requests fail at once. */
+  /** If `error` is given, pending kafkajs requests fail immediately. */
   destroySockets(error?: Error): void {
     for (const socket of this.sockets) socket.destroy(error);
   }
 
-  /** Refuses new sockets: a call that outlived its deadline would open a connection that nobody closes. */
+  /** Rejects new sockets. Otherwise a call that continues after its timeout could open a connection and leak it. */
   close(): void {
     this.closed = true;
   }
 
   readonly socketFactory: ISocketFactory = ({ host, port, ssl, onConnect }) => {
     if (this.closed) throw new Error('the connection is closed');
-    // A name tells a server that has several certificates which one is meant; an address is none.
+    // TLS server name indication (SNI) takes a host name, never an IP address.
     const servername = isIP(host) ? {} : { servername: host };
     const socket = ssl
       ? connectSecurely({ host, port, ...servername, ...ssl }, onConnect)
@@ -79,38 +87,38 @@ export class ProduceWatch {
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
     this.sockets.add(socket);
     socket.once('close', () => this.sockets.delete(socket));
-    const id = this.opened++;
+    const id = this.nextSocketId++;
     const write = socket.write.bind(socket) as (...args: unknown[]) => boolean;
     socket.write = ((...args: unknown[]) => {
-      if (Buffer.isBuffer(args[0])) this.written(id, args[0]);
+      if (Buffer.isBuffer(args[0])) this.trackRequest(id, args[0]);
       return write(...args);
     }) as Socket['write'];
     const frames = new AnswerFrames();
-    // Before the client reads the answer, since the send may end while the client does.
+    // This listener must run before the kafkajs listener, which may finish the send.
     socket.on('data', (chunk: Buffer) => {
-      for (const frame of frames.push(chunk)) this.answered(id, frame);
+      for (const frame of frames.push(chunk)) this.trackResponse(id, frame);
     });
     return socket;
   };
 
-  private written(socket: number, request: Buffer): void {
+  private trackRequest(socket: number, request: Buffer): void {
     if (request.length < HEADER_BYTES || request.readInt16BE(API_KEY_AT) !== PRODUCE) return;
     for (const send of this.sends) {
-      if (!send.marks.every((mark) => request.includes(mark))) continue;
-      send.open.add(`${socket}#${request.readInt32BE(CORRELATION_AT)}`);
+      if (!send.fingerprints.every((bytes) => request.includes(bytes))) continue;
+      send.pendingRequests.add(`${socket}#${request.readInt32BE(CORRELATION_AT)}`);
       send.phase = 'written';
     }
   }
 
-  private answered(socket: number, frame: Buffer): void {
+  private trackResponse(socket: number, frame: Buffer): void {
     const request = `${socket}#${correlationOf(frame)}`;
     for (const send of this.sends) {
-      if (!send.open.delete(request)) continue;
+      if (!send.pendingRequests.delete(request)) continue;
       send.codes.add(onlyErrorCode(frame));
       send.appended ||= mayBeAppended(frame);
-      if (send.open.size > 0) continue;
+      if (send.pendingRequests.size > 0) continue;
       send.phase = 'answered';
-      send.onAnswered?.();
+      send.onResponse?.();
     }
   }
 }

@@ -2,14 +2,14 @@ import { describe, expect, it } from '@jest/globals';
 import { AnswerFrames, correlationOf, mayBeAppended, onlyErrorCode } from '../../src/kafka/answer_frames.js';
 import { produceAnswer, type Request } from '../faults/harness/kafka_wire.js';
 
-const answer = (correlation: number, ...errors: number[]): Buffer => {
+const response = (correlation: number, ...errors: number[]): Buffer => {
   const parts = errors.map((error, partition) => ({ topic: 'orders', partition, error, offset: 7 }));
   return produceAnswer({ correlation } as Request, parts);
 };
 
-describe('answers off a socket', () => {
-  it.each([1, 3, 4, 5, 1_000])('are whole again when they come in pieces of %d bytes', (size) => {
-    const stream = Buffer.concat([answer(1, 0), answer(2, 20), answer(3, 0, 6)]);
+describe('the Kafka response parser', () => {
+  it.each([1, 3, 4, 5, 1_000])('reassembles frames from chunks of %d bytes', (size) => {
+    const stream = Buffer.concat([response(1, 0), response(2, 20), response(3, 0, 6)]);
     const frames = new AnswerFrames();
     const found: Buffer[] = [];
     for (let at = 0; at < stream.length; at += size) found.push(...frames.push(stream.subarray(at, at + size)));
@@ -17,24 +17,24 @@ describe('answers off a socket', () => {
     expect(found.map(onlyErrorCode)).toEqual([0, 20, undefined]);
   });
 
-  it.each([-1, 0, 3])('end where a size of %d is no size', (size) => {
+  it.each([-1, 0, 3])('stops parsing after an invalid frame length of %d', (size) => {
     const frames = new AnswerFrames();
     const wrong = Buffer.alloc(64);
     wrong.writeInt32BE(size);
     expect(frames.push(wrong)).toEqual([]);
-    expect(frames.push(answer(1, 0))).toEqual([]);
+    expect(frames.push(response(1, 0))).toEqual([]);
   });
 
-  it.each([4, 8, 12, 20])('say nothing when cut after %d bytes', (size) => {
-    expect(onlyErrorCode(answer(1, 20).subarray(4, 4 + size))).toBeUndefined();
-    expect(mayBeAppended(answer(1, 20).subarray(4, 4 + size))).toBe(true);
+  it.each([4, 8, 12, 20])('returns no error code for a response truncated to %d bytes', (size) => {
+    expect(onlyErrorCode(response(1, 20).subarray(4, 4 + size))).toBeUndefined();
+    expect(mayBeAppended(response(1, 20).subarray(4, 4 + size))).toBe(true);
   });
 
   it.each([
     [-1, false],
     [0, true],
     [7, true],
-  ])('with offset %d say whether the records may be in a log: %s', (offset, expected) => {
+  ])('derives from offset %d whether the records may be appended: %s', (offset, expected) => {
     const parts = [{ topic: 'orders', partition: 0, error: 6, offset }];
     const frame = produceAnswer({ correlation: 1 } as Request, parts).subarray(4);
     expect([onlyErrorCode(frame), mayBeAppended(frame)]).toEqual([6, expected]);

@@ -1,4 +1,4 @@
-/** Which broker is asked first, and what is left of a connection that was given up. */
+/** Tests the order in which brokers are tried, and when connections are reused or closed. */
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { KafkaConnection } from '../../src/kafka/kafka.connection.js';
@@ -15,8 +15,8 @@ const record = (id: string, topic = 'orders', key: string | null = 'DO-1'): Kafk
   headers: { event_id: id },
 });
 
-/** Takes connections and says nothing, as a broker that is frozen. */
-class Silent {
+/** Accepts connections but never responds, like a frozen broker. */
+class UnresponsiveBroker {
   private readonly sockets = new Set<Socket>();
   accepted = 0;
   private readonly server: Server = createServer((socket) => {
@@ -40,14 +40,14 @@ class Silent {
   }
 }
 
-describe('a list of brokers', () => {
+describe('a producer with several brokers', () => {
   let kafka: PartitionBrokers;
-  let silent: Silent;
+  let silent: UnresponsiveBroker;
   let producer: KafkaProducer | undefined;
 
   beforeEach(async () => {
     kafka = await PartitionBrokers.open(2);
-    silent = await new Silent().open();
+    silent = await new UnresponsiveBroker().open();
   });
 
   afterEach(async () => {
@@ -64,43 +64,44 @@ describe('a list of brokers', () => {
       (error: unknown) => kafkaFailure(error as KafkaSendFailure),
     );
 
-  it('whose first one is silent is not waited for: the next is asked within the same send', async () => {
+  it('tries the next broker within the same send if the first does not respond', async () => {
     producer = new KafkaProducer(config([silent.address, ...kafka.brokers]));
     expect(await failureOf(producer.send([record('a')]))).toBe('sent');
     expect(silent.accepted).toBe(1);
   });
 
-  it('begins with another one at each new connection', async () => {
+  it('starts with the next broker on each new connection', async () => {
     producer = new KafkaProducer(config([silent.address, kafka.brokers[0]!]));
-    kafka.moods.set(0, 20).set(1, 20); // an unclear end: another connection follows, but no further try
+    kafka.faults.set(0, 20).set(1, 20); // unknown outcome: the producer reconnects but does not retry
     for (const id of ['a', 'b', 'c']) expect(await failureOf(producer.send([record(id)]))).toBe('unknown');
     expect(silent.accepted).toBe(2); // the first and the third connection
   });
 
-  it('begins with another one for each topic: its turn does not depend on what others do', async () => {
+  it('rotates the first broker separately for each topic', async () => {
     producer = new KafkaProducer(config([silent.address, kafka.brokers[0]!]));
-    kafka.moods.set(0, 20).set(1, 20);
+    kafka.faults.set(0, 20).set(1, 20);
     for (const topic of ['orders', 'invoices', 'orders']) {
       expect(await failureOf(producer.send([record(topic, topic)]))).toBe('unknown');
     }
     expect(silent.accepted).toBe(1);
   });
 
-  it('of which one refuses a record while another waits is said to refuse, and the connection is kept', async () => {
+  it('reports a rejection and keeps the connection if one broker rejects a record while another has not responded', async () => {
     producer = new KafkaProducer(config(kafka.brokers));
     expect(await failureOf(producer.send(['a', 'b'].map((id) => record(id, 'orders', null))))).toBe('sent');
     const before = kafka.connections;
-    kafka.moods.set(0, 'mute').set(1, 'mute');
+    kafka.faults.set(0, 'mute').set(1, 'mute');
     kafka.refuses = (value) => value === 'large';
-    // Without a key records go round the partitions: the first one waits, and another broker refuses the second one.
+    // Records without a key are assigned round-robin: the first gets no response, and another broker rejects the
+    // second.
     const records = ['small', 'large'].map((id) => record(id, 'orders', null));
     expect(await failureOf(producer.send(records))).toBe('answered');
-    kafka.moods.clear();
+    kafka.faults.clear();
     expect(await failureOf(producer.send([record('c')]))).toBe('sent');
     expect(kafka.connections).toBe(before);
   });
 
-  it('is not connected to any more by a connection that was closed, whatever comes late', async () => {
+  it('opens no socket after the connection is closed', async () => {
     const connection = new KafkaConnection(config([kafka.brokers[0]!]));
     await connection.close();
     expect(await failureOf(connection.send({ records: [record('a')] }))).toBe('not_sent');

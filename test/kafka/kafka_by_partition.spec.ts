@@ -1,4 +1,6 @@
-/** At most once with more than one row in flight: one call per topic-partition, an error for exactly the rows in it. */
+/**
+ * At-most-once delivery with `max_in_flight` above 1: one call per Kafka partition, whose error affects only its jobs.
+ */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import type { Admin } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
@@ -14,10 +16,10 @@ import {
   TargetUnreachable,
 } from '../../src/jobs/targets/target_errors.js';
 import type { KafkaModuleOptions } from '../../src/kafka/kafka.options.js';
-import { PartitionBrokers, type Mood } from './partition_brokers.js';
+import { PartitionBrokers, type PartitionFault } from './partition_brokers.js';
 import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
 
-// The client has other defaults under NODE_ENV=test, read when it is loaded: faults are shown as in production.
+// kafkajs reads NODE_ENV on import and has different defaults for "test". Use the production defaults.
 process.env['NODE_ENV'] = 'production';
 const { Kafka, Partitioners, logLevel } = await import('kafkajs');
 const { resolveKafkaOptions } = await import('../../src/kafka/kafka.options.js');
@@ -33,9 +35,9 @@ const context: JobContext = {
 const CODE = 'order_changed';
 const OTHER = 'order_logged';
 
-type Ends = readonly (Error | undefined)[];
+type Outcomes = readonly (Error | undefined)[];
 
-/** The real registry, targets and producer, as the lane would ask them. */
+/** Calls the real registry, targets and producer in the same way as the fast lane. */
 class Pod {
   readonly producer: InstanceType<typeof KafkaProducer>;
   private readonly registry = new JobTargetsRegistry(JOBS_DEFAULTS);
@@ -74,34 +76,34 @@ class Pod {
     return { ...content, ...(key !== undefined && { key }), created_at: new Date(0), ...change };
   }
 
-  /** How each row ended, in the rows' order. */
-  async send(jobs: readonly Job[]): Promise<Ends> {
+  /** Returns each job's error, or `undefined` for success, in the order of `jobs`. */
+  async send(jobs: readonly Job[]): Promise<Outcomes> {
     try {
-      const answer = await this.target.batch_handler!(jobs, context);
-      return Array.from(jobs, (_, index) => answer?.[index]);
+      const results = await this.target.batch_handler!(jobs, context);
+      return Array.from(jobs, (_, index) => results?.[index]);
     } catch (error) {
       return jobs.map(() => error as Error);
     }
   }
 }
 
-/** A key that goes to this partition of so many. */
-function keyOf(partition: number, of: number, nth = 0): string {
-  const partitionMetadata = Array.from({ length: of }, (_, partitionId) => ({
+/** Returns the `nth` key that maps to `partition`. */
+function keyOf(partition: number, partitionCount: number, nth = 0): string {
+  const partitionMetadata = Array.from({ length: partitionCount }, (_, partitionId) => ({
     partitionId,
     leader: 0,
     partitionErrorCode: 0,
     replicas: [],
     isr: [],
   }));
-  const place = Partitioners.DefaultPartitioner();
+  const partitioner = Partitioners.DefaultPartitioner();
   for (let n = 0, left = nth; ; n++) {
-    const found = place({ topic: 't', partitionMetadata, message: { key: `DO-${n}`, value: '' } }) === partition;
+    const found = partitioner({ topic: 't', partitionMetadata, message: { key: `DO-${n}`, value: '' } }) === partition;
     if (found && left-- === 0) return `DO-${n}`;
   }
 }
 
-describe('at-most-once records by partition, where each partition has a mind of its own', () => {
+describe('at-most-once batches, with faults injected per partition', () => {
   let kafka: PartitionBrokers;
   let pod: Pod;
 
@@ -115,42 +117,42 @@ describe('at-most-once records by partition, where each partition has a mind of 
     await kafka.close();
   });
 
-  /** Three rows for partition 0 and three for partition 1, in turn. */
-  const mixed = (): Job[] => [0, 1, 0, 1, 0, 1].map((partition, nth) => pod.job(keyOf(partition, 2, nth % 3)));
+  /** Six jobs that alternate between partitions 0 and 1. */
+  const mixedJobs = (): Job[] => [0, 1, 0, 1, 0, 1].map((partition, nth) => pod.job(keyOf(partition, 2, nth % 3)));
   const ofPartition = <T>(partition: number, all: readonly T[]): T[] => all.filter((_, nth) => nth % 2 === partition);
-  const well = [undefined, undefined, undefined];
+  const succeeded = [undefined, undefined, undefined];
 
-  const table: [condition: string, mood: Mood, ends: Ends[number], accepted: number][] = [
-    ['finds a message too large', 10, expect.any(SharedFailure) as unknown as Error, 0],
-    ['finds a message corrupt', 2, expect.any(SharedFailure) as unknown as Error, 0],
-    ['may not be written to', 29, expect.any(SharedFailure) as unknown as Error, 0],
-    ['is not known to its broker', 3, expect.any(TargetUnreachable) as unknown as Error, 0],
-    ['has another leader', 6, expect.any(TargetUnreachable) as unknown as Error, 0],
+  const table: [condition: string, fault: PartitionFault, outcome: Outcomes[number], accepted: number][] = [
+    ['rejects a message as too large', 10, expect.any(SharedFailure) as unknown as Error, 0],
+    ['rejects a message as corrupt', 2, expect.any(SharedFailure) as unknown as Error, 0],
+    ['denies write access', 29, expect.any(SharedFailure) as unknown as Error, 0],
+    ['is unknown to its broker', 3, expect.any(TargetUnreachable) as unknown as Error, 0],
+    ['has a new leader', 6, expect.any(TargetUnreachable) as unknown as Error, 0],
     ['has too few replicas', 19, expect.any(TargetUnreachable) as unknown as Error, 0],
-    ['waited in vain for its replicas', 7, expect.objectContaining({ target_up: true }) as unknown as Error, 0],
-    ['lost its peer', 13, expect.objectContaining({ target_up: true }) as unknown as Error, 0],
-    ['lost replicas after the append', 20, expect.objectContaining({ target_up: false }) as unknown as Error, 0],
-    ['never answers', 'mute', expect.objectContaining({ target_up: false }) as unknown as Error, 3],
+    ['times out waiting for replicas', 7, expect.objectContaining({ target_up: true }) as unknown as Error, 0],
+    ['reports a network error', 13, expect.objectContaining({ target_up: true }) as unknown as Error, 0],
+    ['loses replicas after the append', 20, expect.objectContaining({ target_up: false }) as unknown as Error, 0],
+    ['never responds', 'mute', expect.objectContaining({ target_up: false }) as unknown as Error, 3],
     ['resets the connection', 'reset', expect.objectContaining({ target_up: false }) as unknown as Error, 3],
   ];
 
-  it.each(table)('when one %s, that is said of its rows and of no other', async (_, mood, end, accepted) => {
-    kafka.moods.set(1, mood);
-    const jobs = mixed();
-    const ends = await pod.send(jobs);
-    expect(ofPartition(0, ends)).toEqual(well);
-    expect(ofPartition(1, ends)).toEqual([end, end, end]);
-    for (const error of ofPartition(1, ends)) {
+  it.each(table)('fails only the jobs of the partition that %s', async (_, fault, outcome, accepted) => {
+    kafka.faults.set(1, fault);
+    const jobs = mixedJobs();
+    const outcomes = await pod.send(jobs);
+    expect(ofPartition(0, outcomes)).toEqual(succeeded);
+    expect(ofPartition(1, outcomes)).toEqual([outcome, outcome, outcome]);
+    for (const error of ofPartition(1, outcomes)) {
       if (error && 'target_up' in error) expect(error).toBeInstanceOf(TargetOutcomeUnknown);
     }
     expect(kafka.accepted.get(0)).toEqual(ofPartition(0, jobs).map(({ payload }) => payload));
     expect(kafka.accepted.get(1) ?? []).toHaveLength(accepted);
     expect(new Set(kafka.requests.map(String))).toEqual(new Set(['0', '1']));
-    // Where certainly nothing was written, two more tries follow.
-    expect(kafka.requests).toHaveLength([3, 6, 19].includes(mood as number) ? 4 : 2);
+    // A send that certainly wrote nothing is retried twice.
+    expect(kafka.requests).toHaveLength([3, 6, 19].includes(fault as number) ? 4 : 2);
   });
 
-  describe('when the topic of another event is gone, or closed to this pod', () => {
+  describe('when the topic of another event is missing or unauthorized', () => {
     let both: Pod;
 
     beforeEach(async () => {
@@ -160,72 +162,75 @@ describe('at-most-once records by partition, where each partition has a mind of 
 
     afterEach(() => both.producer.onApplicationShutdown());
 
-    const unclear: [answer: string, mood: number, target_up: boolean][] = [
+    const unknownOutcomes: [response: string, fault: number, target_up: boolean][] = [
       ['replicas lost after the append', 20, false],
-      ['a wait in vain for replicas', 7, true],
+      ['a replication timeout', 7, true],
     ];
-    const hidden = [3, 29].flatMap((topicError) => unclear.map((each) => [...each, topicError] as const));
+    const cases = [3, 29].flatMap((topicError) => unknownOutcomes.map((each) => [...each, topicError] as const));
 
-    it.each(hidden)('%s (%d) stay an unknown end (target up: %s, topic error %d)', async (_, mood, target_up, gone) => {
-      kafka.topicErrors.set('log', gone);
-      kafka.moods.set(1, mood);
-      const end = expect.objectContaining({ name: 'TargetOutcomeUnknown', target_up });
-      expect(await both.send([both.job(keyOf(1, 2))])).toEqual([end]);
+    it.each(cases)(
+      'still reports %s (%d) as an unknown outcome (target up: %s, topic error %d)',
+      async (_, fault, target_up, topicError) => {
+        kafka.topicErrors.set('log', topicError);
+        kafka.faults.set(1, fault);
+        const outcome = expect.objectContaining({ name: 'TargetOutcomeUnknown', target_up });
+        expect(await both.send([both.job(keyOf(1, 2))])).toEqual([outcome]);
+      },
+    );
+
+    it.each([3, 29])('still reports a leader change as "not sent" (topic error %d)', async (topicError) => {
+      kafka.topicErrors.set('log', topicError);
+      kafka.faults.set(1, 6);
+      const outcomes = await both.send([both.job(keyOf(1, 2)), both.job(keyOf(1, 2))]);
+      expect(outcomes).toEqual([expect.any(TargetUnreachable), expect.any(TargetUnreachable)]);
     });
 
-    it.each([3, 29])('a moved leader stays "not sent" (topic error %d)', async (gone) => {
-      kafka.topicErrors.set('log', gone);
-      kafka.moods.set(1, 6);
-      const ends = await both.send([both.job(keyOf(1, 2)), both.job(keyOf(1, 2))]);
-      expect(ends).toEqual([expect.any(TargetUnreachable), expect.any(TargetUnreachable)]);
-    });
-
-    it('a record that is refused stays refused', async () => {
+    it('still reports a rejected record as rejected', async () => {
       kafka.topicErrors.set('log', 3);
-      kafka.moods.set(1, 10);
+      kafka.faults.set(1, 10);
       expect(await both.send([both.job(keyOf(1, 2))])).toEqual([
         expect.objectContaining({ type: 'MESSAGE_TOO_LARGE' }),
       ]);
     });
   });
 
-  it("keeps two partitions' errors apart", async () => {
-    kafka.moods.set(0, 10);
-    kafka.moods.set(1, 'mute');
-    const ends = await pod.send(mixed());
-    expect(ofPartition(0, ends).every((error) => error instanceof SharedFailure)).toBe(true);
-    expect(ofPartition(1, ends).every((error) => error instanceof TargetOutcomeUnknown)).toBe(true);
+  it('reports the errors of two partitions separately', async () => {
+    kafka.faults.set(0, 10);
+    kafka.faults.set(1, 'mute');
+    const outcomes = await pod.send(mixedJobs());
+    expect(ofPartition(0, outcomes).every((error) => error instanceof SharedFailure)).toBe(true);
+    expect(ofPartition(1, outcomes).every((error) => error instanceof TargetOutcomeUnknown)).toBe(true);
   });
 
-  it('an answered error of the only row in its partition is about that row', async () => {
-    kafka.moods.set(1, 10);
-    const ends = await pod.send([pod.job(keyOf(0, 2)), pod.job(keyOf(0, 2)), pod.job(keyOf(1, 2))]);
-    expect(ends).toEqual([undefined, undefined, expect.objectContaining({ type: 'MESSAGE_TOO_LARGE' })]);
-    expect(ends[2]).not.toBeInstanceOf(SharedFailure);
+  it('attributes a broker error to the job if it is the only job in its partition', async () => {
+    kafka.faults.set(1, 10);
+    const outcomes = await pod.send([pod.job(keyOf(0, 2)), pod.job(keyOf(0, 2)), pod.job(keyOf(1, 2))]);
+    expect(outcomes).toEqual([undefined, undefined, expect.objectContaining({ type: 'MESSAGE_TOO_LARGE' })]);
+    expect(outcomes[2]).not.toBeInstanceOf(SharedFailure);
   });
 
-  it('records that are alike do not lend each other an answer', async () => {
-    kafka.moods.set(1, 'mute');
-    const alike = { payload: 'the same', headers: { event_id: 'the same' } };
-    const ends = await pod.send([pod.job(keyOf(0, 2), alike), pod.job(keyOf(1, 2), alike)]);
-    expect(ends).toEqual([undefined, expect.any(TargetOutcomeUnknown)]);
+  it("does not apply one record's acknowledgement to an identical record", async () => {
+    kafka.faults.set(1, 'mute');
+    const identical = { payload: 'the same', headers: { event_id: 'the same' } };
+    const outcomes = await pod.send([pod.job(keyOf(0, 2), identical), pod.job(keyOf(1, 2), identical)]);
+    expect(outcomes).toEqual([undefined, expect.any(TargetOutcomeUnknown)]);
   });
 
-  it('an error is no lesser one because a record like it was answered elsewhere', async () => {
-    kafka.moods.set(0, 6);
-    kafka.moods.set(1, 'mute');
-    const alike = { payload: 'the same', headers: { event_id: 'the same' } };
-    const ends = await pod.send([pod.job(keyOf(0, 2), alike), pod.job(keyOf(1, 2), alike)]);
-    expect(ends[1]).toBeInstanceOf(TargetOutcomeUnknown);
+  it('keeps an unknown outcome if an identical record gets an error from another partition', async () => {
+    kafka.faults.set(0, 6);
+    kafka.faults.set(1, 'mute');
+    const identical = { payload: 'the same', headers: { event_id: 'the same' } };
+    const outcomes = await pod.send([pod.job(keyOf(0, 2), identical), pod.job(keyOf(1, 2), identical)]);
+    expect(outcomes[1]).toBeInstanceOf(TargetOutcomeUnknown);
   });
 
-  it('a batch of one needs no partition', async () => {
+  it('sends a batch of one job without grouping by partition', async () => {
     expect(await pod.send([pod.job('DO-1')])).toEqual([undefined]);
-    kafka.moods.set(0, 10).set(1, 10);
+    kafka.faults.set(0, 10).set(1, 10);
     expect(await pod.send([pod.job('DO-1')])).toEqual([expect.objectContaining({ type: 'MESSAGE_TOO_LARGE' })]);
   });
 
-  it('partitions that were added are used once a failure made the client look again', async () => {
+  it('uses new partitions after a failure has refreshed the metadata', async () => {
     const keys = [0, 1, 2, 3].map((partition) => keyOf(partition, 4));
     kafka.partitions = 1;
     const all = () => pod.send(keys.map((key) => pod.job(key)));
@@ -233,38 +238,38 @@ describe('at-most-once records by partition, where each partition has a mind of 
     kafka.partitions = 4;
     expect(await all()).toEqual(keys.map(() => undefined));
     expect([...kafka.accepted.keys()]).toEqual([0]);
-    kafka.moods.set(0, 6);
+    kafka.faults.set(0, 6);
     await all();
-    kafka.moods.clear();
+    kafka.faults.clear();
     expect(await all()).toEqual(keys.map(() => undefined));
     expect(new Set(kafka.accepted.keys())).toEqual(new Set([0, 1, 2, 3]));
   });
 
-  it('partitions that are gone let their rows wait, and the others go on', async () => {
-    expect(await pod.send(mixed())).toEqual([...well, ...well]);
+  it('delays the jobs of a removed partition and sends the others', async () => {
+    expect(await pod.send(mixedJobs())).toEqual([...succeeded, ...succeeded]);
     kafka.partitions = 1;
-    const ends = await pod.send(mixed());
-    expect(ofPartition(0, ends)).toEqual(well);
-    expect(ofPartition(1, ends).every((error) => error instanceof TargetUnreachable)).toBe(true);
-    expect(await pod.send(mixed())).toEqual([...well, ...well]);
+    const outcomes = await pod.send(mixedJobs());
+    expect(ofPartition(0, outcomes)).toEqual(succeeded);
+    expect(ofPartition(1, outcomes).every((error) => error instanceof TargetUnreachable)).toBe(true);
+    expect(await pod.send(mixedJobs())).toEqual([...succeeded, ...succeeded]);
   });
 
-  it('records without a key share a call by partition as well', async () => {
+  it('also groups records without a key into one call per partition', async () => {
     const jobs = Array.from({ length: 20 }, () => pod.job(undefined));
-    expect((await pod.send(jobs)).every((end) => end === undefined)).toBe(true);
+    expect((await pod.send(jobs)).every((outcome) => outcome === undefined)).toBe(true);
     expect(new Set(kafka.requests.map(String))).toEqual(new Set(['0', '1']));
     expect(kafka.requests).toHaveLength(2);
   });
 
-  it('partitions that are slow to be told hold a batch unsent, until a row alone has gone through', async () => {
+  it('does not send a batch while metadata is slow, until a single job has succeeded', async () => {
     const slow = new Pod('orders', { brokers: kafka.brokers, connect_timeout_ms: 200 });
     try {
       kafka.metadataMs = 400;
-      const ends = await slow.send([slow.job('DO-1'), slow.job('DO-2')]);
-      expect(ends).toEqual([expect.any(TargetUnreachable), expect.any(TargetUnreachable)]);
-      let alone: Ends;
+      const outcomes = await slow.send([slow.job('DO-1'), slow.job('DO-2')]);
+      expect(outcomes).toEqual([expect.any(TargetUnreachable), expect.any(TargetUnreachable)]);
+      let alone: Outcomes;
       do
-        alone = await slow.send([slow.job('DO-1')]); // on a slow machine the connect itself may come to nothing
+        alone = await slow.send([slow.job('DO-1')]); // on a slow machine the connect can time out too
       while (alone[0] instanceof TargetUnreachable);
       expect(alone).toEqual([undefined]);
       expect(await slow.send([slow.job('DO-1'), slow.job('DO-2')])).toEqual([undefined, undefined]);
@@ -274,36 +279,36 @@ describe('at-most-once records by partition, where each partition has a mind of 
     }
   });
 
-  it('brokers that answer again after a connect in vain get their records', async () => {
+  it('delivers again when the brokers recover after a connect timeout', async () => {
     kafka.silent = true;
-    expect((await pod.send(mixed())).every((error) => error instanceof TargetUnreachable)).toBe(true);
+    expect((await pod.send(mixedJobs())).every((error) => error instanceof TargetUnreachable)).toBe(true);
     kafka.silent = false;
-    expect(await pod.send(mixed())).toEqual([...well, ...well]);
+    expect(await pod.send(mixedJobs())).toEqual([...succeeded, ...succeeded]);
   });
 
-  it('brokers that are gone are nobody to have sent to', async () => {
+  it('reports the target as unreachable if all brokers are down', async () => {
     await kafka.close();
-    const ends = await pod.send(mixed());
-    expect(ends.every((error) => error instanceof TargetUnreachable)).toBe(true);
+    const outcomes = await pod.send(mixedJobs());
+    expect(outcomes.every((error) => error instanceof TargetUnreachable)).toBe(true);
   });
 
-  it('rows wait when the producer has stopped', async () => {
+  it('reports the target as unreachable after the producer has stopped', async () => {
     await pod.producer.onApplicationShutdown();
-    expect((await pod.send(mixed())).every((error) => error instanceof TargetUnreachable)).toBe(true);
+    expect((await pod.send(mixedJobs())).every((error) => error instanceof TargetUnreachable)).toBe(true);
   });
 
-  it('sends under way end when the pod stops', async () => {
-    const sends = [pod.send(mixed()), pod.send(mixed())];
+  it('finishes the sends in progress during shutdown', async () => {
+    const sends = [pod.send(mixedJobs()), pod.send(mixedJobs())];
     await new Promise((resolve) => setImmediate(resolve));
-    const { after } = machineTimers; // however slow the machine is: a stop cuts off after a second
-    const stretched = jest.spyOn(machineTimers, 'after');
-    stretched.mockImplementation((ms, late) => after(ms === 1_000 ? 30_000 : ms, late));
+    const { after } = machineTimers; // extend the 1 s shutdown timeout for slow machines
+    const timerSpy = jest.spyOn(machineTimers, 'after');
+    timerSpy.mockImplementation((ms, callback) => after(ms === 1_000 ? 30_000 : ms, callback));
     await pod.producer.onApplicationShutdown();
-    stretched.mockRestore();
-    expect((await Promise.all(sends)).flat()).toEqual([...well, ...well, ...well, ...well]);
+    timerSpy.mockRestore();
+    expect((await Promise.all(sends)).flat()).toEqual([...succeeded, ...succeeded, ...succeeded, ...succeeded]);
   });
 
-  it('one row in flight has a handler for one row', () => {
+  it('registers a single-job handler if max_in_flight is 1', () => {
     for (const max_in_flight of [1, undefined]) {
       const { target } = new Pod('orders', { brokers: kafka.brokers }, max_in_flight ?? 1);
       expect([target.max_in_flight, target.handler === undefined]).toEqual([1, false]);
@@ -312,7 +317,7 @@ describe('at-most-once records by partition, where each partition has a mind of 
   });
 });
 
-describe('at-most-once records by partition, on a broker', () => {
+describe('at-most-once batches on a real broker', () => {
   const brokers = process.env['KAFKA_BROKERS']!.split(',');
   const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING });
   let admin: Admin;
@@ -358,7 +363,7 @@ describe('at-most-once records by partition, on a broker', () => {
     return found;
   }
 
-  it('keep the order of each key, in the partition where a record of its own would go', async () => {
+  it('keeps each key in order, in the same partition as a single send', async () => {
     const keys = ['DO-1', 'DO-2', 'DO-3', 'DO-4', 'DO-5'];
     for (const key of keys) await pod.send([pod.job(key, { payload: 0 })]);
     const jobs = Array.from({ length: 60 }, (_, n) => pod.job(keys[n % 5]!, { payload: 1 + Math.floor(n / 5) }));
@@ -373,46 +378,46 @@ describe('at-most-once records by partition, on a broker', () => {
     }
   });
 
-  it('spread what has no key', async () => {
+  it('spreads records without a key over the partitions', async () => {
     const jobs = Array.from({ length: 20 }, () => pod.job(undefined));
     expect(await pod.send(jobs)).toEqual(jobs.map(() => undefined));
     expect(new Set((await read(20)).map(({ partition }) => partition)).size).toBeGreaterThan(1);
   });
 
-  it('one that is invalid among twenty ends alone', async () => {
+  it('rejects only the invalid job in a batch of twenty', async () => {
     const jobs = Array.from({ length: 20 }, (_, n) => pod.job(`DO-${n}`));
     jobs[7] = pod.job('DO-7', { payload: undefined } as unknown as Partial<Job>);
-    const ends = await pod.send(jobs);
-    expect(ends[7]).toBeInstanceOf(JobRejected);
-    expect(ends.filter((end) => end === undefined)).toHaveLength(19);
+    const outcomes = await pod.send(jobs);
+    expect(outcomes[7]).toBeInstanceOf(JobRejected);
+    expect(outcomes.filter((outcome) => outcome === undefined)).toHaveLength(19);
     expect(await sizeOfTopic(admin, topic)).toBe(19);
   });
 
-  it('one that the broker refuses is refused with those of its partition, and with no others', async () => {
+  it('fails only the jobs that share a partition with a record that the broker rejects', async () => {
     const large = pod.job(keyOf(2, 4), { payload: 'x'.repeat(2_000_000) });
     const jobs = [0, 1, 2, 3, 2, 1].map((partition) => pod.job(keyOf(partition, 4)));
-    const ends = await pod.send([...jobs, large]);
+    const outcomes = await pod.send([...jobs, large]);
     const shared = expect.any(SharedFailure);
-    expect(ends).toEqual([undefined, undefined, shared, undefined, shared, undefined, shared]);
+    expect(outcomes).toEqual([undefined, undefined, shared, undefined, shared, undefined, shared]);
     expect(await sizeOfTopic(admin, topic)).toBe(4);
   });
 
-  it('a topic that does not exist holds its rows alone, and is not created', async () => {
+  it('delays only the jobs of a missing topic, and does not create the topic', async () => {
     const missing = `${topic}.missing`;
     const settings = () => ({ topic_names: { [OTHER]: missing } });
     const other = new Pod(topic, { brokers, settings });
     try {
       const jobs = [CODE, OTHER, CODE, OTHER].map((code, n) => other.job(`DO-${n}`, { code }));
-      const away = expect.any(TargetUnreachable);
-      expect(await other.send(jobs)).toEqual([undefined, away, undefined, away]);
-      expect(await other.send(jobs)).toEqual([undefined, away, undefined, away]);
+      const unreachable = expect.any(TargetUnreachable);
+      expect(await other.send(jobs)).toEqual([undefined, unreachable, undefined, unreachable]);
+      expect(await other.send(jobs)).toEqual([undefined, unreachable, undefined, unreachable]);
       expect(await admin.listTopics()).not.toContain(missing);
     } finally {
       await other.producer.onApplicationShutdown();
     }
   });
 
-  it('a key whose rows go to two topics sends to one of them at a time', async () => {
+  it('sends to one topic at a time if the jobs of a key go to two topics', async () => {
     const settings = () => ({ topic_names: { [OTHER]: `${topic}.other` } });
     const other = new Pod(topic, { brokers, settings });
     try {
@@ -431,9 +436,9 @@ describe('at-most-once records by partition, on a broker', () => {
     }
   });
 
-  it('rows behind an invalid one of their key wait for its end', async () => {
+  it('holds back the jobs that follow an invalid job of the same key', async () => {
     const invalid = pod.job('DO-1', { payload: undefined } as unknown as Partial<Job>);
-    const ends = await pod.send([invalid, pod.job('DO-1'), pod.job('DO-2')]);
-    expect(ends).toEqual([expect.any(JobRejected), expect.any(JobHeldBack), undefined]);
+    const outcomes = await pod.send([invalid, pod.job('DO-1'), pod.job('DO-2')]);
+    expect(outcomes).toEqual([expect.any(JobRejected), expect.any(JobHeldBack), undefined]);
   });
 });

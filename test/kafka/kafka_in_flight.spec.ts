@@ -1,4 +1,4 @@
-/** Twenty at-most-once rows in flight, from the database through the lane to brokers that can be told what to do. */
+/** At-most-once delivery with `max_in_flight: 20`, from the database through the fast lane to fake brokers. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { FakeClock } from '../support/fake_clock.js';
@@ -8,7 +8,7 @@ import { PartitionBrokers } from './partition_brokers.js';
 const T = 'kafka:orders';
 const KEYS = ['DO-1', 'DO-2', 'DO-3', 'DO-4', 'DO-5'];
 
-describe('twenty at-most-once rows in flight', () => {
+describe('an at-most-once target with twenty jobs in flight', () => {
   const db = new TestDatabase();
   let kafka: PartitionBrokers;
   let pod: TestPod;
@@ -30,7 +30,7 @@ describe('twenty at-most-once rows in flight', () => {
 
   afterAll(() => db.drop());
 
-  /** Row `n` goes to key `n % 5`. */
+  /** Job `n` gets the key `KEYS[n % 5]`. */
   async function enqueue(count: number): Promise<void> {
     for (let n = 0; n < count; n++) {
       const order = { key: KEYS[n % KEYS.length]!, version: n };
@@ -46,7 +46,7 @@ describe('twenty at-most-once rows in flight', () => {
   const all = (): Sent[] => [...accepted(0), ...accepted(1)];
   const numbers = (sent: readonly Sent[]): number[] => sent.map(({ n }) => n).sort((a, b) => a - b);
   const upTo = (count: number): number[] => Array.from({ length: count }, (_, n) => n);
-  const left = () => pod.collections.jobs.find().sort({ version: 1 }).toArray();
+  const remainingJobs = () => pod.collections.jobs.find().sort({ version: 1 }).toArray();
 
   function expectOrder(): void {
     for (const key of KEYS) {
@@ -55,50 +55,50 @@ describe('twenty at-most-once rows in flight', () => {
     }
   }
 
-  it('are sent by partition: few calls, every key in order', async () => {
+  it('batches jobs by partition and keeps every key in order', async () => {
     await enqueue(40);
     await pod.drain();
-    expect(await left()).toEqual([]);
+    expect(await remainingJobs()).toEqual([]);
     expect(numbers(all())).toEqual(upTo(40));
     expectOrder();
     expect(kafka.requests.length).toBeLessThanOrEqual(6);
     expect(kafka.requests.every((partitions) => partitions.length === 1)).toBe(true);
   });
 
-  it('charge the one that the broker refuses, alone: the others arrive once, in order', async () => {
+  it('counts an attempt only for the rejected job, and delivers the others once and in order', async () => {
     kafka.refuses = (value) => (value as Sent).n === 7;
     await enqueue(20);
     await pod.drain();
-    const behind = [12, 17]; // of its key: they wait for it
-    expect(await left()).toMatchObject([
+    const blocked = [12, 17]; // later jobs with the same key as job 7
+    expect(await remainingJobs()).toMatchObject([
       { version: 7, attempts: 1, status: 'PENDING' },
-      ...behind.map((version) => ({ version, attempts: 0, status: 'PENDING' })),
+      ...blocked.map((version) => ({ version, attempts: 0, status: 'PENDING' })),
     ]);
-    expect(numbers(all())).toEqual(upTo(20).filter((n) => n !== 7 && !behind.includes(n)));
+    expect(numbers(all())).toEqual(upTo(20).filter((n) => n !== 7 && !blocked.includes(n)));
     expectOrder();
   });
 
-  it('end DEAD where the end is unknown, and only there', async () => {
+  it('makes only the jobs with an unknown outcome DEAD', async () => {
     await enqueue(20);
-    kafka.moods.set(1, 'mute');
+    kafka.faults.set(1, 'mute');
     await pod.drain();
-    kafka.moods.clear();
-    const rows = await left();
-    const dead = rows.filter(({ status }) => status === 'DEAD').map(({ version }) => version);
+    kafka.faults.clear();
+    const jobs = await remainingJobs();
+    const dead = jobs.filter(({ status }) => status === 'DEAD').map(({ version }) => version);
     expect(dead).toEqual(numbers(accepted(1)));
     expect(dead.length).toBeGreaterThan(0);
-    expect(rows.length).toBe(dead.length);
+    expect(jobs.length).toBe(dead.length);
     expect(numbers(all())).toEqual(upTo(20));
   });
 
-  it('wait at no charge where nothing was sent, and only there', async () => {
+  it('keeps only the unsent jobs waiting, without using an attempt', async () => {
     await enqueue(20);
-    kafka.moods.set(1, 6);
+    kafka.faults.set(1, 6);
     await pod.drain();
-    const rows = await left();
-    expect(rows.every(({ status, attempts }) => status === 'PENDING' && attempts === 0)).toBe(true);
-    expect([...numbers(accepted(0)), ...rows.map(({ version }) => version)].sort((a, b) => a - b)).toEqual(upTo(20));
-    expect(accepted(0).length * rows.length).toBeGreaterThan(0);
+    const jobs = await remainingJobs();
+    expect(jobs.every(({ status, attempts }) => status === 'PENDING' && attempts === 0)).toBe(true);
+    expect([...numbers(accepted(0)), ...jobs.map(({ version }) => version)].sort((a, b) => a - b)).toEqual(upTo(20));
+    expect(accepted(0).length * jobs.length).toBeGreaterThan(0);
     expect(accepted(1)).toEqual([]);
   });
 });

@@ -1,4 +1,4 @@
-/** A partition that got another leader, and a broker that is gone: both cost nobody a pause, and no record arrives twice. */
+/** A leader change or the loss of a broker must neither pause the target nor deliver a record twice. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,7 +16,7 @@ import { PartitionBrokers } from './partition_brokers.js';
 const timeouts = { connect_timeout_ms: 6_000, request_timeout_ms: 5_000 };
 const NOT_LEADER = 6;
 
-describe('the rows of a topic go on, each of them once,', () => {
+describe('leader changes', () => {
   const db = new TestDatabase();
   let folder: string;
   let kafka: KafkaStandIn;
@@ -52,7 +52,7 @@ describe('the rows of a topic go on, each of them once,', () => {
   const changes: [change: string, cause: () => void][] = [
     ['every leader has moved', () => kafka.moveLeaders()],
     [
-      'a broker is gone and the other one leads',
+      'one broker is down and the other takes over',
       () => {
         kafka.become(0, 'reset');
         kafka.takeOver(1);
@@ -61,7 +61,7 @@ describe('the rows of a topic go on, each of them once,', () => {
   ];
 
   describe.each(changes)('when %s', (_, change) => {
-    it.each(modes)('%o', async (mode) => {
+    it.each(modes)('delivers each job once without pausing: %o', async (mode) => {
       const topics = [{ event: 'e', default_topic: 'orders', ...mode }];
       const imports = [KafkaModule.forRoot({ brokers: kafka.brokers, topics, target_topics: '', ...timeouts })];
       const pod = await db.pod({ partitions: 1 }, [], new FakeClock(), { imports });
@@ -77,7 +77,7 @@ describe('the rows of a topic go on, each of them once,', () => {
   });
 });
 
-describe('a record whose broker takes its time', () => {
+describe('a slow broker', () => {
   const db = new TestDatabase();
   const folder = mkdtempSync(join(tmpdir(), 'sidelane-leaders-'));
   const wallClock = Date.now.bind(Date);
@@ -90,7 +90,7 @@ describe('a record whose broker takes its time', () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('is delivered, though the wall clock jumps by an hour meanwhile', async () => {
+  it('gets its full time to respond even if the wall clock jumps by an hour', async () => {
     const topics = [{ event: 'e', default_topic: 'orders' }];
     const imports = [KafkaModule.forRoot({ brokers: kafka.brokers, topics, target_topics: '', ...timeouts })];
     const pod = await db.pod({ partitions: 1 }, [], new FakeClock(), { imports });
@@ -107,7 +107,7 @@ describe('a record whose broker takes its time', () => {
   });
 });
 
-describe('a record is sent again', () => {
+describe('producer retries', () => {
   let kafka: PartitionBrokers;
   let producer: KafkaProducer;
 
@@ -131,30 +131,30 @@ describe('a record is sent again', () => {
     );
   }
 
-  it('never, when the leader had appended it before it lost its office', async () => {
-    kafka.moods.set(0, 'deposed');
+  it('does not retry if the broker appended the record before losing leadership', async () => {
+    kafka.faults.set(0, 'deposed');
     expect(await send()).toBe('unknown');
     expect(kafka.accepted.get(0)).toEqual(['a']);
     expect(kafka.requests).toHaveLength(1);
   });
 
-  it.each(['mute', 'reset', 7, 10, 20] as const)('never, when the leader answers with %s', async (mood) => {
-    kafka.moods.set(0, mood);
+  it.each(['mute', 'reset', 7, 10, 20] as const)('does not retry after the broker fault %s', async (fault) => {
+    kafka.faults.set(0, fault);
     expect(await send()).not.toBe('sent');
     expect(kafka.requests).toHaveLength(1);
   });
 
-  it('a few times and no more, when every broker refuses to lead', async () => {
-    kafka.moods.set(0, NOT_LEADER);
+  it('retries only twice if every response is NOT_LEADER', async () => {
+    kafka.faults.set(0, NOT_LEADER);
     expect(await send()).toBe('not_sent');
     expect(kafka.requests).toHaveLength(3);
   });
 
-  it('only while there is time to connect: the lane must not give up before we do', async () => {
-    kafka.moods.set(0, NOT_LEADER);
+  it('does not retry after the connect deadline, to stay within the timeout of the lane', async () => {
+    kafka.faults.set(0, NOT_LEADER);
     const time = jest.spyOn(machineTimers, 'monotonic');
     kafka.refuses = () => {
-      time.mockReturnValue(Infinity); // all of it has gone when the leader refuses
+      time.mockReturnValue(Infinity); // the deadline has passed by the time the broker responds
       return false;
     };
     expect(await send()).toBe('not_sent');

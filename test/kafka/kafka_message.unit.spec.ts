@@ -31,18 +31,23 @@ describe('the record of a job', () => {
     });
   });
 
-  it('has the event_id of the headers when they name one, and the trace of the context', () => {
+  it('uses the event_id header if the job has one, and includes the trace context', () => {
     const trace = { traceparent: `00-${TRACE}-00f067aa0ba902b7-00`, trace_id: TRACE };
     const traced = { ...job, headers: { event_id: 'mine', shop: '7' }, ...trace };
     expect(toRecord(traced, 'orders').headers).toEqual({ event_id: 'mine', shop: '7', ...trace });
   });
 
   it.each([
-    ['of the trace, when nobody traces', TRACE, undefined, TRACE],
-    ['of the trace, when the one that came is none', TRACE, '00-a-b-01', TRACE],
-    ['of a trace_id with dashes', '4bf92f35-77b3-4da6-a3ce-929d0e0e4736', undefined, TRACE],
-    ['for a trace_id of another kind, the same each time', 'request 7', undefined, md5('request 7')],
-    ['for zeros, which are no trace', '0'.repeat(32), `00-${'0'.repeat(32)}-00f067aa0ba902b7-01`, md5('0'.repeat(32))],
+    ['from trace_id if there is no traceparent', TRACE, undefined, TRACE],
+    ['from trace_id if the given traceparent is invalid', TRACE, '00-a-b-01', TRACE],
+    ['from a trace_id with dashes', '4bf92f35-77b3-4da6-a3ce-929d0e0e4736', undefined, TRACE],
+    ['from a stable hash of a non-W3C trace_id', 'request 7', undefined, md5('request 7')],
+    [
+      'from a hash of an all-zero trace_id',
+      '0'.repeat(32),
+      `00-${'0'.repeat(32)}-00f067aa0ba902b7-01`,
+      md5('0'.repeat(32)),
+    ],
   ])('has a valid traceparent: %s', (_, trace_id, traceparent, expected) => {
     const traced = { ...job, trace_id, ...(traceparent !== undefined && { traceparent }) };
     expect(toRecord(traced, 'orders').headers).toMatchObject({
@@ -60,34 +65,34 @@ describe('the record of a job', () => {
     expect(toRecord({ ...job, key: undefined }, 'orders').key).toBeNull();
   });
 
-  it('is no tombstone when the payload is null', () => {
+  it('is not a tombstone when the payload is null', () => {
     expect(toRecord({ ...job, payload: null }, 'orders').value).toBe('null');
   });
 
-  it('is refused for good when there is no payload', () => {
+  it('is rejected permanently when there is no payload', () => {
     const empty = { ...job, payload: undefined } as unknown as Job;
     expect(() => toRecord(empty, 'orders')).toThrow('not-sent, invalid record: the payload is empty');
   });
 });
 
-const partitionsOf = (count: number, led: (id: number) => boolean = () => true) =>
+const partitionsOf = (count: number, hasLeader: (id: number) => boolean = () => true) =>
   Array.from({ length: count }, (_, partitionId) => ({
     partitionId,
-    leader: led(partitionId) ? 1 : -1,
+    leader: hasLeader(partitionId) ? 1 : -1,
     partitionErrorCode: 0,
     replicas: [1],
     isr: [1],
   }));
 
 describe('the partition of a key', () => {
-  // A change of the partitioner would reorder every key that has rows on both sides of the change.
+  // Changing the partitioner would reorder every key that has jobs both before and after the change.
   it.each([
     ['DO-1', 7],
     ['DO-2', 10],
     ['DO-3', 4],
     ['DO-100', 8],
     ['ร้าน-7', 0],
-  ])('of %s stays %i of 12, whether the client places the record or we do', (key, expected) => {
+  ])('for %s is always %i of 12, in single sends and in batches', (key, expected) => {
     const partitionMetadata = partitionsOf(12);
     const args = { topic: 'orders', partitionMetadata, message: { key, value: '' } };
     expect(createPartitioner()(args)).toBe(expected);
@@ -95,34 +100,34 @@ describe('the partition of a key', () => {
   });
 
   it('does not change while a partition has no leader', () => {
-    const place = placeIn(
+    const partitioner = placeIn(
       'orders',
       partitionsOf(12, (id) => id !== 7),
     );
-    expect(place(toRecord(job, 'orders'))).toBe(7);
+    expect(partitioner(toRecord(job, 'orders'))).toBe(7);
   });
 });
 
 describe('the partition of a record without a key', () => {
-  const without = (id: number) => toRecord({ ...job, key: undefined, id: `event-${id}` }, 'orders');
+  const keylessRecord = (id: number) => toRecord({ ...job, key: undefined, id: `event-${id}` }, 'orders');
   const ids = Array.from({ length: 100 }, (_, id) => id);
 
-  it('is the same each time, and all partitions get their share', () => {
+  it('is deterministic and spread over all partitions', () => {
     const [one, again] = [placeIn('orders', partitionsOf(4)), placeIn('orders', partitionsOf(4))];
-    expect(ids.map((id) => one(without(id)))).toEqual(ids.map((id) => again(without(id))));
-    expect(new Set(ids.map((id) => one(without(id)))).size).toBe(4);
+    expect(ids.map((id) => one(keylessRecord(id)))).toEqual(ids.map((id) => again(keylessRecord(id))));
+    expect(new Set(ids.map((id) => one(keylessRecord(id)))).size).toBe(4);
   });
 
-  it('has a leader, where one has', () => {
-    const place = placeIn(
+  it('is a partition with a leader, if any has one', () => {
+    const partitioner = placeIn(
       'orders',
       partitionsOf(4, (id) => id > 1),
     );
-    expect(new Set(ids.map((id) => place(without(id))))).toEqual(new Set([2, 3]));
-    const none = placeIn(
+    expect(new Set(ids.map((id) => partitioner(keylessRecord(id))))).toEqual(new Set([2, 3]));
+    const leaderless = placeIn(
       'orders',
       partitionsOf(2, () => false),
     );
-    expect([0, 1]).toContain(none(without(1)));
+    expect([0, 1]).toContain(leaderless(keylessRecord(1)));
   });
 });

@@ -1,4 +1,4 @@
-/** The way of a job through the whole of it: one Nest application, one database, one broker. */
+/** End-to-end tests with a Nest application, a real database and a real broker. */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { MongooseModule, getConnectionToken } from '@nestjs/mongoose';
 import { Test, type TestingModule } from '@nestjs/testing';
@@ -49,7 +49,7 @@ describe('an application with the Kafka module', () => {
     await admin.disconnect();
   });
 
-  const left = (): Promise<number> => app.get<JobsCollections>(JOBS_COLLECTIONS).jobs.countDocuments();
+  const countJobs = (): Promise<number> => app.get<JobsCollections>(JOBS_COLLECTIONS).jobs.countDocuments();
   const enqueue = (target: string, code: string, key: string): Promise<unknown> =>
     app.get(SideEffectService).enqueue(target, { key }, { code, key, dedupe_key: `${code}:${key}` }, null);
   const sizeOf = (name: string): Promise<number> => sizeOfTopic(admin, name);
@@ -57,26 +57,26 @@ describe('an application with the Kafka module', () => {
     for (let round = 0; round < 20; round++) if ((await app.get(FastLaneWorker).runOnce()) === 0) return;
   }
 
-  it('delivers what was enqueued at most once, and leaves no row', async () => {
+  it('delivers at-most-once jobs and deletes them', async () => {
     for (const key of ['A', 'B', 'C']) await enqueue(`kafka:${topic}`, 'order_changed', key);
     await drain();
-    expect([await left(), await sizeOf(topic)]).toEqual([0, 3]);
+    expect([await countJobs(), await sizeOf(topic)]).toEqual([0, 3]);
   });
 
-  it('keeps the jobs and their attempts while Kafka is disabled', async () => {
+  it('keeps jobs waiting without using attempts while Kafka is disabled', async () => {
     settings.enabled = false;
     await enqueue(`kafka:${topic}`, 'order_changed', 'D');
     await drain();
-    const [row] = await app.get<JobsCollections>(JOBS_COLLECTIONS).jobs.find().toArray();
-    expect(row).toMatchObject({ status: 'PENDING', attempts: 0 });
+    const [job] = await app.get<JobsCollections>(JOBS_COLLECTIONS).jobs.find().toArray();
+    expect(job).toMatchObject({ status: 'PENDING', attempts: 0 });
     expect(await sizeOf(topic)).toBe(3);
     settings.enabled = true;
     await app.get<JobsCollections>(JOBS_COLLECTIONS).jobs.deleteMany({});
   });
 
-  it('delivers what was enqueued at least once, and leaves no row', async () => {
+  it('delivers at-least-once jobs and deletes them', async () => {
     for (const key of ['A', 'B', 'C']) await enqueue(`kafka:${topic}.all`, 'order_logged', key);
     await drain();
-    expect([await left(), await sizeOf(`${topic}.all`)]).toEqual([0, 3]);
+    expect([await countJobs(), await sizeOf(`${topic}.all`)]).toEqual([0, 3]);
   });
 });

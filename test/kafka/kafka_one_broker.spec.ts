@@ -1,4 +1,4 @@
-/** At least once, from the database through the lane to two brokers of which one takes records and answers nobody. */
+/** At-least-once delivery when one of two brokers accepts records but resets the connection instead of responding. */
 import { afterAll, afterEach, beforeEach, expect, it } from '@jest/globals';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { FakeClock } from '../support/fake_clock.js';
@@ -28,7 +28,7 @@ async function enqueueOneOfEachKey(n: number): Promise<void> {
   for (const key of KEYS) await pod.sideEffect.enqueue('kafka:orders', { key, n }, { code: 'order_changed', key });
 }
 
-async function halfAMinute(): Promise<void> {
+async function runFor30Seconds(): Promise<void> {
   await pod.drain();
   for (let beat = 0; beat < 3; beat++) {
     clock.advance(10_000);
@@ -36,16 +36,16 @@ async function halfAMinute(): Promise<void> {
   }
 }
 
-it('jobs of a broker that is in trouble spend no attempt while the other one answers, and go out when it is well', async () => {
-  kafka.moods.set(0, 'reset');
+it('uses no attempts for the jobs of a failing broker while the other works, and delivers them after it recovers', async () => {
+  kafka.faults.set(0, 'reset');
   for (let n = 0; n < 20; n++) {
     await enqueueOneOfEachKey(n);
-    await halfAMinute();
+    await runFor30Seconds();
   }
   const waiting = await pod.jobs.find().toArray();
   expect(waiting.length).toBeGreaterThan(20);
   expect(waiting.filter(({ attempts, status }) => attempts > 0 || status !== 'PENDING')).toEqual([]);
   expect(kafka.accepted.get(1)!.length).toBeGreaterThan(20);
-  kafka.moods.clear();
-  while ((await pod.jobs.countDocuments()) > 0) await halfAMinute();
+  kafka.faults.clear();
+  while ((await pod.jobs.countDocuments()) > 0) await runFor30Seconds();
 });

@@ -4,7 +4,7 @@ import { BootError } from '../../src/common/errors.js';
 import { DeliveryMode } from '../../src/jobs/jobs.types.js';
 import { resolveKafkaOptions, type KafkaModuleOptions } from '../../src/kafka/kafka.options.js';
 
-const faultsOf = (...args: Parameters<typeof resolveKafkaOptions>): string => {
+const errorsOf = (...args: Parameters<typeof resolveKafkaOptions>): string => {
   try {
     resolveKafkaOptions(...args);
   } catch (error) {
@@ -15,7 +15,7 @@ const faultsOf = (...args: Parameters<typeof resolveKafkaOptions>): string => {
 };
 
 describe('Kafka options', () => {
-  it('take brokers and further targets from the environment', () => {
+  it('read brokers and additional targets from the environment', () => {
     const config = resolveKafkaOptions(
       {},
       { KAFKA_BROKERS: 'a:1, b:2', KAFKA_TARGET_TOPICS: 'orders, audit:at_least_once,' },
@@ -27,7 +27,7 @@ describe('Kafka options', () => {
     ]);
   });
 
-  it('wait 3 s for a connect and 10 s for an answer when nothing is given', () => {
+  it('default to a connect timeout of 3 s and a request timeout of 10 s', () => {
     expect(resolveKafkaOptions({}, {})).toMatchObject({
       enabled: true,
       brokers: [],
@@ -45,7 +45,7 @@ describe('Kafka options', () => {
     expect(config.targets).toEqual([{ topic: 'orders', delivery_mode: DeliveryMode.atLeastOnce }]);
   });
 
-  it('keep the declared mode of a topic that the environment names without one', () => {
+  it('keep the declared mode if the environment lists the topic without a mode', () => {
     const config = resolveKafkaOptions(
       { topics: [{ event: 'e', default_topic: 'orders', delivery_mode: DeliveryMode.atLeastOnce }] },
       { KAFKA_TARGET_TOPICS: 'orders' },
@@ -53,7 +53,7 @@ describe('Kafka options', () => {
     expect(config.targets).toEqual([{ topic: 'orders', delivery_mode: DeliveryMode.atLeastOnce }]);
   });
 
-  it('make one target of two events with one topic', () => {
+  it('create one target for two events with the same topic', () => {
     const topics = ['a', 'b'].map((event) => ({ event, default_topic: 'orders' }));
     expect(resolveKafkaOptions({ topics }, {}).targets).toHaveLength(1);
   });
@@ -61,14 +61,14 @@ describe('Kafka options', () => {
   it.each([
     ['orders:exactly_once', /expected topic or topic:at_least_once, got "orders:exactly_once"/],
     ['orders:at_least_once:x', /expected topic or topic:at_least_once/],
-    ['orders,orders:at_least_once', /orders stands there twice/],
+    ['orders,orders:at_least_once', /orders is listed twice/],
     ['my topic', /letters, digits.*got "my topic"/],
     ['..', /got "\.\."/],
-  ])('refuse KAFKA_TARGET_TOPICS=%s and say why', (text, message) => {
-    expect(faultsOf({}, { KAFKA_TARGET_TOPICS: text })).toMatch(message);
+  ])('reject KAFKA_TARGET_TOPICS=%s with the reason', (text, message) => {
+    expect(errorsOf({}, { KAFKA_TARGET_TOPICS: text })).toMatch(message);
   });
 
-  it('keep the rows in flight of a topic, also when the environment switches it to at least once', () => {
+  it('keep max_in_flight when the environment switches a topic to at least once', () => {
     const topics = [{ event: 'e', default_topic: 'orders', max_in_flight: 20 }];
     expect(resolveKafkaOptions({ topics }, {}).targets).toEqual([
       { topic: 'orders', delivery_mode: DeliveryMode.atMostOnce, max_in_flight: 20 },
@@ -78,30 +78,33 @@ describe('Kafka options', () => {
     ]);
   });
 
-  it('say how long jobs of a topic stay, once for all its events', () => {
+  it('require the same retention for all events of a topic', () => {
     const kept = { event: 'a', default_topic: 'orders', keep_done_ms: 1_000, keep_dead_ms: 2_000 };
     const { targets } = resolveKafkaOptions({ topics: [kept, { ...kept, event: 'b' }] }, {});
     expect(targets).toMatchObject([{ topic: 'orders', keep_done_ms: 1_000, keep_dead_ms: 2_000 }]);
-    expect(faultsOf({ topics: [kept, { event: 'b', default_topic: 'orders' }] }, {})).toMatch(
-      /topics\[b\].keep_done_ms: orders is declared with another keep_done_ms already/,
+    expect(errorsOf({ topics: [kept, { event: 'b', default_topic: 'orders' }] }, {})).toMatch(
+      /topics\[b\].keep_done_ms: orders is already declared with a different keep_done_ms/,
     );
-    expect(faultsOf({ topics: [{ ...kept, keep_done_ms: 0 }] }, {})).toMatch(/topics\[a\].keep_done_ms: .*got 0/);
+    expect(errorsOf({ topics: [{ ...kept, keep_done_ms: 0 }] }, {})).toMatch(/topics\[a\].keep_done_ms: .*got 0/);
   });
 
-  it.each([0, -1, 1.5, NaN, '20' as unknown as number])('refuse max_in_flight %s and name it', (max_in_flight) => {
-    const topics = [{ event: 'e', default_topic: 'orders', max_in_flight }];
-    expect(faultsOf({ topics }, {})).toBe(
-      `kafka.topics[e].max_in_flight: expected a whole number from 1, got ${max_in_flight}`,
-    );
-  });
+  it.each([0, -1, 1.5, NaN, '20' as unknown as number])(
+    'reject max_in_flight %s and name the option',
+    (max_in_flight) => {
+      const topics = [{ event: 'e', default_topic: 'orders', max_in_flight }];
+      expect(errorsOf({ topics }, {})).toBe(
+        `kafka.topics[e].max_in_flight: expected a whole number of at least 1, got ${max_in_flight}`,
+      );
+    },
+  );
 
-  it('refuse two events of one topic with different max_in_flight', () => {
+  it('reject two events of one topic with different max_in_flight', () => {
     const topics = [
       { event: 'a', default_topic: 'orders', max_in_flight: 20 },
       { event: 'b', default_topic: 'orders' },
     ];
-    expect(faultsOf({ topics }, {})).toMatch(
-      /topics\[b\]\.max_in_flight: orders is declared with another max_in_flight/,
+    expect(errorsOf({ topics }, {})).toMatch(
+      /topics\[b\]\.max_in_flight: orders is already declared with a different max_in_flight/,
     );
   });
 
@@ -109,29 +112,29 @@ describe('Kafka options', () => {
   it.each([
     ['ssl', { ssl: 'yes' }, 'kafka.ssl: expected true, false or options of tls.connect'],
     [
-      'a mechanism',
+      'unknown mechanism',
       { sasl: { mechanism: 'gssapi', password } },
       /^kafka.sasl.mechanism: expected one of plain.*"gssapi"$/,
     ],
-    ['no user', { sasl: { mechanism: 'plain', password } }, 'kafka.sasl.username: expected a text that is not empty'],
+    ['no user', { sasl: { mechanism: 'plain', password } }, 'kafka.sasl.username: expected a non-empty string'],
     [
       'no password',
       { sasl: { mechanism: 'scram-sha-256', username: 'a', password: '' } },
-      'kafka.sasl.password: expected a text that is not empty',
+      'kafka.sasl.password: expected a non-empty string',
     ],
     [
-      'no giver of tokens',
+      'no token provider',
       { sasl: { mechanism: 'oauthbearer', password } },
-      'kafka.sasl.oauthBearerProvider: expected a function that gives a token',
+      'kafka.sasl.oauthBearerProvider: expected a function that returns a token',
     ],
-  ])('refuse a login that cannot work (%s), name the field and no secret', (_, access, fault) => {
-    const said = faultsOf(access as unknown as KafkaModuleOptions, {});
-    expect(said).toMatch(fault);
-    expect(said).not.toContain(password);
+  ])('reject invalid security options (%s) without revealing a secret', (_, access, expected) => {
+    const message = errorsOf(access as unknown as KafkaModuleOptions, {});
+    expect(message).toMatch(expected);
+    expect(message).not.toContain(password);
   });
 
-  it('refuse what cannot work, all of it at once', () => {
-    const faults = faultsOf(
+  it('report all validation errors at once', () => {
+    const errors = errorsOf(
       {
         brokers: ['nowhere'],
         connect_timeout_ms: 0,
@@ -142,14 +145,14 @@ describe('Kafka options', () => {
       },
       {},
     );
-    expect(faults).toMatch(/kafka.brokers: expected host:port, got "nowhere"/);
-    expect(faults).toMatch(/kafka.connect_timeout_ms/);
-    expect(faults).toMatch(/every event once/);
-    expect(faults).toMatch(/another delivery_mode/);
+    expect(errors).toMatch(/kafka.brokers: expected host:port, got "nowhere"/);
+    expect(errors).toMatch(/kafka.connect_timeout_ms/);
+    expect(errors).toMatch(/each event to be listed only once/);
+    expect(errors).toMatch(/a different delivery_mode/);
   });
 });
 
-it('brokers in another order are the same cluster: no connection has to end', () => {
+it('ignores the order of brokers when comparing connection settings', () => {
   const access = (...brokers: string[]) => ({ brokers, ssl: undefined, sasl: undefined });
   expect(sameAccess(access('a:1', 'b:1'), access('b:1', 'a:1'))).toBe(true);
   expect(sameAccess(access('a:1', 'b:1'), access('a:1', 'c:1'))).toBe(false);

@@ -1,4 +1,4 @@
-/** A cluster that takes TLS and a login only, and how pods get to know that it is another one now. */
+/** Tests against a broker that requires TLS and SASL, including changes of the connection settings at runtime. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Kafka, logLevel, type Admin } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
@@ -11,14 +11,14 @@ import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_to
 
 const PROBE_MS = 30_000;
 
-/** A token that says who it is for and is signed by nobody: the broker takes it, as Kafka does out of the box. */
+/** Builds an unsigned JWT, which Kafka accepts by default. */
 function tokenOf(user: string): string {
   const now = Math.floor(Date.now() / 1_000);
   const parts = [{ alg: 'none' }, { sub: user, iat: now, exp: now + 600 }];
   return `${parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')}.`;
 }
 
-describe('a secured cluster', () => {
+describe('a Kafka target with TLS and SASL', () => {
   const db = new TestDatabase();
   let broker: SecuredBroker;
   let admin: Admin;
@@ -45,13 +45,13 @@ describe('a secured cluster', () => {
     await broker.remove();
   });
 
-  const arrived = (): Promise<number> => sizeOfTopic(admin, topic);
+  const countDelivered = (): Promise<number> => sizeOfTopic(admin, topic);
   const login = (password = PASSWORD, mechanism: 'plain' | 'scram-sha-256' | 'scram-sha-512' = 'plain') => {
     return { mechanism, username: USER, password };
   };
 
   async function openPod(options: KafkaModuleOptions): Promise<TestPod> {
-    const reach = {
+    const defaults = {
       brokers: [broker.secure],
       ssl: { ca: broker.ca },
       sasl: login(),
@@ -59,7 +59,7 @@ describe('a secured cluster', () => {
       request_timeout_ms: 5_000,
     };
     const topics = [{ event: 'order_changed', default_topic: topic }];
-    const imports = [KafkaModule.forRoot({ ...reach, topics, target_topics: '', ...options })];
+    const imports = [KafkaModule.forRoot({ ...defaults, topics, target_topics: '', ...options })];
     const pod = await db.pod({ partitions: 1 }, [], clock, { imports });
     await pod.leases.heartbeat();
     return pod;
@@ -70,76 +70,76 @@ describe('a secured cluster', () => {
     await pod.drain();
   }
 
-  const left = (pod: TestPod) => pod.collections.jobs.find().toArray();
+  const remainingJobs = (pod: TestPod) => pod.collections.jobs.find().toArray();
 
-  /** The row waits, has spent nothing, and the pause says why. */
+  /** Expects that the job is waiting with no attempt used, and that the target was paused for `reason`. */
   async function expectToWait(pod: TestPod, reason: RegExp): Promise<void> {
-    expect(await left(pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
+    expect(await remainingJobs(pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
     expect(pod.eventsOf('target_paused')).toMatchObject([{ reason: expect.stringMatching(reason) }]);
-    expect(await arrived()).toBe(0);
+    expect(await countDelivered()).toBe(0);
   }
 
-  it.each(['plain', 'scram-sha-256', 'scram-sha-512'] as const)('gets its records (%s)', async (mechanism) => {
+  it.each(['plain', 'scram-sha-256', 'scram-sha-512'] as const)('delivers records (%s)', async (mechanism) => {
     const pod = await openPod({ sasl: login(PASSWORD, mechanism) });
     await send(pod);
-    expect([(await left(pod)).length, await arrived()]).toEqual([0, 1]);
+    expect([(await remainingJobs(pod)).length, await countDelivered()]).toEqual([0, 1]);
   });
 
-  it('gets its records (oauthbearer)', async () => {
+  it('delivers records (oauthbearer)', async () => {
     const oauthBearerProvider = async () => ({ value: tokenOf(USER) });
     const pod = await openPod({ sasl: { mechanism: 'oauthbearer', oauthBearerProvider } });
     await send(pod);
-    expect([(await left(pod)).length, await arrived()]).toEqual([0, 1]);
+    expect([(await remainingJobs(pod)).length, await countDelivered()]).toEqual([0, 1]);
   });
 
-  it('is heard when it refuses a record: that record is charged', async () => {
+  it('counts an attempt when the broker rejects a record', async () => {
     const configEntries = [{ name: 'max.message.bytes', value: '1000' }];
     topic = `${topic}.small`;
     await createTopics(admin, [{ topic, configEntries }]);
     const pod = await openPod({});
     await send(pod, 'x'.repeat(2_000));
-    expect(await left(pod)).toMatchObject([{ status: 'PENDING', attempts: 1 }]);
+    expect(await remainingJobs(pod)).toMatchObject([{ status: 'PENDING', attempts: 1 }]);
     expect(pod.eventsOf('target_paused')).toEqual([]);
   });
 
-  const closed: [what: string, options: () => KafkaModuleOptions, reason: RegExp][] = [
+  const connectFailures: [what: string, options: () => KafkaModuleOptions, reason: RegExp][] = [
     ['the password is wrong', () => ({ sasl: login('wrong') }), /PLAIN authentication failed.*Invalid username/],
     [
       'the password is wrong (SCRAM)',
       () => ({ sasl: login('wrong', 'scram-sha-512') }),
       /SCRAM SHA512 authentication failed/,
     ],
-    ['its certificate has expired', () => ({ brokers: [broker.expired] }), /certificate has expired/],
-    ['nobody vouches for its certificate', () => ({ ssl: true }), /unable to verify the first certificate/],
+    ['the certificate has expired', () => ({ brokers: [broker.expired] }), /certificate has expired/],
+    ['the certificate is not trusted', () => ({ ssl: true }), /unable to verify the first certificate/],
     [
-      'there is no token to log in with',
+      'the token provider fails',
       () => ({
         sasl: { mechanism: 'oauthbearer', oauthBearerProvider: () => Promise.reject(new TypeError('no issuer')) },
       }),
-      /no token to log in to Kafka with: no issuer/,
+      /cannot get a Kafka login token from oauthBearerProvider: no issuer/,
     ],
     [
-      'the token is worth nothing',
+      'the token is invalid',
       () => ({ sasl: { mechanism: 'oauthbearer', oauthBearerProvider: async () => ({ value: 'expired' }) } }),
       /not valid given the current SASL state/,
     ],
     [
-      'the giver of tokens is silent',
+      'the token provider times out',
       () => ({
         connect_timeout_ms: 300,
         sasl: { mechanism: 'oauthbearer', oauthBearerProvider: () => new Promise(() => undefined) },
       }),
-      /no answer within \d+ ms/,
+      /timed out after \d+ ms/,
     ],
   ];
 
-  it.each(closed)('holds rows at no charge, and says why, when %s', async (_, options, reason) => {
+  it.each(connectFailures)('pauses with the reason and uses no attempt when %s', async (_, options, reason) => {
     const pod = await openPod(options());
     await send(pod);
     await expectToWait(pod, reason);
   });
 
-  it('is reached as the settings say now, without a new start', async () => {
+  it('applies changed connection settings without a restart', async () => {
     let settings: KafkaSettings = { sasl: login('wrong') };
     const pod = await openPod({ settings: () => settings });
     await send(pod);
@@ -148,14 +148,14 @@ describe('a secured cluster', () => {
     clock.advance(PROBE_MS);
     await pod.leases.heartbeat();
     await pod.drain();
-    expect([(await left(pod)).length, await arrived()]).toEqual([0, 1]);
+    expect([(await remainingJobs(pod)).length, await countDelivered()]).toEqual([0, 1]);
     settings = { brokers: [broker.expired] };
     await send(pod);
-    expect(await left(pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
+    expect(await remainingJobs(pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
     expect(pod.eventsOf('target_paused').at(-1)!.reason).toMatch(/certificate has expired/);
   });
 
-  it('is not connected to anew while the settings stay what they are, however often they are built', async () => {
+  it('does not reconnect if the callback returns equal settings in new objects', async () => {
     let logins = 0;
     const oauthBearerProvider = async () => ({ value: tokenOf(`${(logins++, USER)}`) });
     const settings = (): KafkaSettings => ({
@@ -165,13 +165,13 @@ describe('a secured cluster', () => {
     });
     const pod = await openPod({ brokers: [], settings });
     for (let n = 0; n < 5; n++) await send(pod, n);
-    expect(await arrived()).toBe(5);
+    expect(await countDelivered()).toBe(5);
     expect(logins).toBe(1);
   });
 
-  it('waits where the settings name no broker that can be one', async () => {
+  it('keeps jobs waiting if the settings contain an invalid broker address', async () => {
     const pod = await openPod({ settings: () => ({ brokers: ['nowhere'] }) });
     await send(pod);
-    await expectToWait(pod, /settings are wrong: kafka.brokers: expected host:port, got "nowhere"/);
+    await expectToWait(pod, /settings are invalid: kafka.brokers: expected host:port, got "nowhere"/);
   });
 });

@@ -13,7 +13,7 @@ import { JobRejected, TargetOutcomeUnknown, TargetUnreachable } from '../../src/
 import type { KafkaModuleOptions, KafkaSettings } from '../../src/kafka/kafka.options.js';
 import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
 
-// The client has other defaults under NODE_ENV=test, read when it is loaded: faults are shown as in production.
+// kafkajs reads NODE_ENV on import and has different defaults for "test". Use the production defaults.
 process.env['NODE_ENV'] = 'production';
 const { Kafka, logLevel } = await import('kafkajs');
 const { resolveKafkaOptions } = await import('../../src/kafka/kafka.options.js');
@@ -34,7 +34,7 @@ function jobOf(target: string, change: Partial<Job> = {}): Job {
   return { ...content, headers: {}, attempts: 0, crashes: 0, created_at: new Date(0), ...change };
 }
 
-/** A pod as far as Kafka is concerned: the real registry, targets and producer. */
+/** The Kafka parts of a pod: the real registry, targets and producer. */
 class Pod {
   readonly registry = new JobTargetsRegistry(JOBS_DEFAULTS);
   readonly producer: InstanceType<typeof KafkaProducer>;
@@ -75,8 +75,8 @@ describe('kafka:<topic> targets', () => {
     pods.push(pod);
     return pod;
   };
-  const one = (change?: Partial<Job>): Job => jobOf(`kafka:${topic}`, change);
-  const many = (change?: Partial<Job>): Job => jobOf(`kafka:${topic}.all`, change);
+  const singleJob = (change?: Partial<Job>): Job => jobOf(`kafka:${topic}`, change);
+  const batchJob = (change?: Partial<Job>): Job => jobOf(`kafka:${topic}.all`, change);
 
   async function useBroker(): Promise<void> {
     admin = kafka().admin();
@@ -110,10 +110,12 @@ describe('kafka:<topic> targets', () => {
     return found;
   }
 
-  /** Settles when a produce request of this process is being written. */
+  /** Resolves when this process writes a produce request to a socket. */
   const produceWritten = (): Promise<void> => new Promise((resolve) => (onProduce = resolve));
 
-  /** Connections take the method over when they open: in place before each test, and only told to whom it may matter. */
+  /**
+   * Patches `Socket.write` to call `onProduce`. Must run before each test, because connections bind `write` on opening.
+   */
   function watchWrites(): void {
     onProduce = () => undefined;
     Socket.prototype.write = function (this: Socket, ...args: unknown[]) {
@@ -123,11 +125,11 @@ describe('kafka:<topic> targets', () => {
     } as Socket['write'];
   }
 
-  /** A broker that just came back refuses for a moment, while it takes up its partitions. */
+  /** A restarted broker rejects sends for a moment while it loads its partitions. */
   async function untilDelivered(pod: Pod, deadlineMs = 60_000): Promise<void> {
     const end = performance.now() + deadlineMs;
     for (;;) {
-      const failure = await failureOf(pod.run(one()));
+      const failure = await failureOf(pod.run(singleJob()));
       if (!(failure instanceof Error)) return;
       expect(failure).toBeInstanceOf(TargetUnreachable);
       if (performance.now() > end) throw failure;
@@ -160,14 +162,14 @@ describe('kafka:<topic> targets', () => {
   it('deliver payload, key, event_id and trace', async () => {
     const trace_id = '4bf92f3577b34da6a3ce929d0e0e4736';
     const traceparent = `00-${trace_id}-00f067aa0ba902b7-01`;
-    const job = one({ trace_id, traceparent, headers: { shop: '7' } });
+    const job = singleJob({ trace_id, traceparent, headers: { shop: '7' } });
     await openPod().run(job);
     const headers = { event_id: job.id, shop: '7', trace_id, traceparent };
     expect(await read(topic, 1)).toEqual([{ key: 'DO-1', value: JSON.stringify(job.payload), headers }]);
   });
 
   it('deliver a batch at least once in one produce request, keys in order', async () => {
-    const jobs = Array.from({ length: 100 }, (_, version) => many({ key: `DO-${version % 3}`, payload: version }));
+    const jobs = Array.from({ length: 100 }, (_, version) => batchJob({ key: `DO-${version % 3}`, payload: version }));
     const pod = openPod();
     await pod.runBatch(jobs.slice(0, 1));
     let requests = 0;
@@ -178,123 +180,126 @@ describe('kafka:<topic> targets', () => {
     expect(values).toEqual(Array.from({ length: 33 }, (_, index) => String(index * 3 + 1)));
   });
 
-  it('send the jobs of a declared event to the topic that the settings name, and others to their own', async () => {
+  it('apply a topic override from the settings only to declared events', async () => {
     const elsewhere = `${topic}.moved`;
     await create(elsewhere);
     const topics = [{ event: 'order_changed', default_topic: topic, topic_name: 'not.used' }];
     const settings = (): KafkaSettings => ({ topic_names: { order_changed: elsewhere, other: 'not.used' } });
     const pod = openPod({ topics, settings });
-    await pod.run(one());
-    await pod.run(one({ code: 'other' }));
+    await pod.run(singleJob());
+    await pod.run(singleJob({ code: 'other' }));
     expect([await sizeOf(topic), await sizeOf(elsewhere)]).toEqual([1, 1]);
   });
 
-  it('obey the enabled flag of the options and of the settings, and say so', async () => {
+  it('respect the enabled flag in the options and in the settings', async () => {
     let enabled = false;
     const pod = openPod({ settings: async () => ({ enabled }) });
-    expect(await failureOf(pod.run(one()))).toEqual(new TargetUnreachable('Kafka is disabled in the settings'));
+    expect(await failureOf(pod.run(singleJob()))).toEqual(new TargetUnreachable('Kafka is disabled in the settings'));
     enabled = true;
-    await pod.run(one());
-    expect(await failureOf(openPod({ enabled: false }).run(one()))).toBeInstanceOf(TargetUnreachable);
+    await pod.run(singleJob());
+    expect(await failureOf(openPod({ enabled: false }).run(singleJob()))).toBeInstanceOf(TargetUnreachable);
     expect(await sizeOf(topic)).toBe(1);
   });
 
-  it('wait while the settings name a topic that cannot be, and say which', async () => {
+  it('wait while the settings contain an invalid topic name, and report it', async () => {
     const topics = [{ event: 'order_changed', default_topic: topic }];
     const pod = openPod({ topics, settings: () => ({ topic_names: { order_changed: 'orders v2' } }) });
     const wrong = {
       name: 'TargetUnreachable',
       message: expect.stringMatching(/topic_names\.order_changed: .*"orders v2"/),
     };
-    expect(await failureOf(pod.run(one()))).toMatchObject(wrong);
-    expect(await pod.runBatch([many(), many({ code: 'other', key: 'DO-2' })])).toMatchObject([wrong, undefined]);
+    expect(await failureOf(pod.run(singleJob()))).toMatchObject(wrong);
+    expect(await pod.runBatch([batchJob(), batchJob({ code: 'other', key: 'DO-2' })])).toMatchObject([
+      wrong,
+      undefined,
+    ]);
   });
 
   it('wait while the settings cannot be read', async () => {
     const pod = openPod({ settings: () => Promise.reject(new Error('no database')) });
-    expect(await failureOf(pod.run(one()))).toBeInstanceOf(TargetUnreachable);
+    expect(await failureOf(pod.run(singleJob()))).toBeInstanceOf(TargetUnreachable);
   });
 
   it('wait while no brokers are configured', async () => {
-    expect(await failureOf(openPod({ brokers: [] }).run(one()))).toBeInstanceOf(TargetUnreachable);
+    expect(await failureOf(openPod({ brokers: [] }).run(singleJob()))).toBeInstanceOf(TargetUnreachable);
   });
 
-  it('wait for a topic that does not exist, create none, and disturb no other topic', async () => {
+  it('wait for a missing topic without creating it or affecting other topics', async () => {
     const missing = `${topic}.missing`;
     const pod = openPod({ target_topics: `${topic},${missing}` });
     expect(await failureOf(pod.run(jobOf(`kafka:${missing}`)))).toBeInstanceOf(TargetUnreachable);
     expect(await admin.listTopics()).not.toContain(missing);
-    await pod.run(one());
+    await pod.run(singleJob());
     expect(await sizeOf(topic)).toBe(1);
   });
 
-  it('go on with other topics after one they sent to was deleted', async () => {
+  it('keep delivering to other topics after a topic is deleted', async () => {
     const pod = openPod();
-    await pod.runBatch([many()]);
+    await pod.runBatch([batchJob()]);
     await admin.deleteTopics({ topics: [`${topic}.all`] });
-    expect(await failureOf(pod.runBatch([many()]))).toBeInstanceOf(TargetUnreachable);
-    await pod.run(one());
+    expect(await failureOf(pod.runBatch([batchJob()]))).toBeInstanceOf(TargetUnreachable);
+    await pod.run(singleJob());
     expect(await sizeOf(topic)).toBe(1);
   });
 
-  it("answer with the broker's refusal when one message is too large, for the whole batch", async () => {
+  it("fail the whole batch with the broker's error if one message is too large", async () => {
     const large = 'x'.repeat(2_000_000);
     const pod = openPod();
     const refusal = { type: 'MESSAGE_TOO_LARGE' };
-    expect(await failureOf(pod.run(one({ payload: large })))).toMatchObject(refusal);
-    expect(await failureOf(pod.runBatch([many({ payload: large }), many()]))).toMatchObject(refusal);
+    expect(await failureOf(pod.run(singleJob({ payload: large })))).toMatchObject(refusal);
+    expect(await failureOf(pod.runBatch([batchJob({ payload: large }), batchJob()]))).toMatchObject(refusal);
     expect(await sizeOf(`${topic}.all`)).toBe(0);
   });
 
-  it('reject an empty payload for good without losing the rest of its batch', async () => {
+  it('reject an empty payload permanently and deliver the rest of the batch', async () => {
     const empty = { payload: undefined } as unknown as Partial<Job>;
     const pod = openPod();
-    expect(await failureOf(pod.run(one(empty)))).toBeInstanceOf(JobRejected);
-    const answer = await pod.runBatch([many(empty), many()]);
-    expect(answer).toEqual([expect.any(JobRejected), undefined]);
+    expect(await failureOf(pod.run(singleJob(empty)))).toBeInstanceOf(JobRejected);
+    const results = await pod.runBatch([batchJob(empty), batchJob()]);
+    expect(results).toEqual([expect.any(JobRejected), undefined]);
     expect(await sizeOf(`${topic}.all`)).toBe(1);
   });
 
-  it('do not know the end of a send to a frozen broker, which takes it when it runs again', async () => {
+  it('report an unknown outcome for a frozen broker, which appends the record when it resumes', async () => {
     const pod = openPod();
-    await pod.run(one());
+    await pod.run(singleJob());
     broker.freeze();
-    const failure = await failureOf(pod.run(one()));
+    const failure = await failureOf(pod.run(singleJob()));
     broker.thaw();
     expect(failure).toBeInstanceOf(TargetOutcomeUnknown);
     expect(failure).toMatchObject({ target_up: false });
-    await pod.run(one());
+    await pod.run(singleJob());
     expect(await sizeOf(topic)).toBe(3);
   });
 
-  it('know that nothing was sent when the broker was frozen before the connect', async () => {
+  it('report "not sent" if the broker froze before the connect', async () => {
     const pod = openPod();
     broker.freeze();
-    const failure = await failureOf(pod.run(one()));
+    const failure = await failureOf(pod.run(singleJob()));
     broker.thaw();
     expect(failure).toBeInstanceOf(TargetUnreachable);
   });
 
   it('cannot reach a stopped broker, and deliver again after its restart', async () => {
     const pod = openPod();
-    await pod.run(one());
+    await pod.run(singleJob());
     await admin.disconnect();
     await broker.stop();
-    expect(await failureOf(pod.run(one()))).toBeInstanceOf(TargetUnreachable);
-    expect(await failureOf(pod.run(one()))).toBeInstanceOf(TargetUnreachable);
+    expect(await failureOf(pod.run(singleJob()))).toBeInstanceOf(TargetUnreachable);
+    expect(await failureOf(pod.run(singleJob()))).toBeInstanceOf(TargetUnreachable);
     await broker.restart();
     await useBroker();
     await untilDelivered(pod);
     expect(await sizeOf(topic)).toBe(2);
   });
 
-  it('do not call a send unsent because the reconnect after it is refused', async () => {
+  it('report an unknown outcome if the broker crashes after the write and the reconnect fails', async () => {
     const pod = openPod();
-    await pod.run(one());
+    await pod.run(singleJob());
     await admin.disconnect();
     broker.freeze();
     const written = produceWritten();
-    const failure = failureOf(pod.run(one()));
+    const failure = failureOf(pod.run(singleJob()));
     await written;
     process.kill(broker.pid, 'SIGKILL');
     expect(await failure).toBeInstanceOf(TargetOutcomeUnknown);
@@ -303,7 +308,7 @@ describe('kafka:<topic> targets', () => {
     await untilDelivered(pod);
   });
 
-  it('reach the cluster through its second address while the first is dead', async () => {
+  it('connect to the second broker if the first is down', async () => {
     const dead = await listen();
     const { port } = dead.address() as AddressInfo;
     await new Promise((resolve) => dead.close(resolve));
@@ -311,39 +316,39 @@ describe('kafka:<topic> targets', () => {
       [`127.0.0.1:${port}`, broker.brokers],
       [broker.brokers, `127.0.0.1:${port}`],
     ]) {
-      await openPod({ brokers }).run(one());
+      await openPod({ brokers }).run(singleJob());
     }
     expect(await sizeOf(topic)).toBe(2);
   });
 
-  it('end a connect that nobody answers', async () => {
+  it('time out a connect that gets no response', async () => {
     const silent = await listen();
     const { port } = silent.address() as AddressInfo;
     const pod = openPod({ brokers: [`127.0.0.1:${port}`], connect_timeout_ms: 200 });
-    expect(await failureOf(pod.run(one()))).toBeInstanceOf(TargetUnreachable);
+    expect(await failureOf(pod.run(singleJob()))).toBeInstanceOf(TargetUnreachable);
     await pod.producer.onApplicationShutdown();
     await new Promise((resolve) => silent.close(resolve));
   });
 
-  it('refuse to start with timeouts that outlast a run of the lane', () => {
+  it('refuse to start if the timeouts exceed the timeout of the lane', () => {
     expect(() => openPod({ connect_timeout_ms: 3_000, request_timeout_ms: 10_501 })).toThrow(
       /kafka.request_timeout_ms: .*\(15000\), got 15001/s,
     );
   });
 
-  it('let the sends under way end when the pod stops, and send nothing after', async () => {
+  it('finish the sends in progress during shutdown, and send nothing afterwards', async () => {
     const pod = openPod();
     const written = produceWritten();
-    const sends = [1, 2, 3].map(() => pod.run(one()));
+    const sends = [1, 2, 3].map(() => pod.run(singleJob()));
     await written;
-    const { after } = machineTimers; // however slow the machine is: a stop cuts off after a second
-    const stretched = jest.spyOn(machineTimers, 'after');
-    stretched.mockImplementation((ms, late) => after(ms === 1_000 ? 30_000 : ms, late));
+    const { after } = machineTimers; // extend the 1 s shutdown timeout for slow machines
+    const timerSpy = jest.spyOn(machineTimers, 'after');
+    timerSpy.mockImplementation((ms, callback) => after(ms === 1_000 ? 30_000 : ms, callback));
     await pod.producer.onApplicationShutdown();
-    stretched.mockRestore();
+    timerSpy.mockRestore();
     await Promise.all(sends);
     expect(await sizeOf(topic)).toBe(3);
-    expect(await failureOf(pod.run(one()))).toBeInstanceOf(TargetUnreachable);
+    expect(await failureOf(pod.run(singleJob()))).toBeInstanceOf(TargetUnreachable);
   });
 });
 

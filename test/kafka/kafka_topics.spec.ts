@@ -1,4 +1,4 @@
-/** A topic that is missing, closed to this pod or misspelt, beside good ones: nobody else hears of it. */
+/** A missing, unauthorized or invalid topic must not affect other topics. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { kafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
 import type { KafkaRecord } from '../../src/kafka/kafka.message.js';
@@ -10,18 +10,18 @@ import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase } from '../support/pod.js';
 import { PartitionBrokers } from './partition_brokers.js';
 
-/** What the brokers answer to a question for the topic, and what that means for its own records. */
-const BAD: [what: string, code: number, ends: string][] = [
+/** The error code in the metadata response, and the expected failure class for the records of that topic. */
+const BAD_TOPICS: [what: string, code: number, expected: string][] = [
   ['does not exist', 3, 'not_sent'],
-  ['has no valid name', 17, 'answered'],
-  ['is closed to this pod', 29, 'answered'],
+  ['has an invalid name', 17, 'answered'],
+  ['is unauthorized', 29, 'answered'],
 ];
 
 const record = (topic: string, id: string): KafkaRecord => {
   return { topic, key: id, value: JSON.stringify(id), headers: { event_id: id } };
 };
 
-describe('beside a topic that', () => {
+describe('when a topic', () => {
   const db = new TestDatabase();
   let kafka: PartitionBrokers;
 
@@ -43,7 +43,7 @@ describe('beside a topic that', () => {
       (error: unknown) => kafkaFailure(error as KafkaSendFailure),
     );
 
-  it('does not exist, its rows wait, and their target says what to do', async () => {
+  it('does not exist, pauses its target and logs how to create it', async () => {
     kafka.topicErrors.set('bad', 3);
     const topics = [{ event: 'bad', default_topic: 'bad' }];
     const imports = [KafkaModule.forRoot({ brokers: kafka.brokers, topics, target_topics: '', ...timeouts })];
@@ -53,12 +53,12 @@ describe('beside a topic that', () => {
     await pod.drain();
     const [line] = pod.eventsOf('target_paused').flatMap(linesOf);
     expect(line?.line['reason']).toContain(
-      `topic bad does not exist, and the engine creates none: kafka-topics.sh --bootstrap-server ${kafka.brokers[0]!} --create --topic bad`,
+      `topic bad does not exist, and Sidelane does not create topics. Run: kafka-topics.sh --bootstrap-server ${kafka.brokers[0]!} --create --topic bad`,
     );
   });
 
-  describe.each(BAD)('%s (%d)', (_, code, ends) => {
-    it.each(['new', 'warm'])('the sends of a %s producer to a good one arrive', async (state) => {
+  describe.each(BAD_TOPICS)('%s (%d)', (_, code, expected) => {
+    it.each(['new', 'warm'])('a %s producer still delivers to other topics', async (state) => {
       kafka.topicErrors.set('bad', code);
       const producer = new KafkaProducer(resolveKafkaOptions({ brokers: kafka.brokers, ...timeouts }, {}));
       try {
@@ -67,7 +67,7 @@ describe('beside a topic that', () => {
           const sends = [1, 2, 3, 4].map((n) => failureOf(producer.send([record('good', `${round}.${n}`)])));
           const bad = failureOf(producer.send([record('bad', `bad ${round}`)]));
           expect(await Promise.all(sends)).toEqual(['sent', 'sent', 'sent', 'sent']);
-          expect(await bad).toBe(ends);
+          expect(await bad).toBe(expected);
         }
       } finally {
         await producer.onApplicationShutdown();
@@ -75,7 +75,7 @@ describe('beside a topic that', () => {
     });
 
     it.each(['at_most_once', 'at_least_once'] as const)(
-      'rows of other targets are sent, and spend nothing (%s)',
+      'the jobs of other targets are delivered (%s)',
       async (delivery_mode) => {
         kafka.topicErrors.set('bad', code);
         const topics = ['good', 'bad'].map((topic) => ({ event: topic, default_topic: topic, delivery_mode }));
@@ -94,7 +94,7 @@ describe('beside a topic that', () => {
       },
     );
 
-    it('the other rows of its own batch are sent, at least once', async () => {
+    it('the other jobs in the same at-least-once batch are delivered', async () => {
       kafka.topicErrors.set('bad', code);
       const topics = ['good', 'bad'].map((event) => ({
         event,

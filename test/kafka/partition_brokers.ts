@@ -1,39 +1,39 @@
-/**
- * Two Kafka brokers of which each partition can be told how to take its records: partition `p` is led by broker
- * `p % 2`. What a partition has accepted stands in `accepted`.
- */
+/** Two fake Kafka brokers with fault injection per partition. Broker `p % 2` leads partition `p`. */
 import net from 'node:net';
 import * as wire from '../faults/harness/kafka_wire.js';
 
 /**
- * An error code that is answered; `mute`: accepts, never answers; `reset`: accepts, then resets the connection; `deposed`:
- * accepts, then loses its office before the other replicas have the records, and says that it is not the leader.
+ * How a partition handles a produce request:
+ * - a number: responds with that error code;
+ * - `mute`: appends the records but never responds;
+ * - `reset`: appends the records, then resets the connection;
+ * - `deposed`: appends the records, loses leadership before they are replicated, and responds NOT_LEADER.
  */
-export type Mood = number | 'mute' | 'reset' | 'deposed';
+export type PartitionFault = number | 'mute' | 'reset' | 'deposed';
 
 const MESSAGE_TOO_LARGE = 10;
-/** What an answer names instead of an offset where nothing was appended. */
+/** The offset in a response if nothing was appended. */
 const NO_OFFSET = -1;
 
 export class PartitionBrokers {
   private readonly servers: net.Server[] = [];
   private readonly sockets = new Set<net.Socket>();
-  /** Partition to its mood; the others are well. */
-  readonly moods = new Map<number, Mood>();
-  /** Partition to its records' values, in order. */
+  /** The injected fault of each partition. Partitions without an entry work normally. */
+  readonly faults = new Map<number, PartitionFault>();
+  /** The appended record values of each partition, in order. */
   readonly accepted = new Map<number, unknown[]>();
-  /** A message that is too large for its broker, which refuses all that come with it. */
+  /** If this returns true for a record, its whole batch is rejected with MESSAGE_TOO_LARGE. */
   refuses: (value: unknown) => boolean = () => false;
-  /** Topic to the error that a question for its partitions is answered with. */
+  /** The error code to return in metadata responses, by topic. */
   readonly topicErrors = new Map<string, number>();
-  /** How long a question for the partitions takes. */
+  /** The delay before each metadata response. */
   metadataMs = 0;
-  /** Answers nothing at all. */
+  /** If true, the brokers respond to no requests. */
   silent = false;
   /** Partitions of each produce request. */
   requests: number[][] = [];
 
-  /** Connections taken so far. */
+  /** The number of connections accepted so far. */
   connections = 0;
 
   private constructor(public partitions: number) {}
@@ -41,7 +41,7 @@ export class PartitionBrokers {
   static async open(partitions: number): Promise<PartitionBrokers> {
     const cluster = new PartitionBrokers(partitions);
     for (const id of [0, 1]) {
-      const server = net.createServer((socket) => cluster.join(socket, id));
+      const server = net.createServer((socket) => cluster.accept(socket, id));
       await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
       cluster.servers.push(server);
     }
@@ -61,7 +61,7 @@ export class PartitionBrokers {
     return this.servers.map((server, id) => ({ id, port: (server.address() as net.AddressInfo).port }));
   }
 
-  private join(socket: net.Socket, broker: number): void {
+  private accept(socket: net.Socket, broker: number): void {
     this.connections++;
     this.sockets.add(socket);
     socket.on('error', () => undefined);
@@ -71,20 +71,20 @@ export class PartitionBrokers {
       rest = Buffer.concat([rest, chunk]);
       while (rest.length >= 4 && rest.length >= 4 + rest.readInt32BE(0)) {
         const size = rest.readInt32BE(0);
-        this.answer(socket, broker, wire.readRequest(rest.subarray(4, 4 + size)));
+        this.respond(socket, broker, wire.readRequest(rest.subarray(4, 4 + size)));
         rest = rest.subarray(4 + size);
       }
     });
   }
 
-  private answer(socket: net.Socket, broker: number, request: wire.Request): void {
+  private respond(socket: net.Socket, broker: number, request: wire.Request): void {
     if (this.silent) return;
     if (request.api === wire.Api.apiVersions) socket.write(wire.apiVersionsAnswer(request));
     if (request.api === wire.Api.metadata) {
       const leaders = Array.from({ length: this.partitions }, (_, partition) => partition % 2);
       const facts = { brokers: this.ports, topics: wire.metadataTopics(request), leaders, errors: this.topicErrors };
-      const answer = wire.metadataAnswer(request, facts);
-      setTimeout(() => socket.write(answer), this.metadataMs);
+      const response = wire.metadataAnswer(request, facts);
+      setTimeout(() => socket.write(response), this.metadataMs);
     }
     if (request.api === wire.Api.produce) this.produce(socket, broker, request);
   }
@@ -92,28 +92,28 @@ export class PartitionBrokers {
   private produce(socket: net.Socket, broker: number, request: wire.Request): void {
     const produced = wire.producedOf(request);
     this.requests.push(produced.map(({ partition }) => partition));
-    const moods = produced.map(({ partition, values }): Mood => {
+    const faults = produced.map(({ partition, values }): PartitionFault => {
       const records = values.map((value) => JSON.parse(value) as unknown);
       if (records.some(this.refuses)) return MESSAGE_TOO_LARGE;
-      const leads = partition < this.partitions && partition % 2 === broker;
-      const mood = leads ? (this.moods.get(partition) ?? wire.ErrorCode.none) : wire.ErrorCode.notLeader;
-      if (typeof mood === 'number' && mood !== wire.ErrorCode.none) return mood;
+      const isLeader = partition < this.partitions && partition % 2 === broker;
+      const fault = isLeader ? (this.faults.get(partition) ?? wire.ErrorCode.none) : wire.ErrorCode.notLeader;
+      if (typeof fault === 'number' && fault !== wire.ErrorCode.none) return fault;
       const known = this.accepted.get(partition) ?? [];
       this.accepted.set(partition, [...known, ...records]);
-      return mood;
+      return fault;
     });
-    if (moods.includes('reset')) return void socket.resetAndDestroy();
-    if (moods.includes('mute')) return;
-    const answers = produced.map(({ topic, partition }, index) => ({
+    if (faults.includes('reset')) return void socket.resetAndDestroy();
+    if (faults.includes('mute')) return;
+    const results = produced.map(({ topic, partition }, index) => ({
       topic,
       partition,
-      ...answerOf(moods[index]!),
+      ...resultOf(faults[index]!),
     }));
-    socket.write(wire.produceAnswer(request, answers));
+    socket.write(wire.produceAnswer(request, results));
   }
 }
 
-function answerOf(mood: Mood): { error: number; offset: number } {
-  if (mood === 'deposed') return { error: wire.ErrorCode.notLeader, offset: 0 };
-  return { error: mood as number, offset: mood === wire.ErrorCode.none ? 0 : NO_OFFSET };
+function resultOf(fault: PartitionFault): { error: number; offset: number } {
+  if (fault === 'deposed') return { error: wire.ErrorCode.notLeader, offset: 0 };
+  return { error: fault as number, offset: fault === wire.ErrorCode.none ? 0 : NO_OFFSET };
 }

@@ -1,6 +1,6 @@
 /**
- * An Apache Kafka broker that takes TLS and a login only, beside a plain listener for the test itself. One more listener
- * shows a certificate that expired yesterday.
+ * Starts a real Kafka broker with three listeners: one that requires TLS and SASL, a second like it with an expired
+ * certificate, and a plaintext one for the test's admin client.
  */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -21,12 +21,12 @@ export const USER = 'pod';
 export const PASSWORD = 'right';
 
 export interface SecuredBroker {
-  /** Without TLS or login. */
+  /** The address of the listener without TLS or SASL. */
   plain: string;
   secure: string;
-  /** As `secure`, with an expired certificate. */
+  /** Like `secure`, but with an expired certificate. */
   expired: string;
-  /** The authority that signed both certificates. */
+  /** The certificate of the CA that signed both broker certificates. */
   ca: string;
   remove(): Promise<void>;
 }
@@ -34,22 +34,22 @@ export interface SecuredBroker {
 export async function startSecuredBroker(): Promise<SecuredBroker> {
   const folder = mkdtempSync(join(tmpdir(), 'sidelane-secured-'));
   const java = await prepareKafka(() => undefined);
-  const place = await placeFor(join(folder, 'broker'));
+  const layout = await placeFor(join(folder, 'broker'));
   const ports = { secure: await freePort(), expired: await freePort() };
   const certificates = await makeCertificates(folder);
-  const secured = { ...place, properties: propertiesOf(place, ports, certificates) };
-  mkdirSync(place.folder);
+  const secured = { ...layout, properties: propertiesOf(layout, ports, certificates) };
+  mkdirSync(layout.folder);
   writeProperties(secured);
-  // The passwords of SCRAM stand in the broker's own metadata, from the first moment on.
+  // SCRAM credentials are stored in the cluster metadata, so they are added when the storage is formatted.
   const users = ['SCRAM-SHA-256', 'SCRAM-SHA-512'].flatMap((mechanism) => [
     '--add-scram',
     `${mechanism}=[name=${USER},password=${PASSWORD}]`,
   ]);
-  const format = ['-cp', classpath(), 'kafka.tools.StorageTool', 'format', '-c', propertiesFile(place.folder)];
+  const format = ['-cp', classpath(), 'kafka.tools.StorageTool', 'format', '-c', propertiesFile(layout.folder)];
   await run(java, [...format, `--cluster-id=${randomBytes(16).toString('base64url')}`, ...users]);
   const broker = recordOf((await runBroker(secured, java, true)).pid);
   return {
-    plain: `127.0.0.1:${place.port}`,
+    plain: `127.0.0.1:${layout.port}`,
     secure: `127.0.0.1:${ports.secure}`,
     expired: `127.0.0.1:${ports.expired}`,
     ca: readFileSync(join(folder, 'ca.pem'), 'utf8'),
@@ -93,7 +93,7 @@ function propertiesOf(
   return properties;
 }
 
-/** Files with key and certificate for 127.0.0.1, signed by an authority of our own (`ca.pem`). */
+/** Creates PEM files with a key and certificate for 127.0.0.1, signed by a test CA (`ca.pem`). */
 async function makeCertificates(folder: string): Promise<Certificates> {
   const openssl = (...args: string[]) => run('openssl', args, { cwd: folder });
   const newKey = ['-newkey', 'rsa:2048', '-nodes'];
