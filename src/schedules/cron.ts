@@ -1,12 +1,12 @@
 /**
- * Cron expressions: which instants are slots. Pure; the same expression, zone and instant give the same answer on every
- * pod and after every restart.
+ * Computes the slots (scheduled times) of a cron expression. The result depends only on the expression, the time zone
+ * and the given instant, so all pods agree.
  *
- * croner only finds wall-clock times. At which instants they fall is decided here, because croner's own rule loses a
- * slot of `0 0,12 * * *` on a day without a midnight. Where the clocks jump:
- * - a slot in an hour that is left out runs once, right after the jump (several of them: one run);
- * - a slot in an hour that comes twice runs once, the first time;
- * - but an expression that runs in every hour runs in both, rather than rest for an hour.
+ * croner only finds wall-clock times. This file converts them to instants, because croner's own conversion loses a slot
+ * of `0 0,12 * * *` on a day that has no midnight. At daylight saving time (DST) changes:
+ * - All slots in a skipped hour result in one run, right after the change.
+ * - A slot in a repeated hour runs only the first time.
+ * - An expression that matches every hour runs in both passes of a repeated hour, so that it does not pause.
  */
 import { Cron, CronPattern } from 'croner';
 import { InvalidInputError } from '../common/errors.js';
@@ -18,32 +18,35 @@ const DAY = 24 * 3_600_000;
 /** A leap year, so that a schedule for 29 February has a slot close by. */
 const YEAR = 2024;
 const REFERENCE = Date.UTC(YEAR, 0, 1);
-/** After so many years every date falls on the same weekday again. */
+/** The calendar repeats after this many years: every date falls on the same weekday again. */
 const CALENDAR_YEARS = 28;
 const FIVE_YEARS = 5 * 366 * DAY;
-/** How many gaps between slots `interval_ms` is taken from. */
-const SAMPLE = 21;
+/** The number of gaps between slots that are sampled to compute `interval_ms`. */
+const SAMPLE_SIZE = 21;
 
 export interface CronSlots {
   /** The first slot after an instant. */
   next(after: Date): Date;
-  /** The last slot after `after`, up to and including `until`. Its cost does not grow with the slots in between. */
+  /** The last slot in `(after, until]`. Uses binary search, so it does not visit every slot in the range. */
   latest(after: Date, until: Date): Date | undefined;
-  /** How far apart slots usually are, in ms. */
+  /** The median time between slots. */
   readonly interval_ms: number;
-  /** The expression names dates and weekdays, and a day counts where either fits: `0 0 13 * 5` is no Friday the 13th. */
+  /**
+   * True if the expression restricts both the day of the month and the weekday, and matches either. `0 0 13 * 5` runs
+   * on every 13th and on every Friday.
+   */
   readonly either_day: boolean;
 }
 
-/** Names of the two values in error messages. */
+/** The field names to use in error messages. */
 export interface CronFields {
   cron: string;
   timezone: string;
 }
 
 /**
- * Throws `invalid_cron` unless the expression has 5 or 6 fields (seconds first) and fires every five years at least,
- * and `invalid_timezone` for an unknown zone; each error names its field.
+ * Throws `invalid_cron` unless the expression has 5 fields (or 6, with seconds first) and fires at least every five
+ * years. Throws `invalid_timezone` for an unknown zone. Each error names its field.
  */
 export function parseCron(
   expression: unknown,
@@ -51,12 +54,12 @@ export function parseCron(
   fields: CronFields = { cron: 'cron', timezone: 'timezone' },
 ): CronSlots {
   const zone = timeZone(timezone, fields.timezone);
-  const wall = wallClock(expression, fields.cron);
+  const wall = parseWallClock(expression, fields.cron);
   const next = (after: number): number => {
-    const soon = wall.everyHour ? nextWithoutChange(wall, zone, after) : undefined;
-    if (soon !== undefined) return soon;
-    const first = nextFirstShown(wall, zone, after);
-    return wall.everyHour ? Math.min(first, nextShownAgain(wall, zone, after, first)) : first;
+    const fastResult = wall.everyHour ? nextAtSameOffset(wall, zone, after) : undefined;
+    if (fastResult !== undefined) return fastResult;
+    const first = nextFirstOccurrence(wall, zone, after);
+    return wall.everyHour ? Math.min(first, nextSecondOccurrence(wall, zone, after, first)) : first;
   };
   return {
     next: (after) => new Date(next(after.getTime())),
@@ -65,47 +68,50 @@ export function parseCron(
       return found === undefined ? undefined : new Date(found);
     },
     get interval_ms() {
-      return usualGap(wall);
+      return medianGap(wall);
     },
     either_day: wall.eitherDay,
   };
 }
 
-/** The expression in wall-clock time, without a zone and its jumps. */
+/** The expression evaluated in wall-clock time, ignoring time zones and DST. */
 interface WallClock {
   readonly everyHour: boolean;
   readonly eitherDay: boolean;
   next(after: number): number;
 }
 
-function wallClock(expression: unknown, field: string): WallClock {
+function parseWallClock(expression: unknown, field: string): WallClock {
   const fail = (reason: string, cause?: unknown): InvalidInputError =>
     new InvalidInputError('invalid_cron', `${field}: ${reason}`, field, { cause });
   if (typeof expression !== 'string') throw fail('expected a cron expression');
   const text = expression.trim();
-  // croner also takes dates and nicknames such as `@daily`, which are no schedules here.
+  // The field count also rejects dates and aliases such as `@daily`, which croner would accept.
   if (text.length > MAX_CHARS || ![5, 6].includes(text.split(/\s+/).length))
     throw fail(`expected 5 fields, or 6 with seconds first, got ${JSON.stringify(text.slice(0, 80))}`);
-  const [cron, pattern] = parsed(text, (error) => fail(`${JSON.stringify(text)}: ${(error as Error).message}`, error));
-  const rests = longRest(cron, pattern);
-  if (rests !== undefined) throw fail(`${JSON.stringify(text)} does not fire within 5 years from ${rests}`);
+  const [cron, pattern] = parseWithCroner(text, (error) =>
+    fail(`${JSON.stringify(text)}: ${(error as Error).message}`, error),
+  );
+  const gapYear = findFiveYearGap(cron, pattern);
+  if (gapYear !== undefined) throw fail(`${JSON.stringify(text)} does not fire within 5 years from ${gapYear}`);
   return {
     everyHour: pattern.hour.every(Boolean),
     eitherDay: !pattern.starDOM && !pattern.starDOW && !pattern.useAndLogic,
     next: (after) => {
       const found = cron.nextRun(new Date(after));
-      if (!found) throw fail(`${JSON.stringify(text)} has no further slot`);
+      if (!found) throw fail(`${JSON.stringify(text)} never fires again`);
       return found.getTime();
     },
   };
 }
 
 /**
- * The first year from which on there is no slot for five years: a fifth Thursday in February comes every 28 years. The
- * answer must not depend on today's date, or a schedule that has run for years would one day keep its pods from booting.
+ * Returns the first year that starts five years without a slot, if any. For example, a fifth Thursday in February
+ * occurs only every 28 years. The result must not depend on today's date, or a schedule that has worked for years could
+ * suddenly fail the boot.
  */
-function longRest(cron: Cron, pattern: CronPattern): number | undefined {
-  const years = pattern.month.every(Boolean) ? 1 : CALENDAR_YEARS; // with all months in it, each year has a slot
+function findFiveYearGap(cron: Cron, pattern: CronPattern): number | undefined {
+  const years = pattern.month.every(Boolean) ? 1 : CALENDAR_YEARS; // If every month matches, every year has a slot.
   for (let year = YEAR; year < YEAR + years; year++) {
     const from = Date.UTC(year, 0, 1);
     const slot = cron.nextRun(new Date(from));
@@ -114,7 +120,7 @@ function longRest(cron: Cron, pattern: CronPattern): number | undefined {
   return undefined;
 }
 
-function parsed(text: string, fail: (error: unknown) => InvalidInputError): [Cron, CronPattern] {
+function parseWithCroner(text: string, fail: (error: unknown) => InvalidInputError): [Cron, CronPattern] {
   try {
     return [new Cron(text, { utcOffset: 0, mode: MODE, paused: true }), new CronPattern(text, 'UTC', { mode: MODE })];
   } catch (error) {
@@ -123,37 +129,37 @@ function parsed(text: string, fail: (error: unknown) => InvalidInputError): [Cro
 }
 
 /**
- * The first slot after `after`, when each wall time counts where it is first shown. A later wall time is never first
- * shown at an earlier instant, so the first one found is the right one.
+ * The first slot after `after`, counting only the first occurrence of a repeated wall-clock time. First occurrences are
+ * in the same order as their wall-clock times, so the first match is the earliest.
  */
-function nextFirstShown(wall: WallClock, zone: TimeZone, after: number): number {
-  let shown = after + zone.offsetAt(after);
+function nextFirstOccurrence(wall: WallClock, zone: TimeZone, after: number): number {
+  let wallTime = after + zone.offsetAt(after);
   for (;;) {
-    shown = wall.next(shown);
-    const instant = firstInstantOf(zone, shown);
+    wallTime = wall.next(wallTime);
+    const instant = firstInstantOf(zone, wallTime);
     if (instant > after) return instant;
   }
 }
 
 /**
- * The next slot of an expression that runs in every hour; undefined when the clocks change before it. Without this
- * shortcut `nextFirstShown` would step through all slots of an hour that comes twice, and block the event loop.
+ * Fast path for an expression that matches every hour. Returns `undefined` if the UTC offset changes before the next
+ * slot. Without it, `nextFirstOccurrence` would step through all slots of a repeated hour and block the event loop.
  */
-function nextWithoutChange(wall: WallClock, zone: TimeZone, after: number): number | undefined {
+function nextAtSameOffset(wall: WallClock, zone: TimeZone, after: number): number | undefined {
   const offset = zone.offsetAt(after);
   const instant = wall.next(after + offset) - offset;
   return zone.offsetAt(instant) === offset ? instant : undefined;
 }
 
-/** The first slot after `after` that lies in an hour shown for the second time; `otherwise` when that comes first. */
-function nextShownAgain(wall: WallClock, zone: TimeZone, after: number, otherwise: number): number {
-  const until = Math.min(otherwise, after + DAY);
-  const [offset, later] = [zone.offsetAt(after), zone.offsetAt(until)];
-  if (later > offset) return otherwise;
-  // The clocks go back before `until`: the hour that comes twice begins anew at that change.
-  const from = later < offset ? changeBetween(zone, after, until) - 1 : after;
-  const instant = wall.next(from + later) - later;
-  return instant <= until ? instant : otherwise; // beyond `until` the offset may be another one
+/** The first slot after `after` in the second pass of a repeated hour, or `fallback` if that is earlier. */
+function nextSecondOccurrence(wall: WallClock, zone: TimeZone, after: number, fallback: number): number {
+  const until = Math.min(fallback, after + DAY);
+  const [offset, laterOffset] = [zone.offsetAt(after), zone.offsetAt(until)];
+  if (laterOffset > offset) return fallback;
+  // If the clocks go back before `until`, the second pass starts at that change.
+  const from = laterOffset < offset ? changeBetween(zone, after, until) - 1 : after;
+  const instant = wall.next(from + laterOffset) - laterOffset;
+  return instant <= until ? instant : fallback; // the offset may differ after `until`
 }
 
 function latest(next: (after: number) => number, after: number, until: number): number | undefined {
@@ -161,7 +167,7 @@ function latest(next: (after: number) => number, after: number, until: number): 
   if (low > until) return undefined;
   let high = until;
   while (low < high) {
-    // `low` is always a slot, and no slot lies after `high` and up to `until`.
+    // Invariant: `low` is a slot, and there is no slot in `(high, until]`.
     const middle = low + Math.floor((high - low) / 2);
     const slot = next(middle);
     if (slot <= until) low = slot;
@@ -170,11 +176,11 @@ function latest(next: (after: number) => number, after: number, until: number): 
   return low;
 }
 
-/** The median gap, so that slots every five minutes in office hours count as five minutes apart. */
-function usualGap(wall: WallClock): number {
+/** Uses the median, so that "every five minutes during office hours" counts as a five-minute interval. */
+function medianGap(wall: WallClock): number {
   const gaps: number[] = [];
   let slot = wall.next(REFERENCE);
-  for (let count = 0; count < SAMPLE; count++) {
+  for (let count = 0; count < SAMPLE_SIZE; count++) {
     const following = wall.next(slot);
     gaps.push(following - slot);
     slot = following;

@@ -1,8 +1,8 @@
 /**
- * Schedules that business code keeps as data: "every Monday at 8 for customer 17". They are rows beside those of declared
- * schedules, and the same tick turns their slots into jobs.
+ * Dynamic schedules, which the application creates at runtime: "every Monday at 8 for customer 17". They share the
+ * collection and the tick (the polling loop) with declared schedules.
  *
- * A caller's transaction may stay open for a minute: it locks the schedule's own row, and nothing else.
+ * The caller's transaction may stay open for a minute, so these writes lock only the schedule's own document.
  */
 import { rowIds } from '../common/ports/ids.js';
 import { Inject, Injectable } from '@nestjs/common';
@@ -32,26 +32,28 @@ import {
 } from './schedules.store.js';
 import { jobOfSlot } from './slot_jobs.js';
 
+/** A dynamic schedule, as passed to `SchedulesService.set()`. */
 export interface DataSchedule<Payload = unknown> extends Pick<
   ScheduleOptions,
   'cron' | 'timezone' | 'missed_slot_policy'
 > {
-  /** Whose jobs the slots are. */
+  /** The target that receives a job for each slot. */
   target: string | JobTargetRef<Payload>;
-  /** Tells it from the other schedules of the target: 1 to 200 characters. */
+  /** Identifies the schedule within its target. 1 to 200 characters. */
   name: string;
+  /** The payload of each job. */
   payload: NoInfer<Payload>;
-  /** Ordering key of its jobs. */
+  /** The ordering key of each job. Default: none. */
   key?: string;
 }
 
-const KNOWN = ['target', 'name', 'cron', 'timezone', 'missed_slot_policy', 'payload', 'key'];
+const KNOWN_OPTIONS = ['target', 'name', 'cron', 'timezone', 'missed_slot_policy', 'payload', 'key'];
 const MAX_NAME_CHARS = 200;
-const DECLARED = targetOf('');
+const DECLARED_PREFIX = targetOf('');
 
 @Injectable()
 export class DataSchedules {
-  /** Sent after the commit, with the next slot: it may come sooner than the tick expects. */
+  /** Emits the next slot after a `set` commits, because the tick may have to wake up earlier than planned. */
   readonly changed: Signal<Date>;
 
   constructor(
@@ -66,8 +68,8 @@ export class DataSchedules {
   }
 
   async set(schedule: DataSchedule, tx?: TxArgument): Promise<{ next: Date }> {
-    const wanted = this.check(schedule);
-    return this.within(tx, async (transaction) => {
+    const wanted = this.validate(schedule);
+    return this.runInTransaction(tx, async (transaction) => {
       const next = await this.write(wanted, transaction);
       afterCommit(transaction, () => this.changed.send(next));
       return { next };
@@ -76,40 +78,49 @@ export class DataSchedules {
 
   async remove({ target, name }: Pick<DataSchedule, 'target' | 'name'>, tx?: TxArgument): Promise<boolean> {
     const schedule = { target: nameOf(target), code: codeOf(nameOf(target), name) };
-    return this.within(tx, ({ session }) => removeSchedule(this.collections, schedule, session));
+    return this.runInTransaction(tx, ({ session }) => removeSchedule(this.collections, schedule, session));
   }
 
-  private within<T>(tx: TxArgument, work: (transaction: Tx | ForeignTx) => Promise<T>): Promise<T> {
+  private runInTransaction<T>(tx: TxArgument, work: (transaction: Tx | ForeignTx) => Promise<T>): Promise<T> {
     const transaction = openTransaction(tx);
     if (!transaction) return outsideTransaction(() => this.collections.inTransaction(work));
     return inSession(transaction, () => work(transaction));
   }
 
-  /** The transaction's snapshot is the fence: a tick that has changed the row since makes the write a conflict. */
+  /**
+   * Needs no compare-and-set: if a tick changes the schedule after this transaction's snapshot, the write conflicts.
+   */
   private async write(wanted: SetFields, { session }: Tx | ForeignTx): Promise<Date> {
     const now = this.clock.now();
-    const row = await findSchedule(this.collections, wanted.code, session);
-    if (!row) {
+    const stored = await findSchedule(this.collections, wanted.code, session);
+    if (!stored) {
       const next = nextSlot(wanted, now);
       await insertSchedule(this.collections, wanted, next, now, session);
       return next;
     }
-    // `reports` with the name `eu/17`, and `reports/eu` with `17`: replaced, the first one's customer would hear nothing.
-    if (row.target !== wanted.target)
-      throw invalid(wanted.code, 'name', `target ${row.target} has a schedule of this code: choose another name`);
-    const next = nextAfterChange(row, { ...row, ...wanted }, now);
-    if (next !== row.next_run_at || !isDeepStrictEqual(setFieldsOf(row), wanted))
-      await replaceSchedule(this.collections, row, { wanted, next, now }, session);
+    // Target `reports` with name `eu/17` has the same code as target `reports/eu` with name `17`. One must not silently
+    // replace the other.
+    if (stored.target !== wanted.target)
+      throw invalid(
+        wanted.code,
+        'name',
+        `target ${stored.target} already has a schedule with this code; choose another name`,
+      );
+    const next = nextAfterChange(stored, { ...stored, ...wanted }, now);
+    if (next !== stored.next_run_at || !isDeepStrictEqual(setFieldsOf(stored), wanted))
+      await replaceSchedule(this.collections, stored, { fields: wanted, next, now }, session);
     return next;
   }
 
-  private check(schedule: DataSchedule): SetFields {
+  private validate(schedule: DataSchedule): SetFields {
     const { name, timezone = this.config.timezone, missed_slot_policy, cron, key } = schedule;
     const target = this.targets.require(nameOf(schedule.target));
     const code = codeOf(target.name, name);
     for (const option of Object.keys(schedule))
-      if (!KNOWN.includes(option)) throw invalid(code, option, `unknown option${didYouMean(option, KNOWN)}`);
-    if (target.name.startsWith(DECLARED)) throw invalid(code, 'target', 'a declared schedule has slots of its own');
+      if (!KNOWN_OPTIONS.includes(option))
+        throw invalid(code, option, `unknown option${didYouMean(option, KNOWN_OPTIONS)}`);
+    if (target.name.startsWith(DECLARED_PREFIX))
+      throw invalid(code, 'target', 'this target belongs to a declared schedule; use an ordinary job target');
     const payload = toJsonValue(schedule.payload, 'payload');
     const wanted = {
       code,
@@ -119,12 +130,12 @@ export class DataSchedules {
       ...checkSlots(code, { cron, timezone, missed_slot_policy }),
     };
     const fields: SetFields = key === undefined ? wanted : { ...wanted, key };
-    this.tryEnqueue(fields);
+    this.validateJob(fields);
     return fields;
   }
 
-  /** Throws what the enqueue of a slot would throw: by then, nobody would be there to be told. */
-  private tryEnqueue(schedule: SetFields): void {
+  /** Validates the schedule's job now, so that the caller gets the error instead of a background tick later. */
+  private validateJob(schedule: SetFields): void {
     const now = this.clock.now();
     const { partitions, max_payload_bytes } = this.jobs;
     const facts = { now, partitions, max_payload_bytes, trace_id: '', rowId: rowIds(), sortable: () => '' };
@@ -134,10 +145,10 @@ export class DataSchedules {
 
 const nameOf = (target: string | JobTargetRef): string => (typeof target === 'object' ? target?.name : target);
 
-/** Codes of declared schedules hold no "/". */
+/** Cannot collide with the code of a declared schedule, which never contains "/". */
 function codeOf(target: string, name: unknown): string {
-  const usable = typeof name === 'string' && name.length > 0 && name.length <= MAX_NAME_CHARS;
-  if (!usable || name.includes('\0') || !name.isWellFormed())
+  const hasValidLength = typeof name === 'string' && name.length > 0 && name.length <= MAX_NAME_CHARS;
+  if (!hasValidLength || name.includes('\0') || !name.isWellFormed())
     throw invalid(target, 'name', `expected a string of 1 to ${MAX_NAME_CHARS} characters without NUL`);
   return `${target}/${name}`;
 }

@@ -1,10 +1,10 @@
 /**
- * Turns due slots into jobs. Every pod tries: the first one to move `next_run_at` inserts the slot's row in the same
- * transaction, so that each slot gets one row, however many pods tick, stall or crash (invariant 8). A dedupe key alone
- * would protect a slot only while its row exists.
+ * Enqueues a job for each due schedule slot. All pods compete: the first one to advance `next_run_at` inserts the job
+ * in the same transaction. So each slot gets one job, however many pods tick, stall or crash (invariant 8). A dedupe
+ * key alone would protect a slot only while its job exists.
  *
- * The due slots of one target are turned together. Where that fails each goes by itself, so that a faulty schedule, or one
- * whose row somebody else's transaction holds, does not stop the others.
+ * The due slots of one target are enqueued as a batch. If the batch fails, each schedule is retried alone, so that an
+ * invalid or locked schedule does not block the others.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { fieldOf, InvalidInputError } from '../common/errors.js';
@@ -27,38 +27,38 @@ import {
 } from './schedules.store.js';
 import { jobOfSlot, type SlotJob } from './slot_jobs.js';
 
-/** Other schedules wait for their turn behind one whose row somebody else's transaction holds. */
+/** Give up quickly if another transaction has locked a schedule, because other schedules are waiting. */
 const CONFLICTS = { conflicts_ms: 500 } as const;
-/** Most slots that one transaction turns into jobs. */
-const MOST_AT_ONCE = 100;
-/** In a deployment, pods with the new code may take a slot that those with the old code refuse. */
-const DEPLOYMENT_MS = 5 * 60_000;
+/** The maximum number of slots that one transaction enqueues. */
+const MAX_BATCH_SIZE = 100;
+/** How long a slot with a rejected payload stays due. During a deployment, a pod with newer code may accept it. */
+const DEPLOYMENT_GRACE_MS = 5 * 60_000;
 
 export interface Turned {
   readonly next: Date[];
-  /** Somebody else has changed some of several schedules: read them again. */
+  /** A batch was rolled back because another writer changed one of its schedules. The caller must read them again. */
   readonly lost: boolean;
 }
 
 interface Step {
-  readonly row: ScheduleDoc;
+  readonly schedule: ScheduleDoc;
   readonly plan: TickPlan;
   readonly job: SlotJob | undefined;
 }
 
-/** Also of a schema that throws: it will not judge this payload the next time either. */
-const isRefusal = (error: unknown): boolean =>
+/** Includes a payload schema that throws, because it would throw again on the next try. */
+const isValidationError = (error: unknown): boolean =>
   error instanceof InvalidInputError || fieldOf(error, 'code') === 'schema_failed';
 
-/** Undoes a transaction of which only a part matched. */
-class Lost extends Error {}
+/** Thrown to roll back the transaction if another writer changed any of the schedules. */
+class LostRace extends Error {}
 
 @Injectable()
 export class DueSlots {
-  /** What the last report about a faulty schedule was about: it is due at every tick, but reported only once. */
-  private readonly complaints = new Map<string, string>();
-  /** Schedules that failed last time: they go by themselves. */
-  private apart = new Set<string>();
+  /** The invalid expression last reported for each schedule. It stays due on every tick, but is reported only once. */
+  private readonly reportedExpressions = new Map<string, string>();
+  /** Codes of the schedules that failed last time. They are processed outside of batches. */
+  private isolated = new Set<string>();
 
   constructor(
     @Inject(SCHEDULES_COLLECTIONS) private readonly collections: SchedulesCollections,
@@ -68,157 +68,168 @@ export class DueSlots {
     @Inject(RetentionWorker) private readonly retention: RetentionWorker,
   ) {}
 
-  /** Rows of any targets. Adds to `errors` what went wrong with single ones. */
-  async turn(rows: readonly ScheduleDoc[], errors: unknown[]): Promise<Turned> {
+  /** Accepts schedules of any targets. Appends failures to `errors` and continues with the other schedules. */
+  async turn(schedules: readonly ScheduleDoc[], errors: unknown[]): Promise<Turned> {
     const next: Date[] = [];
-    let lost = false;
+    let lostRace = false;
     const failed = new Set<string>();
-    const add = (turned: Turned): void => {
-      next.push(...turned.next);
-      lost ||= turned.lost;
+    const add = (result: Turned): void => {
+      next.push(...result.next);
+      lostRace ||= result.lost;
     };
-    const alone = async (row: ScheduleDoc): Promise<void> => {
+    const tryAlone = async (schedule: ScheduleDoc): Promise<void> => {
       try {
-        const turned = await this.turnAlone(row, failed.size < MOST_AT_ONCE);
-        if (turned === 'refused') failed.add(row.code);
-        else add(turned);
+        const result = await this.enqueueOne(schedule, failed.size < MAX_BATCH_SIZE);
+        if (result === 'refused') failed.add(schedule.code);
+        else add(result);
       } catch (error) {
-        failed.add(row.code);
+        failed.add(schedule.code);
         errors.push(error);
       }
     };
-    for (const batch of this.batches(rows)) {
-      if (batch.length === 1) await alone(batch[0]!);
+    for (const batch of this.batches(schedules)) {
+      if (batch.length === 1) await tryAlone(batch[0]!);
       else {
         try {
-          add(await this.turnTogether(batch));
+          add(await this.enqueueBatch(batch));
         } catch (error) {
           if (comesOfDatabaseAway(error)) errors.push(error);
-          else for (const row of batch) await alone(row);
+          else for (const schedule of batch) await tryAlone(schedule);
         }
       }
     }
-    this.apart = failed;
-    return { next, lost };
+    this.isolated = failed;
+    return { next, lost: lostRace };
   }
 
-  private batches(rows: readonly ScheduleDoc[]): ScheduleDoc[][] {
+  private batches(schedules: readonly ScheduleDoc[]): ScheduleDoc[][] {
     const open = new Map<string, ScheduleDoc[]>();
     const batches: ScheduleDoc[][] = [];
-    for (const row of rows) {
-      const alone = this.apart.has(row.code);
-      const batch = alone ? undefined : open.get(row.target);
-      if (batch && batch.length < MOST_AT_ONCE) {
-        batch.push(row);
+    for (const schedule of schedules) {
+      const alone = this.isolated.has(schedule.code);
+      const batch = alone ? undefined : open.get(schedule.target);
+      if (batch && batch.length < MAX_BATCH_SIZE) {
+        batch.push(schedule);
         continue;
       }
-      const begun = [row];
-      batches.push(begun);
-      if (!alone) open.set(row.target, begun);
+      const newBatch = [schedule];
+      batches.push(newBatch);
+      if (!alone) open.set(schedule.target, newBatch);
     }
     return batches;
   }
 
-  /** `patient`: a slot that this pod refuses may wait for another one. */
-  private async turnAlone(row: ScheduleDoc, patient: boolean): Promise<Turned | 'refused'> {
+  /** If `canDefer` is true, a slot whose payload this pod rejects stays due for a while, for another pod to enqueue. */
+  private async enqueueOne(schedule: ScheduleDoc, canDefer: boolean): Promise<Turned | 'refused'> {
     try {
-      return await this.turnTogether([row]);
+      return await this.enqueueBatch([schedule]);
     } catch (error) {
-      if (!isRefusal(error)) throw error;
-      // The target's schema may have changed since the schedule was set, or is about to change here.
-      if (!this.apart.has(row.code))
-        this.events.emit({ type: 'schedule_broken', target: row.target, code: row.code, error });
-      if (patient && this.clock.now().getTime() < row.next_run_at!.getTime() + DEPLOYMENT_MS) return 'refused';
-      // Left due for ever, it would be in the way of others.
-      return this.turnTogether([row], SkipReason.refused);
+      if (!isValidationError(error)) throw error;
+      // The target's payload schema may have changed since the schedule was set, or this pod may have outdated code.
+      if (!this.isolated.has(schedule.code))
+        this.events.emit({ type: 'schedule_broken', target: schedule.target, code: schedule.code, error });
+      if (canDefer && this.clock.now().getTime() < schedule.next_run_at!.getTime() + DEPLOYMENT_GRACE_MS)
+        return 'refused';
+      // Skip the slot. If it stayed due forever, it would delay other schedules.
+      return this.enqueueBatch([schedule], SkipReason.refused);
     }
   }
 
-  /** All of these schedules of one target, or none. */
-  private async turnTogether(rows: readonly ScheduleDoc[], refused?: SkipReason): Promise<Turned> {
+  /** Advances schedules of one target and enqueues their jobs, atomically. */
+  private async enqueueBatch(schedules: readonly ScheduleDoc[], refused?: SkipReason): Promise<Turned> {
     const now = this.clock.now();
-    const steps = await this.stepsOf(rows, now, refused);
+    const steps = await this.stepsOf(schedules, now, refused);
     if (steps.length === 0) return { next: [], lost: false };
     crashPoint('before_slot');
     const won = await this.write(steps, now);
     crashPoint('after_slot');
-    if (won) for (const step of steps) this.announce(step);
-    for (const { row } of won ? steps : [])
-      if (row.last_run?.result === 'failure') await this.retention.trimSlots(row.target);
+    if (won) for (const step of steps) this.emitEvents(step);
+    for (const { schedule } of won ? steps : [])
+      if (schedule.last_run?.result === 'failure') await this.retention.trimSlots(schedule.target);
     return { next: steps.map(({ plan }) => plan.next), lost: !won && steps.length > 1 };
   }
 
   private async write(steps: readonly Step[], now: Date): Promise<boolean> {
-    const advances = steps.map(({ row, plan, job }) => ({ row, ...plan, job: job?.dedupe_key }));
+    const advances = steps.map(({ schedule, plan, job }) => ({ schedule, ...plan, job: job?.dedupe_key }));
     const jobs = steps.flatMap(({ job }) => job ?? []);
     try {
       await this.collections.inTransaction(async (tx) => {
-        if ((await advance(this.collections, advances, now, tx.session)) < steps.length) throw new Lost();
+        if ((await advance(this.collections, advances, now, tx.session)) < steps.length) throw new LostRace();
         if (jobs.length > 0) await this.sideEffect.enqueueMany(jobs, tx);
       }, CONFLICTS);
       return true;
     } catch (error) {
-      if (error instanceof Lost) return false;
+      if (error instanceof LostRace) return false;
       throw error;
     }
   }
 
-  private async stepsOf(rows: readonly ScheduleDoc[], now: Date, refused?: SkipReason): Promise<Step[]> {
-    const plans = this.plansOf(rows, now);
-    const wanted = rows.filter((row) => plans.get(row)?.enqueue);
-    const reasons = refused ? new Map(wanted.map((row) => [row, refused])) : await this.pileUps(wanted);
-    return [...plans].map(([row, first]) => {
-      const reason = reasons.get(row);
+  private async stepsOf(schedules: readonly ScheduleDoc[], now: Date, refused?: SkipReason): Promise<Step[]> {
+    const plans = this.plansOf(schedules, now);
+    const toEnqueue = schedules.filter((schedule) => plans.get(schedule)?.enqueue);
+    const reasons = refused
+      ? new Map(toEnqueue.map((schedule) => [schedule, refused]))
+      : await this.findBacklogged(toEnqueue);
+    return [...plans].map(([schedule, first]) => {
+      const reason = reasons.get(schedule);
       const plan = reason ? withoutSlot(first, reason) : first;
-      return { row, plan, job: plan.enqueue ? jobOfSlot(row, plan.newest) : undefined };
+      return { schedule, plan, job: plan.enqueue ? jobOfSlot(schedule, plan.newest) : undefined };
     });
   }
 
-  /** Leaves out schedules that cannot be read. */
-  private plansOf(rows: readonly ScheduleDoc[], now: Date): Map<ScheduleDoc, TickPlan> {
+  /** Omits schedules whose cron expression or time zone is invalid. */
+  private plansOf(schedules: readonly ScheduleDoc[], now: Date): Map<ScheduleDoc, TickPlan> {
     const plans = new Map<ScheduleDoc, TickPlan>();
-    /** Thousands may run on Mondays at 8, and to read an expression takes milliseconds. */
-    const known = new Map<string, TickPlan>();
-    for (const row of rows) {
-      const expression = JSON.stringify(expressionOf(row));
-      const like = `${expression} ${row.next_run_at!.getTime()} ${row.missed_slot_policy}`;
+    /** Thousands of schedules may share an expression, and parsing one takes milliseconds. */
+    const planCache = new Map<string, TickPlan>();
+    for (const schedule of schedules) {
+      const expression = JSON.stringify(expressionOf(schedule));
+      const cacheKey = `${expression} ${schedule.next_run_at!.getTime()} ${schedule.missed_slot_policy}`;
       try {
         const plan =
-          known.get(like) ??
-          planTick({ stored: row.next_run_at!, now, policy: row.missed_slot_policy, slots: slotsOf(row) });
-        known.set(like, plan);
-        plans.set(row, plan);
-        this.complaints.delete(row.code);
+          planCache.get(cacheKey) ??
+          planTick({
+            stored: schedule.next_run_at!,
+            now,
+            policy: schedule.missed_slot_policy,
+            slots: slotsOf(schedule),
+          });
+        planCache.set(cacheKey, plan);
+        plans.set(schedule, plan);
+        this.reportedExpressions.delete(schedule.code);
       } catch (error) {
-        const { target, code } = row;
-        if (this.complaints.get(code) !== expression)
+        const { target, code } = schedule;
+        if (this.reportedExpressions.get(code) !== expression)
           this.events.emit({ type: 'schedule_broken', target, code, error });
-        this.complaints.set(code, expression);
+        this.reportedExpressions.set(code, expression);
       }
     }
     return plans;
   }
 
-  /** Schedules whose slots would pile up, and why: one run is enough when their target goes on. */
-  private async pileUps(rows: readonly ScheduleDoc[]): Promise<Map<ScheduleDoc, SkipReason>> {
+  /**
+   * Finds schedules whose new slot is skipped because an earlier job is still waiting. One run is enough when the
+   * target resumes.
+   */
+  private async findBacklogged(schedules: readonly ScheduleDoc[]): Promise<Map<ScheduleDoc, SkipReason>> {
     const reasons = new Map<ScheduleDoc, SkipReason>();
-    const last = rows.flatMap(({ last_job }) => last_job ?? []);
+    const last = schedules.flatMap(({ last_job }) => last_job ?? []);
     const waiting = last.length > 0 ? await waitingJobs(this.collections, last) : new Set<string>();
-    for (const row of rows) {
-      const { name, target, last_job } = row;
-      if (last_job !== undefined && waiting.has(last_job)) reasons.set(row, SkipReason.previousSlotWaiting);
-      // Of a declared one a late slot is also judged when it starts (slot_runner.ts).
+    for (const schedule of schedules) {
+      const { name, target, last_job } = schedule;
+      if (last_job !== undefined && waiting.has(last_job)) reasons.set(schedule, SkipReason.previousSlotWaiting);
+      // A declared schedule is skipped here only while paused. slot_runner.ts checks its late slots when they start.
       if (
         name === undefined &&
         (await isPaused(this.collections, target)) &&
         (await slotWaits(this.collections, target))
       )
-        reasons.set(row, SkipReason.targetPaused);
+        reasons.set(schedule, SkipReason.targetPaused);
     }
     return reasons;
   }
 
-  private announce({ row: { target, code }, plan: { enqueue, newest, skipped } }: Step): void {
+  private emitEvents({ schedule: { target, code }, plan: { enqueue, newest, skipped } }: Step): void {
     if (skipped) {
       const { first, last: slot, reason } = skipped;
       this.events.emit({

@@ -6,8 +6,8 @@ export const SCHEDULE_METADATA = Symbol('sidelane.schedule');
 needsModule({ key: SCHEDULE_METADATA, decorator: '@Schedule', module: 'SchedulesModule' });
 
 /**
- * Declares a provider's method as a schedule: `@Schedule({ code: 'nightly_report', cron: '0 2 * * *' })`. The method
- * gets `{ slot, job, ctx }`. A faulty declaration ends the boot, with the names of class and method.
+ * Runs a provider's method on a cron schedule: `@Schedule({ code: 'nightly_report', cron: '0 2 * * *' })`. The method
+ * receives `{ slot, job, ctx }`. Invalid options fail the boot with an error that names the class and method.
  */
 export const Schedule =
   (options: ScheduleOptions): MethodDecorator =>

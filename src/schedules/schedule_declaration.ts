@@ -1,61 +1,75 @@
-/** What code says about a schedule, checked and with its defaults filled in. Pure. */
+/** Validates the options of a declared schedule and applies their defaults. */
 import { InvalidInputError } from '../common/errors.js';
 import type { Job, JobContext } from '../jobs/jobs.types.js';
 import { parseCron } from './cron.js';
 import { DEFAULT_RETRY_COUNT, defaultPolicy, MissedSlotPolicy } from './schedule_rules.js';
 
+/** The argument of a schedule handler. A slot is one scheduled occurrence. */
 export interface SlotRun {
-  /** The slot's time; for an admin's "run now", the time of the request. */
+  /** The scheduled time. For "Run now", the time of the request unless the caller passed another. */
   readonly slot: Date;
+  /** The job that was enqueued for this slot. */
   readonly job: Job;
+  /** The context of this run, including the attempt number and the abort signal. */
   readonly ctx: JobContext;
 }
 
-/** Must be idempotent per slot: a slot whose pod died runs again from the start. */
+/** Runs one slot of a schedule. Must be idempotent per slot: if the pod crashes, the slot runs again from the start. */
 export type ScheduleHandler = (run: SlotRun) => Promise<unknown>;
 
+/** Options of `@Schedule()`. */
 export interface ScheduleOptions {
-  /** Name in the database and in URLs; its target is `schedule:<code>`. */
+  /** The unique name of the schedule, used in the database and in URLs. Its target is `schedule:<code>`. */
   code: string;
-  /** 5 fields, or 6 with seconds first; names, `L`, `W` and `#` are understood. */
+  /** A cron expression with 5 fields, or 6 with seconds first. Supports month and weekday names, `L`, `W` and `#`. */
   cron: string;
-  /** IANA name or offset (`+07:00`). Default: the module's `timezone`. */
+  /** An IANA time zone or a UTC offset. Default: the module's `timezone`, which defaults to `+07:00`. */
   timezone?: string;
-  /** Default: `skip` when slots are 5 minutes apart or less, else `run_once`. */
+  /**
+   * What to do with a slot that is more than 60 s late. Default: `skip` if slots are at most 5 minutes apart, otherwise
+   * `run_once`.
+   */
   missed_slot_policy?: MissedSlotPolicy;
-  /** Runs per slot, retries included, before its row is DEAD. Default 3. */
+  /** Total attempts per slot, including the first, before its job becomes DEAD. Default: 3. */
   retry_count?: number;
   /**
-   * Longest run, in ms, up to 30 days: then `ctx.signal` aborts. Default: `long_lane.timeout_ms` (1 h). Until the handler
-   * has ended, neither its retry nor the next slot starts.
+   * Timeout for one run, in ms, up to 30 days. `ctx.signal` aborts when it expires. Neither a retry nor the next slot
+   * starts until the handler has returned. Default: `long_lane.timeout_ms` (1 h).
    */
   timeout_ms?: number;
-  /** Deletes DEAD slots after this long (in ms, up to 10 years). Default: they stay for ever. */
+  /** How long to keep dead jobs, in ms, up to 10 years. Default: no time limit, but only the newest ten are kept. */
   keep_dead_ms?: number;
 }
 
+/** The argument of `SchedulesService.declare()`. */
 export interface ScheduleDeclaration extends ScheduleOptions {
+  /** Called for each slot. */
   handler: ScheduleHandler;
 }
 
-/** What a schedule's row takes over from code at every boot. The rest are rules of its target. */
+/** The options that are copied to the schedule document at every boot. The other options configure its target. */
 export type DeclaredFields = Readonly<Required<Omit<ScheduleOptions, 'timeout_ms' | 'keep_dead_ms'>>> & {
   readonly target: string;
 };
 
 const OPTIONS = ['code', 'cron', 'timezone', 'missed_slot_policy', 'retry_count', 'timeout_ms', 'keep_dead_ms'];
-const KNOWN = new Set([...OPTIONS, 'handler']);
-const CODE = /^[A-Za-z0-9][A-Za-z0-9_.:-]{0,99}$/;
+const KNOWN_OPTIONS = new Set([...OPTIONS, 'handler']);
+const CODE_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.:-]{0,99}$/;
 const MAX_RETRY_COUNT = 1000;
 
 export const targetOf = (code: string): string => `schedule:${code}`;
 
-/** Throws `invalid_schedule`, `invalid_cron` or `invalid_timezone`, with the field. */
+/** Throws `invalid_schedule`, `invalid_cron` or `invalid_timezone`. The error names the invalid field. */
 export function checkDeclaration(declaration: ScheduleDeclaration, defaultZone: string): DeclaredFields {
   const { code, cron, timezone = defaultZone, missed_slot_policy, retry_count = DEFAULT_RETRY_COUNT } = declaration;
-  for (const name of Object.keys(declaration)) if (!KNOWN.has(name)) throw invalid(code, name, 'unknown option');
-  if (typeof code !== 'string' || !CODE.test(code))
-    throw invalid(code, 'code', 'expected 1 to 100 letters, digits, "_", "-", "." or ":", a letter or digit first');
+  for (const name of Object.keys(declaration))
+    if (!KNOWN_OPTIONS.has(name)) throw invalid(code, name, 'unknown option');
+  if (typeof code !== 'string' || !CODE_PATTERN.test(code))
+    throw invalid(
+      code,
+      'code',
+      'expected 1 to 100 letters, digits, "_", "-", "." or ":", starting with a letter or digit',
+    );
   if (typeof declaration.handler !== 'function') throw invalid(code, 'handler', 'expected a function');
   if (!Number.isSafeInteger(retry_count) || retry_count < 1 || retry_count > MAX_RETRY_COUNT)
     throw invalid(code, 'retry_count', `expected a whole number from 1 to ${MAX_RETRY_COUNT}, got ${retry_count}`);
@@ -64,7 +78,7 @@ export function checkDeclaration(declaration: ScheduleDeclaration, defaultZone: 
 
 type SlotFields = Pick<DeclaredFields, 'cron' | 'timezone' | 'missed_slot_policy'>;
 
-/** When a schedule runs. Throws as `checkDeclaration` does. */
+/** Validates the options that determine when a schedule runs. Throws the same errors as `checkDeclaration`. */
 export function checkSlots(
   code: string,
   {

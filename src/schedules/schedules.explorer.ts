@@ -1,4 +1,4 @@
-/** Declares the methods marked with `@Schedule`, before anything ticks. */
+/** Finds the methods decorated with `@Schedule` and declares them before the first tick. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { declareMethods } from '../common/setup/decorated_methods.js';

@@ -1,8 +1,3 @@
-/**
- * Schedules on top of the jobs engine: import once, beside `JobsModule`. Global, so that business modules only inject
- * `SchedulesService` or mark methods with `@Schedule`. Every pod brings the schedules' rows in line with its code; only
- * pods whose `workers` are on turn due slots into rows.
- */
 import {
   ConfigurableModuleBuilder,
   Inject,
@@ -47,13 +42,13 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
   .setExtras({}, (definition: DynamicModule): DynamicModule => ({ ...definition, global: true }))
   .build();
 
-/** How long a stopping pod waits for its tick; part of the 4 s that `endOnSignals` leaves beyond the grace. */
-const STOP_MS = 500;
-/** The most targets of schedules that a health check reads. */
-const MOST_TARGETS = 500;
+/** How long shutdown waits for the current tick. Part of the 4 s that `endOnSignals` allows after the grace period. */
+const STOP_TIMEOUT_MS = 500;
+/** The maximum number of schedule targets that a health check reads. */
+const MAX_TARGETS = 500;
 
 /** Connections that have a `SchedulesModule` in this process: a second one would declare the same schedules again. */
-const taken = new WeakSet<Connection>();
+const usedConnections = new WeakSet<Connection>();
 
 async function prepareDatabase(
   connection: Connection,
@@ -61,20 +56,20 @@ async function prepareDatabase(
   config: JobsConfig,
   events: JobsEvents,
 ): Promise<SchedulesCollections> {
-  if (taken.has(connection))
+  if (usedConnections.has(connection))
     throw new BootError('two_engines', 'SchedulesModule.forRoot() was called twice for one connection: import it once');
-  taken.add(connection);
+  usedConnections.add(connection);
   try {
     return await waitForDatabase(() => openSchedules(connection, config), clock, config, events);
   } catch (error) {
-    taken.delete(connection); // otherwise a second try to boot would end here
+    usedConnections.delete(connection); // allow the boot to be retried on this connection
     throw error;
   }
 }
 
 /**
- * Starts and stops the tick. It needs only the database, which is closed after every `onModuleDestroy`. Other pods run
- * what it enqueues while this pod drains.
+ * Starts and stops the tick. The tick needs only the database connection, which closes after all `onModuleDestroy`
+ * hooks. Other pods run any jobs that it enqueues while this pod shuts down.
  */
 @Injectable()
 export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy {
@@ -87,8 +82,8 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
     @Inject(SCHEDULES_COLLECTIONS) collections: SchedulesCollections,
     @Inject(OwnershipCheck) ownership: OwnershipCheck,
   ) {
-    // An enabled schedule whose target no live pod knows never runs: the ownership check reports it.
-    ownership.addSource(() => scheduledTargets(collections, MOST_TARGETS));
+    // An enabled schedule never runs if no live pod declares its target. The ownership check reports that.
+    ownership.addSource(() => scheduledTargets(collections, MAX_TARGETS));
   }
 
   /** Nest calls this after every `onModuleInit`, when all schedules are declared. */
@@ -97,12 +92,20 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
     if (this.config.workers === 'on') this.tick.start();
   }
 
-  /** A tick that waits for an absent database must not delay the exit. Cut off, it does no more harm than a crash. */
+  /**
+   * A tick that waits for an unavailable database must not delay the exit. Ticks are crash-safe, so it can be
+   * abandoned.
+   */
   async onModuleDestroy(): Promise<void> {
-    await settlesWithin(this.clock, STOP_MS, this.tick.stop());
+    await settlesWithin(this.clock, STOP_TIMEOUT_MS, this.tick.stop());
   }
 }
 
+/**
+ * Adds cron schedules. Import it once, together with `JobsModule`. It is global, so any module can inject
+ * `SchedulesService` or use `@Schedule`. Every pod syncs its declared schedules to the database, but only pods with
+ * `workers: 'on'` enqueue due slots.
+ */
 @Module({
   imports: [DiscoveryModule],
   providers: [
@@ -138,12 +141,12 @@ export class SchedulesModule extends ConfigurableModuleClass implements OnModule
     return super.forRoot(options);
   }
 
-  /** As `JobsModule` does. */
+  /** Fails the boot if a Mongoose model of the application uses the schedules collection. */
   onModuleInit(): void {
     refuseModels(this.connection, [ownCollection(this.collections.schedules)]);
   }
 
   onApplicationShutdown(): void {
-    taken.delete(this.connection);
+    usedConnections.delete(this.connection);
   }
 }

@@ -1,21 +1,21 @@
-/** Options of `SchedulesModule.forRoot()`; checked once, unknown names are errors. */
 import { BootError } from '../common/errors.js';
 import { timeZone } from './time_zone.js';
 
+/** Options of `SchedulesModule.forRoot()`. An unknown option fails the boot. */
 export interface SchedulesModuleOptions {
-  /** Zone of schedules that name none: an IANA name or an offset. Default `+07:00`. */
+  /** The time zone for schedules that do not set one: an IANA name or a UTC offset. Default: `+07:00`. */
   readonly timezone?: string;
 }
 
 export interface SchedulesConfig extends Required<SchedulesModuleOptions> {
-  /** The host named no zone. */
+  /** True if the application did not set `timezone`. */
   readonly assumed: boolean;
 }
 
 const DEFAULT_ZONE = '+07:00';
 export const SCHEDULES_CONFIG = Symbol('sidelane.schedules.config');
 
-/** Throws `BootError('invalid_options')` that names the option. */
+/** Throws a `BootError('invalid_options')` that names the invalid option. */
 export function resolveSchedulesOptions(raw: SchedulesModuleOptions = {}): SchedulesConfig {
   const { timezone = DEFAULT_ZONE, ...rest } = raw;
   const unknown = Object.keys(rest)[0];

@@ -6,18 +6,18 @@ import type { MissedSlotPolicy, SkipReason } from './schedule_rules.js';
 
 export type SlotResult = 'success' | 'failure';
 
-/** One slot, or one run that an admin asked for, and how it ended. */
+/** An entry in a schedule's run history: the outcome of one slot or one "Run now" request. */
 export interface SlotRunDoc {
-  /** The time that the handler was told. */
+  /** The scheduled time, which the handler receives as `slot`. */
   slot: Date;
-  /** `skipped`: it got no run. */
+  /** `skipped` means that the handler was not called. */
   result: SlotResult | 'skipped';
-  /** An admin asked for this run: it stands for no slot. */
+  /** Set if the run came from "Run now" instead of the cron expression. */
   run_now?: true;
   started_at?: Date;
-  /** Of the last run. */
+  /** Duration of the last attempt. */
   ms?: number;
-  /** Runs so far. */
+  /** The number of attempts so far. */
   attempts?: number;
   error?: string;
   skip_reason?: SkipReason;
@@ -25,57 +25,59 @@ export interface SlotRunDoc {
 
 export interface ScheduleDoc {
   _id: Types.ObjectId;
-  /** A schedule from data has its target and its name here: `notify:send/customer 17`. */
+  /** The unique name. For a dynamic schedule it is `<target>/<name>`, such as `notify:send/customer 17`. */
   code: string;
-  /** Whose jobs its slots are. A declared schedule has one of its own, `schedule:<code>`. */
+  /** The target that receives the jobs. A declared schedule has its own target, `schedule:<code>`. */
   target: string;
-  /** `cron` to `retry_count` are taken from the code at every boot, or from the last `set`. */
+  /** The fields from `cron` to `retry_count` are copied from the declaration at every boot, or from the last `set`. */
   cron: string;
   timezone: string;
   missed_slot_policy: MissedSlotPolicy;
-  /** Of a declared schedule: runs per slot, retries included. */
+  /** Declared schedules only: total attempts per slot. */
   retry_count?: number;
-  /** From here to `last_job`: of schedules from data. */
+  /** Only dynamic schedules have the fields from `name` to `last_job`. */
   name?: string;
   payload?: JsonValue;
   key?: string;
-  /** Grows with each `set`: a tick that read the row before must not enqueue what was replaced. */
+  /** Incremented when `set` changes the schedule, so that a tick with a stale read cannot enqueue the old payload. */
   rev?: number;
   /** `dedupe_key` of the newest slot's job. */
   last_job?: string;
   /** `enabled` and `cron_override` are set by admins. */
   enabled: boolean;
   cron_override?: string;
-  /** The schedule's zone when `cron_override` was set: what the code says later does not move what an admin chose. */
+  /** The time zone when `cron_override` was set, so that a later change of `timezone` does not shift the override. */
   override_timezone?: string;
-  /** The next slot; due from that time on. */
+  /** The time of the next slot. */
   next_run_at?: Date;
-  /** The newest slot that a tick has dealt with: no slot up to it comes again, whatever a pod's clock says. */
+  /**
+   * The newest slot that was enqueued or skipped. No slot up to this time runs again, even if a pod's clock is wrong.
+   */
   last_slot_at?: Date;
-  /** Newest slot that ran. */
+  /** The scheduled time of the newest slot that ran. */
   last_run_at?: Date;
-  /** The run that ended last, also an admin's "run now". */
+  /** The most recent finished run, including "Run now". */
   last_run?: { started_at: Date; ms: number; result: SlotResult };
-  /** When the last run that succeeded began. */
+  /** The start time of the last successful run. */
   last_success_at?: Date;
-  /** The last ones, the newest last. */
+  /** The recent run history, oldest first. */
   runs?: SlotRunDoc[];
-  /** Newest slot that got no run, and why. */
+  /** The scheduled time of the newest skipped slot. */
   last_skipped_at?: Date;
   last_skip_reason?: SkipReason;
-  /** Who switched it off, and why. */
+  /** Who disabled the schedule, when and why. */
   disabled?: { at: Date; actor: string; reason?: string };
   created_at: Date;
   updated_at: Date;
 }
 
-/** What of a row a `set` replaces. */
+/** The fields that `SchedulesService.set()` replaces. */
 export type SetFields = Pick<ScheduleDoc, 'code' | 'target' | 'cron' | 'timezone' | 'missed_slot_policy'> &
   Required<Pick<ScheduleDoc, 'name' | 'payload'>> &
   Pick<ScheduleDoc, 'key'>;
 
 export const SCHEDULE_INDEXES: readonly IndexSpec[] = [
   { name: 'code', key: { code: 1 }, unique: true },
-  // `target` comes first: a tick never reads rows of a target that its pod does not know, however many there are.
+  // `target` comes first, so that a tick never scans the schedules of targets that its pod does not declare.
   { name: 'next_slots', key: { target: 1, enabled: 1, next_run_at: 1 } },
 ];

@@ -1,9 +1,9 @@
 /**
- * The schedules that this pod's code declares, and their sync with the database. The sync inserts and updates rows, but
- * deletes none: a schedule that this pod does not know may be declared by another version of the code.
+ * Holds this pod's declared schedules and syncs them to the database. The sync never deletes a schedule, because
+ * another version of the application may declare it.
  *
- * Where versions differ, the newest live pod is right. Each pod writes its declarations when it boots; an old one that
- * restarts in the middle of a deployment thereby brings its own back. Once it is gone, `correct` mends that.
+ * If versions disagree, the most recently started live pod wins. Each pod writes its declarations at boot, so an old
+ * pod that restarts during a deployment restores the old ones. After that pod has stopped, `correct` fixes them.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError, SidelaneError, isLocked } from '../common/errors.js';
@@ -27,24 +27,25 @@ import { DataSchedules, type DataSchedule } from './data_schedules.js';
 import { jobOfSlot, type SlotSource } from './slot_jobs.js';
 import { SlotRunner } from './slot_runner.js';
 
-/** Pods that boot at once may change the same row; each round one of them succeeds. */
+/** Pods that boot concurrently may update the same schedule. One of them succeeds in each round. */
 const SYNC_ROUNDS = 10;
 
-/** A run beside the slots. */
+/** Identifies a run that was enqueued in addition to the scheduled slots. */
 export interface ExtraRun {
   readonly code: string;
   readonly slot: Date;
   readonly dedupe_key: string;
 }
 
+/** Declares schedules, manages dynamic schedules, and runs a schedule on demand. */
 @Injectable()
 export class SchedulesService {
   private readonly declared = new Map<string, DeclaredFields>();
-  /** Schedules whose rows said otherwise than this pod's code when they were last compared. */
-  private strange = new Set<string>();
+  /** Codes of the schedules whose stored fields differed from this pod's declaration at the last comparison. */
+  private mismatched = new Set<string>();
   private synced = false;
-  /** Schedules that are read in a zone which nobody named. */
-  private readonly zoneless: string[] = [];
+  /** Codes of the schedules that use the default time zone because neither they nor the module set one. */
+  private readonly defaultZoneCodes: string[] = [];
 
   constructor(
     @Inject(SCHEDULES_CONFIG) private readonly config: SchedulesConfig,
@@ -56,22 +57,27 @@ export class SchedulesService {
     @Inject(OwnershipCheck) private readonly ownership: OwnershipCheck,
     @Inject(SideEffectService) private readonly sideEffect: SideEffectService,
     @Inject(ID_SOURCE) private readonly ids: IdSource,
-    @Inject(DataSchedules) private readonly data: DataSchedules,
+    @Inject(DataSchedules) private readonly dynamic: DataSchedules,
   ) {}
 
   /**
-   * Declares a schedule of this pod; call it from `onModuleInit`. Throws `invalid_schedule`, `invalid_cron`,
-   * `invalid_timezone` or, for a rule of its target, `invalid_target` (each with the field), `duplicate_schedule` for a
-   * code declared before, `declared_too_late` once the application has started.
+   * Declares a schedule without the `@Schedule` decorator. Call it from `onModuleInit`. Throws:
+   * - `invalid_schedule`, `invalid_cron`, `invalid_timezone` or `invalid_target` for an invalid option;
+   * - `duplicate_schedule` if the code is already declared;
+   * - `declared_too_late` if the application has already started.
    */
   declare(declaration: ScheduleDeclaration): void {
     const declared = checkDeclaration(declaration, this.config.timezone);
     const { code, retry_count } = declared;
     if (this.declared.has(code))
       throw new SidelaneError('duplicate_schedule', `schedule ${code} is declared twice`, 'code');
-    // After the sync it would get no row and never run, and nobody would notice.
+    // A schedule declared after the sync would not be stored, and would silently never run.
     if (this.synced)
-      throw new SidelaneError('declared_too_late', `schedule ${code}: declare it in onModuleInit`, 'code');
+      throw new SidelaneError(
+        'declared_too_late',
+        `schedule ${code} was declared after startup; declare it in onModuleInit`,
+        'code',
+      );
     const { handler, timeout_ms, keep_dead_ms } = declaration;
     this.targets.register({
       name: targetOf(code),
@@ -84,40 +90,42 @@ export class SchedulesService {
       handler: (job, ctx) => this.runner.run(declared, handler, job, ctx),
     });
     this.declared.set(code, declared);
-    if (declaration.timezone === undefined && this.config.assumed) this.zoneless.push(code);
+    if (declaration.timezone === undefined && this.config.assumed) this.defaultZoneCodes.push(code);
   }
 
-  /** Codes this pod declared; of declared schedules it ticks and runs no others. */
+  /** Returns the codes of the schedules that this pod declares. The pod runs no other declared schedules. */
   codes(): string[] {
     return [...this.declared.keys()];
   }
 
-  /** Whose slots this pod turns into jobs. */
+  /** Returns the targets for which this pod enqueues due slots. */
   ticked(): string[] {
     return this.targets.all().map(({ name }) => name);
   }
 
   /**
-   * Makes a schedule from data, or changes the one of this target and name: each slot is a job of the target with this
-   * payload. Joins the caller's transaction as an enqueue does. What stands already is not written again. Answers the next
-   * slot. Throws `invalid_schedule`, `invalid_cron`, `invalid_timezone`, or what an enqueue of the payload would throw.
+   * Creates or updates the dynamic schedule with this target and name, and returns its next slot. Each slot enqueues a
+   * job with the given payload. Joins the caller's transaction, like `enqueue`. Writes nothing if the schedule is
+   * unchanged. Throws `invalid_schedule`, `invalid_cron`, `invalid_timezone`, or any validation error of `enqueue`.
    */
   set<Payload = unknown>(schedule: DataSchedule<Payload>, tx?: TxArgument): Promise<{ next: Date }> {
-    return this.data.set(schedule, tx);
+    return this.dynamic.set(schedule, tx);
   }
 
-  /** No further slots; one that has its job still runs. False: there is no such schedule. */
+  /** Removes a dynamic schedule. Jobs that are already enqueued still run. Returns false if it does not exist. */
   remove(schedule: Pick<DataSchedule, 'target' | 'name'>, tx?: TxArgument): Promise<boolean> {
-    return this.data.remove(schedule, tx);
+    return this.dynamic.remove(schedule, tx);
   }
 
+  /** Returns whether this pod declares a schedule with this code. */
   has(code: string): boolean {
     return this.declared.has(code);
   }
 
   /**
-   * Enqueues one run beside the slots, also of a disabled schedule; it never counts as late. `slot`: the time that the
-   * handler is told. Joins the caller's transaction as an enqueue does. Throws `unknown_schedule`.
+   * Enqueues one extra run of a declared schedule, even if it is disabled. The run is never skipped as late. `slot` is
+   * the time that the handler receives (default: now). Joins the caller's transaction, like `enqueue`. Throws
+   * `unknown_schedule` if this pod does not declare the code.
    */
   async runNow(code: string, slot = this.clock.now(), tx?: TxArgument): Promise<ExtraRun> {
     if (!this.has(code)) {
@@ -129,7 +137,7 @@ export class SchedulesService {
     return this.runBeside({ code, target: targetOf(code) }, slot, tx);
   }
 
-  /** The same for any declared schedule that a live pod knows, and for one from data whose target this pod knows. */
+  /** Like `runNow`, for a schedule that any live pod declares, or a dynamic schedule whose target this pod declares. */
   async runBeside(schedule: SlotSource, slot: Date, tx?: TxArgument): Promise<ExtraRun> {
     const { code, target } = schedule;
     if (!this.targets.get(target)) this.targets.runsElsewhere(target, JobLane.long);
@@ -138,60 +146,66 @@ export class SchedulesService {
     return { code, slot, dedupe_key: job.dedupe_key };
   }
 
-  /** Brings the rows in line with the code. Once, when every module is initialised. */
+  /** Writes the declared schedules to the database. The module calls it after all modules are initialised. */
   async sync(): Promise<void> {
     const { timezone } = this.config;
-    // A sync that met no database is repeated, and the zone is told once.
-    if (!this.synced && this.zoneless.length > 0)
-      this.events.emit({ type: 'zone_assumed', timezone, codes: this.zoneless });
+    // The sync is retried if the database is unavailable, but the time zone warning is emitted only once.
+    if (!this.synced && this.defaultZoneCodes.length > 0)
+      this.events.emit({ type: 'zone_assumed', timezone, codes: this.defaultZoneCodes });
     this.synced = true;
-    for (const declared of this.declared.values()) await this.syncUnlocked(declared);
+    for (const declared of this.declared.values()) await this.syncUnlessLocked(declared);
   }
 
   /**
-   * Compares the rows of declared schedules with the code, and mends those for which no newer pod lives. Only what was
-   * strange the last time as well: a newer pod writes its declarations before its first heartbeat tells of it.
+   * Rewrites stored schedules that differ from this pod's declarations, unless a newer live pod declares them. Acts
+   * only on a difference seen twice in a row, because a new pod writes its declarations before its first heartbeat.
    */
   async correct(rows: readonly ScheduleDoc[]): Promise<void> {
-    const strange = rows.filter((row) => differs(row, this.declared.get(row.code)!)).map(({ code }) => code);
-    const again = strange.filter((code) => this.strange.has(code));
-    this.strange = new Set(strange);
-    if (again.length === 0) return;
-    const mine = new Set(await this.ownership.newestFor(again.map(targetOf)));
-    for (const code of again) if (mine.has(targetOf(code))) await this.syncUnlocked(this.declared.get(code)!);
+    const mismatched = rows
+      .filter((stored) => differs(stored, this.declared.get(stored.code)!))
+      .map(({ code }) => code);
+    const stillMismatched = mismatched.filter((code) => this.mismatched.has(code));
+    this.mismatched = new Set(mismatched);
+    if (stillMismatched.length === 0) return;
+    const ownTargets = new Set(await this.ownership.newestFor(stillMismatched.map(targetOf)));
+    for (const code of stillMismatched)
+      if (ownTargets.has(targetOf(code))) await this.syncUnlessLocked(this.declared.get(code)!);
   }
 
-  /** A row that somebody else's transaction holds is left to the next comparison: no other schedule waits for it. */
-  private async syncUnlocked(declared: DeclaredFields): Promise<void> {
+  /** If another transaction has locked the schedule, leaves it for the next comparison so that others need not wait. */
+  private async syncUnlessLocked(declared: DeclaredFields): Promise<void> {
     try {
       await this.syncOne(declared);
     } catch (error) {
       if (!isLocked(error)) throw error;
-      this.strange.add(declared.code);
+      this.mismatched.add(declared.code);
     }
   }
 
   private async syncOne(declared: DeclaredFields): Promise<void> {
     for (let round = 0; round < SYNC_ROUNDS; round++) {
       const now = this.clock.now();
-      const row = await findSchedule(this.collections, declared.code);
-      if (!row) {
+      const stored = await findSchedule(this.collections, declared.code);
+      if (!stored) {
         const next = parseCron(declared.cron, declared.timezone).next(now);
         if (await insertSchedule(this.collections, declared, next, now)) return;
       } else {
-        const next = this.nextAfterBoot(row, declared, now);
-        if (!next && !differs(row, declared)) return;
-        if (await updateDeclared(this.collections, row, declared, next, now)) return;
+        const next = this.nextAfterBoot(stored, declared, now);
+        if (!next && !differs(stored, declared)) return;
+        if (await updateDeclared(this.collections, stored, declared, next, now)) return;
       }
     }
-    throw new SidelaneError('schedule_contended', `schedule ${declared.code}: other pods keep changing its row`);
+    throw new SidelaneError(
+      'schedule_contended',
+      `cannot sync schedule ${declared.code}: other pods keep changing it; check that all pods declare the same options`,
+    );
   }
 
-  /** The new `next_run_at`, when the code changed the expression or the zone, and no slot is due. */
-  private nextAfterBoot(row: ScheduleDoc, declared: DeclaredFields, now: Date): Date | undefined {
+  /** Returns the new `next_run_at` if the expression or time zone changed and no slot is due. */
+  private nextAfterBoot(stored: ScheduleDoc, declared: DeclaredFields, now: Date): Date | undefined {
     try {
-      const next = nextAfterChange(row, { ...row, ...declared }, now);
-      return next === row.next_run_at ? undefined : next;
+      const next = nextAfterChange(stored, { ...stored, ...declared }, now);
+      return next === stored.next_run_at ? undefined : next;
     } catch (error) {
       this.events.emit({ type: 'schedule_broken', target: declared.target, code: declared.code, error });
       return undefined;
@@ -199,6 +213,6 @@ export class SchedulesService {
   }
 }
 
-function differs(row: ScheduleDoc, declared: DeclaredFields): boolean {
-  return (Object.keys(declared) as (keyof DeclaredFields)[]).some((field) => row[field] !== declared[field]);
+function differs(stored: ScheduleDoc, declared: DeclaredFields): boolean {
+  return (Object.keys(declared) as (keyof DeclaredFields)[]).some((field) => stored[field] !== declared[field]);
 }

@@ -1,7 +1,7 @@
 /**
- * All queries of schedules. Ticks, boots and admins write the same row from any pod, so a write that sets its next slot
- * names in the filter what the writer had read (`unchanged`). A write that matches nothing lost to a faster one: a
- * normal result.
+ * Database operations for schedules. Ticks, booting pods and admins update the same documents concurrently, so a write
+ * that sets the next slot is a compare-and-set (see `unchanged`). If it matches nothing, another writer was faster,
+ * which is not an error.
  */
 import type { ClientSession, Connection, mongo } from 'mongoose';
 import mongoose from 'mongoose';
@@ -22,8 +22,8 @@ import {
   type SlotRunDoc,
 } from './schedules.schema.js';
 
-/** The fields of the engine's rows that schedules read. */
-interface SlotRow {
+/** The job fields that the schedule queries read. */
+interface SlotJobDoc {
   target: string;
   lane: string;
   status: string;
@@ -39,52 +39,52 @@ interface TargetState {
   state: string;
 }
 
-/** What pods tell of themselves. */
-interface PodRow {
+/** The fields of a pod's heartbeat document that the schedule queries read. */
+interface PodDoc {
   pod_id: string;
   heartbeat_at: Date;
-  /** Missing where they are too many to write down. */
+  /** Absent if the pod has too many targets to store. */
   targets?: string[];
 }
 
 export interface SchedulesCollections {
   readonly schedules: mongo.Collection<ScheduleDoc>;
-  readonly jobs: mongo.Collection<SlotRow>;
+  readonly jobs: mongo.Collection<SlotJobDoc>;
   readonly targets: mongo.Collection<TargetState>;
-  readonly pods: mongo.Collection<PodRow>;
+  readonly pods: mongo.Collection<PodDoc>;
   readonly writer: EngineDatabase['writer'];
   readonly inTransaction: EngineTransaction;
 }
 
 export const SCHEDULES_COLLECTIONS = Symbol('sidelane.schedules.collections');
 
-type Names = Pick<JobsConfig, 'command_timeout_ms' | 'collection_prefix'>;
+type StoreConfig = Pick<JobsConfig, 'command_timeout_ms' | 'collection_prefix'>;
 
-/** Opens the collections, with verified indexes: without the unique one two pods could insert a schedule twice. */
-export async function openSchedules(connection: Connection, config: Names): Promise<SchedulesCollections> {
+/** Opens the collections and ensures the indexes. Without the unique index, two pods could insert the same schedule. */
+export async function openSchedules(connection: Connection, config: StoreConfig): Promise<SchedulesCollections> {
   const collections = await schedulesCollections(connection, config);
   await refuseTaken(connection, [ownCollection(collections.schedules)]);
   await createIndexes(collections.schedules, SCHEDULE_INDEXES);
   return collections;
 }
 
-/** As they are: writes nothing. */
+/** Opens the collections without creating indexes or writing anything. */
 export async function schedulesCollections(
   connection: Connection,
-  { command_timeout_ms, collection_prefix }: Names,
+  { command_timeout_ms, collection_prefix }: StoreConfig,
 ): Promise<SchedulesCollections> {
   const database = await engineDatabase(connection, command_timeout_ms, collection_prefix);
   return {
     schedules: database.collection<ScheduleDoc>('schedules'),
-    jobs: database.collection<SlotRow>('jobs'),
+    jobs: database.collection<SlotJobDoc>('jobs'),
     targets: database.collection<TargetState>('job_targets'),
-    pods: database.collection<PodRow>('job_workers'),
+    pods: database.collection<PodDoc>('job_workers'),
     writer: database.writer,
     inTransaction: database.inTransaction,
   };
 }
 
-/** To be told from the host's: every row has these fields from its insert on. */
+/** Every schedule has these fields, which distinguishes this collection from an application's with the same name. */
 export function ownCollection(schedules: unknown): OwnCollection {
   return {
     collection: schedules as OwnCollection['collection'],
@@ -93,64 +93,66 @@ export function ownCollection(schedules: unknown): OwnCollection {
 }
 
 /**
- * The fence of every write that sets `next_run_at`: the fields from which that time was computed. `last_slot_at` is one
- * of them: without it an admin or a boot could overwrite what a tick has just done about a slot, and the slot would run
- * again. `_id`: a schedule from data may have been removed and set again, under its old code, with another payload. A stored
- * `null` is matched as `null`.
+ * The compare-and-set filter for writes to `next_run_at`: it matches the fields that the new value was computed from.
+ * - `last_slot_at`: otherwise an admin or a booting pod could overwrite a concurrent tick, and the slot would run
+ *   again.
+ * - `_id`: a dynamic schedule may have been removed and set again with the same code and another payload.
+ *
+ * A `cron_override` that is stored as `null` is matched as `null`.
  */
-function unchanged(row: ScheduleDoc): mongo.Filter<ScheduleDoc> {
-  const { _id, cron, timezone, enabled } = row;
+function unchanged(schedule: ScheduleDoc): mongo.Filter<ScheduleDoc> {
+  const { _id, cron, timezone, enabled } = schedule;
   return {
     _id,
     cron,
     timezone,
     enabled,
-    rev: row.rev ?? { $exists: false },
-    cron_override: row.cron_override === undefined ? { $exists: false } : row.cron_override,
-    override_timezone: row.override_timezone ?? { $exists: false },
-    last_slot_at: row.last_slot_at ?? { $exists: false },
+    rev: schedule.rev ?? { $exists: false },
+    cron_override: schedule.cron_override === undefined ? { $exists: false } : schedule.cron_override,
+    override_timezone: schedule.override_timezone ?? { $exists: false },
+    last_slot_at: schedule.last_slot_at ?? { $exists: false },
   };
 }
 
-/** Targets of declared schedules: in an index they stand side by side. Of schedules from data there may be a million. */
-const DECLARED = { $gte: targetOf(''), $lt: 'schedule;' } as const;
+/** The index range of the `schedule:*` targets. It avoids scanning dynamic schedules, which may number a million. */
+const DECLARED_TARGETS = { $gte: targetOf(''), $lt: 'schedule;' } as const;
 
-/** More than anybody writes into code. */
-const MOST_DECLARED = 10_000;
+/** Far more schedules than an application would declare in code. */
+const MAX_DECLARED = 10_000;
 
-/** Declared by any version of the code, sorted by code. */
+/** Lists the schedules that any version of the application has declared, sorted by code. */
 export function allDeclared({ schedules }: SchedulesCollections): Promise<ScheduleDoc[]> {
-  const options = { sort: { target: 1 }, hint: 'next_slots', ...oneBatch(MOST_DECLARED) } as const;
-  return schedules.find({ target: DECLARED }, options).toArray() as Promise<ScheduleDoc[]>;
+  const options = { sort: { target: 1 }, hint: 'next_slots', ...oneBatch(MAX_DECLARED) } as const;
+  return schedules.find({ target: DECLARED_TARGETS }, options).toArray() as Promise<ScheduleDoc[]>;
 }
 
-/** Those from data of one target, by code. */
+/** Lists one page of a target's dynamic schedules, sorted by code. */
 export function schedulesOf(
   { schedules }: SchedulesCollections,
   target: string,
   { after = `${target}/`, limit }: { after?: string | undefined; limit: number },
 ): Promise<ScheduleDoc[]> {
-  const code = { $gt: after, $lt: `${target}0` }; // "0" comes right after "/"
+  const code = { $gt: after, $lt: `${target}0` }; // "0" is the character after "/"
   const options = { sort: { code: 1 }, hint: 'code', ...oneBatch(limit) } as const;
   return schedules.find({ target, code }, options).toArray() as Promise<ScheduleDoc[]>;
 }
 
 /**
- * Whose slots will come due, whether this pod knows them or not; `most` names at most. One query, and one more for each
- * target that fills a page.
+ * Lists the targets that have enabled schedules, including targets that this pod does not declare. Stops once it has
+ * `limit` names. Needs one query, plus one for each full page.
  */
-export async function scheduledTargets({ schedules }: SchedulesCollections, most: number): Promise<string[]> {
+export async function scheduledTargets({ schedules }: SchedulesCollections, limit: number): Promise<string[]> {
   const names = new Set<string>();
-  for (let after = ''; names.size < most;) {
-    const rows = await schedules
+  for (let after = ''; names.size < limit;) {
+    const docs = await schedules
       .find(
         { target: { $gt: after }, enabled: true },
-        { projection: { _id: 0, target: 1 }, sort: { target: 1 }, hint: 'next_slots', ...oneBatch(most) },
+        { projection: { _id: 0, target: 1 }, sort: { target: 1 }, hint: 'next_slots', ...oneBatch(limit) },
       )
       .toArray();
-    for (const { target } of rows) names.add(target);
-    if (rows.length < most) break;
-    after = rows.at(-1)!.target;
+    for (const { target } of docs) names.add(target);
+    if (docs.length < limit) break;
+    after = docs.at(-1)!.target;
   }
   return [...names];
 }
@@ -160,19 +162,20 @@ export function findSchedule(
   code: string,
   session?: ClientSession,
 ): Promise<ScheduleDoc | null> {
-  // A transaction of the host's own reads by its connection string, and no transaction may read from a secondary.
+  // A transaction that the application started uses the read preference of its connection string, but transactions must
+  // read from the primary.
   return schedules.findOne({ code }, { ...(session && { session, readPreference: 'primary' }) });
 }
 
-const upTo = (targets: readonly string[], until: Date): mongo.Filter<ScheduleDoc> => ({
+const dueBy = (targets: readonly string[], until: Date): mongo.Filter<ScheduleDoc> => ({
   target: { $in: [...targets] },
   enabled: true,
   next_run_at: { $lte: until },
 });
 
 /**
- * Schedules of these targets whose next slot comes up to `until`: by target, the soonest first. Where `limit` is reached,
- * targets behind those that were found were not looked at.
+ * Finds the schedules of these targets that are due by `until`, sorted by target and then by due time. If the result
+ * reaches `limit`, later targets were not scanned.
  */
 export function schedulesUpTo(
   { schedules }: SchedulesCollections,
@@ -181,25 +184,25 @@ export function schedulesUpTo(
   limit: number,
 ): Promise<ScheduleDoc[]> {
   const sort = { target: 1, enabled: 1, next_run_at: 1 } as const;
-  return schedules.find(upTo(targets, until), { sort, hint: 'next_slots', ...oneBatch(limit) }).toArray() as Promise<
+  return schedules.find(dueBy(targets, until), { sort, hint: 'next_slots', ...oneBatch(limit) }).toArray() as Promise<
     ScheduleDoc[]
   >;
 }
 
-/** The rows of these codes, whatever their state, and among them, in no order, up to `limit` of `schedulesUpTo`. */
+/** In one unsorted query, reads the schedules with these codes, and about `limit` schedules that are due by `until`. */
 export function schedulesAnd(
   { schedules }: SchedulesCollections,
   codes: readonly string[],
   { targets, until, limit }: { targets: readonly string[]; until: Date; limit: number },
 ): Promise<ScheduleDoc[]> {
   return schedules
-    .find({ $or: [{ code: { $in: [...codes] } }, upTo(targets, until)] }, oneBatch(codes.length + limit))
+    .find({ $or: [{ code: { $in: [...codes] } }, dueBy(targets, until)] }, oneBatch(codes.length + limit))
     .toArray() as Promise<ScheduleDoc[]>;
 }
 
 /**
- * Inserts the row of a schedule that has none yet. False: it has one by now. Safe to repeat. In a transaction a duplicate
- * makes the caller's work run again.
+ * Returns false if the schedule already exists, so it is safe to repeat. In a transaction, a duplicate throws a
+ * transient error instead, which retries the transaction.
  */
 export async function insertSchedule(
   { schedules }: SchedulesCollections,
@@ -208,9 +211,9 @@ export async function insertSchedule(
   now: Date,
   session?: ClientSession,
 ): Promise<boolean> {
-  const row = { ...fields, enabled: true, next_run_at, created_at: now, updated_at: now };
+  const schedule = { ...fields, enabled: true, next_run_at, created_at: now, updated_at: now };
   try {
-    await schedules.insertOne({ _id: new mongoose.Types.ObjectId(), ...row }, { ...(session && { session }) });
+    await schedules.insertOne({ _id: new mongoose.Types.ObjectId(), ...schedule }, { ...(session && { session }) });
     return true;
   } catch (error) {
     if (!isDuplicateKey(error)) throw error;
@@ -220,19 +223,19 @@ export async function insertSchedule(
   }
 }
 
-/** In the caller's transaction, which has read the row. */
+/** Must run in the transaction that read the schedule. */
 export async function replaceSchedule(
   { schedules }: SchedulesCollections,
   { _id }: Pick<ScheduleDoc, '_id'>,
-  { wanted, next, now }: { wanted: SetFields; next: Date; now: Date },
+  { fields, next, now }: { fields: SetFields; next: Date; now: Date },
   session: ClientSession,
 ): Promise<void> {
   await schedules.updateOne(
     { _id },
     {
-      $set: { ...wanted, next_run_at: next, updated_at: now },
+      $set: { ...fields, next_run_at: next, updated_at: now },
       $inc: { rev: 1 },
-      ...(wanted.key === undefined && { $unset: { key: '' } }),
+      ...(fields.key === undefined && { $unset: { key: '' } }),
     },
     { session },
   );
@@ -247,33 +250,36 @@ export async function removeSchedule(
   return deletedCount === 1;
 }
 
-/** Brings the row in line with the code of a pod that boots. False: the row changed since it was read. */
+/** Stores a pod's declaration. Returns false if the schedule has changed since it was read. */
 export async function updateDeclared(
   { schedules, writer }: SchedulesCollections,
-  row: ScheduleDoc,
+  schedule: ScheduleDoc,
   declared: DeclaredFields,
   next_run_at: Date | undefined,
   now: Date,
 ): Promise<boolean> {
   const set = { ...declared, updated_at: now, ...(next_run_at && { next_run_at }) };
-  const { matchedCount } = await writer.write((options) => schedules.updateOne(unchanged(row), { $set: set }, options));
+  const { matchedCount } = await writer.write((options) =>
+    schedules.updateOne(unchanged(schedule), { $set: set }, options),
+  );
   return matchedCount === 1;
 }
 
 export interface Advance {
-  readonly row: ScheduleDoc;
+  readonly schedule: ScheduleDoc;
   readonly newest: Date;
   readonly next: Date;
   readonly skipped?: SkippedSlots | undefined;
-  /** `dedupe_key` of the job that the newest slot becomes. */
+  /** `dedupe_key` of the job for the newest slot. */
   readonly job?: string | undefined;
 }
 
 /**
- * Moves schedules past their due slots, in the transaction that inserts the slots' rows; answers how many matched. The old
- * `next_run_at` is the fence: of all pods that saw the slot due only one matches. A pod that stalls before this write does
- * not match either, even if the slot has run and its row is gone. When a pod dies before the commit, nothing has happened:
- * the next tick does it again.
+ * Advances schedules past their due slots, in the transaction that inserts their jobs. Returns how many matched.
+ *
+ * The filter includes the old `next_run_at`, so only one of the pods that saw the due slot matches. A pod that stalled
+ * before this write does not match, even if the slot's job has already run and been deleted. If a pod crashes before
+ * the commit, nothing changes and the next tick tries again.
  */
 export async function advance(
   { schedules }: SchedulesCollections,
@@ -281,17 +287,17 @@ export async function advance(
   now: Date,
   session: ClientSession,
 ): Promise<number> {
-  const updates = steps.map(({ row, newest, next, skipped, job }) => ({
-    filter: { ...unchanged(row), next_run_at: row.next_run_at! },
+  const updates = steps.map(({ schedule, newest, next, skipped, job }) => ({
+    filter: { ...unchanged(schedule), next_run_at: schedule.next_run_at! },
     update: {
       $set: {
         next_run_at: next,
         updated_at: now,
         ...(skipped && { last_skip_reason: skipped.reason }),
-        ...(job !== undefined && row.name !== undefined && { last_job: job }),
+        ...(job !== undefined && schedule.name !== undefined && { last_job: job }),
       },
       $max: { last_slot_at: newest, ...(skipped && { last_skipped_at: skipped.last }) },
-      ...(skipped && { $push: { runs: { $each: [skippedRun(skipped.last, skipped.reason)], $slice: -MOST_RUNS } } }),
+      ...(skipped && { $push: { runs: { $each: [skippedRun(skipped.last, skipped.reason)], $slice: -MAX_RUNS } } }),
     },
   }));
   const [only] = updates;
@@ -301,13 +307,13 @@ export async function advance(
 }
 
 /**
- * Which of these jobs, by their `dedupe_key`, still wait for their run? Not those that failed and wait for a retry: that may
- * take hours, and each slot of their schedules would be skipped meanwhile.
+ * Returns the dedupe keys whose jobs are waiting for their first attempt. Jobs in backoff do not count: a backoff can
+ * last hours, and every slot of the schedule would be skipped meanwhile.
  */
 export async function waitingJobs({ jobs }: SchedulesCollections, keys: readonly string[]): Promise<Set<string>> {
-  const given = { dedupe_key: { $in: [...keys] }, generated_key: null } as unknown as mongo.Filter<SlotRow>;
-  const rows = await jobs.find(given, { projection: { _id: 0, dedupe_key: 1, status: 1, attempts: 1 } }).toArray();
-  const waiting = rows.filter(({ status, attempts }) => status === 'PENDING' && attempts === 0);
+  const filter = { dedupe_key: { $in: [...keys] }, generated_key: null } as unknown as mongo.Filter<SlotJobDoc>;
+  const docs = await jobs.find(filter, { projection: { _id: 0, dedupe_key: 1, status: 1, attempts: 1 } }).toArray();
+  const waiting = docs.filter(({ status, attempts }) => status === 'PENDING' && attempts === 0);
   return new Set(waiting.map(({ dedupe_key }) => dedupe_key));
 }
 
@@ -316,14 +322,14 @@ export async function isPaused({ targets }: SchedulesCollections, target: string
   return found !== null;
 }
 
-/** Pods that have told of themselves since then and know this target, or may know it. */
+/** Returns the pods with a heartbeat after `since` that declare this target or do not list their targets. */
 export async function podsWith({ pods }: SchedulesCollections, target: string, since: Date): Promise<string[]> {
   const projection = { _id: 0, pod_id: 1, targets: 1 };
   const live = await pods.find({ heartbeat_at: { $gt: since } }, { projection }).toArray();
   return live.filter(({ targets }) => !targets || targets.includes(target)).map(({ pod_id }) => pod_id);
 }
 
-/** Whether a slot of this target, newer than `after` if given, waits for its run. An admin's "run now" is no slot. */
+/** True if a slot of this target (newer than `after`, if given) is waiting to run. "Run now" jobs do not count. */
 export async function slotWaits({ jobs }: SchedulesCollections, target: string, after?: Date): Promise<boolean> {
   const slot = after ? { $gt: after.toISOString() } : { $exists: true };
   const filter = { target, status: 'PENDING', lane: 'long', 'payload.slot': slot };
@@ -331,12 +337,12 @@ export async function slotWaits({ jobs }: SchedulesCollections, target: string, 
   return found !== null;
 }
 
-/** Slots whose end a schedule remembers: four weeks of a nightly one. */
-const MOST_RUNS = 28;
+/** The length of the run history: four weeks for a nightly schedule. */
+const MAX_RUNS = 28;
 
 const skippedRun = (slot: Date, skip_reason: SkipReason): SlotRunDoc => ({ slot, result: 'skipped', skip_reason });
 
-/** Records a slot that got no run, unless a newer one is recorded already. */
+/** Records a skipped slot, unless a newer one is already recorded. */
 export async function recordSkip(
   { schedules }: SchedulesCollections,
   code: string,
@@ -348,7 +354,7 @@ export async function recordSkip(
     { code, $or: older },
     {
       $set: { last_skipped_at: slot, last_skip_reason: reason },
-      $push: { runs: { $each: [skippedRun(slot, reason)], $slice: -MOST_RUNS } },
+      $push: { runs: { $each: [skippedRun(slot, reason)], $slice: -MAX_RUNS } },
     },
   );
 }
@@ -364,51 +370,51 @@ export interface EndedRun {
 }
 
 /**
- * Records a run that ended. A write that was given up may be carried out after that of the next run, and must not replace
- * it: `skipLateSlot` decides by the last run. A slot that runs again has one entry, of the run that started last: a pod that
- * stalled may fail at it when another one has long succeeded.
+ * Records a finished run. The run that started last always wins:
+ * - In `last_run`, which `skipLateSlot` relies on: a write that timed out may be applied after the next run's write.
+ * - In `runs`, which has one entry per slot: a stalled pod may fail a slot long after another pod completed it.
  */
 export async function recordRun({ schedules }: SchedulesCollections, code: string, run: EndedRun): Promise<void> {
   const { slot, run_now, started_at, ms, result } = run;
   const last_run = { $cond: [{ $gt: ['$last_run.started_at', started_at] }, '$last_run', { started_at, ms, result }] };
-  const stays = { $or: [{ $ne: ['$$run.slot', slot] }, { $gt: ['$$run.started_at', started_at] }] };
-  const others = { $filter: { input: { $ifNull: ['$runs', []] }, as: 'run', cond: stays } };
+  const shouldKeep = { $or: [{ $ne: ['$$run.slot', slot] }, { $gt: ['$$run.started_at', started_at] }] };
+  const others = { $filter: { input: { $ifNull: ['$runs', []] }, as: 'run', cond: shouldKeep } };
   const own = { $cond: [{ $in: [slot, '$$others.slot'] }, [], [{ $literal: run }]] };
   const runs = { $let: { vars: { others }, in: { $concatArrays: ['$$others', own] } } };
   const set = {
     last_run,
-    runs: { $slice: [runs, -MOST_RUNS] },
+    runs: { $slice: [runs, -MAX_RUNS] },
     ...(!run_now && { last_run_at: { $max: ['$last_run_at', slot] } }),
     ...(result === 'success' && { last_success_at: { $max: ['$last_success_at', started_at] } }),
   };
   await schedules.updateOne({ code }, [{ $set: set }]);
 }
 
-/** Since when each of these schedules runs a slot. One at a time does, in the only place of its code. */
+/** Returns the start time of each schedule's running job, by code. A declared schedule runs one job at a time. */
 export async function runningSince(
   { jobs }: SchedulesCollections,
   codes: readonly string[],
 ): Promise<Map<string, Date>> {
   const running = { status: 'RUNNING', running_code: { $in: [...codes] } };
   const options = { projection: { _id: 0, running_code: 1, started_at: 1 }, hint: 'running' } as const;
-  const rows = await jobs.find(running, options).toArray();
-  return new Map(rows.flatMap(({ running_code, started_at }) => (started_at ? [[running_code!, started_at]] : [])));
+  const docs = await jobs.find(running, options).toArray();
+  return new Map(docs.flatMap(({ running_code, started_at }) => (started_at ? [[running_code!, started_at]] : [])));
 }
 
 export interface ScheduleChange {
   enabled?: boolean;
-  /** `null` removes the override, with its zone. */
+  /** `null` clears the override and its time zone. */
   cron_override?: string | null;
   override_timezone?: string;
   next_run_at?: Date;
-  /** Missing where the schedule is on, or is switched on by this. */
+  /** Set only if this change disables the schedule. */
   disabled?: ScheduleDoc['disabled'];
 }
 
-/** Applies an admin's change. Null: the row changed since it was read; read it again and decide again. */
+/** Applies an admin's change. Returns null if the schedule has changed since it was read: read it again and retry. */
 export async function changeSchedule(
   { schedules }: SchedulesCollections,
-  row: ScheduleDoc,
+  schedule: ScheduleDoc,
   { cron_override, ...change }: ScheduleChange,
   now: Date,
   session: ClientSession,
@@ -421,5 +427,5 @@ export async function changeSchedule(
     $set: { ...change, ...(typeof cron_override === 'string' && { cron_override }), updated_at: now },
     ...(Object.keys(unset).length > 0 && { $unset: unset }),
   };
-  return schedules.findOneAndUpdate(unchanged(row), update, { session, returnDocument: 'after' });
+  return schedules.findOneAndUpdate(unchanged(schedule), update, { session, returnDocument: 'after' });
 }

@@ -1,6 +1,6 @@
 /**
- * Looks for due slots. One query per round, however many schedules there are, and one more for each target with more due
- * slots than a page holds. Every pod looks; due_slots.ts says what keeps a slot from getting two rows.
+ * The loop that polls for due schedule slots. Each iteration (tick) makes one query, plus one for each target whose due
+ * slots fill a page. Every pod polls; due_slots.ts explains why a slot still gets only one job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
@@ -14,10 +14,10 @@ import { SchedulesService } from './schedules.service.js';
 import { SCHEDULES_COLLECTIONS, schedulesAnd, schedulesUpTo, type SchedulesCollections } from './schedules.store.js';
 
 const ERROR_DELAY_MS = 1_000;
-/** How often the rows of declared schedules are compared with this pod's code. */
+/** How often the stored schedules are compared with this pod's declarations. */
 const COMPARE_MS = 60_000;
-/** Most schedules that are read at once. */
-const PAGE = 500;
+/** The maximum number of schedules per query. */
+const PAGE_SIZE = 500;
 
 @Injectable()
 export class SchedulesTick {
@@ -29,12 +29,12 @@ export class SchedulesTick {
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(SchedulesService) private readonly schedules: SchedulesService,
     @Inject(DueSlots) private readonly slots: DueSlots,
-    @Inject(DataSchedules) data: DataSchedules,
+    @Inject(DataSchedules) dynamic: DataSchedules,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
     this.compareAt = clock.monotonic() + COMPARE_MS;
     this.loop = loops.open('schedules', ERROR_DELAY_MS, () => this.tickOnce());
-    data.changed.on((next) => {
+    dynamic.changed.on((next) => {
       if (next.getTime() - clock.now().getTime() < TICK_MS) this.wake();
     });
   }
@@ -47,7 +47,7 @@ export class SchedulesTick {
     return this.loop.stop();
   }
 
-  /** Called after an admin's change: the next slot may now come sooner than the tick expects. */
+  /** Called after a schedule changes, because its next slot may now be earlier than the next planned tick. */
   wake(): void {
     this.loop.wake();
   }
@@ -57,38 +57,39 @@ export class SchedulesTick {
     return this.loop.lastRoundAt;
   }
 
-  /** One round. Returns in how many ms the next one is due: at the next known slot, after 15 s at the latest. */
+  /** Runs one tick. Returns the delay in ms until the next known slot, at most 15 s. */
   async tickOnce(): Promise<number> {
     const upcoming: Date[] = [];
     const errors: unknown[] = [];
-    let left = false;
-    const compares = this.clock.monotonic() >= this.compareAt;
+    let hasMore = false;
+    const shouldCompare = this.clock.monotonic() >= this.compareAt;
     for (let targets = this.schedules.ticked(); targets.length > 0;) {
       const until = new Date(this.clock.now().getTime() + TICK_MS);
-      const rows = compares
-        ? await this.compared(targets, until, errors)
-        : await schedulesUpTo(this.collections, targets, until, PAGE);
+      const docs = shouldCompare
+        ? await this.readAndCompare(targets, until, errors)
+        : await schedulesUpTo(this.collections, targets, until, PAGE_SIZE);
       const now = this.clock.now();
-      const due = rows.filter((row) => row.next_run_at! <= now);
-      upcoming.push(...rows.flatMap(({ next_run_at }) => (next_run_at! > now ? [next_run_at!] : [])));
-      const turned = await this.slots.turn(due, errors);
-      upcoming.push(...turned.next);
-      // Of the page's last target, or of any where rows were compared, more may be due.
-      if (turned.lost || (rows.length >= PAGE && due.includes(compares ? due[0]! : rows.at(-1)!))) left = true;
-      const seen = new Set(rows.map(({ target }) => target));
-      targets = compares || rows.length < PAGE ? [] : targets.filter((target) => !seen.has(target));
+      const due = docs.filter((doc) => doc.next_run_at! <= now);
+      upcoming.push(...docs.flatMap(({ next_run_at }) => (next_run_at! > now ? [next_run_at!] : [])));
+      const result = await this.slots.turn(due, errors);
+      upcoming.push(...result.next);
+      // After a full page, more slots may be due: of its last target, or of any target if the query was unsorted.
+      if (result.lost || (docs.length >= PAGE_SIZE && due.includes(shouldCompare ? due[0]! : docs.at(-1)!)))
+        hasMore = true;
+      const seen = new Set(docs.map(({ target }) => target));
+      targets = shouldCompare || docs.length < PAGE_SIZE ? [] : targets.filter((target) => !seen.has(target));
     }
-    if (errors.length > 0) throw errors[0]; // only now, when every schedule had its turn
-    return left ? 0 : tickDelayMs(this.clock.now(), upcoming);
+    if (errors.length > 0) throw errors[0]; // thrown last, so that one failure does not block other schedules
+    return hasMore ? 0 : tickDelayMs(this.clock.now(), upcoming);
   }
 
-  /** Once a minute the declared schedules are read whole, to compare them with the code: still one query. */
-  private async compared(targets: readonly string[], until: Date, errors: unknown[]): Promise<ScheduleDoc[]> {
+  /** Reads the due schedules and all declared schedules in one query, and corrects those that differ from the code. */
+  private async readAndCompare(targets: readonly string[], until: Date, errors: unknown[]): Promise<ScheduleDoc[]> {
     const codes = this.schedules.codes();
-    const rows = await schedulesAnd(this.collections, codes, { targets, until, limit: PAGE });
+    const docs = await schedulesAnd(this.collections, codes, { targets, until, limit: PAGE_SIZE });
     this.compareAt = this.clock.monotonic() + COMPARE_MS;
-    const declared = rows.filter(({ code }) => this.schedules.has(code));
+    const declared = docs.filter(({ code }) => this.schedules.has(code));
     await this.schedules.correct(declared).catch((error: unknown) => errors.push(error));
-    return rows.filter(({ enabled, next_run_at }) => enabled && next_run_at && next_run_at <= until);
+    return docs.filter(({ enabled, next_run_at }) => enabled && next_run_at && next_run_at <= until);
   }
 }

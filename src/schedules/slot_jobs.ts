@@ -1,10 +1,10 @@
-/** The job that a slot becomes. Pure. */
+/** Builds the job for a schedule slot. */
 import type { ScheduleDoc } from './schedules.schema.js';
 
 /** The payload of a declared schedule's job. */
 export interface SlotPayload {
   slot: string;
-  /** An admin asked for this run: it stands for no slot and is never late. */
+  /** Set if the job came from "Run now". Such a job is never skipped as late. */
   run_now?: true;
 }
 
@@ -19,7 +19,7 @@ export interface SlotJob {
   readonly headers?: Record<string, string>;
 }
 
-/** `run_now`: for a run beside the slots, what tells it from others. */
+/** `run_now` is a unique id for a "Run now" job. It replaces the slot time in the dedupe key. */
 export function jobOfSlot(
   { code, target, name, payload, key }: SlotSource,
   at: Date,
@@ -28,8 +28,8 @@ export function jobOfSlot(
   const slot = at.toISOString();
   const dedupe_key = `${code}:${run_now === undefined ? slot : `now:${run_now}`}`;
   if (name === undefined) {
-    const told: SlotPayload = { slot, ...(run_now !== undefined && { run_now: true }) };
-    return { target, payload: told, code, dedupe_key };
+    const slotPayload: SlotPayload = { slot, ...(run_now !== undefined && { run_now: true }) };
+    return { target, payload: slotPayload, code, dedupe_key };
   }
   return { target, payload, dedupe_key, headers: { schedule: name, slot }, ...(key !== undefined && { key }) };
 }

@@ -1,7 +1,7 @@
 /**
- * Runs one slot's row: skips the slot when it starts too late for its policy, else calls the schedule's handler. The row of
- * a skipped slot is deleted, but it is no success: an alert waits for one. Runs and skips are recorded on the schedule, for
- * people to see: when that write fails, the run ends as it would have anyway.
+ * Runs the job of a declared schedule: calls the handler, or skips the slot if it is too late for the schedule's
+ * policy. A skipped job is deleted but does not count as a success, so alerts on missing successes still fire. Runs and
+ * skips are recorded in the schedule's history. If that write fails, the job's outcome does not change.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { fieldOf } from '../common/errors.js';
@@ -17,22 +17,23 @@ import { findSchedule, recordRun, recordSkip, SCHEDULES_COLLECTIONS, slotWaits }
 import type { EndedRun, SchedulesCollections } from './schedules.store.js';
 import type { SlotPayload } from './slot_jobs.js';
 
-const AGAIN_MS = 1_000;
+const RETRY_DELAY_MS = 1_000;
 
-/** Whether a handler was called for this job before: it failed, broke off with its pod, or found its target away. */
-const hasBegun = ({ attempts, interrupted_at, retried_at }: Job): boolean =>
+/** True if the job has started before: it failed, was interrupted, or found its target unreachable. */
+const hasStarted = ({ attempts, interrupted_at, retried_at }: Job): boolean =>
   attempts > 0 || interrupted_at !== undefined || retried_at !== undefined;
 
 /**
- * Whether the run spends an attempt. One that was put off, or broke off with its pod, goes on later: told as a failure, it
- * would have somebody run the slot by hand, and it would run twice.
+ * True if the run counts as a failed attempt. A postponed or interrupted job runs again later. If it were recorded as a
+ * failure, an operator might run the slot manually, and it would run twice.
  */
 function hasFailed(error: unknown, { aborted, reason }: AbortSignal): boolean {
   const { kind } = classifyError(error, DeliveryMode.atLeastOnce);
   if (kind === 'rejected') return true;
   const why = fieldOf(reason, 'why');
   if (why === 'shutdown' || why === 'claim_lost') return false;
-  return aborted || kind === 'answered'; // aborted: its time was up, whatever it threw then, or an admin cancelled it
+  // `aborted` here means a timeout or a cancellation by an admin, regardless of what the handler threw.
+  return aborted || kind === 'answered';
 }
 
 @Injectable()
@@ -46,24 +47,24 @@ export class SlotRunner {
   async run(declared: DeclaredFields, handler: ScheduleHandler, job: Job, ctx: JobContext): Promise<void> {
     const payload = job.payload as unknown as SlotPayload;
     const slot = new Date(payload.slot);
-    // Only a slot's first run can be too late: what has begun is finished, and an admin's "run now" has no slot.
-    const exempt = payload.run_now || hasBegun(job);
-    const reason = exempt ? undefined : await this.skipReason(declared, slot);
+    // Only a slot's first run can be skipped as late. Jobs that have started before and "Run now" jobs always run.
+    const isExempt = payload.run_now || hasStarted(job);
+    const reason = isExempt ? undefined : await this.skipReason(declared, slot);
     if (reason) return this.skip(declared.code, slot, reason);
     const started_at = this.clock.now();
     const began = this.clock.monotonic();
-    const note = (end: Pick<EndedRun, 'result' | 'error'>): Promise<void> => {
+    const record = (outcome: Pick<EndedRun, 'result' | 'error'>): Promise<void> => {
       const ms = Math.round(this.clock.monotonic() - began);
       const run = { slot, ...(payload.run_now && { run_now: true as const }), started_at, ms, attempts: ctx.attempt };
-      return this.noted(declared.code, recordRun(this.collections, declared.code, { ...run, ...end }));
+      return this.tryRecord(declared.code, recordRun(this.collections, declared.code, { ...run, ...outcome }));
     };
     try {
       await handler({ slot, job, ctx });
     } catch (error) {
-      if (hasFailed(error, ctx.signal)) await note({ result: 'failure', error: historyErrorText(error) });
+      if (hasFailed(error, ctx.signal)) await record({ result: 'failure', error: historyErrorText(error) });
       throw error;
     }
-    await note({ result: 'success' });
+    await record({ result: 'success' });
   }
 
   private async skipReason(
@@ -75,30 +76,31 @@ export class SlotRunner {
     try {
       const newerWaits =
         policy === MissedSlotPolicy.runOnce && (await slotWaits(this.collections, targetOf(code), slot));
-      const row = await findSchedule(this.collections, code);
-      return skipLateSlot({ slot, now, policy, newerWaits, lastRun: row?.last_run });
+      const schedule = await findSchedule(this.collections, code);
+      return skipLateSlot({ slot, now, policy, newerWaits, lastRun: schedule?.last_run });
     } catch (error) {
-      // Our own read failed, not the handler: no attempt may be spent. Next time the slot counts as begun, and runs.
-      this.tellFailed(code, error);
-      throw new JobPostponed({ delay_ms: AGAIN_MS });
+      // The engine's read failed, not the handler, so do not use an attempt. Next time the job counts as started and
+      // runs.
+      this.reportFailure(code, error);
+      throw new JobPostponed({ delay_ms: RETRY_DELAY_MS });
     }
   }
 
   private async skip(code: string, slot: Date, reason: SkipReason): Promise<never> {
-    await this.noted(code, recordSkip(this.collections, code, slot, reason));
+    await this.tryRecord(code, recordSkip(this.collections, code, slot, reason));
     this.events.emit({ type: 'slot_skipped', target: targetOf(code), code, slot, at: 'run', reason });
     throw new SlotSkipped(reason);
   }
 
-  private async noted(code: string, write: Promise<void>): Promise<void> {
+  private async tryRecord(code: string, write: Promise<void>): Promise<void> {
     try {
       await write;
     } catch (error) {
-      this.tellFailed(code, error);
+      this.reportFailure(code, error);
     }
   }
 
-  private tellFailed(code: string, error: unknown): void {
+  private reportFailure(code: string, error: unknown): void {
     this.events.emit({ type: 'loop_failed', loop: `notes of schedule ${code}`, error });
   }
 }

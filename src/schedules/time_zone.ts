@@ -1,23 +1,24 @@
 /**
- * Time zones as the schedules need them: the offset at an instant, and where a wall-clock time lies on the time line.
- * Pure: the rules come from the runtime's own zone data, the time from the caller.
+ * Converts between instants and wall-clock times, using the time zone data of the runtime.
  *
- * A "wall" time is what a clock on the wall shows, as the milliseconds that this would be in UTC.
+ * A `wall` value is a local date and time, encoded as the epoch milliseconds of the same date and time in UTC.
  */
 import { InvalidInputError } from '../common/errors.js';
 
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
-/** Widest offset in use anywhere is +14:00. */
+/** The largest UTC offset in use is +14:00. */
 const MAX_OFFSET = 14 * HOUR;
 
 export interface TimeZone {
   readonly name: string;
-  /** Wall minus UTC, in ms. */
+  /** The UTC offset in ms: local time minus UTC. */
   offsetAt(instant: number): number;
 }
 
-/** An IANA name (`Asia/Bangkok`) or a fixed offset (`+07:00`). Throws `invalid_timezone` that names `field`. */
+/**
+ * Accepts an IANA name (`Asia/Bangkok`) or a fixed offset (`+07:00`). Otherwise throws `invalid_timezone` for `field`.
+ */
 export function timeZone(name: unknown, field = 'timezone'): TimeZone {
   if (typeof name !== 'string' || name === '') throw invalid(field, name);
   const [, sign, hours, minutes] = /^([+-])(\d\d):([0-5]\d)$/.exec(name) ?? [];
@@ -26,21 +27,21 @@ export function timeZone(name: unknown, field = 'timezone'): TimeZone {
     if (Math.abs(offset) > MAX_OFFSET) throw invalid(field, name);
     return { name, offsetAt: () => offset };
   }
-  const format = formatOf(name, field);
-  return { name, offsetAt: (instant) => wallOf(format, instant) - instant };
+  const format = createFormat(name, field);
+  return { name, offsetAt: (instant) => toWallTime(format, instant) - instant };
 }
 
-/** The first instant at which the wall shows `wall`; where clocks jump over it, the instant they jumped. */
+/** The first instant whose local time is `wall`. If the clocks skip that time, the instant of the change. */
 export function firstInstantOf(zone: TimeZone, wall: number): number {
-  // A day earlier and a day later are certainly before and after any change that concerns this wall time.
+  // One day on each side covers any offset change that affects this local time.
   const before = zone.offsetAt(wall - DAY);
   const after = zone.offsetAt(wall + DAY);
-  const shown = [wall - before, wall - after].filter((instant) => instant + zone.offsetAt(instant) === wall);
-  if (shown.length > 0) return Math.min(...shown);
+  const matches = [wall - before, wall - after].filter((instant) => instant + zone.offsetAt(instant) === wall);
+  if (matches.length > 0) return Math.min(...matches);
   return changeBetween(zone, wall - after, wall - before);
 }
 
-/** The instant in `(from, to]` at which the offset changes. Both must lie on different sides of one change. */
+/** Finds the instant in `(from, to]` at which the offset changes. The range must contain exactly one change. */
 export function changeBetween(zone: TimeZone, from: number, to: number): number {
   const offset = zone.offsetAt(from);
   let [low, high] = [from, to];
@@ -52,7 +53,7 @@ export function changeBetween(zone: TimeZone, from: number, to: number): number 
   return high;
 }
 
-function formatOf(name: string, field: string): Intl.DateTimeFormat {
+function createFormat(name: string, field: string): Intl.DateTimeFormat {
   try {
     return new Intl.DateTimeFormat('en-US', {
       timeZone: name,
@@ -71,22 +72,22 @@ function formatOf(name: string, field: string): Intl.DateTimeFormat {
   }
 }
 
-function wallOf(format: Intl.DateTimeFormat, instant: number): number {
-  const shown: Partial<Record<Intl.DateTimeFormatPartTypes, number>> = {};
-  for (const { type, value } of format.formatToParts(instant)) shown[type] = Number(value);
-  const { year = 0, month = 1, day = 1, hour = 0, minute = 0, second = 0 } = shown;
-  const milliseconds = ((instant % 1000) + 1000) % 1000; // the format cuts them off
+function toWallTime(format: Intl.DateTimeFormat, instant: number): number {
+  const parts: Partial<Record<Intl.DateTimeFormatPartTypes, number>> = {};
+  for (const { type, value } of format.formatToParts(instant)) parts[type] = Number(value);
+  const { year = 0, month = 1, day = 1, hour = 0, minute = 0, second = 0 } = parts;
+  const milliseconds = ((instant % 1000) + 1000) % 1000; // `Intl.DateTimeFormat` drops the milliseconds
   return Date.UTC(year, month - 1, day, hour, minute, second) + milliseconds;
 }
 
-function invalid(field: string, given: unknown): InvalidInputError {
+function invalid(field: string, value: unknown): InvalidInputError {
   return new InvalidInputError(
     'invalid_timezone',
-    `${field}: expected an IANA time zone such as Asia/Bangkok or an offset such as +07:00, got ${shown(given)}`,
+    `${field}: expected an IANA time zone such as Asia/Bangkok or an offset such as +07:00, got ${describeValue(value)}`,
     field,
   );
 }
 
-function shown(given: unknown): string {
-  return typeof given === 'string' ? JSON.stringify(given.slice(0, 80)) : typeof given;
+function describeValue(value: unknown): string {
+  return typeof value === 'string' ? JSON.stringify(value.slice(0, 80)) : typeof value;
 }

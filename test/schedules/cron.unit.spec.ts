@@ -1,4 +1,4 @@
-/** Cron expressions: what is refused, which instants are slots, and what happens where clocks jump. */
+/** Tests cron validation, slot times, and daylight saving time (DST) changes. */
 import { describe, expect, it } from '@jest/globals';
 import { InvalidInputError } from '../../src/common/errors.js';
 import { parseCron } from '../../src/schedules/cron.js';
@@ -16,7 +16,7 @@ function slots(cron: string, zone: string, after: string, count: number): string
   return found;
 }
 
-function faultOf(work: () => unknown): unknown {
+function catchError(work: () => unknown): unknown {
   try {
     return work();
   } catch (error) {
@@ -24,7 +24,7 @@ function faultOf(work: () => unknown): unknown {
   }
 }
 
-describe('an expression', () => {
+describe('a cron expression', () => {
   it.each([
     [''],
     ['   '],
@@ -48,34 +48,34 @@ describe('an expression', () => {
     ['@reboot'],
     ['2030-01-23T00:00:00'],
     ['* * * * *'.padEnd(300) + '*'],
-  ])('that is malformed (%j) is refused as invalid_cron, naming its field', (cron) => {
-    const error = faultOf(() => parseCron(cron, 'UTC', { cron: 'cron_override', timezone: 'timezone' }));
+  ])('is rejected as invalid_cron, with the field name, if malformed (%j)', (cron) => {
+    const error = catchError(() => parseCron(cron, 'UTC', { cron: 'cron_override', timezone: 'timezone' }));
     expect(error).toBeInstanceOf(InvalidInputError);
     expect(error).toMatchObject({ code: 'invalid_cron', field: 'cron_override' });
   });
 
   it.each([[undefined], [null], [5], [['* * * * *']], [{ $ne: '' }]])(
-    'that is no text (%j) is refused as invalid_cron',
+    'is rejected as invalid_cron if it is not a string (%j)',
     (cron) => {
-      expect(faultOf(() => parseCron(cron, 'UTC'))).toMatchObject({ code: 'invalid_cron', field: 'cron' });
+      expect(catchError(() => parseCron(cron, 'UTC'))).toMatchObject({ code: 'invalid_cron', field: 'cron' });
     },
   );
 
-  it.each(['0 0 30 2 *', '0 0 31 2,4,6,9,11 *', '0 0 31W 2 *'])('that never fires (%s) is refused', (cron) => {
-    expect(faultOf(() => parseCron(cron, 'UTC'))).toMatchObject({ code: 'invalid_cron' });
+  it.each(['0 0 30 2 *', '0 0 31 2,4,6,9,11 *', '0 0 31W 2 *'])('is rejected if it never fires (%s)', (cron) => {
+    expect(catchError(() => parseCron(cron, 'UTC'))).toMatchObject({ code: 'invalid_cron' });
   });
 
-  it('that fires less often than every five years is refused', () => {
-    expect(faultOf(() => parseCron('0 0 29 2 +MON', 'UTC'))).toMatchObject({ code: 'invalid_cron' });
+  it('is rejected if it fires less often than every five years', () => {
+    expect(catchError(() => parseCron('0 0 29 2 +MON', 'UTC'))).toMatchObject({ code: 'invalid_cron' });
   });
 
   it.each([
     ['0 0 * 2 THU#5', 'the fifth Thursday of a February: 2024, then 2052'],
     ['*/5 * * 2 THU#5', 'the same, many times on that day'],
     ['0 0 1 1 +MON', 'a New Year on a Monday: 2024, 2029, 2035, then 2046'],
-  ])('that fires often enough at first, and then rests for longer, is refused: %s (%s)', (cron) => {
+  ])('is rejected if a later gap exceeds five years: %s (%s)', (cron) => {
     const message = expect.stringMatching(/does not fire within 5 years from 20\d\d/);
-    expect(faultOf(() => parseCron(cron, 'UTC'))).toMatchObject({ code: 'invalid_cron', field: 'cron', message });
+    expect(catchError(() => parseCron(cron, 'UTC'))).toMatchObject({ code: 'invalid_cron', field: 'cron', message });
   });
 
   it.each([
@@ -83,11 +83,11 @@ describe('an expression', () => {
     ['0 0 13 * +5', false],
     ['0 0 13 * *', false],
     ['0 0 * * 5', false],
-  ])('%s: a day counts where date or weekday fits: %s', (cron, either) => {
+  ])('%s matches either the date or the weekday: %s', (cron, either) => {
     expect(parseCron(cron, 'UTC').either_day).toBe(either);
   });
 
-  it('that fires on 29 February only is taken in any year, and waits for it', () => {
+  it('for 29 February is accepted and fires in the next leap year', () => {
     expect(slots('0 0 29 2 *', 'UTC', '2030-01-01T00:00:00Z', 2)).toEqual([
       '2032-02-29T00:00:00Z',
       '2036-02-29T00:00:00Z',
@@ -108,11 +108,11 @@ describe('an expression', () => {
       '5,10-20/5 0 * * *',
       ['2030-01-01T00:05:00Z', '2030-01-01T00:10:00Z', '2030-01-01T00:15:00Z'],
     ],
-  ])('with %s fires when it says', (_, cron, expected) => {
+  ])('supports %s', (_, cron, expected) => {
     expect(slots(cron, 'UTC', '2030-01-01T00:00:00Z', 3)).toEqual(expected);
   });
 
-  it('is read at a fixed offset: 09:00 at +07:00 is 02:00 UTC', () => {
+  it('supports a fixed offset: 09:00 at +07:00 is 02:00 UTC', () => {
     expect(slots('0 9 * * *', '+07:00', '2030-01-01T02:00:00Z', 1)).toEqual(['2030-01-02T02:00:00Z']);
     expect(slots('0 9 * * *', '-03:30', '2030-01-01T00:00:00Z', 1)).toEqual(['2030-01-01T12:30:00Z']);
   });
@@ -123,48 +123,48 @@ describe('an expression', () => {
     ['*/7 * * * *', 7],
     ['0,1 0 * * *', 1439],
     ['0 9 * * *', 1440],
-  ])('%s usually comes again after %d min', (cron, minutes) => {
+  ])('%s has a median interval of %d min', (cron, minutes) => {
     expect(parseCron(cron, 'UTC').interval_ms).toBe(minutes * 60_000);
   });
 });
 
 describe('a time zone', () => {
   it.each([[''], ['Mars/Olympus'], ['+7:00'], ['+15:00'], ['+07:60'], ['GMT+7'], [undefined], [7], [{}]])(
-    'that nobody knows (%j) is refused as invalid_timezone',
+    'is rejected as invalid_timezone if unknown (%j)',
     (zone) => {
-      expect(faultOf(() => parseCron('* * * * *', zone))).toMatchObject({
+      expect(catchError(() => parseCron('* * * * *', zone))).toMatchObject({
         code: 'invalid_timezone',
         field: 'timezone',
       });
     },
   );
 
-  it.each(['Asia/Bangkok', 'europe/berlin', 'UTC', '+07:00', '-12:00', '+14:00'])('%s is known', (zone) => {
+  it.each(['Asia/Bangkok', 'europe/berlin', 'UTC', '+07:00', '-12:00', '+14:00'])('%s is accepted', (zone) => {
     expect(parseCron('* * * * *', zone).next(at('2030-01-01T00:00:00Z'))).toEqual(at('2030-01-01T00:01:00Z'));
   });
 });
 
-describe('a slot in a gap runs once, right after it', () => {
+describe('a slot in an hour that DST skips', () => {
   it.each([
     ['Europe/Berlin', '30 2 * * *', '2030-03-30T12:00:00Z', ['2030-03-31T01:00:00Z', '2030-04-01T00:30:00Z']],
     ['America/Santiago', '0 0 * * *', '2024-09-07T12:00:00Z', ['2024-09-08T04:00:00Z', '2024-09-09T03:00:00Z']],
     ['Africa/Cairo', '30 0 * * *', '2024-04-25T12:00:00Z', ['2024-04-25T22:00:00Z', '2024-04-26T21:30:00Z']],
     ['Asia/Beirut', '0 0 * * *', '2024-03-30T12:00:00Z', ['2024-03-30T22:00:00Z', '2024-03-31T21:00:00Z']],
     ['Australia/Lord_Howe', '15 2 * * *', '2024-10-05T12:00:00Z', ['2024-10-05T15:30:00Z', '2024-10-06T15:15:00Z']],
-    // A whole day that did not exist.
+    // Samoa skipped the whole of 30 December 2011.
     ['Pacific/Apia', '0 12 30 12 *', '2011-12-01T00:00:00Z', ['2011-12-30T10:00:00Z', '2012-12-29T22:00:00Z']],
-  ])('%s: %s', (zone, cron, after, expected) => {
+  ])('runs once, right after the change: %s, %s', (zone, cron, after, expected) => {
     expect(slots(cron, zone, after, 2)).toEqual(expected);
   });
 
-  it('also when the hour is one of several', () => {
+  it('also runs if the expression lists several hours', () => {
     expect(slots('0 0,12 * * *', 'America/Santiago', '2024-09-08T03:00:00Z', 2)).toEqual([
       '2024-09-08T04:00:00Z',
       '2024-09-08T15:00:00Z',
     ]);
   });
 
-  it('and several slots of one gap are one run', () => {
+  it('shares one run with the other slots in that hour', () => {
     expect(slots('*/10 0 * * *', 'Asia/Beirut', '2024-03-30T12:00:00Z', 2)).toEqual([
       '2024-03-30T22:00:00Z',
       '2024-03-31T21:00:00Z',
@@ -178,7 +178,7 @@ describe('a slot in a gap runs once, right after it', () => {
   });
 });
 
-describe('a slot in an overlap', () => {
+describe('a slot in an hour that DST repeats', () => {
   it.each([
     ['Europe/Berlin', '30 2 * * *', '2030-10-26T12:00:00Z', ['2030-10-27T00:30:00Z', '2030-10-28T01:30:00Z']],
     ['America/Santiago', '30 23 * * *', '2024-04-06T12:00:00Z', ['2024-04-07T02:30:00Z', '2024-04-08T03:30:00Z']],
@@ -189,12 +189,12 @@ describe('a slot in an overlap', () => {
   });
 
   it('does not run again for a pod that starts inside the repeated hour', () => {
-    // 02:10 for the second time.
+    // 01:10 UTC is the second occurrence of 02:10 in Berlin.
     expect(slots('30 2 * * *', 'Europe/Berlin', '2030-10-27T01:10:00Z', 1)).toEqual(['2030-10-28T01:30:00Z']);
     expect(slots('*/15 2 * * *', 'Europe/Berlin', '2030-10-27T01:10:00Z', 1)).toEqual(['2030-10-28T01:00:00Z']);
   });
 
-  it('goes on through both passes where the expression runs in every hour', () => {
+  it('runs in both passes if the expression matches every hour', () => {
     expect(slots('*/15 * * * *', 'Europe/Berlin', '2030-10-26T23:50:00Z', 10)).toEqual([
       '2030-10-27T00:00:00Z',
       '2030-10-27T00:15:00Z',
@@ -221,14 +221,14 @@ describe('a slot in an overlap', () => {
 });
 
 describe('the latest slot up to an instant', () => {
-  it('is found over years of every-second slots without looking at each', () => {
+  it('is found among years of per-second slots without visiting each', () => {
     const parsed = parseCron('* * * * * *', 'Europe/Berlin');
     expect(parsed.latest(at('2024-01-01T00:00:00Z'), at('2030-06-01T00:00:00.999Z'))).toEqual(
       at('2030-06-01T00:00:00Z'),
     );
   });
 
-  it('is the instant itself when that is a slot, and never one at or before the start', () => {
+  it('includes the end of the range and excludes the start', () => {
     const parsed = parseCron('0 * * * *', 'UTC');
     expect(parsed.latest(at('2030-01-01T00:00:00Z'), at('2030-01-01T02:00:00Z'))).toEqual(at('2030-01-01T02:00:00Z'));
     expect(parsed.latest(at('2030-01-01T00:00:00Z'), at('2030-01-01T00:59:59Z'))).toBeUndefined();

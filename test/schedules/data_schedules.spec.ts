@@ -1,4 +1,4 @@
-/** Schedules that business code keeps as data. The clock starts on 2030-01-01, a Tuesday, at 00:00 UTC. */
+/** Tests dynamic schedules. The fake clock starts on Tuesday, 2030-01-01, at 00:00 UTC. */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { z } from 'zod';
 import { plansOf } from '../../scripts/bench/query_plans.js';
@@ -20,7 +20,7 @@ const DAY = 24 * HOUR;
 const T = 'reminders:send';
 const LANES = ['fast', 'long'] as const;
 
-describe('schedules from data', () => {
+describe('dynamic schedules', () => {
   const db = new TestDatabase();
   const stuck = new StuckTransactions(db);
   let clock: FakeClock;
@@ -49,28 +49,28 @@ describe('schedules from data', () => {
     payload: { customer: name },
     ...more,
   });
-  /** Ticks and runs whatever comes due until then. */
-  async function passUntil(time: string, { pod, tick }: SchedulePod): Promise<void> {
+  /** Advances the clock to `time`, ticks once, and runs the due jobs. */
+  async function runUntil(time: string, { pod, tick }: SchedulePod): Promise<void> {
     clock.advance(new Date(time).getTime() - clock.now().getTime());
     await pod.leases.heartbeat();
-    await pod.leases.heartbeat(); // the leases were over: the first one learns it
+    await pod.leases.heartbeat(); // the first heartbeat only detects that the leases expired
     await tick.tickOnce();
     await pod.drain();
   }
   const slotsRun = (): unknown[] => ran.map(({ payload, headers }) => [payload, headers['slot']]);
 
-  describe.each(LANES)('of a target of the %s lane', (lane) => {
+  describe.each(LANES)('in the %s lane', (lane) => {
     it('run at their slots with their payloads, until they are removed', async () => {
-      const all = await boot({ lane });
+      const app = await boot({ lane });
       const next = new Date('2030-01-07T08:00:00Z');
-      expect(await all.service.set(monday('17'))).toEqual({ next });
-      await passUntil('2030-01-07T07:59:59Z', all);
+      expect(await app.service.set(monday('17'))).toEqual({ next });
+      await runUntil('2030-01-07T07:59:59Z', app);
       expect(ran).toEqual([]);
-      await passUntil('2030-01-07T08:00:00Z', all);
-      await passUntil('2030-01-14T08:00:00Z', all);
-      expect(await all.service.remove({ target: T, name: '17' })).toBe(true);
-      expect(await all.service.remove({ target: T, name: '17' })).toBe(false);
-      await passUntil('2030-01-21T08:00:00Z', all);
+      await runUntil('2030-01-07T08:00:00Z', app);
+      await runUntil('2030-01-14T08:00:00Z', app);
+      expect(await app.service.remove({ target: T, name: '17' })).toBe(true);
+      expect(await app.service.remove({ target: T, name: '17' })).toBe(false);
+      await runUntil('2030-01-21T08:00:00Z', app);
       expect(slotsRun()).toEqual([
         [{ customer: '17' }, '2030-01-07T08:00:00.000Z'],
         [{ customer: '17' }, '2030-01-14T08:00:00.000Z'],
@@ -79,8 +79,8 @@ describe('schedules from data', () => {
     });
   });
 
-  describe('set and removed in a transaction', () => {
-    it('exist if and only if it commits', async () => {
+  describe('in a transaction', () => {
+    it('are set or removed only if the transaction commits', async () => {
       const { pod, service, collections } = await boot();
       const aborted = inTransaction(pod.connection, async (tx) => {
         await service.set(monday('17'), tx);
@@ -104,29 +104,29 @@ describe('schedules from data', () => {
       expect(await collections.schedules.countDocuments()).toBe(2);
     });
 
-    it('by five callers at once are one', async () => {
+    it('are stored once if five callers set them concurrently', async () => {
       const { service, collections } = await boot();
       await Promise.all(Array.from({ length: 5 }, (_, i) => service.set(monday('17', { payload: i }))));
       expect(await collections.schedules.find().toArray()).toMatchObject([{ code: `${T}/17`, enabled: true }]);
     });
 
-    it('that stays open hold up no other schedule', async () => {
-      const all = await boot();
-      for (const name of ['17', '18', '19']) await all.service.set(monday(name));
+    it('do not block other schedules while the transaction stays open', async () => {
+      const app = await boot();
+      for (const name of ['17', '18', '19']) await app.service.set(monday(name));
       await stuck.hold('schedules', { name: '18' });
       clock.advance(6 * DAY + 8 * HOUR);
-      await expect(all.tick.tickOnce()).rejects.toMatchObject({ code: 'row_locked' });
-      await all.pod.drain();
+      await expect(app.tick.tickOnce()).rejects.toMatchObject({ code: 'row_locked' });
+      await app.pod.drain();
       expect(ran.map(({ payload }) => payload)).toEqual([{ customer: '17' }, { customer: '19' }]);
       await stuck.end();
-      await all.tick.tickOnce();
-      await all.pod.drain();
+      await app.tick.tickOnce();
+      await app.pod.drain();
       expect(ran).toHaveLength(3);
     });
   });
 
-  describe('set once more', () => {
-    it('as they are, write nothing and lose no slot that is due', async () => {
+  describe('when set again', () => {
+    it('write nothing and keep the due slot if unchanged', async () => {
       const { pod, service, row } = await boot();
       await service.set(monday('17'));
       const before = await row(`${T}/17`);
@@ -136,32 +136,32 @@ describe('schedules from data', () => {
       expect(await row(`${T}/17`)).toEqual(before);
     });
 
-    it('with another time or payload, run by that', async () => {
-      const all = await boot();
-      await all.service.set(monday('17', { key: 'K' }));
-      expect(await all.service.set(monday('17', { cron: '0 9 * * MON', payload: { $set: 1, 'a.b': [2] } }))).toEqual({
+    it('use the new time and payload', async () => {
+      const app = await boot();
+      await app.service.set(monday('17', { key: 'K' }));
+      expect(await app.service.set(monday('17', { cron: '0 9 * * MON', payload: { $set: 1, 'a.b': [2] } }))).toEqual({
         next: new Date('2030-01-07T09:00:00Z'),
       });
-      await passUntil('2030-01-07T08:00:00Z', all);
+      await runUntil('2030-01-07T08:00:00Z', app);
       expect(ran).toEqual([]);
-      await passUntil('2030-01-07T09:00:00Z', all);
+      await runUntil('2030-01-07T09:00:00Z', app);
       expect(ran).toMatchObject([{ payload: { $set: 1, 'a.b': [2] } }]);
       expect(ran[0]).not.toHaveProperty('key');
     });
 
-    it('with another time, keep the slot that is due', async () => {
-      const all = await boot();
-      await all.service.set(monday('17'));
+    it('keep the due slot if the time changes', async () => {
+      const app = await boot();
+      await app.service.set(monday('17'));
       clock.advance(6 * DAY + 8 * HOUR);
       const due = clock.now();
-      expect(await all.service.set(monday('17', { cron: '0 9 * * TUE' }))).toEqual({ next: due });
-      await all.tick.tickOnce();
-      await all.pod.drain();
+      expect(await app.service.set(monday('17', { cron: '0 9 * * TUE' }))).toEqual({ next: due });
+      await app.tick.tickOnce();
+      await app.pod.drain();
       expect(slotsRun()).toEqual([[{ customer: '17' }, due.toISOString()]]);
-      expect(await all.row(`${T}/17`)).toMatchObject({ next_run_at: new Date('2030-01-08T09:00:00Z') });
+      expect(await app.row(`${T}/17`)).toMatchObject({ next_run_at: new Date('2030-01-08T09:00:00Z') });
     });
 
-    it('while a tick is at them: no slot gets the payload that was replaced', async () => {
+    it('never enqueue the old payload from a concurrent tick', async () => {
       const { pod, service, collections, tick } = await boot();
       await service.set(monday('17'));
       clock.advance(6 * DAY + 8 * HOUR);
@@ -174,7 +174,7 @@ describe('schedules from data', () => {
     });
   });
 
-  it('removed and set again while a tick is at them, give no slot the payload of the first', async () => {
+  it('never enqueue the old payload if removed and set again during a tick', async () => {
     const { pod, service, collections, tick } = await boot();
     await service.set(monday('17'));
     clock.advance(6 * DAY + 8 * HOUR - 5_000);
@@ -188,7 +188,7 @@ describe('schedules from data', () => {
     expect(await pod.jobs.find().toArray()).toMatchObject([{ payload: 'new' }]);
   });
 
-  it('whose target and name make up the same code as those of another leave that one alone', async () => {
+  it('do not replace or remove a schedule of another target that has the same code', async () => {
     const targets = [target(), target({ name: `${T}/eu` })];
     const { service, collections } = await schedulePod(db, { clock, targets });
     const first = monday('eu/17');
@@ -199,14 +199,14 @@ describe('schedules from data', () => {
     expect(await collections.schedules.find().toArray()).toMatchObject([first]);
   });
 
-  describe('follow the rules of declared ones', () => {
-    it('one row per slot over all pods, however many slots come due at once', async () => {
+  describe('like declared schedules', () => {
+    it('get one job per slot across all pods, even if many are due at once', async () => {
       const pods = [await boot(), await boot(), await boot()];
       const names = Array.from({ length: 120 }, (_, i) => `${i}`);
       await inTransaction(pods[0]!.pod.connection, async () => {
         for (const name of names) await pods[0]!.service.set(monday(name));
       });
-      // However slow the machine is: a tick gives a conflict up after half a second.
+      // Freeze the timer, so that a slow machine does not hit the tick's 500 ms limit for write conflicts.
       const time = jest.spyOn(systemTime, 'monotonic').mockReturnValue(systemTime.monotonic());
       for (let week = 0; week < 2; week++) {
         clock.advance(week === 0 ? 6 * DAY + 8 * HOUR : 7 * DAY);
@@ -226,54 +226,54 @@ describe('schedules from data', () => {
     it.each([
       ['run_once', [[{ customer: '17' }, '2030-01-01T03:00:00.000Z']], 'missed'],
       ['skip', [], 'late'],
-    ] as const)('%s: what becomes of missed slots', async (missed_slot_policy, runs, reason) => {
-      const all = await boot();
-      await all.service.set(monday('17', { cron: '0 * * * *', missed_slot_policy }));
-      await passUntil('2030-01-01T03:30:00Z', all);
+    ] as const)('apply the missed slot policy %s', async (missed_slot_policy, runs, reason) => {
+      const app = await boot();
+      await app.service.set(monday('17', { cron: '0 * * * *', missed_slot_policy }));
+      await runUntil('2030-01-01T03:30:00Z', app);
       expect(slotsRun()).toEqual(runs);
-      expect(all.pod.eventsOf('slot_skipped')).toMatchObject([{ target: T, code: `${T}/17`, reason }]);
+      expect(app.pod.eventsOf('slot_skipped')).toMatchObject([{ target: T, code: `${T}/17`, reason }]);
     });
 
-    it('of a paused target pile up to one', async () => {
-      const all = await boot();
-      all.pod.pause.closeHere([T]);
-      await all.service.set(monday('17', { cron: '0 * * * *' }));
+    it('keep only one waiting job while the target is paused', async () => {
+      const app = await boot();
+      app.pod.pause.closeHere([T]);
+      await app.service.set(monday('17', { cron: '0 * * * *' }));
       for (let hour = 0; hour < 5; hour++) {
         clock.advance(HOUR);
-        await all.tick.tickOnce();
+        await app.tick.tickOnce();
       }
-      expect(await all.pod.jobs.countDocuments()).toBe(1);
-      expect(await all.row(`${T}/17`)).toMatchObject({ last_skip_reason: 'previous_slot_waiting' });
-      all.pod.pause.openHere(T);
-      await all.pod.drain();
+      expect(await app.pod.jobs.countDocuments()).toBe(1);
+      expect(await app.row(`${T}/17`)).toMatchObject({ last_skip_reason: 'previous_slot_waiting' });
+      app.pod.pause.openHere(T);
+      await app.pod.drain();
       clock.advance(HOUR);
-      await all.tick.tickOnce();
-      await all.pod.drain();
+      await app.tick.tickOnce();
+      await app.pod.drain();
       expect(ran).toHaveLength(2);
     });
 
-    it('go on while the job of an earlier slot waits for its retry', async () => {
+    it('keep running while the job of an earlier slot is in backoff', async () => {
       const handler = async (job: Job): Promise<void> => {
         if (ran.push(job) === 1) throw new Error('no');
       };
-      const all = await boot({ handler, retry: { delays_ms: [5 * HOUR], jitter: 0 } });
-      await all.service.set(monday('17', { cron: '0 * * * *' }));
-      for (const hour of [1, 2, 3]) await passUntil(`2030-01-01T0${hour}:00:00Z`, all);
+      const app = await boot({ handler, retry: { delays_ms: [5 * HOUR], jitter: 0 } });
+      await app.service.set(monday('17', { cron: '0 * * * *' }));
+      for (const hour of [1, 2, 3]) await runUntil(`2030-01-01T0${hour}:00:00Z`, app);
       expect(ran.map(({ headers }) => headers['slot']!.slice(11, 13))).toEqual(['01', '02', '03']);
-      expect(all.pod.eventsOf('slot_skipped')).toEqual([]);
+      expect(app.pod.eventsOf('slot_skipped')).toEqual([]);
     });
 
-    it('and of admins, who disable, override and run them by their code', async () => {
-      const all = await boot();
-      await all.service.set(monday('17'));
+    it('can be disabled and run by an admin, using their code', async () => {
+      const app = await boot();
+      await app.service.set(monday('17'));
       const code = `${T}/17`;
-      expect(await all.admin.disable(code, 'ada')).not.toHaveProperty('payload');
-      await passUntil('2030-01-07T08:00:00Z', all);
+      expect(await app.admin.disable(code, 'ada')).not.toHaveProperty('payload');
+      await runUntil('2030-01-07T08:00:00Z', app);
       expect(ran).toEqual([]);
-      await all.admin.runNow(code, 'ada');
-      await all.pod.drain();
+      await app.admin.runNow(code, 'ada');
+      await app.pod.drain();
       expect(ran).toMatchObject([{ payload: { customer: '17' } }]);
-      expect(await all.admin.list()).toEqual([]);
+      expect(await app.admin.list()).toEqual([]);
     });
   });
 
@@ -286,32 +286,29 @@ describe('schedules from data', () => {
   };
 
   it.each([
-    ['refuses', only18],
-    ['cannot judge', brokenFor17],
-  ])(
-    'whose payload the schema of the target now %s lose that slot, and are told; the others run',
-    async (_, schema) => {
-      const old = await boot();
-      for (const name of ['17', '18']) await old.service.set(monday(name));
-      await old.pod.close();
-      const all = await boot({ schema } as Partial<JobTargetOptions>);
-      await passUntil('2030-01-07T08:06:00Z', all);
-      expect(ran.map(({ payload }) => payload)).toEqual([{ customer: '18' }]);
-      expect(await all.row(`${T}/17`)).toMatchObject({
-        last_skip_reason: 'refused',
-        next_run_at: new Date('2030-01-14T08:00:00Z'),
-      });
-      expect(all.pod.eventsOf('schedule_broken')).toMatchObject([{ target: T, code: `${T}/17` }]);
-    },
-  );
+    ['rejects', only18],
+    ['throws on', brokenFor17],
+  ])("skip and report only the affected slot if the target's schema now %s the payload", async (_, schema) => {
+    const old = await boot();
+    for (const name of ['17', '18']) await old.service.set(monday(name));
+    await old.pod.close();
+    const app = await boot({ schema } as Partial<JobTargetOptions>);
+    await runUntil('2030-01-07T08:06:00Z', app);
+    expect(ran.map(({ payload }) => payload)).toEqual([{ customer: '18' }]);
+    expect(await app.row(`${T}/17`)).toMatchObject({
+      last_skip_reason: 'refused',
+      next_run_at: new Date('2030-01-14T08:00:00Z'),
+    });
+    expect(app.pod.eventsOf('schedule_broken')).toMatchObject([{ target: T, code: `${T}/17` }]);
+  });
 
-  it('whose payload only the new code of the target takes wait for a pod that has it', async () => {
+  it('wait for a newer pod if only its schema accepts the payload', async () => {
     const old = await boot({ schema: z.object({ customer: z.literal('18') }) });
     const fresh = await boot();
     await fresh.service.set(monday('17'));
-    await passUntil('2030-01-07T08:01:00Z', old);
+    await runUntil('2030-01-07T08:01:00Z', old);
     expect(ran).toEqual([]);
-    await passUntil('2030-01-07T08:02:00Z', fresh);
+    await runUntil('2030-01-07T08:02:00Z', fresh);
     expect(ran.map(({ payload }) => payload)).toEqual([{ customer: '17' }]);
   });
 
@@ -325,11 +322,11 @@ describe('schedules from data', () => {
     ['a bad expression', { cron: 'mondays' }, 'cron'],
     ['a bad zone', { timezone: 'Mars' }, 'timezone'],
     ['a bad policy', { missed_slot_policy: 'later' }, 'missed_slot_policy'],
-    ['a payload that its schema refuses', { payload: { customer: 17 } }, 'schedule.payload.customer'],
+    ['a payload that fails the schema', { payload: { customer: 17 } }, 'schedule.payload.customer'],
     ['a payload that cannot be stored', { payload: { customer: 1n } }, 'payload.customer'],
     ['a bad key', { key: '' }, 'schedule.key'],
     ['an unknown option', { crom: '* * * * *' }, 'crom'],
-  ])('with %s are refused before anything is written', async (_, change, field) => {
+  ])('with %s are rejected before anything is written', async (_, change, field) => {
     const { service, collections } = await schedulePod(db, {
       clock,
       targets: [target({ schema: z.object({ customer: z.string() }) })],
@@ -340,17 +337,21 @@ describe('schedules from data', () => {
     expect(await collections.schedules.countDocuments()).toBe(1);
   });
 
-  it('by the ten thousand cost a tick nothing but those that are due', async () => {
+  it('are read by a tick only when due, even if there are ten thousand', async () => {
     const { pod, service, collections, tick } = await boot();
     await service.set(monday('due', { cron: '0 1 * * *' }));
-    const like = (await collections.schedules.findOne({}, { projection: { _id: 0 } }))!;
-    const later = Array.from({ length: 5_000 }, (_, i) => ({ ...like, code: `l${i}`, next_run_at: new Date(4e12) }));
-    const foreign = later.map((row, i) => ({ ...row, code: `f${i}`, target: 'gone:away', next_run_at: new Date(0) }));
+    const template = (await collections.schedules.findOne({}, { projection: { _id: 0 } }))!;
+    const later = Array.from({ length: 5_000 }, (_, i) => ({
+      ...template,
+      code: `l${i}`,
+      next_run_at: new Date(4e12),
+    }));
+    const foreign = later.map((doc, i) => ({ ...doc, code: `f${i}`, target: 'gone:away', next_run_at: new Date(0) }));
     await collections.schedules.insertMany([...later, ...foreign] as never);
     clock.advance(HOUR);
-    const [look, ...others] = await plansOf(pod.connection, () => tick.tickOnce());
-    expect(look).toMatchObject({ indexes: ['next_slots'], sorts: false });
-    expect(look!.documents).toBeLessThanOrEqual(1);
+    const [query, ...others] = await plansOf(pod.connection, () => tick.tickOnce());
+    expect(query).toMatchObject({ indexes: ['next_slots'], sorts: false });
+    expect(query!.documents).toBeLessThanOrEqual(1);
     expect(others.every(({ documents }) => documents <= 1)).toBe(true);
     expect(await pod.jobs.countDocuments()).toBe(1);
   }, 60_000);

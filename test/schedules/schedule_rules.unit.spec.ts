@@ -1,4 +1,4 @@
-/** What a tick does with due slots, and what becomes of a slot that starts late. */
+/** Tests the rules for enqueueing due slots and skipping late ones. */
 import { describe, expect, it } from '@jest/globals';
 import { parseCron } from '../../src/schedules/cron.js';
 import { nextSlot, slotsOf } from '../../src/schedules/effective_slots.js';
@@ -17,7 +17,7 @@ import {
 const MINUTE = 60_000;
 const at = (time: string): Date => new Date(`2030-01-01T${time}Z`);
 
-describe('the policy of a schedule that names none', () => {
+describe('the default missed slot policy', () => {
   it.each([
     [1, 'skip'],
     [5 * MINUTE, 'skip'],
@@ -33,7 +33,7 @@ describe('a tick', () => {
   const plan = (stored: string, now: string, policy: MissedSlotPolicy) =>
     planTick({ stored: at(stored), now: at(now), policy, slots });
 
-  it.each(['run_once', 'skip'] as const)('in time enqueues the slot and goes to the next (%s)', (policy) => {
+  it.each(['run_once', 'skip'] as const)('enqueues an on-time slot and advances to the next (%s)', (policy) => {
     expect(plan('00:10:00', '00:10:05', policy)).toEqual({
       newest: at('00:10:00'),
       enqueue: true,
@@ -41,7 +41,7 @@ describe('a tick', () => {
     });
   });
 
-  it('run_once: enqueues the newest of several, however late', () => {
+  it('run_once: enqueues the newest due slot, however late', () => {
     expect(plan('00:10:00', '03:47:00', 'run_once')).toEqual({
       newest: at('03:40:00'),
       enqueue: true,
@@ -50,7 +50,7 @@ describe('a tick', () => {
     });
   });
 
-  it('skip: drops everything when the newest is more than 60 s late', () => {
+  it('skip: skips all slots if the newest is more than 60 s late', () => {
     expect(plan('00:10:00', '00:31:01', 'skip')).toEqual({
       newest: at('00:30:00'),
       enqueue: false,
@@ -59,7 +59,7 @@ describe('a tick', () => {
     });
   });
 
-  it('skip: enqueues the newest of several when it is 60 s late at most', () => {
+  it('skip: enqueues the newest due slot if it is at most 60 s late', () => {
     expect(plan('00:10:00', '00:31:00', 'skip')).toMatchObject({
       newest: at('00:30:00'),
       enqueue: true,
@@ -67,7 +67,7 @@ describe('a tick', () => {
     });
   });
 
-  it.each(['run_once', 'skip'] as const)('after a week without a tick starts with the next slot (%s)', (policy) => {
+  it.each(['run_once', 'skip'] as const)('skips all due slots after a week without a tick (%s)', (policy) => {
     const after = (ms: number) =>
       planTick({ stored: at('00:10:00'), now: new Date(at('00:10:00').getTime() + ms), policy, slots });
     const week = 7 * 24 * 60 * MINUTE;
@@ -80,7 +80,7 @@ describe('a tick', () => {
     });
   });
 
-  it('enqueues a stored slot that the expression no longer has: it was promised', () => {
+  it('enqueues the stored slot even if the expression no longer matches it', () => {
     expect(plan('00:07:00', '00:08:00', 'run_once')).toEqual({
       newest: at('00:07:00'),
       enqueue: true,
@@ -88,7 +88,7 @@ describe('a tick', () => {
     });
   });
 
-  it('without a row for its slot skips that one with the others', () => {
+  it('adds the newest slot to the skipped range if it is not enqueued', () => {
     expect(withoutSlot(plan('00:10:00', '00:30:00', 'run_once'), 'target_paused')).toEqual({
       newest: at('00:30:00'),
       enqueue: false,
@@ -97,12 +97,12 @@ describe('a tick', () => {
     });
   });
 
-  it('inside a repeated hour goes on from the stored slot: the fixed time does not come again', () => {
+  it('does not repeat a slot in an hour that DST repeats', () => {
     const berlin = parseCron('30 2 * * *', 'Europe/Berlin');
     const stored = new Date('2030-10-27T00:30:00Z');
     const done = planTick({ stored, now: new Date('2030-10-27T00:30:01Z'), policy: 'run_once', slots: berlin });
     expect(done).toMatchObject({ newest: stored, next: new Date('2030-10-28T01:30:00Z') });
-    // The same tick, made by a pod that comes up within the second 02:30.
+    // The same tick, on a pod that starts after the second occurrence of 02:30.
     const late = planTick({ stored, now: new Date('2030-10-27T01:40:00Z'), policy: 'run_once', slots: berlin });
     expect(late).toEqual(done);
   });
@@ -122,59 +122,59 @@ describe('a run that starts late', () => {
     skipLateSlot({ slot: at('00:10:00'), now: at('00:25:00'), policy: 'skip', newerWaits: false, ...more });
   const run = (from: string, minutes: number) => ({ started_at: at(from), ms: minutes * MINUTE });
 
-  it('is late from 60 s on', () => {
+  it('counts as late after more than 60 s', () => {
     expect(isLate(at('00:10:00'), at('00:11:00'))).toBe(false);
     expect(isLate(at('00:10:00'), new Date(at('00:11:00').getTime() + 1))).toBe(true);
   });
 
   it('skip: is skipped as late', () => expect(decide({})).toBe('late'));
   it('run_once: runs when no newer slot waits', () => expect(decide({ policy: 'run_once' })).toBeUndefined());
-  it('run_once: runs when no newer slot waits, whatever the run before did', () =>
+  it('run_once: runs when no newer slot waits, regardless of the previous run', () =>
     expect(decide({ policy: 'run_once', lastRun: run('00:00:00', 24) })).toBeUndefined());
-  it('run_once: is skipped for a newer slot that waits', () =>
+  it('run_once: is skipped if a newer slot is waiting', () =>
     expect(decide({ policy: 'run_once', newerWaits: true })).toBe('newer_slot_waiting'));
 
   it.each([
-    ['took until a moment ago', run('00:00:00', 24.5), 'previous_slot_running'],
-    ['took most of the wait', run('00:00:00', 12), 'previous_slot_running'],
+    ['ended a moment ago', run('00:00:00', 24.5), 'previous_slot_running'],
+    ['ended two minutes after the slot was due', run('00:00:00', 12), 'previous_slot_running'],
     ['ended before the slot was due', run('00:00:00', 9), 'late'],
-    ['ended within the grace time, long ago', run('00:00:00', 10.5), 'late'],
-    ['starts only now, by the clock of another pod', run('00:25:00', 1), 'late'],
-  ])('when the run before %s (%j) the reason is %s', (_, lastRun, reason) => {
+    ['ended long ago, within the grace period', run('00:00:00', 10.5), 'late'],
+    ["has only just started according to another pod's clock", run('00:25:00', 1), 'late'],
+  ])('if the previous run %s (%j), is skipped as %s', (_, lastRun, reason) => {
     expect(decide({ lastRun })).toBe(reason);
   });
 });
 
-describe('the next slot of a row', () => {
-  const row = { cron: '0 * * * *', timezone: 'UTC' };
+describe('the next slot of a schedule', () => {
+  const schedule = { cron: '0 * * * *', timezone: 'UTC' };
 
   it('follows the override', () => {
-    expect(nextSlot({ ...row, cron_override: '30 * * * *' }, at('00:00:00'))).toEqual(at('00:30:00'));
+    expect(nextSlot({ ...schedule, cron_override: '30 * * * *' }, at('00:00:00'))).toEqual(at('00:30:00'));
   });
 
-  it('follows the override in the zone that it was set for, whatever zone the code names since', () => {
-    const overridden = { ...row, timezone: '+07:00', cron_override: '0 12 * * *', override_timezone: 'UTC' };
+  it('uses the time zone of the override, even if the declared zone has changed', () => {
+    const overridden = { ...schedule, timezone: '+07:00', cron_override: '0 12 * * *', override_timezone: 'UTC' };
     expect(nextSlot(overridden, at('00:00:00'))).toEqual(at('12:00:00'));
     const { cron_override: _, ...rest } = overridden;
     expect(nextSlot({ ...rest, cron: '0 12 * * *' }, at('00:00:00'))).toEqual(at('05:00:00'));
   });
 
-  it('lies after every slot that was decided about, even for a clock that is behind', () => {
-    expect(nextSlot({ ...row, last_slot_at: at('03:00:00') }, at('02:59:59'))).toEqual(at('04:00:00'));
-    expect(nextSlot({ ...row, last_slot_at: at('03:00:00') }, at('07:30:00'))).toEqual(at('08:00:00'));
+  it('is after last_slot_at, even if the clock is behind', () => {
+    expect(nextSlot({ ...schedule, last_slot_at: at('03:00:00') }, at('02:59:59'))).toEqual(at('04:00:00'));
+    expect(nextSlot({ ...schedule, last_slot_at: at('03:00:00') }, at('07:30:00'))).toEqual(at('08:00:00'));
   });
 
   it.each([
     [{ cron: 'x' }, 'invalid_cron', 'cron'],
     [{ cron_override: '' }, 'invalid_cron', 'cron_override'],
     [{ timezone: 'x' }, 'invalid_timezone', 'timezone'],
-  ])('of a row with %j is an error that names the field', (fault, code, field) => {
-    expect(() => slotsOf({ ...row, ...fault })).toThrow(expect.objectContaining({ code, field }));
+  ])('throws an error that names the field for %j', (invalid, code, field) => {
+    expect(() => slotsOf({ ...schedule, ...invalid })).toThrow(expect.objectContaining({ code, field }));
   });
 });
 
 describe('a declaration', () => {
-  it('gets its defaults: zone of the module, 3 runs, the policy of its interval', () => {
+  it("defaults to the module's time zone, 3 attempts, and the policy for its interval", () => {
     const handler = async (): Promise<void> => undefined;
     expect(checkDeclaration({ code: 'a', cron: '* * * * *', handler }, '+07:00')).toEqual({
       code: 'a',

@@ -1,7 +1,7 @@
 /**
- * One run per slot over four pods that are real processes, with clocks that disagree: 50 hourly schedules over 10 hours
- * that pass in about half a minute. Each hour waits for the slots of the one before, so a slow machine needs longer and
- * misses nothing; within an hour the pods race.
+ * Checks that each slot runs exactly once across four pod processes with skewed clocks. 50 hourly schedules run for up
+ * to 10 simulated hours, which take about 30 s. The pods race within each hour. The next hour starts only when all
+ * slots have run, so a slow machine takes longer but misses no slot.
  */
 import { afterAll, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
@@ -15,10 +15,10 @@ import { sized } from '../support/size.js';
 const CODES = 50;
 const HOURS = sized(3, 10);
 const SPEED = 1_200;
-/** Far enough from the first slots that no clock reaches them before the first lap. */
+/** Early enough that no skewed clock reaches a slot before the first simulated hour starts. */
 const ORIGIN = Date.UTC(2030, 0, 1, 0, 58);
 const SKEWS_MS = [0, 20_000, -20_000, 45_000];
-/** Four processes that boot on a busy machine take their time; nothing of the test depends on it. */
+/** A generous limit, because four processes boot slowly on a busy machine. */
 const BOOT_MS = 240_000;
 const DEADLINE_MS = 300_000;
 const STOP_MS = 60_000;
@@ -35,7 +35,7 @@ interface Pod {
   readonly exited: Promise<unknown>;
 }
 
-describe('four pods as processes', () => {
+describe('four pod processes', () => {
   const db = new TestDatabase();
   const pods: Pod[] = [];
   afterAll(async () => {
@@ -46,7 +46,7 @@ describe('four pods as processes', () => {
 
   function start(index: number, onMessage: (message: FromChild) => void): Pod {
     const skew = SKEWS_MS[index]!;
-    const orders: ChildOrders = {
+    const config: ChildOrders = {
       uri: db.uri,
       db: db.name,
       name: `pod${index}`,
@@ -55,7 +55,7 @@ describe('four pods as processes', () => {
       skew,
       schedules: Array.from({ length: CODES }, (_, minute) => ({ code: codeOf(minute), cron: `${minute} * * * *` })),
     };
-    const child = fork(programOf('test/support/schedule_child.ts'), [JSON.stringify(orders)], {
+    const child = fork(programOf('test/support/schedule_child.ts'), [JSON.stringify(config)], {
       cwd: CHECKOUT,
       execArgv: [],
     });
@@ -67,37 +67,39 @@ describe('four pods as processes', () => {
     `run each of ${HOURS * CODES} slots exactly once`,
     async () => {
       const hours = Array.from({ length: HOURS }, (_, hour) => hour + 1);
-      const wanted = new Set(hours.flatMap((hour) => Array.from({ length: CODES }, (_, code) => slotName(hour, code))));
-      expect(wanted.size).toBe(HOURS * CODES);
+      const expected = new Set(
+        hours.flatMap((hour) => Array.from({ length: CODES }, (_, code) => slotName(hour, code))),
+      );
+      expect(expected.size).toBe(HOURS * CODES);
 
-      const left = new Set<string>();
+      const remaining = new Set<string>();
       const failures: string[] = [];
-      let lapDone = (): void => undefined;
+      let onHourDone = (): void => undefined;
       const started = SKEWS_MS.map(
         (_, index) =>
           new Promise<void>((ready, died) => {
             const pod = start(index, (message) => {
               if ('ready' in message) ready();
               else if ('stopped' in message) failures.push(...message.stopped);
-              else if (left.delete(message.ran) && left.size === 0) lapDone();
+              else if (remaining.delete(message.ran) && remaining.size === 0) onHourDone();
             });
             pods.push(pod);
             void pod.exited.then(() => died(new Error(`pod${index} ended before it was ready`)));
           }),
       );
       await Promise.all(started);
-      const tell = (message: ToChild): void => pods.forEach(({ child }) => child.send(message));
+      const broadcast = (message: ToChild): void => pods.forEach(({ child }) => child.send(message));
       const deadline = new Promise<void>((resolve) => setTimeout(resolve, DEADLINE_MS).unref());
       let inTime = true;
       void deadline.then(() => (inTime = false));
       for (let hour = 1; hour <= HOURS && inTime; hour++) {
-        const done = new Promise<void>((resolve) => (lapDone = resolve));
-        for (let index = 0; index < CODES; index++) left.add(slotName(hour, index));
-        // Up to the 55th minute: whatever a clock's skew, the next hour's slots come with the next lap.
-        tell({ at: Date.now(), from: (hour - 1) * HOUR, until: (hour - 1) * HOUR + 55 * MINUTE });
+        const done = new Promise<void>((resolve) => (onHourDone = resolve));
+        for (let index = 0; index < CODES; index++) remaining.add(slotName(hour, index));
+        // Stop after 55 minutes, so that no skewed clock reaches the slots of the next hour.
+        broadcast({ at: Date.now(), from: (hour - 1) * HOUR, until: (hour - 1) * HOUR + 55 * MINUTE });
         await Promise.race([done, deadline]);
       }
-      tell({ stop: true });
+      broadcast({ stop: true });
       await Promise.all(pods.map(({ exited }) => exited));
 
       const connection = await mongoose.createConnection(db.uri, { dbName: db.name }).asPromise();
@@ -113,12 +115,12 @@ describe('four pods as processes', () => {
       for (const { code, slot } of entries) runs.set(`${code} ${slot}`, (runs.get(`${code} ${slot}`) ?? 0) + 1);
       expect([...runs].filter(([, count]) => count > 1)).toEqual([]);
       expect(skipped.map(({ code, last_skipped_at }) => [code, last_skipped_at])).toEqual([]);
-      expect([...wanted].filter((slot) => !runs.has(slot))).toEqual([]);
+      expect([...expected].filter((slot) => !runs.has(slot))).toEqual([]);
       expect(dead).toBe(0);
-      // A tick that lost its race is no failure; nobody is to be woken by it.
-      // Nor is a slow answer: a second of the machine is twenty minutes here.
+      // A tick that loses a race must not report a failure. Timeouts are ignored, because one real second is twenty
+      // simulated minutes.
       expect(failures.filter((text) => !/no answer|exceeded time limit|RowLockedError/.test(text))).toEqual([]);
-      // All pods took part: this was a race.
+      // Every pod ran some slots, which shows that they really competed.
       expect(new Set(entries.map(({ pod }) => pod)).size).toBe(SKEWS_MS.length);
     },
     BOOT_MS + DEADLINE_MS + STOP_MS,

@@ -1,4 +1,7 @@
-/** Schedules on a real database: sync at boot, one row per slot, missed slots, runs. The clock starts on 2030-01-01, 00:00 UTC. */
+/**
+ * Tests declared schedules on a real database: the sync at boot, one job per slot, missed slots and runs. The fake
+ * clock starts on 2030-01-01 at 00:00 UTC.
+ */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Scope } from '@nestjs/common';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
@@ -54,8 +57,8 @@ describe('schedules', () => {
 
   const boot = (...declare: ReturnType<Slots['declaration']>[]): Promise<SchedulePod> =>
     schedulePod(db, { clock, declare });
-  const slotRows = (pod: TestPod) => pod.jobs.find().sort({ dedupe_key: 1 }).toArray();
-  const slotKeys = async (pod: TestPod): Promise<string[]> => (await slotRows(pod)).map((row) => row.dedupe_key);
+  const slotJobs = (pod: TestPod) => pod.jobs.find().sort({ dedupe_key: 1 }).toArray();
+  const slotKeys = async (pod: TestPod): Promise<string[]> => (await slotJobs(pod)).map((job) => job.dedupe_key);
   const failed = (pod: TestPod) => pod.eventsOf('loop_failed');
 
   describe('runNow', () => {
@@ -67,14 +70,14 @@ describe('schedules', () => {
         throw new Error('no');
       });
       await expect(aborted).rejects.toThrow('no');
-      expect(await slotRows(pod)).toEqual([]);
+      expect(await slotJobs(pod)).toEqual([]);
       const { dedupe_key } = (await run()) as { dedupe_key: string };
       expect(await slotKeys(pod)).toEqual([dedupe_key]);
       await pod.drain();
       expect(slots.runs.map(({ slot }) => slot)).toEqual([clock.now()]);
     });
 
-    it('runs for the slot that its caller names, however long ago', async () => {
+    it('passes the given slot to the handler, however old it is', async () => {
       const { pod, service } = await boot(slots.declaration('daily', '0 9 * * *'));
       const slot = new Date('2020-02-29T09:00:00Z');
       await service.runNow('daily', slot);
@@ -83,19 +86,19 @@ describe('schedules', () => {
       expect(slots.runs.map((run) => run.slot)).toEqual([slot]);
     });
 
-    it('of a schedule that this pod does not declare names those that it does', async () => {
+    it('rejects an unknown schedule and lists the declared ones', async () => {
       const { pod, service } = await boot(slots.declaration('daily_report', '0 9 * * *'));
       await expect(service.runNow('daily-report')).rejects.toMatchObject({
         code: 'unknown_schedule',
         field: 'code',
         message: 'schedule "daily-report" is not declared on this pod: it knows daily_report',
       });
-      expect(await slotRows(pod)).toEqual([]);
+      expect(await slotJobs(pod)).toEqual([]);
     });
   });
 
   describe('at boot', () => {
-    it('a declared schedule gets its row: enabled, its next slot, the zone of the module', async () => {
+    it('stores a declared schedule as enabled, with its next slot and time zone', async () => {
       const { row } = await boot({ ...slots.declaration('daily', '0 9 * * *'), timezone: '+07:00' });
       expect(await row('daily')).toMatchObject({
         code: 'daily',
@@ -108,17 +111,17 @@ describe('schedules', () => {
       });
     });
 
-    it('a schedule without a zone is read in the default zone, and the boot says so where nobody chose it', async () => {
+    it("uses the module's time zone by default, and warns if none is configured", async () => {
       const declaration = slots.declaration('daily', '0 9 * * *');
       delete declaration.timezone;
-      const said: object[] = [];
+      const warnings: object[] = [];
       const listen = (events: JobsEvents): object =>
-        events.on((event) => void (event.type === 'zone_assumed' && said.push(event)));
+        events.on((event) => void (event.type === 'zone_assumed' && warnings.push(event)));
       const providers = [{ provide: 'listener', useFactory: listen, inject: [JobsEvents] }];
       const declare = [declaration, { ...slots.declaration('hourly', '0 * * * *'), timezone: 'UTC' }];
       const first = await schedulePod(db, { clock, declare, providers });
       expect(await first.row('daily')).toMatchObject({ timezone: '+07:00', next_run_at: at('02:00:00') });
-      expect(said).toEqual([{ type: 'zone_assumed', timezone: '+07:00', codes: ['daily'] }]);
+      expect(warnings).toEqual([{ type: 'zone_assumed', timezone: '+07:00', codes: ['daily'] }]);
       await first.pod.close();
       const schedules = { timezone: 'Asia/Tokyo' };
       const second = await schedulePod(db, { clock, declare: [declaration], schedules, providers });
@@ -126,14 +129,14 @@ describe('schedules', () => {
         timezone: 'Asia/Tokyo',
         next_run_at: new Date('2030-01-02T00:00:00Z'),
       });
-      expect(said).toHaveLength(1);
+      expect(warnings).toHaveLength(1);
     });
 
     it.each([
       ['*/5 * * * *', 'skip'],
       ['*/6 * * * *', 'run_once'],
       ['*/30 * * * * *', 'skip'],
-    ])('%s misses slots by policy %s unless it says otherwise', async (cron, policy) => {
+    ])('gives %s the default missed slot policy %s', async (cron, policy) => {
       const { row } = await boot(
         slots.declaration('a', cron),
         slots.declaration('b', cron, { missed_slot_policy: 'run_once' }),
@@ -142,7 +145,7 @@ describe('schedules', () => {
       expect((await row('b')).missed_slot_policy).toBe('run_once');
     });
 
-    it('a restart keeps what is due and what an admin set, and takes over what the code says', async () => {
+    it('keeps the due slot and admin changes, and applies the new declaration', async () => {
       const first = await boot(slots.declaration('hourly', '0 * * * *'));
       await first.collections.schedules.updateOne(
         { code: 'hourly' },
@@ -159,7 +162,7 @@ describe('schedules', () => {
       });
     });
 
-    it('a changed expression moves the next slot; under an override it does not', async () => {
+    it('recomputes the next slot for a changed expression, unless it is overridden', async () => {
       const first = await boot(slots.declaration('a', '0 * * * *'), slots.declaration('b', '0 * * * *'));
       await first.admin.override('b', '10 * * * *', 'test');
       await first.pod.close();
@@ -171,8 +174,8 @@ describe('schedules', () => {
 
     it.each([
       ['another expression', { cron: '0 5 * * 1-5' }, at('05:00:00')],
-      ['its zone written otherwise', { timezone: '+00:00' }, at('02:00:00')],
-    ])('a slot that came due between two versions runs, though the new one has %s', async (_, change, next) => {
+      ['another name for the same time zone', { timezone: '+00:00' }, at('02:00:00')],
+    ])('runs a slot that became due during a deployment, even if the new version has %s', async (_, change, next) => {
       const first = await boot(slots.declaration('settle', '0 * * * *'));
       await first.pod.close();
       clock.advance(HOUR + 3 * MINUTE);
@@ -183,7 +186,7 @@ describe('schedules', () => {
       expect(await second.row('settle')).toMatchObject({ ...change, next_run_at: next });
     });
 
-    it('a slot that came due between two versions and is not made up for is recorded', async () => {
+    it('records a slot that became due during a deployment and is skipped', async () => {
       const first = await boot(slots.declaration('five', '*/5 * * * *'));
       await first.pod.close();
       clock.advance(8 * MINUTE);
@@ -193,7 +196,7 @@ describe('schedules', () => {
       expect((await second.row('five')).next_run_at).toEqual(at('00:20:00'));
     });
 
-    it('nightly work that ran each minute until now does not begin with a late minute', async () => {
+    it('does not run a leftover slot when a schedule changes from every minute to nightly', async () => {
       const first = await boot(slots.declaration('settle', '* * * * *'));
       await first.pod.close();
       clock.advance(MINUTE + 20 * SECOND);
@@ -204,7 +207,7 @@ describe('schedules', () => {
       expect((await second.row('settle')).next_run_at).toEqual(at('02:00:00'));
     });
 
-    it('an override keeps the zone that it was set for', async () => {
+    it('keeps the original time zone of an override', async () => {
       const first = await boot(slots.declaration('daily', '0 9 * * *'));
       await first.admin.override('daily', '0 12 * * *', 'test');
       await first.pod.close();
@@ -214,13 +217,13 @@ describe('schedules', () => {
       await second.tick.tickOnce();
       expect((await second.row('daily')).next_run_at).toEqual(new Date('2030-01-02T12:00:00Z'));
       await second.admin.clearOverride('daily', 'test');
-      const row = await second.row('daily');
-      expect(row.next_run_at).toEqual(new Date('2030-01-02T02:00:00Z'));
-      expect(row).not.toHaveProperty('override_timezone');
+      const stored = await second.row('daily');
+      expect(stored.next_run_at).toEqual(new Date('2030-01-02T02:00:00Z'));
+      expect(stored).not.toHaveProperty('override_timezone');
     });
 
     it.each(['0 0 5 * *', '0 2 * * *'])(
-      'a schedule that comes back into the code after ten days waits for its next slot: %s',
+      'waits for the next slot if a schedule is declared again after more than a week: %s',
       async (cron) => {
         const first = await boot(slots.declaration('back', cron));
         await first.pod.close();
@@ -233,35 +236,35 @@ describe('schedules', () => {
       },
     );
 
-    it('two pods at an empty collection make one row', async () => {
+    it('stores a schedule once if two pods boot concurrently', async () => {
       const declaration = slots.declaration('hourly', '0 * * * *');
       const [one] = await Promise.all([boot(declaration), boot(declaration)]);
       expect(await one.collections.schedules.countDocuments()).toBe(1);
     });
 
-    it('the indexes are there', async () => {
+    it('creates the indexes', async () => {
       const { collections } = await boot();
       const names = (await collections.schedules.listIndexes().toArray()).map(({ name }) => name as string);
       expect(names).toEqual(expect.arrayContaining(SCHEDULE_INDEXES.map(({ name }) => name)));
     });
 
-    it('with workers off the rows are synced all the same, and nothing ticks', async () => {
+    it('syncs the schedules but does not tick if workers are off', async () => {
       const declare = [slots.declaration('hourly', '0 * * * *')];
       const { pod, row } = await schedulePod(db, { clock, declare, jobs: { workers: 'off' } });
       expect(await row('hourly')).toMatchObject({ next_run_at: at('01:00:00') });
       expect(await pod.commandsOf(async () => clock.advance(2 * HOUR))).toEqual([]);
     });
 
-    it('with workers on the tick runs by itself, and stops with the application', async () => {
+    it('starts the tick automatically if workers are on', async () => {
       const declare = [slots.declaration('hourly', '0 * * * *')];
       const { pod, tick } = await schedulePod(db, { clock, declare, jobs: { workers: 'on' } });
-      // The first round has begun with the application; the loop's own stop waits for it.
+      // The first tick started with the application, and `stop` waits for it.
       await tick.stop();
       expect(tick.lastRoundAt).toBeDefined();
       await pod.close();
     });
 
-    it('a schedule that only another version knows is left alone: not deleted, not ticked, shown as orphaned', async () => {
+    it('lists a schedule of another version as orphaned, and neither deletes nor enqueues it', async () => {
       const [fresh, old] = [await boot(slots.declaration('new_one', '0 * * * *')), await boot()];
       clock.advance(2 * HOUR);
       await old.tick.tickOnce();
@@ -270,12 +273,12 @@ describe('schedules', () => {
       expect(await fresh.admin.list()).toMatchObject([{ code: 'new_one', orphaned: false }]);
       await fresh.tick.tickOnce();
       expect(await slotKeys(fresh.pod)).toEqual(['new_one:2030-01-01T02:00:00.000Z']);
-      // Nor does it run a row of it.
+      // The old pod does not run the schedule's job either.
       await old.pod.drain();
       expect(await old.pod.jobs.countDocuments()).toBe(1);
     });
 
-    it('a stored override that cannot be read is told, and the other schedules boot', async () => {
+    it('reports an invalid stored override and still loads the other schedules', async () => {
       const declare = [slots.declaration('bad', '0 * * * *'), slots.declaration('good', '0 * * * *')];
       const first = await boot(...declare);
       await first.collections.schedules.updateOne({ code: 'bad' }, { $set: { cron_override: 'whenever' } });
@@ -300,7 +303,7 @@ describe('schedules', () => {
       }
     };
 
-    it('the newest live pod is right: an old one that restarts last has its way only while it lives', async () => {
+    it('uses the declaration of the most recently started live pod', async () => {
       const old = await version('0 2 * * *');
       await live(1, old);
       const fresh = await version('0 3 * * *');
@@ -314,7 +317,7 @@ describe('schedules', () => {
       expect(await fresh.row('nightly')).toMatchObject({ cron: '0 3 * * *', next_run_at: at('03:00:00') });
     });
 
-    it('an old pod leaves the declaration of a new one alone that has not told of itself yet', async () => {
+    it('does not overwrite the declaration of a new pod before its first heartbeat', async () => {
       const old = await version('0 2 * * *');
       await live(1, old);
       const fresh = await version('0 3 * * *');
@@ -338,30 +341,33 @@ describe('schedules', () => {
       [{ every: '5m' } as object, 'invalid_schedule', 'every'],
       [{ timeout_ms: 0 }, 'invalid_target', 'timeout_ms'],
       [{ keep_dead_ms: '1 day' as never }, 'invalid_target', 'keep_dead_ms'],
-    ])('with %j is refused, naming the field', async (fault, code, field) => {
-      await expect(boot({ ...slots.declaration('ok', '0 * * * *'), ...fault })).rejects.toMatchObject({ code, field });
+    ])('with %j is rejected with the field name', async (invalid, code, field) => {
+      await expect(boot({ ...slots.declaration('ok', '0 * * * *'), ...invalid })).rejects.toMatchObject({
+        code,
+        field,
+      });
     });
 
-    it('of a code that is declared already is refused', async () => {
+    it('is rejected if the code is already declared', async () => {
       const declaration = slots.declaration('twice', '0 * * * *');
       await expect(boot(declaration, declaration)).rejects.toMatchObject({ code: 'duplicate_schedule' });
     });
 
-    it('after the application has started is refused: its row would never be made', async () => {
+    it('is rejected after the application has started', async () => {
       const { service } = await boot();
       expect(() => service.declare(slots.declaration('late', '0 * * * *'))).toThrow(
         expect.objectContaining({ code: 'declared_too_late' }),
       );
     });
 
-    it('the module imported twice is refused', async () => {
+    it('fails if the module is imported twice', async () => {
       const pod = db.pod({}, [], clock, {
         imports: [SchedulesModule.forRoot({}), SchedulesModule.forRoot({ timezone: 'UTC' })],
       });
       await expect(pod).rejects.toMatchObject({ code: 'two_engines' });
     });
 
-    it('the module with a bad option is refused, naming it', async () => {
+    it('fails with the option name if a module option is invalid', async () => {
       const withOptions = (schedules: object) => schedulePod(db, { clock, schedules });
       await expect(withOptions({ timezone: 'Nowhere' })).rejects.toMatchObject({ field: 'schedules.timezone' });
       await expect(withOptions({ timezon: 'UTC' })).rejects.toMatchObject({ field: 'schedules.timezon' });
@@ -372,7 +378,7 @@ describe('schedules', () => {
     const withProviders = (...providers: never[] | [unknown, ...unknown[]]): Promise<SchedulePod> =>
       schedulePod(db, { clock, providers: providers as never[] });
 
-    it('declares a method; it runs on its instance with slot, job and ctx', async () => {
+    it('calls the method on its instance with slot, job and ctx', async () => {
       @Injectable()
       class Reports {
         readonly seen: SlotRun[] = [];
@@ -390,7 +396,7 @@ describe('schedules', () => {
       ]);
     });
 
-    it('without SchedulesModule fails the boot, which names the module', async () => {
+    it('fails the boot if SchedulesModule is not imported', async () => {
       @Injectable()
       class Forgotten {
         @Schedule({ code: 'forgotten', cron: '0 * * * *' })
@@ -403,7 +409,7 @@ describe('schedules', () => {
       });
     });
 
-    it('on a request-scoped provider fails the boot with class and method', async () => {
+    it('fails the boot on a request-scoped provider, naming the class and method', async () => {
       @Injectable({ scope: Scope.REQUEST })
       class Scoped {
         @Schedule({ code: 'scoped', cron: '0 * * * *' })
@@ -412,7 +418,7 @@ describe('schedules', () => {
       await expect(withProviders(Scoped)).rejects.toThrow(/@Schedule on Scoped\.run: .*request-scoped/);
     });
 
-    it('with a bad expression fails the boot with class, method and field', async () => {
+    it('fails the boot for an invalid expression, naming the class, method and field', async () => {
       @Injectable()
       class Bad {
         @Schedule({ code: 'bad', cron: '99 * * * *' })
@@ -421,7 +427,7 @@ describe('schedules', () => {
       await expect(withProviders(Bad)).rejects.toThrow(/@Schedule on Bad\.run: cron: /);
     });
 
-    it('of a code twice fails the boot with class and method', async () => {
+    it('fails the boot for a duplicate code, naming the class and method', async () => {
       @Injectable()
       class Twice {
         @Schedule({ code: 'twice', cron: '0 * * * *' })
@@ -432,7 +438,7 @@ describe('schedules', () => {
       await expect(withProviders(Twice)).rejects.toThrow(/@Schedule on Twice\.two: .*declared twice/);
     });
 
-    it('on an inherited method is one schedule, whatever tokens the instance has', async () => {
+    it('declares an inherited method once, even if the provider has an alias', async () => {
       class Base {
         @Schedule({ code: 'inherited', cron: '0 * * * *' })
         async run(): Promise<void> {}
@@ -443,7 +449,7 @@ describe('schedules', () => {
       expect(service.codes()).toEqual(['inherited']);
     });
 
-    it('is not looked for in values that have no class', async () => {
+    it('ignores providers that are not class instances', async () => {
       const odd = { provide: 'odd', useValue: Object.create(null) as object };
       const throwing = {
         provide: 'throwing',
@@ -460,11 +466,11 @@ describe('schedules', () => {
   });
 
   describe('a tick', () => {
-    it('turns a due slot into one row of the long lane, and moves on', async () => {
+    it('enqueues one long-lane job for a due slot and advances the schedule', async () => {
       const { pod, tick, row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR);
       await tick.tickOnce();
-      expect(await slotRows(pod)).toMatchObject([
+      expect(await slotJobs(pod)).toMatchObject([
         {
           code: 'hourly',
           target: 'schedule:hourly',
@@ -483,7 +489,7 @@ describe('schedules', () => {
       expect(await pod.jobs.countDocuments()).toBe(1);
     });
 
-    it('sleeps until the next slot it knows, 15 s at most', async () => {
+    it('sleeps until the next known slot, for at most 15 s', async () => {
       const { tick } = await boot(slots.declaration('minutely', '* * * * *'), slots.declaration('daily', '0 0 * * *'));
       expect(await tick.tickOnce()).toBe(15 * SECOND);
       clock.advance(48 * SECOND);
@@ -492,13 +498,13 @@ describe('schedules', () => {
       expect(await tick.tickOnce()).toBe(15 * SECOND);
     });
 
-    it('sleeps until the slot after the one it just enqueued, where that is sooner', async () => {
+    it('sleeps only until the next slot of the schedule that it just enqueued', async () => {
       const { tick } = await boot(slots.declaration('often', '*/5 * * * * *'));
       clock.advance(5 * SECOND + 300);
       expect(await tick.tickOnce()).toBe(4_700);
     });
 
-    it('that finds nothing due is one query, whatever the number of schedules; without schedules none', async () => {
+    it('makes one query if nothing is due, and none if there are no schedules', async () => {
       const many = Array.from({ length: 20 }, (_, index) => slots.declaration(`s${index}`, '0 * * * *'));
       const { pod, tick } = await boot(...many);
       expect(await pod.commandsOf(() => tick.tickOnce())).toEqual(['find']);
@@ -506,7 +512,7 @@ describe('schedules', () => {
       expect(await idle.pod.commandsOf(() => idle.tick.tickOnce())).toEqual([]);
     });
 
-    it('an idle minute of the loop is four queries', async () => {
+    it('makes four queries per idle minute', async () => {
       const declare = [slots.declaration('daily', '0 0 * * *')];
       const { pod, tick } = await schedulePod(db, { clock, declare });
       const commands = await pod.commandsOf(async () => {
@@ -520,10 +526,10 @@ describe('schedules', () => {
       expect(commands).toEqual(['find', 'find', 'find', 'find']);
     });
 
-    it('of several pods at once makes one row per slot, and the others notice nothing', async () => {
+    it('enqueues one job per slot, without errors, when several pods tick concurrently', async () => {
       const declaration = slots.declaration('minutely', '* * * * *', { missed_slot_policy: 'run_once' });
       const pods = [await boot(declaration), await boot(declaration), await boot(declaration)];
-      // However slow the machine is: a tick gives a conflict up after half a second, and comes again.
+      // Freeze the timer, so that a slow machine does not hit the tick's 500 ms limit for write conflicts.
       const time = jest.spyOn(systemTime, 'monotonic').mockReturnValue(systemTime.monotonic());
       for (let minute = 0; minute < 5; minute++) {
         clock.advance(MINUTE);
@@ -537,14 +543,14 @@ describe('schedules', () => {
       expect(pods.flatMap(({ pod }) => [...failed(pod), ...pod.eventsOf('slot_skipped')])).toEqual([]);
     });
 
-    it('of a pod that stalled between read and write makes no second row of a slot that has run', async () => {
+    it('does not enqueue a finished slot again after stalling between read and write', async () => {
       const declaration = slots.declaration('hourly', '0 * * * *');
       const [stalled, live] = [await boot(declaration), await boot(declaration)];
       clock.advance(HOUR);
       const [seen] = await schedulesUpTo(stalled.collections, ['schedule:hourly'], clock.now(), 10);
       await live.tick.tickOnce();
       await live.pod.drain();
-      expect(await live.pod.jobs.countDocuments()).toBe(0); // the dedupe key went with the row
+      expect(await live.pod.jobs.countDocuments()).toBe(0); // the job is deleted, so its dedupe key no longer applies
       await stalled.pod.module.get(DueSlots).turn([seen!], []);
       expect(await stalled.pod.jobs.countDocuments()).toBe(0);
       expect(slots.times).toEqual(['01:00:00']);
@@ -564,7 +570,7 @@ describe('schedules', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('whose transaction is lost leaves neither row nor step: the next tick of any pod does it', async () => {
+    it('changes nothing if its transaction aborts, so another pod enqueues the slot', async () => {
       const declaration = slots.declaration('hourly', '0 * * * *');
       const [dying, live] = [await boot(declaration), await boot(declaration)];
       clock.advance(HOUR);
@@ -581,7 +587,7 @@ describe('schedules', () => {
       expect(dying.pod.eventsOf('slot_enqueued')).toEqual([]);
     });
 
-    it('that fails for one schedule goes on with the others', async () => {
+    it('continues with the other schedules if one fails', async () => {
       const { pod, tick } = await boot(
         slots.declaration('first', '0 * * * *'),
         slots.declaration('second', '0 * * * *'),
@@ -594,7 +600,7 @@ describe('schedules', () => {
       expect(await slotKeys(pod)).toEqual(['second:2030-01-01T01:00:00.000Z']);
     });
 
-    it('never repeats a slot for a pod whose clock is a moment behind', async () => {
+    it("never repeats a slot if a pod's clock is slightly behind", async () => {
       const { pod, tick, admin } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR);
       await tick.tickOnce();
@@ -610,7 +616,7 @@ describe('schedules', () => {
   });
 
   describe('missed slots', () => {
-    it('run_once: of several the newest runs, the others are recorded as missed', async () => {
+    it('run_once: runs the newest slot and records the others as missed', async () => {
       const { pod, tick, row } = await boot(slots.declaration('ten', '*/10 * * * *'));
       clock.advance(HOUR + 5 * MINUTE);
       await tick.tickOnce();
@@ -633,7 +639,7 @@ describe('schedules', () => {
       ]);
     });
 
-    it('run_once: a single late slot runs', async () => {
+    it('run_once: runs a single late slot', async () => {
       const { pod, tick, row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR + 40 * MINUTE);
       await tick.tickOnce();
@@ -642,7 +648,7 @@ describe('schedules', () => {
       expect((await row('hourly')).last_skipped_at).toBeUndefined();
     });
 
-    it('skip: more than 60 s late nothing runs, recorded as late', async () => {
+    it('skip: skips and records a slot that is more than 60 s late', async () => {
       const { pod, tick, row } = await boot(slots.declaration('five', '*/5 * * * *'));
       clock.advance(16 * MINUTE + 1);
       await tick.tickOnce();
@@ -655,7 +661,7 @@ describe('schedules', () => {
       expect(pod.eventsOf('slot_skipped')).toMatchObject([{ first: at('00:05:00'), slot: at('00:15:00'), at: 'tick' }]);
     });
 
-    it('skip: up to 60 s late the newest runs', async () => {
+    it('skip: runs the newest slot if it is at most 60 s late', async () => {
       const { pod, tick, row } = await boot(slots.declaration('five', '*/5 * * * *'));
       clock.advance(16 * MINUTE);
       await tick.tickOnce();
@@ -663,7 +669,7 @@ describe('schedules', () => {
       expect(await row('five')).toMatchObject({ last_skipped_at: at('00:10:00'), last_skip_reason: 'missed' });
     });
 
-    it('are made up for although an admin sets another expression first', async () => {
+    it('still run if an admin overrides the expression first', async () => {
       const { pod, tick, admin, row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR + 2 * MINUTE);
       await admin.override('hourly', '0 5 * * *', 'test');
@@ -673,7 +679,7 @@ describe('schedules', () => {
       expect((await row('hourly')).next_run_at).toEqual(at('05:00:00'));
     });
 
-    it('while disabled are not made up for, and a slot enqueued before still runs', async () => {
+    it('are not caught up after a schedule is re-enabled, but an already enqueued slot runs', async () => {
       const { pod, tick, admin, row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR);
       await tick.tickOnce();
@@ -688,7 +694,7 @@ describe('schedules', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('of a paused target pile up to one', async () => {
+    it('leave only one waiting job while the target is paused', async () => {
       const { pod, tick, row } = await boot(slots.declaration('hourly', '0 * * * *'));
       const targets = pod.collections.targets;
       const paused = { state: 'paused', since: at('00:00:00'), reason: 'works', by: 'admin' } as const;
@@ -710,7 +716,7 @@ describe('schedules', () => {
       expect(await slotKeys(pod)).toHaveLength(2);
     });
 
-    it('of a paused target: a run an admin asked for is no slot that waits', async () => {
+    it('are enqueued for a paused target if only a "Run now" job is waiting', async () => {
       const { pod, tick, admin } = await boot(slots.declaration('hourly', '0 * * * *'));
       const paused = { state: 'paused', since: at('00:00:00'), reason: 'works', by: 'admin' } as const;
       await pod.collections.targets.insertOne({ _id: 'schedule:hourly', ...paused });
@@ -720,7 +726,7 @@ describe('schedules', () => {
       expect(await slotKeys(pod)).toEqual(['hourly:2030-01-01T01:00:00.000Z', expect.stringMatching(/^hourly:now:/)]);
     });
 
-    it('of an override that cannot be read: that schedule alone stands, told once, and goes on when it is mended', async () => {
+    it('run after an invalid override is cleared, which is reported once and blocks no other schedule', async () => {
       const { pod, tick, admin, collections, row } = await boot(
         slots.declaration('bad', '0 * * * *'),
         slots.declaration('good', '0 * * * *'),
@@ -738,7 +744,7 @@ describe('schedules', () => {
       expect((await row('bad')).next_run_at).toEqual(at('02:00:00'));
     });
 
-    it('of a zone that cannot be read: the same', async () => {
+    it('are reported as schedule_broken if the stored time zone is invalid', async () => {
       const { pod, tick, collections } = await boot(slots.declaration('bad', '0 * * * *'));
       await collections.schedules.updateOne({ code: 'bad' }, { $set: { timezone: 'Mars/Olympus' } });
       clock.advance(HOUR);
@@ -749,7 +755,7 @@ describe('schedules', () => {
   });
 
   describe('a run', () => {
-    it('whose pod dies in it is taken back, and run by another pod', async () => {
+    it('is recovered by another pod after a crash', async () => {
       const dying = await boot(slots.declaration('hourly', '0 * * * *'));
       let started = (): void => undefined;
       const running = new Promise<void>((resolve) => (started = resolve));
@@ -768,36 +774,36 @@ describe('schedules', () => {
       expect(await live.pod.sweeper.sweep()).toBe(1);
       await live.pod.drain();
       expect(slots.times).toEqual(['01:00:00', '01:00:00']);
-      expect(await slotRows(live.pod)).toEqual([]);
+      expect(await slotJobs(live.pod)).toEqual([]);
     });
 
-    const due = async ({ tick }: SchedulePod, ms = HOUR): Promise<void> => {
+    const advanceAndTick = async ({ tick }: SchedulePod, ms = HOUR): Promise<void> => {
       clock.advance(ms);
       await tick.tickOnce();
     };
 
-    describe.each(['skip', 'run_once'] as const)('that has begun is finished, however late it is: %s', (policy) => {
+    describe.each(['skip', 'run_once'] as const)('that has started is never skipped as late: %s', (policy) => {
       const declare = () => slots.declaration('ten', '*/10 * * * *', { missed_slot_policy: policy });
 
-      /** A pod whose handler runs, and does `work`. */
+      /** Boots a pod and returns once its handler has started `work`. */
       const running = async (work: (run: SlotRun) => unknown): Promise<SchedulePod> => {
-        const all = await boot(declare());
+        const app = await boot(declare());
         const called = new Promise<void>((resolve) => {
           slots.work = (run) => {
             resolve();
             return work(run);
           };
         });
-        await due(all, 10 * MINUTE);
-        await all.pod.longLane.startOnce();
+        await advanceAndTick(app, 10 * MINUTE);
+        await app.pod.longLane.startOnce();
         await called;
-        return all;
+        return app;
       };
 
-      /** Nobody looks until the next slot waits as well. */
+      /** Advances to the next slot before recovering the job, then expects both slots to run. */
       const expectFinished = async (live: SchedulePod): Promise<void> => {
         slots.work = () => undefined;
-        await due(live, at('00:20:00').getTime() - clock.now().getTime());
+        await advanceAndTick(live, at('00:20:00').getTime() - clock.now().getTime());
         await live.pod.sweeper.sweep();
         await live.pod.drain();
         expect(slots.times.slice(1).sort()).toEqual(['00:10:00', '00:20:00']);
@@ -805,7 +811,7 @@ describe('schedules', () => {
         expect(await live.pod.jobs.countDocuments()).toBe(0);
       };
 
-      it('its pod was killed', async () => {
+      it('runs again after its pod was killed', async () => {
         const dying = await running(() => new Promise(() => undefined));
         await dying.pod.die();
         await expectFinished(await boot(declare()));
@@ -813,13 +819,14 @@ describe('schedules', () => {
 
       it.each([
         [
-          'gave up',
-          ({ ctx }: SlotRun) => new Promise((_, no) => ctx.signal.addEventListener('abort', no)),
+          'aborted',
+          ({ ctx }: SlotRun) => new Promise((_, reject) => ctx.signal.addEventListener('abort', reject)),
           [],
           'PENDING',
         ],
-        ['did not listen', () => new Promise(() => undefined), [GIVE_UP_MS], 'RUNNING'], // until its process is gone
-      ])('its pod was replaced, and the handler %s', async (_, work, more, status) => {
+        // RUNNING until the process exits
+        ['ignored the signal', () => new Promise(() => undefined), [GIVE_UP_MS], 'RUNNING'],
+      ])('runs again after a shutdown in which the handler %s', async (_, work, more, status) => {
         const old = await running(work);
         const stopped = old.pod.longLane.stop(25 * SECOND);
         for (const wait of [25 * SECOND, ...more]) {
@@ -827,215 +834,215 @@ describe('schedules', () => {
           clock.advance(wait);
         }
         await stopped;
-        expect(await slotRows(old.pod)).toMatchObject([{ status, attempts: 0, crashes: 0 }]);
+        expect(await slotJobs(old.pod)).toMatchObject([{ status, attempts: 0, crashes: 0 }]);
         await old.pod.die();
         await expectFinished(await boot(declare()));
       });
 
-      it('its target could not be reached', async () => {
-        const all = await running(() => {
+      it('runs again after its target was unreachable', async () => {
+        const app = await running(() => {
           throw new TargetUnreachable('refused');
         });
-        await all.pod.longLane.idle();
-        expect(await slotRows(all.pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
+        await app.pod.longLane.idle();
+        expect(await slotJobs(app.pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
         slots.work = () => undefined;
         clock.advance(5 * MINUTE);
-        await all.pod.drain();
+        await app.pod.drain();
         expect(slots.times).toEqual(['00:10:00', '00:10:00']);
-        expect(all.pod.eventsOf('slot_skipped')).toEqual([]);
+        expect(app.pod.eventsOf('slot_skipped')).toEqual([]);
       });
     });
 
-    it('gets its slot as a time, and is noted on the schedule', async () => {
-      const all = await boot(slots.declaration('hourly', '0 * * * *'));
+    it('receives its slot as a Date and is recorded on the schedule', async () => {
+      const app = await boot(slots.declaration('hourly', '0 * * * *'));
       slots.work = () => clock.advance(1_500);
-      await due(all);
-      await all.pod.drain();
+      await advanceAndTick(app);
+      await app.pod.drain();
       expect(slots.runs).toMatchObject([
         { slot: at('01:00:00'), job: { payload: { slot: '2030-01-01T01:00:00.000Z' } } },
       ]);
-      expect(await all.row('hourly')).toMatchObject({
+      expect(await app.row('hourly')).toMatchObject({
         last_run_at: at('01:00:00'),
         last_run: { started_at: at('01:00:00'), ms: 1_500, result: 'success' },
         last_success_at: at('01:00:00'),
         runs: [{ slot: at('01:00:00'), result: 'success', started_at: at('01:00:00'), ms: 1_500, attempts: 1 }],
       });
-      expect(await all.pod.jobs.countDocuments()).toBe(0);
+      expect(await app.pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('is not forgotten when the note of the run before it is carried out late', async () => {
+    it('stays in last_run if the write for the previous run is applied late', async () => {
       const { collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
-      const noted = (time: string, ms: number): Promise<void> =>
+      const record = (time: string, ms: number): Promise<void> =>
         recordRun(collections, 'hourly', { slot: at(time), started_at: at(time), ms, result: 'success', attempts: 1 });
-      await noted('02:00:00', 2);
-      await noted('01:00:00', 1);
+      await record('02:00:00', 2);
+      await record('01:00:00', 1);
       expect(await row('hourly')).toMatchObject({ last_run_at: at('02:00:00'), last_run: { ms: 2 } });
-      await noted('03:00:00', 3);
+      await record('03:00:00', 3);
       expect(await row('hourly')).toMatchObject({ last_run_at: at('03:00:00'), last_run: { ms: 3 } });
     });
 
-    it('keeps its success when a pod that had stalled fails at the same slot later', async () => {
+    it('stays recorded as a success if a stalled pod fails the same slot later', async () => {
       const { collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
-      const noted = (started: string, result: 'success' | 'failure'): Promise<void> =>
+      const record = (started: string, result: 'success' | 'failure'): Promise<void> =>
         recordRun(collections, 'hourly', { slot: at('02:00:00'), started_at: at(started), ms: 1, result, attempts: 1 });
-      await noted('02:06:00', 'success');
-      await noted('02:00:00', 'failure');
+      await record('02:06:00', 'success');
+      await record('02:00:00', 'failure');
       expect((await row('hourly')).runs).toMatchObject([{ started_at: at('02:06:00'), result: 'success' }]);
-      await noted('02:09:00', 'failure');
+      await record('02:09:00', 'failure');
       expect((await row('hourly')).runs).toMatchObject([{ started_at: at('02:09:00'), result: 'failure' }]);
     });
 
-    it('that fails is repeated up to retry_count runs in all, then DEAD; the next slot runs', async () => {
-      const all = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 3 }));
+    it('becomes DEAD after retry_count attempts and does not block the next slot', async () => {
+      const app = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 3 }));
       slots.work = () => {
         throw new Error('no');
       };
-      await due(all);
+      await advanceAndTick(app);
       for (const wait of [0, MINUTE, 2 * MINUTE, 4 * MINUTE]) {
         clock.advance(wait);
-        await all.pod.drain();
+        await app.pod.drain();
       }
       expect(slots.runs.map(({ ctx }) => ctx.attempt)).toEqual([1, 2, 3]);
-      expect(await slotRows(all.pod)).toMatchObject([{ status: 'DEAD', attempts: 3 }]);
+      expect(await slotJobs(app.pod)).toMatchObject([{ status: 'DEAD', attempts: 3 }]);
       const failed = { last_run: { result: 'failure' }, last_run_at: at('01:00:00') };
-      expect(await all.row('hourly')).toMatchObject({
+      expect(await app.row('hourly')).toMatchObject({
         ...failed,
         runs: [{ slot: at('01:00:00'), result: 'failure', attempts: 3, error: 'no' }],
       });
       slots.work = () => undefined;
-      await due(all);
-      await all.pod.drain();
+      await advanceAndTick(app);
+      await app.pod.drain();
       expect(slots.times.at(-1)).toBe('02:00:00');
     });
 
     it.each([
       ['was postponed', new JobPostponed({ delay_ms: SECOND })],
-      ['found its target away', new TargetUnreachable('refused')],
-      ['got no answer', new TargetOutcomeUnknown('silence')],
-    ])('that %s has not failed: its slot runs again at no charge', async (_, error) => {
-      const all = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 1 }));
+      ['found its target unreachable', new TargetUnreachable('refused')],
+      ['had an unknown outcome', new TargetOutcomeUnknown('silence')],
+    ])('that %s uses no attempt and is not recorded as a failure', async (_, error) => {
+      const app = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 1 }));
       slots.work = () => {
         throw error;
       };
-      await due(all);
-      await all.pod.drain();
-      expect(await slotRows(all.pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
-      expect(await all.row('hourly')).not.toHaveProperty('runs');
-      expect(await all.row('hourly')).not.toHaveProperty('last_run');
+      await advanceAndTick(app);
+      await app.pod.drain();
+      expect(await slotJobs(app.pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
+      expect(await app.row('hourly')).not.toHaveProperty('runs');
+      expect(await app.row('hourly')).not.toHaveProperty('last_run');
     });
 
-    it('that breaks off with its pod has not failed, unless its job can never succeed', async () => {
-      const codes = ['told', 'rejected'];
-      const all = await boot(...codes.map((code) => slots.declaration(code, '0 * * * *', { retry_count: 1 })));
+    it('is not recorded as a failure if shutdown interrupts it, unless it throws JobRejected', async () => {
+      const codes = ['aborted', 'rejected'];
+      const app = await boot(...codes.map((code) => slots.declaration(code, '0 * * * *', { retry_count: 1 })));
       const running = new Promise<void>((bothRun) => {
         slots.work = ({ job, ctx: { signal } }) => {
           if (slots.runs.length === codes.length) bothRun();
-          const error = (): Error => (job.code === 'told' ? (signal.reason as Error) : new JobRejected('never'));
+          const error = (): Error => (job.code === 'aborted' ? (signal.reason as Error) : new JobRejected('never'));
           return new Promise((_, reject) => signal.addEventListener('abort', () => reject(error())));
         };
       });
-      await due(all);
-      await all.pod.longLane.startOnce();
+      await advanceAndTick(app);
+      await app.pod.longLane.startOnce();
       await running;
-      const stopped = all.pod.longLane.stop(25 * SECOND);
+      const stopped = app.pod.longLane.stop(25 * SECOND);
       await clock.armed(25 * SECOND);
       clock.advance(25 * SECOND);
-      clock.release(); // a write that fails is tried again after a wait
+      clock.release(); // let timers run, because a failed write is retried after a delay
       await stopped;
-      expect(await all.row('told')).not.toHaveProperty('runs');
-      expect(await all.row('rejected')).toMatchObject({ runs: [{ result: 'failure', error: 'never' }] });
+      expect(await app.row('aborted')).not.toHaveProperty('runs');
+      expect(await app.row('rejected')).toMatchObject({ runs: [{ result: 'failure', error: 'never' }] });
     });
 
-    it('that fails night after night leaves ten DEAD slots, the newest ones', async () => {
-      const all = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 1 }));
+    it('that fails every time leaves only the ten newest dead jobs', async () => {
+      const app = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 1 }));
       slots.work = () => {
         throw new Error('no');
       };
       for (let slot = 1; slot <= 13; slot++) {
-        await due(all);
-        await all.pod.drain();
+        await advanceAndTick(app);
+        await app.pod.drain();
       }
-      const dead = await all.pod.jobs.find({ status: 'DEAD' }, { sort: { _id: 1 } }).toArray();
+      const dead = await app.pod.jobs.find({ status: 'DEAD' }, { sort: { _id: 1 } }).toArray();
       const times = dead.map(({ payload }) => (payload as { slot: string }).slot.slice(11, 13));
-      // The last one died after the last tick.
+      // Eleven remain, because the last job became DEAD after the last tick.
       expect(times).toEqual(['03', '04', '05', '06', '07', '08', '09', '10', '11', '12', '13']);
-      expect(all.pod.eventsOf('expired')).toEqual([
+      expect(app.pod.eventsOf('expired')).toEqual([
         { type: 'expired', rows: 1 },
         { type: 'expired', rows: 1 },
       ]);
     });
 
-    it('whose DEAD row is held by somebody holds up no other schedule', async () => {
+    it('does not block other schedules if its dead job is locked', async () => {
       const declare = ['a', 'b'].map((code) => slots.declaration(code, '0 * * * *', { retry_count: 1 }));
-      const all = await boot(...declare);
+      const app = await boot(...declare);
       slots.work = () => {
         throw new Error('no');
       };
       for (let slot = 1; slot <= 11; slot++) {
-        await due(all);
-        await all.pod.drain();
+        await advanceAndTick(app);
+        await app.pod.drain();
       }
       await stuck.hold('jobs', { code: 'a', status: 'DEAD' });
-      await due(all);
-      expect(await all.pod.jobs.distinct('code', { status: 'PENDING' })).toEqual(['a', 'b']);
+      await advanceAndTick(app);
+      expect(await app.pod.jobs.distinct('code', { status: 'PENDING' })).toEqual(['a', 'b']);
       await stuck.end();
-      await all.pod.drain();
-      await due(all);
-      expect(await all.pod.jobs.countDocuments({ code: 'a', status: 'DEAD' })).toBe(10);
+      await app.pod.drain();
+      await advanceAndTick(app);
+      expect(await app.pod.jobs.countDocuments({ code: 'a', status: 'DEAD' })).toBe(10);
     });
 
-    it('that needs more than its time runs once, and the next slot after it', async () => {
-      const all = await boot(slots.declaration('hourly', '0 * * * *'));
+    it('that exceeds its timeout runs only once, and the next slot waits for it', async () => {
+      const app = await boot(slots.declaration('hourly', '0 * * * *'));
       let end = (): void => undefined;
       slots.work = () => new Promise<void>((resolve) => (end = resolve));
-      await due(all);
-      await all.pod.longLane.startOnce();
+      await advanceAndTick(app);
+      await app.pod.longLane.startOnce();
       for (let minute = 0; minute < 150; minute++) {
         clock.advance(MINUTE);
-        await all.pod.keeper.look();
-        if (minute % 30 === 0) await all.tick.tickOnce();
+        await app.pod.keeper.look();
+        if (minute % 30 === 0) await app.tick.tickOnce();
       }
-      await all.pod.longLane.startOnce();
+      await app.pod.longLane.startOnce();
       expect(slots.times).toEqual(['01:00:00']);
       slots.work = () => undefined;
       end();
-      await all.pod.longLane.idle();
-      await all.pod.drain();
+      await app.pod.longLane.idle();
+      await app.pod.drain();
       expect(slots.times).toEqual(['01:00:00', '03:00:00']);
-      expect(await all.pod.jobs.countDocuments()).toBe(0);
+      expect(await app.pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('has the time that its schedule gives it; a DEAD slot stays as long as it says', async () => {
+    it('uses the timeout_ms and keep_dead_ms of its schedule', async () => {
       const rules = { timeout_ms: 5 * HOUR, keep_dead_ms: 7 * 24 * HOUR, retry_count: 1 };
-      const all = await boot(slots.declaration('hourly', '0 * * * *', rules));
-      expect(await all.row('hourly')).not.toHaveProperty('timeout_ms');
+      const app = await boot(slots.declaration('hourly', '0 * * * *', rules));
+      expect(await app.row('hourly')).not.toHaveProperty('timeout_ms');
       let signal: AbortSignal | undefined;
       slots.work = (run) => {
         signal = run.ctx.signal;
         return new Promise((_, reject) => signal!.addEventListener('abort', () => reject(signal!.reason as Error)));
       };
-      await due(all);
-      await all.pod.longLane.startOnce();
+      await advanceAndTick(app);
+      await app.pod.longLane.startOnce();
       for (let minute = 0; minute < 300; minute++) {
         expect(signal!.aborted).toBe(false);
         clock.advance(MINUTE);
-        await all.pod.keeper.look();
+        await app.pod.keeper.look();
       }
-      await all.pod.longLane.idle();
+      await app.pod.longLane.idle();
       const expire_at = new Date(clock.now().getTime() + rules.keep_dead_ms);
-      expect(await slotRows(all.pod)).toMatchObject([{ status: 'DEAD', attempts: 1, expire_at }]);
-      expect(await all.row('hourly')).toMatchObject({ runs: [{ result: 'failure', attempts: 1 }] });
+      expect(await slotJobs(app.pod)).toMatchObject([{ status: 'DEAD', attempts: 1, expire_at }]);
+      expect(await app.row('hourly')).toMatchObject({ runs: [{ result: 'failure', attempts: 1 }] });
     });
 
-    it('skip: that starts more than 60 s late does not run: late, when nothing of the schedule ran', async () => {
-      const all = await boot(slots.declaration('five', '*/5 * * * *'));
-      await due(all, 5 * MINUTE);
+    it('skip: is skipped as late if it starts more than 60 s late', async () => {
+      const app = await boot(slots.declaration('five', '*/5 * * * *'));
+      await advanceAndTick(app, 5 * MINUTE);
       clock.advance(MINUTE + 1);
-      await all.pod.drain();
+      await app.pod.drain();
       expect(slots.runs).toEqual([]);
-      expect(await all.pod.jobs.countDocuments()).toBe(0);
-      expect(await all.row('five')).toMatchObject({ last_skipped_at: at('00:05:00'), last_skip_reason: 'late' });
-      expect(all.pod.eventsOf('slot_skipped')).toEqual([
+      expect(await app.pod.jobs.countDocuments()).toBe(0);
+      expect(await app.row('five')).toMatchObject({ last_skipped_at: at('00:05:00'), last_skip_reason: 'late' });
+      expect(app.pod.eventsOf('slot_skipped')).toEqual([
         {
           type: 'slot_skipped',
           target: 'schedule:five',
@@ -1045,136 +1052,136 @@ describe('schedules', () => {
           reason: 'late',
         },
       ]);
-      expect(all.pod.eventsOf('run_ended')).toMatchObject([{ result: 'skipped' }]); // no success, for alerts
+      expect(app.pod.eventsOf('run_ended')).toMatchObject([{ result: 'skipped' }]); // alerts must not see a success
     });
 
-    it('that starts late while the engine cannot read its notes runs a second later, and no attempt is spent', async () => {
-      const all = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 1 }));
-      await due(all);
+    it('is postponed by a second without using an attempt if it is late and the schedule cannot be read', async () => {
+      const app = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 1 }));
+      await advanceAndTick(app);
       clock.advance(MINUTE + 1);
-      const { schedules } = all.collections;
+      const { schedules } = app.collections;
       Object.defineProperty(schedules, 'findOne', { value: () => Promise.reject(new Error('away')) });
-      await all.pod.drain();
+      await app.pod.drain();
       expect(slots.runs).toEqual([]);
-      expect(await slotRows(all.pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
-      expect(failed(all.pod)).toMatchObject([{ loop: 'notes of schedule hourly' }]);
+      expect(await slotJobs(app.pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
+      expect(failed(app.pod)).toMatchObject([{ loop: 'notes of schedule hourly' }]);
       clock.advance(SECOND);
-      await all.pod.drain();
+      await app.pod.drain();
       expect(slots.times).toEqual(['01:00:00']);
-      expect(await all.pod.jobs.countDocuments()).toBe(0);
+      expect(await app.pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('skip: that starts 60 s late runs', async () => {
-      const all = await boot(slots.declaration('five', '*/5 * * * *'));
-      await due(all, 5 * MINUTE);
+    it('skip: runs if it starts exactly 60 s late', async () => {
+      const app = await boot(slots.declaration('five', '*/5 * * * *'));
+      await advanceAndTick(app, 5 * MINUTE);
       clock.advance(MINUTE);
-      await all.pod.drain();
+      await app.pod.drain();
       expect(slots.times).toEqual(['00:05:00']);
     });
 
-    it('skip: that had to wait for the run before is skipped for that reason', async () => {
-      const all = await boot(slots.declaration('five', '*/5 * * * *'));
+    it('skip: is skipped as previous_slot_running if the previous run delayed it', async () => {
+      const app = await boot(slots.declaration('five', '*/5 * * * *'));
       slots.work = async () => {
         clock.advance(7 * MINUTE); // from 00:05 to 00:12; the slot of 00:10 comes due meanwhile
         slots.work = () => undefined;
         clock.advance(-2 * MINUTE);
-        await all.tick.tickOnce();
+        await app.tick.tickOnce();
         clock.advance(2 * MINUTE);
       };
-      await due(all, 5 * MINUTE);
-      await all.pod.drain();
+      await advanceAndTick(app, 5 * MINUTE);
+      await app.pod.drain();
       expect(slots.times).toEqual(['00:05:00']);
-      expect(await all.row('five')).toMatchObject({
+      expect(await app.row('five')).toMatchObject({
         last_skipped_at: at('00:10:00'),
         last_skip_reason: 'previous_slot_running',
       });
     });
 
-    it('run_once: that starts late runs when no newer slot waits, and not when one does', async () => {
-      const all = await boot(slots.declaration('ten', '*/10 * * * *'));
-      await due(all, 10 * MINUTE);
-      await due(all, 10 * MINUTE);
-      await due(all, 10 * MINUTE);
-      expect(await slotKeys(all.pod)).toHaveLength(3);
-      await all.pod.drain();
+    it('run_once: runs late only if no newer slot is waiting', async () => {
+      const app = await boot(slots.declaration('ten', '*/10 * * * *'));
+      await advanceAndTick(app, 10 * MINUTE);
+      await advanceAndTick(app, 10 * MINUTE);
+      await advanceAndTick(app, 10 * MINUTE);
+      expect(await slotKeys(app.pod)).toHaveLength(3);
+      await app.pod.drain();
       expect(slots.times).toEqual(['00:30:00']);
-      expect(await all.row('ten')).toMatchObject({
+      expect(await app.row('ten')).toMatchObject({
         last_skipped_at: at('00:20:00'),
         last_skip_reason: 'newer_slot_waiting',
       });
       clock.advance(3 * MINUTE);
-      await due(all, 7 * MINUTE);
+      await advanceAndTick(app, 7 * MINUTE);
       clock.advance(9 * MINUTE);
-      await all.pod.drain();
+      await app.pod.drain();
       expect(slots.times).toEqual(['00:30:00', '00:40:00']);
     });
 
-    it('that is a retry is not held to its time', async () => {
-      const all = await boot(slots.declaration('five', '*/5 * * * *'));
+    it('is not skipped as late on a retry', async () => {
+      const app = await boot(slots.declaration('five', '*/5 * * * *'));
       slots.work = ({ ctx }) => {
         if (ctx.attempt === 1) throw new Error('not yet');
       };
-      await due(all, 5 * MINUTE);
-      await all.pod.drain();
+      await advanceAndTick(app, 5 * MINUTE);
+      await app.pod.drain();
       clock.advance(4 * MINUTE);
-      await all.pod.drain();
+      await app.pod.drain();
       expect(slots.times).toEqual(['00:05:00', '00:05:00']);
-      expect((await all.row('five')).last_skipped_at).toBeUndefined();
+      expect((await app.row('five')).last_skipped_at).toBeUndefined();
     });
 
-    const retryOne = ({ pod }: SchedulePod, row: JobDoc) =>
-      inTransaction(pod.connection, ({ session }) => reviveDead(session, pod.host, row, clock.now()));
-    const retryMany = ({ pod }: SchedulePod, row: JobDoc) =>
-      inTransaction(pod.connection, ({ session }) => reviveSlice(session, pod.host, [row], clock.now()));
+    const retryOne = ({ pod }: SchedulePod, job: JobDoc) =>
+      inTransaction(pod.connection, ({ session }) => reviveDead(session, pod.host, job, clock.now()));
+    const retryMany = ({ pod }: SchedulePod, job: JobDoc) =>
+      inTransaction(pod.connection, ({ session }) => reviveSlice(session, pod.host, [job], clock.now()));
 
     it.each([
-      ['skip, by itself', 'skip', retryOne],
-      ['skip, in bulk', 'skip', retryMany],
-      ['run_once while a newer slot waits, by itself', 'run_once', retryOne],
-      ['run_once while a newer slot waits, in bulk', 'run_once', retryMany],
-    ] as const)('of a DEAD slot that an admin retries is not held to its time: %s', async (_, policy, retry) => {
-      const all = await boot(slots.declaration('five', '*/5 * * * *', { retry_count: 1, missed_slot_policy: policy }));
+      ['skip, single retry', 'skip', retryOne],
+      ['skip, bulk retry', 'skip', retryMany],
+      ['run_once with a newer slot waiting, single retry', 'run_once', retryOne],
+      ['run_once with a newer slot waiting, bulk retry', 'run_once', retryMany],
+    ] as const)('is not skipped as late when an admin retries its dead job: %s', async (_, policy, retry) => {
+      const app = await boot(slots.declaration('five', '*/5 * * * *', { retry_count: 1, missed_slot_policy: policy }));
       slots.work = () => {
         throw new Error('no');
       };
-      await due(all, 5 * MINUTE);
-      await all.pod.drain();
-      const [dead] = await slotRows(all.pod);
+      await advanceAndTick(app, 5 * MINUTE);
+      await app.pod.drain();
+      const [dead] = await slotJobs(app.pod);
       expect(dead).toMatchObject({ status: 'DEAD' });
       slots.work = () => undefined;
       clock.advance(2 * MINUTE);
-      await retry(all, dead!);
-      if (policy === 'run_once') await due(all, 3 * MINUTE);
-      await all.pod.drain();
+      await retry(app, dead!);
+      if (policy === 'run_once') await advanceAndTick(app, 3 * MINUTE);
+      await app.pod.drain();
       expect(slots.times.filter((time) => time === '00:05:00')).toHaveLength(2);
       expect(slots.runs.find(({ job }) => job.retried_at)).toMatchObject({ ctx: { attempt: 1 } });
-      expect(await all.row('five')).not.toHaveProperty('last_skip_reason');
-      expect(await all.pod.jobs.countDocuments()).toBe(0);
+      expect(await app.row('five')).not.toHaveProperty('last_skip_reason');
+      expect(await app.pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('an admin asked for is an extra one: never late, and no slot', async () => {
-      const all = await boot(slots.declaration('five', '*/5 * * * *'));
-      await all.admin.runNow('five', 'test');
+    it('from "Run now" is never late and does not count as a slot', async () => {
+      const app = await boot(slots.declaration('five', '*/5 * * * *'));
+      await app.admin.runNow('five', 'test');
       clock.advance(3 * MINUTE);
-      await all.pod.drain();
+      await app.pod.drain();
       expect(slots.runs).toMatchObject([{ slot: at('00:00:00'), job: { payload: { run_now: true } } }]);
-      const row = await all.row('five');
-      expect(row.last_run).toMatchObject({ result: 'success' });
-      expect(row.last_run_at).toBeUndefined();
-      expect(row.next_run_at).toEqual(at('00:05:00'));
+      const stored = await app.row('five');
+      expect(stored.last_run).toMatchObject({ result: 'success' });
+      expect(stored.last_run_at).toBeUndefined();
+      expect(stored.next_run_at).toEqual(at('00:05:00'));
     });
 
-    it('whose notes cannot be written ends as it ended', async () => {
-      const all = await boot(slots.declaration('hourly', '0 * * * *'));
-      const { schedules } = all.collections;
-      await due(all);
+    it('keeps its outcome if the run history cannot be written', async () => {
+      const app = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { schedules } = app.collections;
+      await advanceAndTick(app);
       Object.defineProperty(schedules, 'updateOne', { value: () => Promise.reject(new Error('away')) });
-      await all.pod.drain();
-      expect(await all.pod.jobs.countDocuments()).toBe(0);
-      expect(failed(all.pod)).toMatchObject([{ loop: 'notes of schedule hourly' }]);
+      await app.pod.drain();
+      expect(await app.pod.jobs.countDocuments()).toBe(0);
+      expect(failed(app.pod)).toMatchObject([{ loop: 'notes of schedule hourly' }]);
     });
 
-    it('is alone of its code over all pods, while other codes run', async () => {
+    it('never overlaps a run of the same schedule on any pod, while other schedules run', async () => {
       let release = (): void => undefined;
       const held = new Promise<void>((resolve) => (release = resolve));
       let started = (): void => undefined;
@@ -1186,10 +1193,10 @@ describe('schedules', () => {
       };
       const declare = [slots.declaration('slow', '*/10 * * * *'), slots.declaration('quick', '*/10 * * * *')];
       const [one, two] = [await boot(...declare), await boot(...declare)];
-      await due(one, 10 * MINUTE);
+      await advanceAndTick(one, 10 * MINUTE);
       const first = one.pod.longLane.runOnce();
       await running;
-      await due(two, 10 * MINUTE);
+      await advanceAndTick(two, 10 * MINUTE);
       for (let round = 0; round < 3; round++) await two.pod.longLane.runOnce();
       expect(slots.runs.filter(({ job }) => job.code === 'slow')).toHaveLength(1);
       expect(slots.runs.filter(({ job }) => job.code === 'quick').length).toBeGreaterThanOrEqual(2);
@@ -1203,8 +1210,8 @@ describe('schedules', () => {
     });
   });
 
-  describe('a change that was computed before a tick decided about the slot', () => {
-    /** Holds the next write of the admin's change until the test lets it go; says when it is held. */
+  describe('an admin change that races with a tick', () => {
+    /** Blocks the next admin write until `release` is called. `held` resolves when the write is blocked. */
     const holdChange = ({ collections }: SchedulePod): { held: Promise<void>; release(): void } => {
       const { schedules } = collections;
       const write = schedules.findOneAndUpdate.bind(schedules) as (...args: unknown[]) => Promise<unknown>;
@@ -1222,9 +1229,9 @@ describe('schedules', () => {
     };
 
     it.each([
-      ['an override', '0 */1 * * *', (pod: SchedulePod) => pod.admin.override('hourly', '0 */1 * * *', 'test')],
-      ['the end of an override', undefined, (pod: SchedulePod) => pod.admin.clearOverride('hourly', 'test')],
-    ])('%s does not bring back the slot that ran', async (_, cron_override, change) => {
+      ['setting an override', '0 */1 * * *', (pod: SchedulePod) => pod.admin.override('hourly', '0 */1 * * *', 'test')],
+      ['clearing an override', undefined, (pod: SchedulePod) => pod.admin.clearOverride('hourly', 'test')],
+    ])('%s does not repeat the slot that ran', async (_, cron_override, change) => {
       const declaration = slots.declaration('hourly', '0 * * * *');
       const [stalled, live] = [await boot(declaration), await boot(declaration)];
       if (!cron_override) await live.admin.override('hourly', '0 */1 * * *', 'test');
@@ -1240,27 +1247,27 @@ describe('schedules', () => {
       await live.tick.tickOnce();
       await live.pod.drain();
       expect(slots.times).toEqual(['01:00:00']);
-      const row = await live.row('hourly');
-      expect(row.next_run_at).toEqual(at('02:00:00'));
-      expect(row.cron_override).toBe(cron_override);
+      const stored = await live.row('hourly');
+      expect(stored.next_run_at).toEqual(at('02:00:00'));
+      expect(stored.cron_override).toBe(cron_override);
     });
   });
 
   describe('the store', () => {
     it.each([
       ['its expression', { cron: '30 * * * *' }],
-      ['its zone', { timezone: 'Europe/Berlin' }],
+      ['its time zone', { timezone: 'Europe/Berlin' }],
       ['its override', { cron_override: '30 * * * *' }],
-      ['whether it is enabled', { enabled: false }],
-      ['the newest slot that was decided about', { last_slot_at: at('01:00:00') }],
-    ])('changes nothing of a row where somebody changed %s since it was read', async (_, change) => {
+      ['its enabled flag', { enabled: false }],
+      ['its last_slot_at', { last_slot_at: at('01:00:00') }],
+    ])('does not update a schedule if %s changed since it was read', async (_, change) => {
       const { pod, collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
       const seen = await row('hourly');
       await collections.schedules.updateOne({ code: 'hourly' }, { $set: change });
       const before = await row('hourly');
-      const wish = { enabled: true, next_run_at: at('00:59:00') };
+      const update = { enabled: true, next_run_at: at('00:59:00') };
       const byAdmin = await inTransaction(pod.connection, ({ session }) =>
-        changeSchedule(collections, seen, wish, clock.now(), session),
+        changeSchedule(collections, seen, update, clock.now(), session),
       );
       const { code, target, cron, timezone, missed_slot_policy } = seen;
       const declared = { code, target, cron, timezone, missed_slot_policy, retry_count: 9 };
@@ -1269,7 +1276,7 @@ describe('schedules', () => {
       expect(await row('hourly')).toEqual(before);
     });
 
-    it('changes a row whose override somebody set to null: it keeps no pod from booting', async () => {
+    it('updates a schedule whose override is null, so that pods can boot', async () => {
       const first = await boot(slots.declaration('hourly', '0 * * * *'));
       await first.collections.schedules.updateOne({ code: 'hourly' }, { $set: { cron_override: null as never } });
       await first.pod.close();
@@ -1279,17 +1286,17 @@ describe('schedules', () => {
       expect(await row('hourly')).not.toHaveProperty('cron_override');
     });
 
-    it('an older skip leaves the newer one and its reason', async () => {
+    it('does not overwrite a newer skip with an older one', async () => {
       const { collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
       await recordSkip(collections, 'hourly', at('02:00:00'), 'late');
       await recordSkip(collections, 'hourly', at('01:00:00'), 'previous_slot_running');
       expect(await row('hourly')).toMatchObject({ last_skipped_at: at('02:00:00'), last_skip_reason: 'late' });
     });
 
-    it('of twenty advances from the same read one matches', async () => {
+    it('applies only one of twenty concurrent advances based on the same read', async () => {
       const { pod, collections } = await boot(slots.declaration('hourly', '0 * * * *'));
       const [seen] = await schedulesUpTo(collections, ['schedule:hourly'], at('01:00:00'), 10);
-      const step = { row: seen!, newest: at('01:00:00'), next: at('02:00:00') };
+      const step = { schedule: seen!, newest: at('01:00:00'), next: at('02:00:00') };
       const won = await Promise.all(
         Array.from({ length: 20 }, () =>
           inTransaction(pod.connection, ({ session }) => advance(collections, [step], clock.now(), session)),

@@ -1,4 +1,4 @@
-/** Properties of slots: over any expression, zone and instant, with restarts at any time. */
+/** Property-based tests of slot times, with random expressions, time zones, instants and restarts. */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { parseCron, type CronSlots } from '../../src/schedules/cron.js';
@@ -14,8 +14,8 @@ const ZONES = [
   'Australia/Lord_Howe',
   'Asia/Kathmandu',
 ];
-/** Days on which one of the zones jumps, and the days around them: where the rules matter. */
-const JUMPS = ['2030-03-31', '2030-10-27', '2024-09-08', '2024-04-07', '2024-04-26', '2024-11-01', '2024-10-06'];
+/** Days on which one of the zones changes to or from daylight saving time. */
+const DST_DAYS = ['2030-03-31', '2030-10-27', '2024-09-08', '2024-04-07', '2024-04-26', '2024-11-01', '2024-10-06'];
 
 const list = (min: number, max: number): fc.Arbitrary<string> =>
   fc.oneof(
@@ -36,7 +36,11 @@ const expression = fc
 const zone = fc.constantFrom(...ZONES);
 const instant = fc.oneof(
   fc
-    .tuple(fc.constantFrom(...JUMPS), fc.integer({ min: -36 * 3600, max: 36 * 3600 }), fc.integer({ min: 0, max: 999 }))
+    .tuple(
+      fc.constantFrom(...DST_DAYS),
+      fc.integer({ min: -36 * 3600, max: 36 * 3600 }),
+      fc.integer({ min: 0, max: 999 }),
+    )
     .map(([day, seconds, ms]) => new Date(Date.parse(day) + seconds * 1000 + ms)),
   fc.date({ min: new Date('2000-01-01'), max: new Date('2060-01-01'), noInvalidDate: true }),
 );
@@ -53,7 +57,7 @@ function enumerate(slots: CronSlots, after: Date, count: number): number[] {
 const RUNS = { numRuns: 400 };
 
 describe('slots', () => {
-  it('lie after the instant asked about, strictly increase, and are found from right before themselves', () => {
+  it('are after the given instant, strictly increase, and are found from 1 ms earlier', () => {
     fc.assert(
       fc.property(expression, zone, instant, (cron, name, from) => {
         const slots = parseCron(cron, name);
@@ -68,7 +72,7 @@ describe('slots', () => {
     );
   });
 
-  it('do not depend on where one starts to look: between two slots there is no third', () => {
+  it('do not depend on where the search starts', () => {
     fc.assert(
       fc.property(expression, zone, instant, fc.double({ min: 0, max: 1, noNaN: true }), (cron, name, from, share) => {
         const slots = parseCron(cron, name);
@@ -80,7 +84,7 @@ describe('slots', () => {
     );
   });
 
-  it('are never without a run for longer on a day that clocks change than the gap or overlap adds', () => {
+  it('are at most 30 minutes further apart than usual across a DST change', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 30 }), zone, instant, (minutes, name, from) => {
         const found = enumerate(parseCron(`*/${minutes} * * * *`, name), from, 30);
@@ -91,7 +95,7 @@ describe('slots', () => {
     );
   });
 
-  it('and the latest of them up to an instant is the last that stepping would find', () => {
+  it('are the same whether found by latest() or by stepping with next()', () => {
     fc.assert(
       fc.property(expression, zone, instant, fc.integer({ min: 0, max: 12 }), (cron, name, from, count) => {
         const slots = parseCron(cron, name);
@@ -105,8 +109,8 @@ describe('slots', () => {
   });
 });
 
-describe('ticks at any times, with any restarts', () => {
-  /** Ticks at the given times; what is stored between them is all a pod knows. */
+describe('ticks at random times, with restarts', () => {
+  /** Ticks at the given times. Only the stored next slot carries over between ticks, as after a restart. */
   function tick(slots: CronSlots, start: Date, times: readonly number[], policy: MissedSlotPolicy) {
     let stored = slots.next(start);
     const plans: (TickPlan & { stored: Date; now: Date })[] = [];
@@ -120,7 +124,7 @@ describe('ticks at any times, with any restarts', () => {
     return { plans, stored };
   }
 
-  it('lose no slot and double none: each is enqueued once, or lies in what was recorded as skipped', () => {
+  it('either enqueue each slot once or record it as skipped', () => {
     fc.assert(
       fc.property(
         expression,
