@@ -1,4 +1,4 @@
-/** Reconstructs why a job went DEAD, which format 1 did not store. Pure. */
+/** Reconstructs why a job became DEAD, which data format 1 did not store. */
 import { DEATH_CLASSES, deathOf, type Death, type DeathClass } from '../jobs/policy/deaths.js';
 import type { JobDoc } from '../jobs/store/jobs.schema.js';
 

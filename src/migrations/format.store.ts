@@ -1,4 +1,4 @@
-/** Reads and writes the format of the database, and reads the formats of its pods. */
+/** Reads and writes the data format version of the database, and reads the version that each pod uses. */
 import type { Connection } from 'mongoose';
 import { engineDatabase } from '../common/mongo/engine_database.js';
 import { readIndexes } from '../common/mongo/indexes.js';
@@ -29,7 +29,7 @@ export async function hasJobsCollection({ jobs }: MigrationDatabase): Promise<bo
   return (await readIndexes(jobs)).length > 0;
 }
 
-/** Only adds, so a repeated or late write from an older pod cannot undo a newer pod's progress. */
+/** The update only raises and adds values, so a repeated or late write cannot undo a newer pod's progress. */
 export async function recordProgress(
   { meta }: MigrationDatabase,
   format: number,
@@ -38,7 +38,7 @@ export async function recordProgress(
   await meta.updateOne({ _id: 'engine' }, { $max: { format }, $addToSet: { migrations: { $each: [...steps] } } });
 }
 
-/** Pods of formats 1 and 2 do not store their format. Of the two, only format 2 stores `long_targets`. */
+/** Pods of formats 1 and 2 do not store their format. Format 2 is recognised by the `long_targets` field. */
 export async function readPodFormats({ workers }: MigrationDatabase, since: Date): Promise<PodFormat[]> {
   const pods = await workers.find({ heartbeat_at: { $gt: since } }).toArray();
   return pods.map(({ pod_id, heartbeat_at, format, long_targets }) => ({

@@ -1,9 +1,9 @@
-/** What a migration step declares. The rules for upgrades are in docs/upgrading.md. */
+/** Types for migration steps. The upgrade rules are in docs/upgrading.md. */
 import type { mongo } from 'mongoose';
 import type { JobsCollections } from '../jobs/store/collections.js';
 
 export interface MigrationDatabase extends JobsCollections {
-  /** If the application does not import `SchedulesModule`, a collection of this name may be its own. */
+  /** If the application does not import `SchedulesModule`, this collection may belong to the application. */
   readonly schedules: mongo.Collection;
 }
 
@@ -32,7 +32,7 @@ export interface MigrationStep extends StepAction {
   readonly description: string;
 }
 
-/** What a release knows about stored data: its own format, and the steps that lead there, in order. */
+/** The data format of a release, and the ordered steps that migrate a database to it. */
 export interface MigrationCatalog {
   readonly format: number;
   readonly steps: readonly MigrationStep[];

@@ -13,7 +13,7 @@ import { waitForOlderPods, type OlderPodsWait } from './older_pods.js';
 
 export interface MigrationStatus {
   readonly format: number;
-  /** In the order in which they run. */
+  /** The steps that have not completed yet, in execution order. */
   readonly pending: readonly MigrationStep[];
 }
 
@@ -43,7 +43,7 @@ export class Migrator {
     );
   }
 
-  /** Writes nothing. */
+  /** Returns the current format and the pending steps. Read-only. */
   async status(): Promise<MigrationStatus> {
     const { database, catalog } = this;
     const meta = await readMeta(database);

@@ -1,4 +1,4 @@
-/** Keeps a migration step from running while pods that it would break are alive. */
+/** Blocks a migration step while pods of an older, incompatible release are running. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BootError } from '../common/errors.js';
 import { readPodFormats, type PodFormat } from './format.store.js';
@@ -8,7 +8,7 @@ export interface OlderPodsWait {
   /** A pod counts as alive for this long after its last heartbeat. */
   readonly worker_ttl_ms: number;
   readonly max_wait_ms: number;
-  /** Called before each pause. */
+  /** Called each time older pods are found, before waiting to check again. */
   onWait?(error: Error, left_ms: number): void;
 }
 

@@ -18,7 +18,7 @@ const untyped = (database: MigrationDatabase, name: CollectionName): mongo.Colle
 
 interface DocumentUpdate<Doc> {
   readonly collection: CollectionName;
-  /** Must stop matching a document once it is updated. Also the fence of each write. */
+  /** Must stop matching a document once it is updated. Each write repeats it, to guard against concurrent changes. */
   readonly filter: mongo.Document;
   /** An index that returns the matching documents in `_id` order. */
   readonly index?: string;
@@ -29,7 +29,7 @@ interface DocumentUpdate<Doc> {
 
 export function updateInBatches<Doc = object>(change: DocumentUpdate<Doc>): StepAction {
   const { filter, index = '_id_', fields = [], update } = change;
-  const key = change.collection === 'jobs' ? ['_id', 'target'] : ['_id']; // with the shard key
+  const key = change.collection === 'jobs' ? ['_id', 'target'] : ['_id']; // `target` is the shard key
   const keyOf = (document: mongo.Document): mongo.Document =>
     Object.fromEntries(key.map((field) => [field, document[field]]));
   const projection = Object.fromEntries([...key, ...fields].map((field) => [field, 1]));
@@ -50,7 +50,7 @@ export function updateInBatches<Doc = object>(change: DocumentUpdate<Doc>): Step
   };
 }
 
-/** Has no hint, because it runs before the boot has created any index. */
+/** Uses no index hint, because it runs before the boot has created any index. */
 async function countMatching(collection: mongo.Collection, filter: mongo.Document): Promise<number> {
   try {
     return await collection.countDocuments(filter, { limit: MAX_COUNT });

@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
 import { useDatabase } from '../migrations/support.js';
 
-const { of, cli, restore, snapshot, addPod } = useDatabase();
+const { collection, cli, restore, snapshot, addPod } = useDatabase();
 const findings = async () =>
   (JSON.parse((await cli('doctor --json')).output) as { findings: { code: string }[] }).findings.map(
     ({ code }) => code,
@@ -30,7 +30,7 @@ it('needs --prefix for prefixed collections, and creates nothing without it', as
   await restore(2, 'q_');
   expect(await cli('migrate')).toEqual({ code: 2, output: expect.stringContaining('has never run in the database') });
   expect(JSON.parse((await cli('migrate --prefix q_ --json')).output)).toMatchObject({ status: 'ok', from_format: 2 });
-  expect(await of('q_job_meta').distinct('format')).toEqual([DATA_FORMAT]);
+  expect(await collection('q_job_meta').distinct('format')).toEqual([DATA_FORMAT]);
   expect(Object.keys(await snapshot()).filter((name) => !name.startsWith('q_'))).toEqual([]);
 });
 
@@ -41,13 +41,13 @@ it('names the older pods that block it', async () => {
 });
 
 it.each(['migrate', 'doctor', 'adopt --write'])('%s refuses a newer format', async (line) => {
-  await of('job_meta').insertOne({ _id: 'engine', partitions: 64, format: DATA_FORMAT + 1 });
+  await collection('job_meta').insertOne({ _id: 'engine', partitions: 64, format: DATA_FORMAT + 1 });
   expect(await cli(`${line} --json`)).toEqual({ code: 2, output: expect.stringContaining('format_too_new') });
 });
 
 it.each([
   ['migrate --dryrun', "'--dryrun'"],
-  ['migrate dry-run', 'takes no "dry-run"'],
+  ['migrate dry-run', 'unexpected argument "dry-run"'],
   ['migrate --write', 'migrate has no --write'],
   ['adopt --write --dry-run', 'adopt has no --dry-run'],
 ])('refuses %s', async (line, message) =>

@@ -6,37 +6,39 @@ import type { MigrationDatabase } from '../../src/migrations/migration.types.js'
 import { BATCH_SIZE } from '../../src/migrations/step_actions.store.js';
 import { useDatabase } from './support.js';
 
-const { of, open, boot, restore, snapshot, storedFormat, addPod, migrate } = useDatabase();
+const { collection, open, boot, restore, snapshot, storedFormat, addPod, migrate } = useDatabase();
 beforeEach(() => restore(1));
 
 async function addDeadJobs(count: number) {
-  const { _id, ...job } = (await of('jobs').findOne({ code: 'dead answered' }))!;
-  await of('jobs').insertMany(Array.from({ length: count }, () => ({ ...job })));
+  const { _id, ...job } = (await collection('jobs').findOne({ code: 'dead answered' }))!;
+  await collection('jobs').insertMany(Array.from({ length: count }, () => ({ ...job })));
 }
 
 async function expectMigrated() {
-  expect(await of('job_meta').find().toArray()).toMatchObject([
+  expect(await collection('job_meta').find().toArray()).toMatchObject([
     { format: DATA_FORMAT, migrations: MIGRATIONS.steps.map(({ id }) => id) },
   ]);
-  expect(await of('jobs').countDocuments({ status: 'DEAD', death: null })).toBe(0);
-  expect((await of('jobs').findOne({ code: 'cancelling' }))!['cancel_requested']).toMatchObject({ actor: 'operator' });
-  expect(await of('job_rate_limits').findOne({ slots: null })).toMatchObject({ tickets: [{ n: 1 }] });
-  expect(await of('schedules').findOne({ code: 'late' })).toMatchObject({
+  expect(await collection('jobs').countDocuments({ status: 'DEAD', death: null })).toBe(0);
+  expect((await collection('jobs').findOne({ code: 'cancelling' }))!['cancel_requested']).toMatchObject({
+    actor: 'operator',
+  });
+  expect(await collection('job_rate_limits').findOne({ slots: null })).toMatchObject({ tickets: [{ n: 1 }] });
+  expect(await collection('schedules').findOne({ code: 'late' })).toMatchObject({
     target: 'schedule:late',
     last_run: { started_at: expect.any(Date) },
     last_success_at: expect.any(Date),
   });
-  expect(new Set((await of('jobs').indexes()).map(({ name }) => name))).toEqual(
+  expect(new Set((await collection('jobs').indexes()).map(({ name }) => name))).toEqual(
     new Set(['_id_', ...JOB_INDEXES.map(({ name }) => name)]),
   );
 }
 
-/** The database, with every write passing through `around`. */
+/** Opens the database and routes every write through `around`. */
 async function intercepted(
   around: (write: () => Promise<unknown>, name: string, argument: unknown) => Promise<unknown>,
 ) {
-  const wrap = (name: string, collection: object) =>
-    new Proxy(collection, {
+  const wrap = (name: string, original: object) =>
+    new Proxy(original, {
       get(target, key: string) {
         const method = Reflect.get(target, key);
         if (!['bulkWrite', 'updateOne', 'dropIndex'].includes(key)) return method;
@@ -82,49 +84,50 @@ it('resumes when it is interrupted after every write that changes something', as
 
 it('does not change a job that an admin retried after the batch was read', async () => {
   const through = await intercepted(async (write, name) => {
-    if (name === 'jobs.bulkWrite') await of('jobs').updateOne({ code: 'dead long' }, { $set: { status: 'PENDING' } });
+    if (name === 'jobs.bulkWrite')
+      await collection('jobs').updateOne({ code: 'dead long' }, { $set: { status: 'PENDING' } });
     return write();
   });
   await migrate({ through });
-  expect(await of('jobs').findOne({ code: 'dead long' })).not.toHaveProperty('death');
+  expect(await collection('jobs').findOne({ code: 'dead long' })).not.toHaveProperty('death');
 });
 
 it('assumes that a DEAD job may have arrived if its final run is not in its history', async () => {
-  await of('jobs').updateOne({ code: 'dead answered' }, { $unset: { history: '' } });
-  await of('jobs').updateOne({ code: 'dead long' }, { $set: { closed_at: new Date() } });
+  await collection('jobs').updateOne({ code: 'dead answered' }, { $unset: { history: '' } });
+  await collection('jobs').updateOne({ code: 'dead long' }, { $set: { closed_at: new Date() } });
   await migrate();
-  expect(await of('jobs').distinct('code', { 'death.class': 'unknown' })).toEqual([
+  expect(await collection('jobs').distinct('code', { 'death.class': 'unknown' })).toEqual([
     'dead answered',
     'dead long',
     'dead unknown',
   ]);
-  expect(await of('jobs').distinct('code', { 'death.class': 'rejected' })).toEqual(['dead rejected']);
+  expect(await collection('jobs').distinct('code', { 'death.class': 'rejected' })).toEqual(['dead rejected']);
 });
 
 it('detects format 1 in a backup that was restored without indexes', async () => {
-  for (const name of ['jobs', 'schedules']) await of(name).dropIndexes();
+  for (const name of ['jobs', 'schedules']) await collection(name).dropIndexes();
   await boot();
   await expectMigrated();
 });
 
-it('migrates under pods of format 2 that booted on it, and keeps the tickets of both formats', async () => {
+it('migrates while pods of format 2 are running, and keeps the rate-limit tickets of both formats', async () => {
   await addPod({ long_targets: [] });
-  await of('job_rate_limits').updateOne({}, { $set: { tickets: [{ at: new Date(), n: 2 }] } });
+  await collection('job_rate_limits').updateOne({}, { $set: { tickets: [{ at: new Date(), n: 2 }] } });
   await boot();
-  expect(await of('job_rate_limits').findOne()).toMatchObject({ tickets: [{ n: 1 }, { n: 2 }] });
+  expect(await collection('job_rate_limits').findOne()).toMatchObject({ tickets: [{ n: 1 }, { n: 2 }] });
 });
 
 it('migrates again after a pod of format 1 has run on the migrated database', async () => {
   await migrate();
-  await of('jobs').createIndex({ dedupe_key: 1 }, { name: 'dedupe_given', unique: true });
-  await of('jobs').updateMany({}, { $unset: { death: '' } });
+  await collection('jobs').createIndex({ dedupe_key: 1 }, { name: 'dedupe_given', unique: true });
+  await collection('jobs').updateMany({}, { $unset: { death: '' } });
   await boot();
   await expectMigrated();
 });
 
 it("leaves the application's own `schedules` collection alone", async () => {
-  await of('schedules').deleteMany({});
-  await of('schedules').insertOne({ code: 'night shift', last_run: { at: new Date() } });
+  await collection('schedules').deleteMany({});
+  await collection('schedules').insertOne({ code: 'night shift', last_run: { at: new Date() } });
   const before = (await snapshot())['schedules'];
   await boot();
   expect((await snapshot())['schedules']).toEqual(before);

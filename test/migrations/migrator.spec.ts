@@ -6,12 +6,12 @@ import type { MigrationStep } from '../../src/migrations/migration.types.js';
 import { Migrator } from '../../src/migrations/migrator.js';
 import { useDatabase } from './support.js';
 
-const { of, open, boot, restore, snapshot, storedFormat, addPod, migrate } = useDatabase();
+const { collection, open, boot, restore, snapshot, storedFormat, addPod, migrate } = useDatabase();
 
 it('records the format of a new database and of its pods', async () => {
   await (await boot()).leases.heartbeat();
   expect(await storedFormat()).toBe(DATA_FORMAT);
-  expect(await of('job_workers').distinct('format')).toEqual([DATA_FORMAT]);
+  expect(await collection('job_workers').distinct('format')).toEqual([DATA_FORMAT]);
 });
 
 it.each([1, 2, 3])('detects format %i', async (format) => {
@@ -32,7 +32,7 @@ it('changes only `job_meta` in a database of format 2, while its pods run', asyn
 });
 
 it('refuses a newer format before it writes anything or mistakes it for foreign data', async () => {
-  await of('job_meta').insertOne({ _id: 'engine', format: DATA_FORMAT + 1 });
+  await collection('job_meta').insertOne({ _id: 'engine', format: DATA_FORMAT + 1 });
   const before = await snapshot();
   await expect(boot()).rejects.toMatchObject({
     code: 'format_too_new',

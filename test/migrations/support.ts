@@ -22,17 +22,17 @@ export function useDatabase() {
     await connection.close();
     await database.drop();
   });
-  const of = (name: string) => connection.db!.collection<mongoose.mongo.Document & { _id?: string }>(name);
+  const collection = (name: string) => connection.db!.collection<mongoose.mongo.Document & { _id?: string }>(name);
   const open = () => openMigrationDatabase(connection, JOBS_DEFAULTS);
   return {
-    of,
+    collection,
     open,
     boot: (...args: Parameters<TestDatabase['pod']>) => database.pod(...args),
     restore: (format: number, prefix?: string) => restoreDump(connection.db!, format, prefix),
     snapshot: () => readCollections(connection.db!),
-    storedFormat: async () => (await of('job_meta').findOne())?.['format'],
+    storedFormat: async () => (await collection('job_meta').findOne())?.['format'],
     addPod: (fields: object) =>
-      of('job_workers').insertOne({ pod_id: 'old:1', heartbeat_at: new Date(), targets: [], ...fields }),
+      collection('job_workers').insertOne({ pod_id: 'old:1', heartbeat_at: new Date(), targets: [], ...fields }),
     async migrate({
       catalog,
       through,
