@@ -1,26 +1,30 @@
-/** Reads the command line of `npx sidelane`. Pure. */
+/** Parses the command line of `npx sidelane`. */
 import { parseArgs } from 'node:util';
 import { errorText } from '../common/errors.js';
 
 export const USAGE = `usage: npx sidelane <command> [options]
 
-  doctor   looks at the engine in your database, and says what is wrong and what to do. Writes nothing.
-           Exit code: 0 all is well, 1 there is something to do, 2 it could not look.
-  migrate  migrates the database to the format of this release (docs/upgrading.md).
-           --dry-run lists the pending steps and writes nothing.
-  shard    shards the jobs collection by target (docs/deployment.md). Stop all pods first.
-  adopt    takes over the database of the jobs system before Sidelane (docs/from-legacy-engine.md).
-           Shows what it would change; --write changes it.
+Database commands connect directly to MONGO_URI and need no running application:
+  doctor      Check the database for problems and explain how to fix them. Read-only.
+              Exit code: 0 no problems, 1 problems found, 2 the check could not run.
+  migrate     Migrate the database to the format of this release (docs/upgrading.md).
+  shard       Shard the jobs collection by target (docs/deployment.md). Stop all pods first.
+  adopt       Convert a database of the legacy engine (docs/from-legacy-engine.md).
+              Only shows the changes unless you pass --write.
 
-  jobs, targets, schedules
-           look at them and change them through the admin API of your application, that of the environment's
-           SIDELANE_URL, with the token SIDELANE_TOKEN. \`npx sidelane jobs --help\` shows how.
+Options for database commands:
+  --db <name>       Use this database instead of the one in MONGO_URI
+  --prefix <text>   The collection_prefix of JobsModule, if you set one
+  --json            Print JSON
+  --dry-run         migrate only: list the pending steps without running them
+  --write           adopt only: apply the changes
 
-doctor, migrate, shard and adopt need no application: the database is that of the environment's MONGO_URI.
+Admin commands call your application's admin API at SIDELANE_URL, with the token in SIDELANE_TOKEN:
+  jobs        Inspect and manage jobs
+  targets     Inspect and manage targets
+  schedules   Inspect and manage schedules
 
-  --db <name>       another database of the same server
-  --prefix <text>   the engine's collection_prefix, where it has one
-  --json            for programs
+Add --help to an admin command for details, for example \`npx sidelane jobs --help\`.
 `;
 
 export interface Wish {
@@ -43,27 +47,27 @@ const OPTIONS = {
 } as const;
 
 export function parseWish(
-  words: readonly string[],
+  args: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
-): Wish | { help: true } | { fault: string } {
+): Wish | { help: true } | { error: string } {
   try {
-    const { values, positionals } = parseArgs({ args: [...words], options: OPTIONS, allowPositionals: true });
+    const { values, positionals } = parseArgs({ args: [...args], options: OPTIONS, allowPositionals: true });
     const { db, prefix, json, write, help, 'dry-run': dryRun } = values;
     if (help || positionals[0] === 'help') return { help: true };
-    const [command, ...more] = positionals;
+    const [command, ...extra] = positionals;
     if (command !== 'doctor' && command !== 'migrate' && command !== 'shard' && command !== 'adopt') {
-      return { fault: command === undefined ? 'which command?' : `there is no command "${command}"` };
+      return { error: command === undefined ? 'missing command' : `unknown command "${command}"` };
     }
-    if (more.length > 0) return { fault: `${command} takes no "${more[0]}"` };
-    if (write && command === 'doctor') return { fault: 'doctor writes nothing: --write belongs to adopt' };
-    if (write && command === 'migrate') return { fault: 'migrate has no --write: it writes unless you pass --dry-run' };
-    if (write && command === 'shard') return { fault: 'shard has no --write: it always writes' };
+    if (extra.length > 0) return { error: `${command}: unexpected argument "${extra[0]}"` };
+    if (write && command === 'doctor') return { error: 'doctor has no --write: it is read-only' };
+    if (write && command === 'migrate') return { error: 'migrate has no --write: it writes unless you pass --dry-run' };
+    if (write && command === 'shard') return { error: 'shard has no --write: it always writes' };
     if (dryRun && command !== 'migrate')
-      return { fault: `${command} has no --dry-run: that option belongs to migrate` };
+      return { error: `${command} has no --dry-run: that option belongs to migrate` };
     const uri = env['MONGO_URI'];
-    if (!uri) return { fault: 'set MONGO_URI to the connection string of your database' };
+    if (!uri) return { error: 'set MONGO_URI to the connection string of your database' };
     return { command, uri, prefix, json, write, dryRun, ...(db !== undefined && { db }) };
   } catch (error) {
-    return { fault: errorText(error) };
+    return { error: errorText(error) };
   }
 }

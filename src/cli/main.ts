@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// `npx sidelane`: what is in command.ts, in this terminal.
+// Entry point of `npx sidelane`.
 import { command } from './command.js';
 
 void command(process.argv.slice(2), {

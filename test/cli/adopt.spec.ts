@@ -1,4 +1,4 @@
-/** `npx sidelane adopt`: the engine takes over the database of the system before it, and keeps that system's promises. */
+/** `npx sidelane adopt` converts a legacy database and preserves its ordering and delivery guarantees. */
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { adopt, type Adopted } from '../../src/cli/adopt/adopt.js';
@@ -25,11 +25,11 @@ afterEach(async () => {
   await db.drop();
 });
 
-const run = (write: boolean, onStep?: (doing: string) => unknown): Promise<Adopted[]> =>
+const run = (write: boolean, onStep?: (step: string) => unknown): Promise<Adopted[]> =>
   adopt(connection, { write, prefix: '', ...(onStep && { onStep }) });
 
-/** All documents and indexes, without times of the call itself. */
-async function everything(): Promise<Record<string, unknown>> {
+/** Returns all documents and index names, for before-and-after comparisons. */
+async function snapshot(): Promise<Record<string, unknown>> {
   const all: Record<string, unknown> = {};
   for (const { name } of await connection.listCollections()) {
     const documents = await connection.collection(name).find().sort({ _id: 1 }).toArray();
@@ -42,7 +42,7 @@ async function everything(): Promise<Record<string, unknown>> {
 const counts = (adopted: readonly Adopted[]): Record<string, number> =>
   Object.fromEntries(adopted.map(({ what, count }) => [what, count]));
 
-const ALL = {
+const EXPECTED_COUNTS = {
   'waiting jobs': 8,
   'DEAD jobs': 2,
   'running jobs': 2,
@@ -53,8 +53,8 @@ const ALL = {
   partitions: 64,
 };
 
-/** What handlers were given, by target. */
-class Ran {
+/** Records the jobs that the handlers receive. */
+class JobRecorder {
   readonly jobs: Job[] = [];
 
   keysOf(target: string): string[] {
@@ -77,26 +77,26 @@ async function drain(pod: TestPod): Promise<void> {
   await pod.drain();
 }
 
-describe('a boot on the earlier system’s database', () => {
-  it('is refused, names the way out, and makes no index', async () => {
-    const before = await everything();
+describe('booting on a legacy database', () => {
+  it('fails, suggests adopt, and creates no index', async () => {
+    const before = await snapshot();
     const failed = (await db.pod({ partitions: 64 }).catch((error: unknown) => error)) as Error;
     expect(failed).toMatchObject({ name: 'BootError', code: 'not_adopted' });
     expect(failed.message).toContain('Stop all pods of the old system and run `npx sidelane adopt`');
-    expect(await everything()).toEqual(before);
+    expect(await snapshot()).toEqual(before);
   });
 });
 
 describe('adopt', () => {
-  it('says first what it would change, and writes nothing', async () => {
-    const before = await everything();
-    expect(counts(await run(false))).toEqual(ALL);
-    expect(await everything()).toEqual(before);
+  it('reports the changes and writes nothing in a dry run', async () => {
+    const before = await snapshot();
+    expect(counts(await run(false))).toEqual(EXPECTED_COUNTS);
+    expect(await snapshot()).toEqual(before);
   });
 
-  it('leaves a database on which the engine keeps order and at-most-once', async () => {
-    expect(counts(await run(true))).toEqual(ALL);
-    const ran = new Ran();
+  it('preserves job order and at-most-once delivery', async () => {
+    expect(counts(await run(true))).toEqual(EXPECTED_COUNTS);
+    const recorder = new JobRecorder();
     const clock = new FakeClock(Date.now());
     const slots = new Slots();
     const { pod, row } = await schedulePod(db, {
@@ -106,18 +106,18 @@ describe('adopt', () => {
         slots.declaration('nightly', '0 1 * * *', { timezone: '+07:00' }),
         slots.declaration('weekly', '0 1 * * 1', { timezone: '+07:00' }),
       ],
-      targets: ran.targets(),
+      targets: recorder.targets(),
     });
     expect(await row('nightly')).toMatchObject({ enabled: true, next_run_at: at, timezone: '+07:00' });
     expect(await row('weekly')).toMatchObject({ enabled: false, cron_override: '0 2 * * 1', next_run_at: at });
 
     await drain(pod);
-    expect(ran.keysOf('once').sort()).toEqual(['K1:1', 'K1:2', 'K1:3', 'no-key', 'settled']);
-    expect(ran.keysOf('once').filter((key) => key.startsWith('K1'))).toEqual(['K1:1', 'K1:2', 'K1:3']);
-    expect(ran.keysOf('again')).toEqual(['sent-again']);
-    expect(ran.keysOf('report').sort()).toEqual(['ran', 'waits']);
-    expect(slots.runs).toHaveLength(1); // began before its pod died: it is not too late
-    expect(ran.jobs.find((job) => job.dedupe_key === 'no-key')!.payload).toEqual({
+    expect(recorder.keysOf('once').sort()).toEqual(['K1:1', 'K1:2', 'K1:3', 'no-key', 'settled']);
+    expect(recorder.keysOf('once').filter((key) => key.startsWith('K1'))).toEqual(['K1:1', 'K1:2', 'K1:3']);
+    expect(recorder.keysOf('again')).toEqual(['sent-again']);
+    expect(recorder.keysOf('report').sort()).toEqual(['ran', 'waits']);
+    expect(slots.runs).toHaveLength(1); // it had started before the crash, so it is not skipped as late
+    expect(recorder.jobs.find((job) => job.dedupe_key === 'no-key')!.payload).toEqual({
       at: at.toISOString(),
       id: ids.settled.toHexString(),
     });
@@ -130,20 +130,20 @@ describe('adopt', () => {
     expect(await inTransaction(pod.connection, () => pod.sideEffect.nextVersion('K1'))).toBe(4);
   });
 
-  it('killed at any point, it is refused by the boot, and the next call does the rest', async () => {
+  it('blocks the boot if interrupted at any step, and finishes on the next run', async () => {
     for (const [last, times] of Object.entries({ jobs: 1, counters: 1, schedules: 1, indexes: 3, partitions: 1 })) {
       let left = times;
-      const killed = run(true, (doing) => {
-        if (doing === last && --left === 0) throw new Error(`killed before ${last}`);
+      const killed = run(true, (step) => {
+        if (step === last && --left === 0) throw new Error(`killed before ${last}`);
       });
       await expect(killed).rejects.toThrow(`killed before ${last}`);
       await expect(db.pod({ partitions: 64 })).rejects.toMatchObject({ code: 'not_adopted' });
     }
     expect(counts(await run(true))).toEqual({ 'jobs in flight': 2, partitions: 64 });
     expect(await run(true)).toEqual([]);
-    const ran = new Ran();
-    await drain(await db.pod({ partitions: 64 }, ran.targets(), new FakeClock(Date.now())));
-    expect(ran.keysOf('once').filter((key) => key.startsWith('K1'))).toEqual(['K1:1', 'K1:2', 'K1:3']);
+    const recorder = new JobRecorder();
+    await drain(await db.pod({ partitions: 64 }, recorder.targets(), new FakeClock(Date.now())));
+    expect(recorder.keysOf('once').filter((key) => key.startsWith('K1'))).toEqual(['K1:1', 'K1:2', 'K1:3']);
   });
 
   it.each([
@@ -155,23 +155,23 @@ describe('adopt', () => {
           .collection('job_partitions')
           .updateOne({ partition: 5 }, { $set: { owner: 'old', lease_until: new Date(Date.now() + MINUTE) } }),
     ],
-  ])('writes nothing while a pod of the old system has %s', async (_, lives) => {
-    await lives();
-    const before = await everything();
+  ])('writes nothing while a legacy pod has %s', async (_, simulateLivePod) => {
+    await simulateLivePod();
+    const before = await snapshot();
     await expect(run(true)).rejects.toMatchObject({ code: 'old_pods_live', message: expect.stringContaining('old') });
-    expect(await everything()).toEqual(before);
+    expect(await snapshot()).toEqual(before);
   });
 
-  it('a pod that comes back in the middle keeps its partitions, and the database stays refused', async () => {
+  it('adopts no partition if a legacy pod restarts during the conversion', async () => {
     const live = { owner: 'old', lease_until: new Date(Date.now() + MINUTE) };
     const partitions = connection.collection('job_partitions');
-    const back = (doing: string): unknown =>
-      doing === 'partitions' && partitions.updateOne({ partition: 5 }, { $set: live });
-    await expect(run(true, back)).rejects.toMatchObject({ code: 'old_pods_live' });
+    const restartLegacyPod = (step: string): unknown =>
+      step === 'partitions' && partitions.updateOne({ partition: 5 }, { $set: live });
+    await expect(run(true, restartLegacyPod)).rejects.toMatchObject({ code: 'old_pods_live' });
     expect(await partitions.countDocuments({ rev: { $exists: true } })).toBe(0);
   });
 
-  it('writes nothing while there are documents that the old system never ran', async () => {
+  it('writes nothing if there are incomplete jobs that the legacy engine never ran', async () => {
     await connection.collection('jobs').insertOne({ topic: 'orders', dedupe_key: 'older' });
     await expect(run(true)).rejects.toMatchObject({ code: 'unread_rows' });
     expect(await connection.collection('jobs').countDocuments({ order_key: { $exists: true } })).toBe(0);
@@ -179,7 +179,7 @@ describe('adopt', () => {
 
   it.each([
     [
-      'schedules of the host',
+      "the application's own schedules collection",
       async () => {
         await connection.dropDatabase();
         await connection.collection('schedules').insertOne({ code: 'early shift', who: 'Ann' });
@@ -187,34 +187,38 @@ describe('adopt', () => {
       'schedules holds documents without the field cron',
     ],
     [
-      'an engine that had no system before it',
+      'a Sidelane database that never used the legacy engine',
       async () => {
         await connection.dropDatabase();
-        const pod = await db.pod({ partitions: 4 }, new Ran().targets());
+        const pod = await db.pod({ partitions: 4 }, new JobRecorder().targets());
         await pod.sideEffect.enqueue('once', { n: 1 }, { key: 'K1' });
         await pod.close();
       },
       'its engine has 4 partitions',
     ],
-  ])('leaves alone: %s', async (_, make, why) => {
-    await make();
-    const before = await everything();
-    await expect(run(true)).rejects.toMatchObject({ code: 'other_database', message: expect.stringContaining(why) });
-    expect(await everything()).toEqual(before);
+  ])('refuses to change %s', async (_, setUp, message) => {
+    await setUp();
+    const before = await snapshot();
+    await expect(run(true)).rejects.toMatchObject({
+      code: 'other_database',
+      message: expect.stringContaining(message),
+    });
+    expect(await snapshot()).toEqual(before);
   });
 
-  it('takes in what a forgotten pod enqueues later, beside the running engine', async () => {
+  it('converts jobs that a legacy pod enqueues later, while Sidelane is running', async () => {
     await run(true);
-    const ran = new Ran();
-    const pod = await db.pod({ partitions: 64 }, ran.targets(), new FakeClock(Date.now()));
+    const recorder = new JobRecorder();
+    const pod = await db.pod({ partitions: 64 }, recorder.targets(), new FakeClock(Date.now()));
     await drain(pod);
     const late = { status: 'PENDING', attempts: 0, version: 4, next_run_at: at, partition: earlierPartition('K1') };
     await connection
       .collection('jobs')
       .insertOne({ ...late, target: 'once', code: 'once', lane: 'fast', key: 'K1', dedupe_key: 'K1:4' });
-    await (await db.pod({ partitions: 64 }, ran.targets(), new FakeClock(Date.now()))).close(); // it keeps no pod from booting
+    // The unconverted job must not prevent a pod from booting.
+    await (await db.pod({ partitions: 64 }, recorder.targets(), new FakeClock(Date.now()))).close();
     expect(counts(await run(true))).toEqual({ 'waiting jobs': 1 });
     await pod.drain();
-    expect(ran.keysOf('once')).toContain('K1:4');
+    expect(recorder.keysOf('once')).toContain('K1:4');
   });
 });

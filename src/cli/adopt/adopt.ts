@@ -1,10 +1,9 @@
 /**
- * `npx sidelane adopt`: takes over the database of the jobs system before Sidelane. Without `write` it walks the same way
- * and writes nothing.
+ * `npx sidelane adopt`: converts a database of the legacy engine to Sidelane's format. Without `write` it is a dry run.
  *
- * A boot refuses the database as long as one partition is not adopted. So partitions come last: whenever this dies, no
- * engine runs on the half of it, and the next call does the rest. Rows that an old pod enqueues later, because somebody
- * forgot to stop it, are taken in by another call, also while the engine runs.
+ * Sidelane refuses to boot while any partition is not adopted, so partitions are converted last. If the command is
+ * interrupted, no pod runs on a half-converted database, and the next run finishes the work. If a legacy pod that was
+ * not stopped enqueues more jobs, another run converts them, even while Sidelane is running.
  */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
@@ -31,30 +30,30 @@ import {
 export interface AdoptOptions {
   readonly write: boolean;
   readonly prefix: string;
-  /** Called before each write; a test may die here, or let somebody else in. */
-  readonly onStep?: (doing: string) => unknown;
+  /** Called before each write. Tests use it to simulate a crash or a concurrent writer. */
+  readonly onStep?: (step: string) => unknown;
 }
 
-/** How many of what, and what is done with them. */
+/** One line of the report: the kind of item (`what`), how many there are, and what happens to them (`does`). */
 export interface Adopted {
   readonly what: string;
   readonly count: number;
   readonly does: string;
 }
 
-/** A rebuilt index of a large collection may keep other commands waiting. */
-const ANSWER_MS = 10 * 60_000;
-/** Every row that the earlier system ran has them. */
-const NEEDED = ['target', 'lane', 'partition', 'dedupe_key', 'status'];
-const MOST_UNREAD = 1_000;
-const STATES: Readonly<Record<string, [what: string, does: string]>> = {
-  PENDING: ['waiting jobs', 'get what the engine needs to find them, and keep their order'],
-  RUNNING: ['running jobs', 'run again from the start when their claim is over, within 5 min'],
-  DEAD: ['DEAD jobs', 'stay DEAD, for a person'],
+/** Rebuilding an index of a large collection can block other commands. */
+const COMMAND_TIMEOUT_MS = 10 * 60_000;
+/** Every job that the legacy engine could run has these fields. */
+const REQUIRED_FIELDS = ['target', 'lane', 'partition', 'dedupe_key', 'status'];
+const MAX_INCOMPLETE_COUNT = 1_000;
+const REPORT_BY_STATUS: Readonly<Record<string, [what: string, does: string]>> = {
+  PENDING: ['waiting jobs', 'get the fields that Sidelane needs, and keep their order'],
+  RUNNING: ['running jobs', 'restart when their claim expires, within 5 min'],
+  DEAD: ['DEAD jobs', 'stay DEAD until you retry or skip them'],
 };
 
 export async function adopt(connection: Connection, options: AdoptOptions): Promise<Adopted[]> {
-  const config = { command_timeout_ms: ANSWER_MS, collection_prefix: options.prefix };
+  const config = { command_timeout_ms: COMMAND_TIMEOUT_MS, collection_prefix: options.prefix };
   await new Migrator(await openMigrationDatabase(connection, config)).refuseNewerFormat();
   const collections = await openHostCollections(connection, config);
   const schedules = store.asDocuments((await schedulesCollections(connection, config)).schedules);
@@ -63,7 +62,7 @@ export async function adopt(connection: Connection, options: AdoptOptions): Prom
 }
 
 class Adoption {
-  private readonly found = new Map<string, Adopted>();
+  private readonly report = new Map<string, Adopted>();
 
   constructor(
     private readonly collections: HostCollections,
@@ -74,92 +73,97 @@ class Adoption {
 
   async run(): Promise<Adopted[]> {
     if (this.options.write) await this.refuseLivePods();
-    await this.refuseUnread();
-    await this.refuseOthers();
-    await this.jobs();
-    await this.counters();
-    await this.changeSchedules();
-    await this.indexes();
-    await this.partitions();
-    return [...this.found.values()];
+    await this.refuseIncompleteJobs();
+    await this.refuseOtherDatabase();
+    await this.adoptJobs();
+    await this.adoptCounters();
+    await this.adoptSchedules();
+    await this.adoptIndexes();
+    await this.adoptPartitions();
+    return [...this.report.values()];
   }
 
-  /** Answers when it looked. */
+  /** Throws `old_pods_live`, or returns the database time of the check. */
   private async refuseLivePods(): Promise<Date> {
     const now = await this.collections.databaseTime();
     const pods = await store.livePodsOfEarlier(this.collections, now);
     if (pods.length === 0) return now;
     throw new SidelaneError(
       'old_pods_live',
-      `pods of the old system still run: ${pods.join(', ')}. Stop all of them, those that only enqueue too, and try ` +
-        'again. One that was killed counts as running for 30 s.',
+      `Cannot adopt while legacy pods are running: ${pods.join(', ')}. Stop all of them, including those that only ` +
+        'enqueue, and try again. A killed pod counts as running for 30 s.',
     );
   }
 
-  /** They are older than the earlier system, which never ran them: whether they are worth anything only a person knows. */
-  private async refuseUnread(): Promise<void> {
-    const unread = await store.findLacking(this.collections, NEEDED, MOST_UNREAD);
-    if (!unread) return;
-    const { field, count } = unread;
+  /** Incomplete jobs predate the legacy engine, which never ran them. An operator must decide whether to keep them. */
+  private async refuseIncompleteJobs(): Promise<void> {
+    const incomplete = await store.findLacking(this.collections, REQUIRED_FIELDS, MAX_INCOMPLETE_COUNT);
+    if (!incomplete) return;
+    const { field, count } = incomplete;
     const { collectionName: name } = this.collections.jobs;
     throw new SidelaneError(
       'unread_rows',
-      `${name} holds ${count}${count === MOST_UNREAD ? ' or more' : ''} documents without the field ${field}, which the ` +
-        `old system never ran. Look at them, db.${name}.find({ ${field}: null }), move or delete them, and try again.`,
+      `${name} has ${count}${count === MAX_INCOMPLETE_COUNT ? ' or more' : ''} documents without the field ${field}. The legacy ` +
+        `engine never ran them. Find them with db.${name}.find({ ${field}: null }), move or delete them, and try again.`,
     );
   }
 
-  /** Nothing of the host's may be changed, and nothing of an engine that never had another system before it. */
-  private async refuseOthers(): Promise<void> {
+  /** Protects the application's own collections, and Sidelane databases that never used the legacy engine. */
+  private async refuseOtherDatabase(): Promise<void> {
     const own = [...ownCollections(this.collections), ownCollection(this.schedules)];
-    const strangers = await Promise.all(own.map(findStranger));
-    const hosts = strangers.find((stranger) => stranger?.of === 'host');
+    const conflicts = await Promise.all(own.map(findStranger));
+    const appConflict = conflicts.find((conflict) => conflict?.of === 'host');
     const partitions = await store.readPartitionCount(this.collections);
-    if (!hosts && (partitions ?? PARTITIONS) === PARTITIONS) return;
+    if (!appConflict && (partitions ?? PARTITIONS) === PARTITIONS) return;
     throw new SidelaneError(
       'other_database',
-      `this is no database of the old system: ${
-        hosts
-          ? `${hosts.collection} holds documents without the field ${hosts.missing}`
-          : `its engine has ${partitions} partitions, and the old one had ${PARTITIONS}`
-      }.`,
+      `This is not a database of the legacy engine: ${
+        appConflict
+          ? `${appConflict.collection} holds documents without the field ${appConflict.missing}`
+          : `its engine has ${partitions} partitions, but the legacy engine always has ${PARTITIONS}`
+      }. Check MONGO_URI, --db and --prefix.`,
     );
   }
 
-  private async jobs(): Promise<void> {
+  private async adoptJobs(): Promise<void> {
     const jobs = store.asDocuments(this.collections.jobs);
-    for await (const slice of store.slicesOf<EarlierJob>(jobs)) {
-      const changes = slice.flatMap(({ row, bytes }) => {
-        const change = changeOfJob(row, bytes, this.now);
-        if (change) this.count(...(STATES[row.status!] ?? [`jobs in state ${row.status}`, 'stay as they are']));
-        return change ? [{ _id: row._id, target: row.target, change }] : [];
+    for await (const batch of store.slicesOf<EarlierJob>(jobs)) {
+      const changes = batch.flatMap(({ doc, bytes }) => {
+        const change = changeOfJob(doc, bytes, this.now);
+        if (change)
+          this.count(...(REPORT_BY_STATUS[doc.status!] ?? [`jobs in state ${doc.status}`, 'keep their status']));
+        return change ? [{ _id: doc._id, target: doc.target, change }] : [];
       });
-      await this.write('jobs', changes.length, () => store.change(jobs, changes));
+      await this.write('jobs', changes.length, () => store.applyChanges(jobs, changes));
     }
   }
 
-  private async counters(): Promise<void> {
+  private async adoptCounters(): Promise<void> {
     const counters = store.asDocuments(this.collections.counters);
     type Counter = { _id: unknown; key: string; seq: number };
-    for await (const slice of store.slicesOf<Counter>(counters, store.KEY_ASIDE)) {
-      const rows = slice.map(({ row }) => row);
-      this.count('version counters', 'go on from their number, for nextVersion(key)', rows.length);
-      await this.write('counters', rows.length, () => store.moveCounters(this.collections, rows));
+    for await (const batch of store.slicesOf<Counter>(counters, store.KEY_ASIDE)) {
+      const docs = batch.map(({ doc }) => doc);
+      this.count('version counters', 'keep their value, so nextVersion(key) continues from it', docs.length);
+      await this.write('counters', docs.length, () => store.moveCounters(this.collections, docs));
     }
   }
 
-  private async changeSchedules(): Promise<void> {
-    for await (const slice of store.slicesOf<Earlier<ScheduleDoc>>(this.schedules)) {
-      const changes = slice.flatMap(({ row }) => {
-        const change = changeOfSchedule(row, this.now);
-        return change ? [{ _id: row._id, change }] : [];
+  private async adoptSchedules(): Promise<void> {
+    for await (const batch of store.slicesOf<Earlier<ScheduleDoc>>(this.schedules)) {
+      const changes = batch.flatMap(({ doc }) => {
+        const change = changeOfSchedule(doc, this.now);
+        return change ? [{ _id: doc._id, change }] : [];
       });
-      this.count('schedules', 'get their zone, +07:00; enabled, cron_override and next slot stay', changes.length);
-      await this.write('schedules', changes.length, () => store.change(this.schedules, changes));
+      this.count(
+        'schedules',
+        'get the time zone +07:00, and keep enabled, cron_override and their next slot',
+        changes.length,
+      );
+      await this.write('schedules', changes.length, () => store.applyChanges(this.schedules, changes));
     }
   }
 
-  private async indexes(): Promise<void> {
+  private async adoptIndexes(): Promise<void> {
     const { jobs, partitions, workers } = this.collections;
     for (const [collection, old, specs] of [
       [store.asDocuments(jobs), EARLIER_INDEXES.jobs, JOB_INDEXES],
@@ -168,33 +172,33 @@ class Adoption {
       [this.schedules, EARLIER_INDEXES.schedules, SCHEDULE_INDEXES],
     ] as const) {
       const present = await store.findIndexes(collection, old);
-      this.count('indexes', "are replaced by the engine's", present.length);
+      this.count('indexes', "are replaced by Sidelane's indexes", present.length);
       await this.write('indexes', present.length, () => store.replaceIndexes(collection, old, specs));
     }
   }
 
-  private async partitions(): Promise<void> {
-    const rows = await store.readPartitions(this.collections);
-    if (rows.length === 0) return;
+  private async adoptPartitions(): Promise<void> {
+    const docs = await store.readPartitions(this.collections);
+    if (docs.length === 0) return;
     const changes: { _id: unknown; change: Change }[] = [];
-    for (const row of rows) {
-      const change = changeOfPartition(row, await store.readMarked(this.collections, row), this.now);
-      changes.push({ _id: row._id, change });
-      const marked = (change.set['inflight'] as { ids: unknown[] }[]).flatMap(({ ids }) => ids);
+    for (const doc of docs) {
+      const change = changeOfPartition(doc, await store.readMarked(this.collections, doc), this.now);
+      changes.push({ _id: doc._id, change });
+      const inflightIds = (change.set['inflight'] as { ids: unknown[] }[]).flatMap(({ ids }) => ids);
       this.count(
         'jobs in flight',
-        'may have arrived: at most once they go DEAD, at least once they run again',
-        marked.length,
+        'may have been delivered: at-most-once jobs become DEAD, at-least-once jobs run again',
+        inflightIds.length,
       );
     }
-    this.count('partitions', 'are free for the first pod', rows.length);
-    await this.write('partitions', rows.length, async () => {
-      const now = await this.refuseLivePods(); // all this took a while
+    this.count('partitions', 'are released for Sidelane pods to take', docs.length);
+    await this.write('partitions', docs.length, async () => {
+      const now = await this.refuseLivePods(); // a legacy pod may have started since the first check
       await agreeOnPartitions(this.collections, PARTITIONS);
       await store.removeWorkersOfEarlier(this.collections);
       const partitions = store.asDocuments(this.collections.partitions);
-      const changed = await store.change(partitions, changes, store.unowned(now));
-      if (changed < changes.length) await this.refuseLivePods(); // one took a partition in between
+      const changed = await store.applyChanges(partitions, changes, store.unowned(now));
+      if (changed < changes.length) await this.refuseLivePods(); // a legacy pod took a partition meanwhile
     });
   }
 
@@ -204,6 +208,6 @@ class Adoption {
   }
 
   private count(what: string, does: string, count = 1): void {
-    if (count > 0) this.found.set(what, { what, does, count: (this.found.get(what)?.count ?? 0) + count });
+    if (count > 0) this.report.set(what, { what, does, count: (this.report.get(what)?.count ?? 0) + count });
   }
 }

@@ -1,4 +1,4 @@
-/** What only `npx sidelane doctor` reads. The rest are the engine's own queries. */
+/** Queries that only `npx sidelane doctor` needs. For everything else it uses the engine's queries. */
 import type { Connection, mongo } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
@@ -6,7 +6,7 @@ import type { SampledRow } from './unfindable.js';
 
 export interface Server {
   readonly version: string;
-  /** Missing: no transactions. */
+  /** Absent on a standalone server, which does not support transactions. */
   readonly replica_set?: string;
   readonly members: number;
 }
@@ -26,7 +26,7 @@ export async function readTimeOfAnyMember(connection: Connection): Promise<Date>
   return (await connection.db!.admin().command({ hello: 1 }, ANY_MEMBER))['localTime'] as Date;
 }
 
-const SAMPLED = {
+const SAMPLED_FIELDS = {
   status: 1,
   lane: 1,
   target: 1,
@@ -40,21 +40,21 @@ const SAMPLED = {
 } as const satisfies Partial<Record<keyof SampledRow, 1>>;
 
 /**
- * The oldest and the newest rows that wait or run, and the newest of all: somebody may write states that the engine does not
- * know. `most` of each.
+ * Samples the oldest and newest PENDING and RUNNING jobs, `limit` of each. Also samples the newest jobs of any status,
+ * because another program may write statuses that the engine does not know.
  */
-export async function sampleRows({ jobs }: JobsCollections, most: number): Promise<SampledRow[]> {
+export async function sampleRows({ jobs }: JobsCollections, limit: number): Promise<SampledRow[]> {
   const read = (filter: object, sort: mongo.Sort, hint: string): Promise<SampledRow[]> =>
-    jobs.find(filter, { projection: SAMPLED, sort, ...oneBatch(most), hint }).toArray();
-  const rows = await read({}, { _id: -1 }, '_id_');
+    jobs.find(filter, { projection: SAMPLED_FIELDS, sort, ...oneBatch(limit), hint }).toArray();
+  const docs = await read({}, { _id: -1 }, '_id_');
   for (const status of ['PENDING', 'RUNNING']) {
-    // Sorted as the index is, so that the server stops at the limit.
-    rows.push(...(await read({ status }, { status: 1, _id: -1 }, 'admin')));
-    rows.push(...(await read({ status }, { status: -1, _id: 1 }, 'admin')));
+    // The sort follows the index order, so the server can stop at the limit.
+    docs.push(...(await read({ status }, { status: 1, _id: -1 }, 'admin')));
+    docs.push(...(await read({ status }, { status: -1, _id: 1 }, 'admin')));
   }
-  return [...new Map(rows.map((row) => [String(row._id), row])).values()];
+  return [...new Map(docs.map((doc) => [String(doc._id), doc])).values()];
 }
 
-/** For a person to type into the database's shell. */
+/** The mongosh command that an operator can run to release these partitions. */
 export const shellToFree = (prefix: string, partitions: readonly string[]): string =>
   `db.${prefix}job_partitions.updateMany({ partition: { $in: [${partitions.join(', ')}] } }, { $set: { owner: null, lease_until: null } })`;

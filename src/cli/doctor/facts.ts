@@ -1,4 +1,4 @@
-/** What `npx sidelane doctor` looks at. Every look is bounded, however large the database is, and nothing is written. */
+/** Collects the database state that `npx sidelane doctor` checks. All queries are read-only and bounded in size. */
 import type { Connection } from 'mongoose';
 import { findIndexFaults, type IndexSpec } from '../../common/mongo/indexes.js';
 import { findStranger, type Stranger } from '../../common/mongo/collection_conflicts.store.js';
@@ -34,59 +34,62 @@ import { faultOf } from './unfindable.js';
 
 export interface Facts {
   readonly database: string;
-  /** Of the engine's collections. */
+  /** The `collection_prefix` of the engine. */
   readonly prefix: string;
   readonly server: Server;
-  /** The database's time. */
+  /** The database time of the check. */
   readonly at: Date;
-  /** How far this machine's clock is ahead of it, in ms. */
+  /** How far this machine's clock is ahead of the database clock. */
   readonly ahead_ms: number;
-  /** Why the host's commits do not wait for a majority, if they do not. */
+  /** Set to the reason if the application's commits do not wait for a majority. */
   readonly weak_commits: string | undefined;
-  /** Then nothing else was read: reads would show an old state, in which no pod has a recent heartbeat. */
+  /**
+   * No majority of members is available. Engine data is then not read, because it would be stale and show no pod with a
+   * recent heartbeat.
+   */
   readonly no_majority?: boolean;
-  readonly strangers: readonly Stranger[];
-  /** Missing: no engine has run here. */
+  readonly conflicts: readonly Stranger[];
+  /** Absent if Sidelane has never run on this database, or if its data was not read. */
   readonly engine?: EngineFacts;
 }
 
 export interface EngineFacts {
   readonly migration: MigrationStatus;
-  readonly index_faults: readonly string[];
+  readonly index_problems: readonly string[];
   readonly pods: readonly Pick<WorkerDoc, 'pod_id' | 'version' | 'quiet'>[];
   readonly partitions: readonly Pick<PartitionDoc, 'partition' | 'owner' | 'lease_until'>[];
-  /** Those that are or were paused. */
+  /** Targets that are paused or were paused before. */
   readonly targets: readonly TargetDoc[];
-  /** Missing while indexes are: each look would read all rows. */
-  readonly rows?: RowFacts;
+  /** Absent if an index is missing or wrong, because each query would then scan all jobs. */
+  readonly jobs?: JobFacts;
 }
 
-export interface RowFacts {
-  /** Up to `MOST_ROWS` of each. */
+export interface JobFacts {
+  /** Job count by status, up to `MAX_JOB_COUNT` each. */
   readonly states: ReadonlyMap<JobStatus, number>;
-  /** Targets that jobs wait for. Missing where they are too many to know them all. */
-  readonly awaited?: ReadonlySet<string>;
-  /** Due time of the oldest due job, by target: of those that a live pod runs where they wait. */
+  /** Targets that have waiting jobs. Absent if there are too many targets to list. */
+  readonly waiting_targets?: ReadonlySet<string>;
+  /** Due time of the oldest due job, by target. Only for targets that a live pod serves in the job's lane. */
   readonly oldest: ReadonlyMap<string, Date>;
-  /** Targets of waiting or abandoned rows that no live pod knows. */
+  /** Targets that have waiting or abandoned jobs but are not declared by any live pod. */
   readonly unknown: readonly string[];
-  /** Targets of enabled schedules that no live pod knows. */
+  /** Targets that have enabled schedules but are not declared by any live pod. */
   readonly orphaned: readonly string[];
   readonly ownerless: readonly number[];
-  /** By what is wrong with them. */
-  readonly unfindable: ReadonlyMap<string, { count: number; example: string }>;
+  /** Malformed jobs in the sample, grouped by defect. */
+  readonly malformed: ReadonlyMap<string, { count: number; example: string }>;
 }
 
-/** Where a count stops. */
+/** Counting stops at this number of jobs. */
 export const MOST_ROWS = 10_000;
-/** Rows of each kind that are looked at one by one. */
-const SAMPLE = 2_000;
-const MOST_NAMES = 200;
-const MOST_SCHEDULES = 500;
-const MOST_PODS = 1_000;
-const ANSWER_MS = 30_000;
+/** How many jobs each sampling query reads when searching for malformed jobs. */
+const SAMPLE_SIZE = 2_000;
+const MAX_TARGET_NAMES = 200;
+const MAX_SCHEDULES = 500;
+const MAX_PODS = 1_000;
+const COMMAND_TIMEOUT_MS = 30_000;
 
-interface Place {
+interface QueryContext {
   readonly collections: HostCollections;
   readonly schedules: SchedulesCollections;
   readonly at: Date;
@@ -94,87 +97,94 @@ interface Place {
 
 export async function look(connection: Connection, prefix: string): Promise<Facts> {
   const server = await readServer(connection);
-  const config = { command_timeout_ms: ANSWER_MS, collection_prefix: prefix };
+  const config = { command_timeout_ms: COMMAND_TIMEOUT_MS, collection_prefix: prefix };
   const collections = await openHostCollections(connection, config);
   const schedules = await schedulesCollections(connection, config);
   const no_majority = server.replica_set !== undefined && !(await collections.majority.isAvailable());
-  const asked = systemTime.wall();
+  const requestedAt = systemTime.wall();
   const at = await (no_majority ? readTimeOfAnyMember(connection) : collections.databaseTime());
-  const ahead_ms = Math.round((asked + systemTime.wall()) / 2 - at.getTime());
+  const ahead_ms = Math.round((requestedAt + systemTime.wall()) / 2 - at.getTime());
   const weak_commits = await collections.findWeakCommits();
-  const facts = { database: connection.name, prefix, server, at, ahead_ms, weak_commits, no_majority, strangers: [] };
+  const facts = { database: connection.name, prefix, server, at, ahead_ms, weak_commits, no_majority, conflicts: [] };
   if (!server.replica_set || no_majority) return facts;
   const migrator = new Migrator(await openMigrationDatabase(connection, config));
   await migrator.refuseNewerFormat();
   const own = [...ownCollections(collections), ownCollection(schedules.schedules)];
-  const strangers = (await Promise.all(own.map(findStranger))).filter((each) => each !== undefined);
-  const partitions = strangers.length > 0 ? [] : await listPartitions(collections);
-  if (partitions.length === 0) return { ...facts, strangers };
-  return { ...facts, engine: await lookAtEngine({ collections, schedules, at }, partitions, await migrator.status()) };
+  const conflicts = (await Promise.all(own.map(findStranger))).filter((each) => each !== undefined);
+  const partitions = conflicts.length > 0 ? [] : await listPartitions(collections);
+  if (partitions.length === 0) return { ...facts, conflicts };
+  return {
+    ...facts,
+    engine: await collectEngineFacts({ collections, schedules, at }, partitions, await migrator.status()),
+  };
 }
 
-async function lookAtEngine(
-  place: Place,
+async function collectEngineFacts(
+  context: QueryContext,
   partitions: PartitionDoc[],
   migration: MigrationStatus,
 ): Promise<EngineFacts> {
-  const { collections, schedules, at } = place;
+  const { collections, schedules, at } = context;
   const since = new Date(at.getTime() - JOBS_DEFAULTS.lease.worker_ttl_ms);
-  const index_faults = await indexFaults(collections, schedules.schedules);
+  const index_problems = await checkIndexes(collections, schedules.schedules);
   return {
     migration,
-    index_faults,
-    pods: (await listWorkers(collections, MOST_PODS)).filter(({ heartbeat_at }) => heartbeat_at > since),
+    index_problems,
+    pods: (await listWorkers(collections, MAX_PODS)).filter(({ heartbeat_at }) => heartbeat_at > since),
     partitions,
     targets: await listTargets(collections),
-    ...(index_faults.length === 0 && { rows: await lookAtRows(place, since, partitions.length) }),
+    ...(index_problems.length === 0 && { jobs: await collectJobFacts(context, since, partitions.length) }),
   };
 }
 
-async function lookAtRows({ collections, schedules, at }: Place, since: Date, partitions: number): Promise<RowFacts> {
+async function collectJobFacts(
+  { collections, schedules, at }: QueryContext,
+  since: Date,
+  partitions: number,
+): Promise<JobFacts> {
   const abandonedBefore = new Date(at.getTime() - 2 * JOBS_DEFAULTS.long_lane.sweep_ms);
   const known = await knownTargets(collections, since);
   const likely = [...(known?.keys() ?? [])].map((name) => ({ name }));
-  const names = await namesOnRows(collections, { most: MOST_NAMES, likely, abandonedBefore });
-  const scheduled = await scheduledTargets(schedules, MOST_SCHEDULES);
-  const run = (lane: JobLane): string[] => names[lane].filter((name) => !known || known.get(name)?.has(lane));
-  const everywhere = { partitions: Array.from({ length: partitions }, (_, partition) => partition), now: at };
+  const names = await namesOnRows(collections, { most: MAX_TARGET_NAMES, likely, abandonedBefore });
+  const scheduled = await scheduledTargets(schedules, MAX_SCHEDULES);
+  const servedTargets = (lane: JobLane): string[] => names[lane].filter((name) => !known || known.get(name)?.has(lane));
+  const allPartitions = { partitions: Array.from({ length: partitions }, (_, partition) => partition), now: at };
   return {
     states: await countStates(collections, Object.values(JobStatus), MOST_ROWS),
-    ...(names.complete && { awaited: new Set([...names.fast, ...names.long]) }),
-    oldest: await oldestDue(collections, { fast: run('fast'), long: run('long') }, everywhere),
+    ...(names.complete && { waiting_targets: new Set([...names.fast, ...names.long]) }),
+    oldest: await oldestDue(collections, { fast: servedTargets('fast'), long: servedTargets('long') }, allPartitions),
     unknown: known ? unknownTargets(namedTargets(names), known) : [],
     orphaned: known ? scheduled.filter((name) => !known.has(name)) : [],
     ownerless: await ownerlessPartitions(collections, names.fast, at),
-    unfindable: await findUnfindable(collections, partitions),
+    malformed: await findMalformedJobs(collections, partitions),
   };
 }
 
-type Listed = Parameters<typeof findIndexFaults>[0] & { readonly collectionName: string };
+type IndexedCollection = Parameters<typeof findIndexFaults>[0] & { readonly collectionName: string };
 
-async function indexFaults(collections: HostCollections, schedules: Listed): Promise<string[]> {
+async function checkIndexes(collections: HostCollections, schedules: IndexedCollection): Promise<string[]> {
   const { jobs, partitions, workers, rateLimits } = collections;
-  const wanted: [Listed, readonly IndexSpec[]][] = [
+  const expected: [IndexedCollection, readonly IndexSpec[]][] = [
     [jobs, await jobIndexesFor(collections)],
     [partitions, PARTITION_INDEXES],
     [workers, WORKER_INDEXES],
     [rateLimits, RATE_LIMIT_INDEXES],
     [schedules, SCHEDULE_INDEXES],
   ];
-  const faults = await Promise.all(
-    wanted.map(async ([collection, specs]) => {
+  const problems = await Promise.all(
+    expected.map(async ([collection, specs]) => {
       const found = await findIndexFaults(collection, specs);
-      return found.map((fault) => `${collection.collectionName}: ${fault}`);
+      return found.map((problem) => `${collection.collectionName}: ${problem}`);
     }),
   );
-  return faults.flat();
+  return problems.flat();
 }
 
-async function findUnfindable(collections: HostCollections, partitions: number): Promise<RowFacts['unfindable']> {
+async function findMalformedJobs(collections: HostCollections, partitions: number): Promise<JobFacts['malformed']> {
   const found = new Map<string, { count: number; example: string }>();
-  for (const row of await sampleRows(collections, SAMPLE)) {
-    const fault = faultOf(row, partitions);
-    if (fault) found.set(fault, { count: (found.get(fault)?.count ?? 0) + 1, example: String(row._id) });
+  for (const doc of await sampleRows(collections, SAMPLE_SIZE)) {
+    const defect = faultOf(doc, partitions);
+    if (defect) found.set(defect, { count: (found.get(defect)?.count ?? 0) + 1, example: String(doc._id) });
   }
   return found;
 }

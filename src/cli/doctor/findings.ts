@@ -1,26 +1,26 @@
-/** What the facts mean, and what to do. For somebody who was woken up by them. Pure. */
+/** Turns the collected facts into findings for an on-call operator: what is wrong, its effect, and how to fix it. */
 import { couldRunSince, leftAlone, needsPerson } from '../../jobs/policy/needs.js';
 import { SECTIONS, type Trouble } from '../../jobs/policy/runbook.js';
 import type { PartitionDoc } from '../../jobs/store/jobs.schema.js';
 import { shellToFree } from './doctor.store.js';
-import { MOST_ROWS, type EngineFacts, type Facts, type RowFacts } from './facts.js';
+import { MOST_ROWS, type EngineFacts, type Facts, type JobFacts } from './facts.js';
 
 export interface Finding {
-  /** Stable, for programs. */
+  /** A stable identifier that scripts can rely on. */
   readonly code: Trouble;
-  /** `note`: good to know, and nothing is wrong. */
+  /** A `note` is informational and does not affect the exit code. */
   readonly level: 'problem' | 'note';
   readonly title: string;
   readonly means: string;
   readonly todo: string;
-  /** Where more is said. */
+  /** Link to the section of the runbook. */
   readonly see: string;
 }
 
 const HOUR = 3_600_000;
-/** A clock that is off by less bothers nobody. */
-const MOST_AHEAD_MS = 5_000;
-const SHOWN = 5;
+/** A smaller clock skew is not reported. */
+const MAX_CLOCK_SKEW_MS = 5_000;
+const MAX_LISTED = 5;
 
 const problem = (code: Trouble, title: string, means: string, todo: string): Finding => ({
   code,
@@ -30,7 +30,7 @@ const problem = (code: Trouble, title: string, means: string, todo: string): Fin
   todo,
   see: `docs/operations.md#${SECTIONS[code]}`,
 });
-const note = (...words: Parameters<typeof problem>): Finding => ({ ...problem(...words), level: 'note' });
+const note = (...args: Parameters<typeof problem>): Finding => ({ ...problem(...args), level: 'note' });
 
 const NO_MAJORITY = problem(
   'no_majority',
@@ -45,44 +45,44 @@ export function findingsOf(facts: Facts): Finding[] {
     return [
       problem(
         'no_replica_set',
-        'This MongoDB is no replica set',
-        'It has no transactions: nothing can be enqueued together with a business change, and no engine runs.',
-        'Start mongod with --replSet rs0, and call rs.initiate() once. A single member is enough to develop.',
+        'This MongoDB server is not a replica set',
+        'Sidelane needs transactions, which a standalone server does not support.',
+        'Start mongod with --replSet rs0, then run rs.initiate() once. One member is enough for development.',
       ),
     ];
   }
-  if (facts.no_majority) return [NO_MAJORITY, ...settings(facts)];
+  if (facts.no_majority) return [NO_MAJORITY, ...settingsFindings(facts)];
   return [
-    ...strangers(facts),
+    ...collectionFindings(facts),
     ...(engine
-      ? [...engineFindings(engine, facts), ...(engine.rows ? rowFindings(engine.rows, engine, facts) : [])]
+      ? [...engineFindings(engine, facts), ...(engine.jobs ? jobFindings(engine.jobs, engine, facts) : [])]
       : []),
-    ...settings(facts),
+    ...settingsFindings(facts),
   ];
 }
 
-function strangers({ strangers: found, engine, database }: Facts): Finding[] {
-  const hosts = found.filter(({ of }) => of === 'host').map(({ collection }) => collection);
-  const earlier = found.some(({ of }) => of === 'earlier_system');
+function collectionFindings({ conflicts: found, engine, database }: Facts): Finding[] {
+  const appCollections = found.filter(({ of }) => of === 'host').map(({ collection }) => collection);
+  const isLegacy = found.some(({ of }) => of === 'earlier_system');
   if (found.length === 0 && engine) return [];
   return [
-    ...(hosts.length > 0
+    ...(appCollections.length > 0
       ? [
           problem(
             'collection_taken',
-            `Not the engine's alone: ${listed(hosts)}`,
-            'There are documents of your application in collections of these names. An engine does not start on them.',
-            "Give the engine names of its own: JobsModule.forRoot({ collection_prefix: 'sidelane_' }).",
+            `Collection names conflict with your application: ${formatList(appCollections)}`,
+            'These collections contain documents that Sidelane did not write, so it refuses to start.',
+            "Give Sidelane's collections a prefix: JobsModule.forRoot({ collection_prefix: 'sidelane_' }).",
           ),
         ]
       : []),
-    ...(earlier
+    ...(isLegacy
       ? [
           problem(
             'not_adopted',
-            'This is the database of the jobs system before Sidelane',
-            'The engine would lose the order of its jobs, or send some twice. It does not start here.',
-            'Stop all pods of the old system, then run `npx sidelane adopt`. It shows first what it would change.',
+            'This database belongs to the legacy engine',
+            'Sidelane refuses to start on it, because jobs could run out of order or twice.',
+            'Stop all legacy pods. Run `npx sidelane adopt` to preview the conversion, then add --write to apply it.',
           ),
         ]
       : []),
@@ -90,9 +90,9 @@ function strangers({ strangers: found, engine, database }: Facts): Finding[] {
       ? [
           problem(
             'no_engine',
-            `No engine has run in the database ${database}`,
-            'Either none has started yet, or this is not its database.',
-            "Start your application on it, or name another database with --db, the engine's collection_prefix with --prefix.",
+            `Sidelane has never run in the database ${database}`,
+            'Either your application has not started yet, or it uses another database or collection prefix.',
+            'Start your application, or pass its database with --db and its collection_prefix with --prefix.',
           ),
         ]
       : []),
@@ -100,7 +100,7 @@ function strangers({ strangers: found, engine, database }: Facts): Finding[] {
 }
 
 function engineFindings(
-  { migration, index_faults, pods, partitions, targets, rows }: EngineFacts,
+  { migration, index_problems, pods, partitions, targets, jobs }: EngineFacts,
   { at, prefix }: Facts,
 ): Finding[] {
   const findings: Finding[] = [];
@@ -109,20 +109,20 @@ function engineFindings(
     findings.push(
       problem(
         'migrations_pending',
-        `The database has format ${migration.format}, and migration steps are pending: ${listed(pending)}`,
+        `The database has format ${migration.format}, and migration steps are pending: ${formatList(pending)}`,
         'An older release wrote this database, or a migration was interrupted.',
         'Stop all pods of older releases, then run `npx sidelane migrate`. With --dry-run it only lists the steps.',
       ),
     );
   }
   // A migration creates the missing indexes too.
-  if (pending.length === 0 && index_faults.length > 0) {
+  if (pending.length === 0 && index_problems.length > 0) {
     findings.push(
       problem(
         'indexes',
-        `Indexes: ${listed(index_faults)}`,
-        'The lanes ask for their indexes by name, and stand still without them. Jobs were not looked at.',
-        'Restart one pod: it creates what is missing. If it refuses to start, drop the index that it names.',
+        `Indexes: ${formatList(index_problems)}`,
+        'Jobs cannot run without the indexes that the engine queries by name. Jobs were not checked.',
+        'Restart one pod to create the missing indexes. If it fails to start, drop the index named in the error.',
       ),
     );
   }
@@ -130,28 +130,28 @@ function engineFindings(
     findings.push(
       problem(
         'no_pods',
-        'No pod runs the engine',
-        'Jobs are kept, and wait.',
-        'Start your application. If it is up: is JOBS_WORKERS=off set for all its pods? Do their logs tell of a BootError?',
+        'No pods are running',
+        'Jobs wait until a pod starts. None are lost.',
+        'Start your application. If it is already running, check that JOBS_WORKERS=off is not set on every pod, and search the logs for a BootError.',
       ),
     );
   }
   for (const { _id, state, by, actor, since, resumed_at, reason } of targets) {
     if (state === 'open') continue;
-    const down = by === 'engine';
-    const waiting = { count: rows?.awaited?.has(_id) === false ? 0 : 1, at_least: true };
-    const oldest_due_at = rows?.oldest.get(_id);
+    const isDown = by === 'engine';
+    const waiting = { count: jobs?.waiting_targets?.has(_id) === false ? 0 : 1, at_least: true };
+    const oldest_due_at = jobs?.oldest.get(_id);
     const times = { since, ...(oldest_due_at && { oldest_due_at }), ...(resumed_at && { resumed_at }) };
     const pause = { target: _id, reason, waiting, ...times };
-    const forgotten = needsPerson({ kind: down ? 'target_down' : 'target_paused', ...pause }, at);
+    const isProblem = needsPerson({ kind: isDown ? 'target_down' : 'target_paused', ...pause }, at);
     findings.push(
-      (forgotten ? problem : note)(
-        down ? 'target_down' : 'target_paused',
-        `${_id} ${down ? 'cannot be reached' : `was paused by ${actor ?? 'an admin'}`} since ${timeOf(since)}`,
-        `${reason}. Its jobs wait and lose no attempt.`,
-        down
-          ? 'Look after that system. One job tries it every 30 s, and the rest follow by themselves.'
-          : 'Resume it when its time has come: POST /targets/<name>/resume.',
+      (isProblem ? problem : note)(
+        isDown ? 'target_down' : 'target_paused',
+        `${_id} has been ${isDown ? 'unreachable' : `paused by ${actor ?? 'an admin'}`} since ${timeOf(since)}`,
+        `${reason}. Its jobs wait without using attempts.`,
+        isDown
+          ? 'Check the system that this target sends to. Sidelane probes it with one job every 30 s and resumes automatically.'
+          : 'Resume the target when you are ready: POST /targets/<name>/resume.',
       ),
     );
   }
@@ -160,16 +160,16 @@ function engineFindings(
     findings.push(
       problem(
         'lease_in_future',
-        `Partitions with a lease until ${timeOf(stuck[0]!.lease_until!)}, of pods that are gone: ${listed(numbers(stuck))}`,
-        "The database's clock was ahead when it was written. Until then nobody runs the jobs of these partitions.",
-        `Check the clocks of the database servers, then free them: ${shellToFree(prefix, numbers(stuck))}`,
+        `Partitions are leased until ${timeOf(stuck[0]!.lease_until!)} to pods that no longer run: ${formatList(partitionNumbers(stuck))}`,
+        'The database clock was ahead when the leases were written. Jobs in these partitions do not run until the leases expire.',
+        `Check the clocks of the database servers, then release the partitions: ${shellToFree(prefix, partitionNumbers(stuck))}`,
       ),
     );
   }
   return findings;
 }
 
-const numbers = (partitions: readonly Pick<PartitionDoc, 'partition'>[]): string[] =>
+const partitionNumbers = (partitions: readonly Pick<PartitionDoc, 'partition'>[]): string[] =>
   partitions.map(({ partition }) => String(partition));
 
 function isStuck(
@@ -177,35 +177,35 @@ function isStuck(
   pods: EngineFacts['pods'],
   at: Date,
 ): boolean {
-  const gone = owner !== null && !pods.some(({ pod_id }) => pod_id === owner);
-  return gone && lease_until !== null && lease_until.getTime() > at.getTime() + HOUR;
+  const isOwnerGone = owner !== null && !pods.some(({ pod_id }) => pod_id === owner);
+  return isOwnerGone && lease_until !== null && lease_until.getTime() > at.getTime() + HOUR;
 }
 
-function rowFindings(
-  { unknown, orphaned, ownerless, oldest, unfindable, states }: RowFacts,
+function jobFindings(
+  { unknown, orphaned, ownerless, oldest, malformed, states }: JobFacts,
   { pods, partitions, targets }: EngineFacts,
   { prefix, at }: Facts,
 ): Finding[] {
   const findings: Finding[] = [];
-  for (const [fault, { count, example }] of unfindable) {
+  for (const [defect, { count, example }] of malformed) {
     findings.push(
       problem(
         'unfindable_rows',
-        `At least ${count} ${count === 1 ? 'job waits' : 'jobs wait'} for ever: ${fault}`,
-        'Something other than this engine wrote them, so none of its queries finds them.',
-        `Look at one: db.getCollection('${prefix}jobs').findOne({ _id: ObjectId('${example}') }). Those of a pod of the system before Sidelane ` +
-          'are taken in by `npx sidelane adopt --write`.',
+        `At least ${count} malformed ${count === 1 ? 'job' : 'jobs'} will never run: ${defect}`,
+        "Another program wrote or changed these jobs, and Sidelane's queries do not match them.",
+        `Inspect one: db.getCollection('${prefix}jobs').findOne({ _id: ObjectId('${example}') }). If a legacy pod ` +
+          'enqueued them, convert them with `npx sidelane adopt --write`.',
       ),
     );
   }
-  // Without pods nobody knows any target: that was told.
+  // If no pod runs, every target is unknown. The `no_pods` finding already covers that.
   if (pods.length > 0 && unknown.length > 0) {
     findings.push(
       problem(
         'unknown_targets',
-        `No pod knows the target of waiting jobs: ${listed(unknown)}`,
-        'They wait, and nothing is lost. During a deployment this is normal for a minute.',
-        'Deploy the code that declares it. If it was removed for good, cancel its jobs.',
+        `Jobs are waiting for targets that no running pod declares: ${formatList(unknown)}`,
+        'The jobs are not lost. This is normal for about a minute during a deployment.',
+        'Deploy the code that declares these targets. If a target was removed permanently, cancel its jobs.',
       ),
     );
   }
@@ -213,76 +213,76 @@ function rowFindings(
     findings.push(
       problem(
         'orphaned_schedules',
-        `Enabled, but declared by no pod: ${listed(orphaned.map((name) => name.replace(/^schedule:/, 'schedule ')))}`,
-        'It gets no slots, and never runs.',
-        'Deploy the code that declares it, or disable it: POST /schedules/<code>/disable.',
+        `Enabled schedules have no pod to run them: ${formatList(orphaned.map((name) => name.replace(/^schedule:/, 'schedule ')))}`,
+        'No running pod declares these schedules or their targets, so no jobs are enqueued for them.',
+        'Deploy the code that declares them, or disable each schedule: POST /schedules/<code>/disable.',
       ),
     );
   }
   if (pods.length > 0) {
-    findings.push(...withoutOwner(ownerless, leftAlone(ownerless, { partitions, live: pods, now: at })));
-    findings.push(...backlogs(oldest, targets, at));
+    findings.push(...ownerlessFindings(ownerless, leftAlone(ownerless, { partitions, live: pods, now: at })));
+    findings.push(...backlogFindings(oldest, targets, at));
   }
   const dead = states.get('DEAD') ?? 0;
   if (dead > 0) {
     findings.push(
       problem(
         'dead_jobs',
-        `${counted(dead)} DEAD ${dead === 1 ? 'job waits' : 'jobs wait'} for a person`,
-        'They failed too often, or may have arrived and must not arrive twice. They hold up others only where their target says so.',
-        'Read why (GET /jobs/dead/groups, or `npx sidelane jobs dead`), then retry or skip them.',
+        `${counted(dead)} DEAD ${dead === 1 ? 'job needs' : 'jobs need'} attention`,
+        "These jobs failed permanently, or may have been delivered and must not be sent twice. They block later jobs only if their target sets after_dead: 'block'.",
+        'See the causes with `npx sidelane jobs dead` or GET /jobs/dead/groups. Then retry the jobs, or skip them (which deletes them).',
       ),
     );
   }
   return findings;
 }
 
-function withoutOwner(ownerless: readonly number[], left: readonly number[]): Finding[] {
-  const title = (some: readonly number[]): string =>
-    `Due jobs in partitions without an owner: ${listed(some.map(String))}`;
-  const taken = ownerless.filter((partition) => !left.includes(partition));
+function ownerlessFindings(ownerless: readonly number[], overdue: readonly number[]): Finding[] {
+  const title = (partitions: readonly number[]): string =>
+    `Due jobs in partitions without an owner: ${formatList(partitions.map(String))}`;
+  const awaitingTakeover = ownerless.filter((partition) => !overdue.includes(partition));
   return [
-    ...(left.length > 0
+    ...(overdue.length > 0
       ? [
           problem(
             'no_owner',
-            title(left),
-            'Others take the partitions of a pod that is gone within 40 s. Nobody has taken these.',
-            'Are all pods quiet (GET /pods)? Do their logs tell of failed heartbeats?',
+            title(overdue),
+            'Other pods normally take over the partitions of a stopped pod within 40 s, but no pod has taken these.',
+            'Check whether all pods are drained (`quiet` in GET /pods), and search their logs for failed heartbeats.',
           ),
         ]
       : []),
-    ...(taken.length > 0
+    ...(awaitingTakeover.length > 0
       ? [
           note(
             'no_owner',
-            title(taken),
-            'A pod has just died or left. Others take its partitions within 40 s.',
-            'Nothing. Look again in a minute.',
+            title(awaitingTakeover),
+            'A pod has just crashed or stopped. Other pods take over its partitions within 40 s.',
+            'No action is needed. Run doctor again in a minute.',
           ),
         ]
       : []),
   ];
 }
 
-function backlogs(oldest: RowFacts['oldest'], targets: EngineFacts['targets'], at: Date): Finding[] {
-  const rows = new Map(targets.map((row) => [row._id, row]));
+function backlogFindings(oldest: JobFacts['oldest'], targets: EngineFacts['targets'], at: Date): Finding[] {
+  const targetsByName = new Map(targets.map((doc) => [doc._id, doc]));
   return [...oldest].flatMap(([target, oldest_due_at]) => {
-    const { state = 'open', actor, since: changed, resumed_at } = rows.get(target) ?? {};
+    const { state = 'open', actor, since: changed, resumed_at } = targetsByName.get(target) ?? {};
     if (state === 'paused') return [];
     const since = couldRunSince(oldest_due_at, actor === undefined ? resumed_at : changed);
     const waiting = { count: 1, at_least: true };
     if (!needsPerson({ kind: 'backlog', target, since, oldest_due_at, waiting }, at)) return [];
     return problem(
       'backlog',
-      `Jobs of ${target} wait too long: the first should have run at ${timeOf(oldest_due_at)}`,
-      'The target is not paused. Its runs became slow, more comes than goes, or one job holds up the others of its key.',
-      'See what they wait for: GET /jobs/wait_reasons, or `npx sidelane jobs waiting`.',
+      `${target} has a backlog: its oldest job was due at ${timeOf(oldest_due_at)}`,
+      'The target is not paused. Its handler is slow, jobs arrive faster than they finish, or one job blocks the later jobs of its key.',
+      'See why the jobs are waiting with `npx sidelane jobs waiting` or GET /jobs/wait_reasons.',
     );
   });
 }
 
-function settings({ weak_commits, ahead_ms }: Facts): Finding[] {
+function settingsFindings({ weak_commits, ahead_ms }: Facts): Finding[] {
   const findings: Finding[] = [];
   if (weak_commits) {
     findings.push(
@@ -294,27 +294,27 @@ function settings({ weak_commits, ahead_ms }: Facts): Finding[] {
       ),
     );
   }
-  if (Math.abs(ahead_ms) > MOST_AHEAD_MS) {
+  if (Math.abs(ahead_ms) > MAX_CLOCK_SKEW_MS) {
     findings.push(
       note(
         'clock',
         `This machine's clock is ${Math.round(Math.abs(ahead_ms) / 1000)} s ${ahead_ms > 0 ? 'ahead of' : 'behind'} the database's`,
-        "Pods follow the database's clock, so no job is early or late for it. Times in logs do not match.",
-        'Check which of the two is wrong. The database servers need NTP.',
+        'Pods use the database clock, so job timing is not affected. Log timestamps will not match the stored times.',
+        'Check which clock is wrong, and make sure that the database servers use NTP.',
       ),
     );
   }
   return findings;
 }
 
-/** `10,000 or more` where the count stopped. */
+/** Appends "or more" if the count reached its limit. */
 export function counted(count: number): string {
   return `${count.toLocaleString('en-US')}${count >= MOST_ROWS ? ' or more' : ''}`;
 }
 
 export const timeOf = (date: Date): string => `${date.toISOString().slice(0, 19).replace('T', ' ')} UTC`;
 
-function listed(items: readonly string[]): string {
-  const more = items.length > SHOWN ? ` and ${items.length - SHOWN} more` : '';
-  return items.slice(0, SHOWN).join(', ') + more;
+function formatList(items: readonly string[]): string {
+  const more = items.length > MAX_LISTED ? ` and ${items.length - MAX_LISTED} more` : '';
+  return items.slice(0, MAX_LISTED).join(', ') + more;
 }

@@ -1,4 +1,4 @@
-/** Rows that wait for ever, because no query of the engine finds them. Pure. */
+/** Detects malformed jobs that would wait forever because no engine query matches them. */
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
 type Fields =
@@ -12,25 +12,26 @@ type Fields =
   | 'bytes'
   | 'lease_until'
   | 'claim_token';
-/** Somebody else may have written it: nothing is sure. */
+/** The fields are `unknown` because another program may have written the job. */
 export type SampledRow = { readonly [Field in Fields]?: unknown } & Pick<JobDoc, '_id'>;
 
 const STATES: readonly unknown[] = ['PENDING', 'RUNNING', 'DEAD', 'DONE'];
 
-/** What is wrong with the row; `undefined` where the engine finds it. */
-export function faultOf(row: SampledRow, partitions: number): string | undefined {
-  if (!STATES.includes(row.status)) return `their status is ${String(row.status)}`;
-  if (row.status === 'RUNNING') {
-    const claimed = row.lease_until instanceof Date && typeof row.claim_token === 'string';
-    return claimed ? undefined : 'they run under no claim';
+/** Returns why the engine cannot find the job, or `undefined` if the job is well-formed. */
+export function faultOf(job: SampledRow, partitions: number): string | undefined {
+  if (!STATES.includes(job.status)) return `unknown status ${String(job.status)}`;
+  if (job.status === 'RUNNING') {
+    const isClaimed = job.lease_until instanceof Date && typeof job.claim_token === 'string';
+    return isClaimed ? undefined : 'status is RUNNING without a claim';
   }
-  if (row.status !== 'PENDING') return undefined;
-  if (!(row.next_run_at instanceof Date)) return 'they have no next_run_at';
-  if (row.lane === 'long') return [1, 2, 3].includes(row.priority as number) ? undefined : 'they have no priority';
-  if (row.lane !== 'fast') return `their lane is ${String(row.lane)}`;
-  if (typeof row.order_key !== 'string') return 'they have no order_key';
-  if (typeof row.bytes !== 'number') return 'they have no bytes';
-  const { partition } = row;
-  const served = Number.isInteger(partition) && (partition as number) >= 0 && (partition as number) < partitions;
-  return served ? undefined : `their partition is not one of 0 to ${partitions - 1}`;
+  if (job.status !== 'PENDING') return undefined;
+  if (!(job.next_run_at instanceof Date)) return 'next_run_at is missing or invalid';
+  if (job.lane === 'long')
+    return [1, 2, 3].includes(job.priority as number) ? undefined : 'priority is missing or invalid';
+  if (job.lane !== 'fast') return `unknown lane ${String(job.lane)}`;
+  if (typeof job.order_key !== 'string') return 'order_key is missing or invalid';
+  if (typeof job.bytes !== 'number') return 'the bytes field is missing or invalid';
+  const { partition } = job;
+  const isInRange = Number.isInteger(partition) && (partition as number) >= 0 && (partition as number) < partitions;
+  return isInRange ? undefined : `partition is not between 0 and ${partitions - 1}`;
 }

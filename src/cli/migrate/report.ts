@@ -1,4 +1,4 @@
-/** What `npx sidelane migrate` prints. Pure. */
+/** Formats the output of `npx sidelane migrate`. */
 import { MAX_COUNT } from '../../migrations/migration.types.js';
 import type { MigrationResult } from './migrate.js';
 

@@ -64,7 +64,7 @@ async function refuseLivePods(collections: HostCollections, now: Date): Promise<
   );
 }
 
-/** The new unique indexes come first, so that duplicates are refused at every moment. */
+/** Creates the new unique indexes before dropping the old ones, so that duplicates are rejected at all times. */
 async function replaceUniqueIndexes({ jobs }: HostCollections): Promise<void> {
   await createIndexes(
     jobs,
