@@ -1,10 +1,3 @@
-/**
- * Jobs in the hands of the business code that enqueued them: by target and key, in its own transaction. That may
- * stay open for a minute: it locks the job's row and nothing else (gates/row_changes.ts).
- *
- * Each call answers what it has done, or else what the job is by now. Both are true from the commit on: a job that was
- * cancelled never starts, and of one that had started the caller is told.
- */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
 import { InvalidInputError } from '../../common/errors.js';
@@ -31,13 +24,19 @@ import { JobLists, toFound, type FoundJob, type JobCount, type JobPage } from '.
 
 type Target = string | JobTargetRef;
 type Targets = Target | readonly Target[];
-type Tell = Hearing['tell'];
+type CallHooks = Hearing['tell'];
 
-const MOST_KEYS = 1_000;
+const MAX_KEYS = 1_000;
 
-/** Who changes the jobs, in events and in the audit. */
+/** The actor that events and the audit log show for these changes. */
 const actor = 'the application';
 
+/**
+ * Lets the application find, cancel, reschedule and retry its jobs by target and key.
+ *
+ * A change joins the caller's transaction, if there is one. That transaction may stay open for a minute, because it
+ * locks only the job's document. The result holds once it commits: a job reported as `cancelled` never starts.
+ */
 @Injectable()
 export class JobControl {
   constructor(
@@ -52,30 +51,33 @@ export class JobControl {
   ) {}
 
   /**
-   * The jobs with these keys, by key. Those that are gone, or never were, are missing. Where several of the targets have a job of
-   * one key, it is that of the first of them.
+   * Finds jobs by `dedupe_key` or debounce key (up to 1,000 keys). Keys without a job are missing from the result. If
+   * several targets have a job with the same key, the job of the first target is returned.
    */
   async find(targets: Targets, keys: readonly string[], tx?: TxArgument): Promise<Map<string, FoundJob>> {
-    const known = this.allKnown(targets);
-    if (!Array.isArray(keys) || keys.length > MOST_KEYS || !keys.every(isKey)) {
-      throw new InvalidInputError('invalid_keys', `find: expected a list of up to ${MOST_KEYS} keys`, 'keys');
+    const registered = this.requireTargets(targets);
+    if (!Array.isArray(keys) || keys.length > MAX_KEYS || !keys.every(isKey)) {
+      throw new InvalidInputError('invalid_keys', `find: expected a list of up to ${MAX_KEYS} keys`, 'keys');
     }
     if (keys.length === 0) return new Map();
     const open = openTransaction(tx);
-    const read = () => findMeant(this.collections, known, keys, open?.session);
-    const meant = open ? await inSession(open, read) : await read();
-    const sent = await this.changes.beingSent([...meant.values()].flat());
-    return new Map([...meant].map(([key, [row]]) => [key, toFound(row!, sent.has(row!))]));
+    const read = () => findMeant(this.collections, registered, keys, open?.session);
+    const matches = open ? await inSession(open, read) : await read();
+    const inFlight = await this.changes.beingSent([...matches.values()].flat());
+    return new Map([...matches].map(([key, [job]]) => [key, toFound(job!, inFlight.has(job!))]));
   }
 
-  /** Waiting jobs a page at a time, in the order of their keys (fast lane) or by urgency; those that run all at once. */
+  /**
+   * Lists the jobs of a target, up to `limit` (1 to 1,000, default 100). Waiting jobs are paginated, and sorted by key
+   * (fast lane) or by priority and due time (long lane). Running jobs are not paginated.
+   */
   async list(target: Target, page: { state: 'waiting' | 'running'; limit?: number; after?: string }): Promise<JobPage> {
-    return this.lists.list(this.known(target), page);
+    return this.lists.list(this.requireTarget(target), page);
   }
 
-  /** Of several targets: all their jobs together. */
+  /** Counts the waiting or running jobs. With several targets, returns the total. */
   async count(targets: Targets, state: 'waiting' | 'running'): Promise<JobCount> {
-    const counts = await Promise.all(this.allKnown(targets).map((target) => this.lists.count(target, state)));
+    const counts = await Promise.all(this.requireTargets(targets).map((target) => this.lists.count(target, state)));
     return {
       count: counts.reduce((sum, { count }) => sum + count, 0),
       at_least: counts.some(({ at_least }) => at_least),
@@ -84,25 +86,32 @@ export class JobControl {
   }
 
   /**
-   * `cancelled`: the job had not started, or waited for another attempt, and never runs again. `running`: it has started,
-   * and goes on. `dead`: it does not run, unless a person brings it back. `gone`: there is none, or it has succeeded.
+   * Cancels a waiting job. Returns:
+   * - `cancelled`: the job was waiting for its first attempt or a retry. It is deleted and will not run.
+   * - `running`: the job has already started and keeps running.
+   * - `dead`: the job is DEAD and is left unchanged.
+   * - `gone`: the job does not exist or has already succeeded.
    */
   cancel(target: Target, dedupe_key: string, tx?: TxArgument): Promise<'cancelled' | 'running' | 'dead' | 'gone'> {
-    return this.change(target, dedupe_key, tx, async (open, row, tell) => {
-      const state = await this.take(open, row);
+    return this.change(target, dedupe_key, tx, async (open, job, callHooks) => {
+      const state = await this.lockIfWaiting(open, job);
       if (state !== 'taken') return state;
-      await inSession(open, () => removeIn(open.session, this.collections, row, JobStatus.pending));
-      if (row.retried_at) await this.tellWhoRetried(open, row);
-      await tell([row], CANCELLED);
-      afterCommit(open, () => this.events.emit({ type: 'cancelled', row: rowRef(row), actor }));
-      this.hint(open, row);
+      await inSession(open, () => removeIn(open.session, this.collections, job, JobStatus.pending));
+      if (job.retried_at) await this.auditCancel(open, job);
+      await callHooks([job], CANCELLED);
+      afterCommit(open, () => this.events.emit({ type: 'cancelled', row: rowRef(job), actor }));
+      this.hint(open, job);
       return 'cancelled';
     });
   }
 
   /**
-   * Moves a waiting job to another time, also one that waits for its next attempt. `dead`: `retry` brings it back. `too_late`: it
-   * may not start then, by its `start_before`, and stays where it is.
+   * Changes the due time of a waiting job, including one that is waiting for a retry. Returns `rescheduled`, or why
+   * nothing changed:
+   * - `running`: the job has already started.
+   * - `dead`: the job is DEAD; use `retry` instead.
+   * - `too_late`: the new time is at or after the job's `start_before`.
+   * - `gone`: the job does not exist or has already succeeded.
    */
   reschedule(
     target: Target,
@@ -110,103 +119,114 @@ export class JobControl {
     when: Pick<EnqueueOptions, 'run_at' | 'delay_ms'>,
     tx?: TxArgument,
   ): Promise<'rescheduled' | 'running' | 'dead' | 'too_late' | 'gone'> {
-    return this.change(target, dedupe_key, tx, async (open, row) => {
+    return this.change(target, dedupe_key, tx, async (open, job) => {
       const now = this.clock.now();
       checkEnqueueOptions(when, 'when', now);
       const run_at = when.run_at ?? new Date(now.getTime() + (when.delay_ms ?? 0));
-      if (row.status === JobStatus.pending && row.start_before && row.start_before <= run_at) return 'too_late';
-      const state = await this.take(open, row);
+      if (job.status === JobStatus.pending && job.start_before && job.start_before <= run_at) return 'too_late';
+      const state = await this.lockIfWaiting(open, job);
       if (state !== 'taken') return state;
-      await inSession(open, () => store.moveWaiting(open.session, this.collections, row, { run_at, now }));
-      this.hint(open, row);
+      await inSession(open, () => store.moveWaiting(open.session, this.collections, job, { run_at, now }));
+      this.hint(open, job);
       return 'rescheduled';
     });
   }
 
   /**
-   * Brings a dead job back, with all its attempts. `waiting`, `running`: there is nothing to bring back. `too_late`: its
-   * `start_before` is over.
+   * Retries a dead job and resets its attempt count. Returns `retried`, or why nothing changed:
+   * - `waiting`, `running`: the job is not DEAD.
+   * - `too_late`: the job's `start_before` has passed.
+   * - `gone`: the job does not exist or has already succeeded.
    */
   retry(
     target: Target,
     dedupe_key: string,
     tx?: TxArgument,
   ): Promise<'retried' | 'waiting' | 'running' | 'too_late' | 'gone'> {
-    return this.change(target, dedupe_key, tx, async (open, row, tell) => {
-      if (row.status !== JobStatus.dead) {
-        const { state } = toFound(row, (await this.changes.beingSent([row])).has(row));
+    return this.change(target, dedupe_key, tx, async (open, job, callHooks) => {
+      if (job.status !== JobStatus.dead) {
+        const { state } = toFound(job, (await this.changes.beingSent([job])).has(job));
         return state === 'running' ? state : 'waiting';
       }
       const now = this.clock.now();
-      if (row.start_before && row.start_before <= now) return 'too_late';
+      if (job.start_before && job.start_before <= now) return 'too_late';
       await inSession(open, async () => {
-        await reviveDead(open.session, this.collections, row, now);
-        await this.changes.announce(open, [row]);
+        await reviveDead(open.session, this.collections, job, now);
+        await this.changes.announce(open, [job]);
       });
-      await tell([row], RETRIED);
-      afterCommit(open, () => this.events.emit({ type: 'retried', rows: [rowRef(row, 0)], actor }));
-      this.hint(open, row);
+      await callHooks([job], RETRIED);
+      afterCommit(open, () => this.events.emit({ type: 'retried', rows: [rowRef(job, 0)], actor }));
+      this.hint(open, job);
       return 'retried';
     });
   }
 
-  /** Else the outcome of that retry would take the job for delivered. */
-  private async tellWhoRetried(tx: Tx | ForeignTx, row: JobDoc): Promise<void> {
+  /**
+   * Records in the audit log that a previously retried job was cancelled. Without this entry, the admin API would
+   * assume that the job is gone because the retry succeeded.
+   */
+  private async auditCancel(tx: Tx | ForeignTx, job: JobDoc): Promise<void> {
     const change = {
       _id: new mongoose.Types.ObjectId(),
       at: this.clock.now(),
       actor,
       action: 'job.cancel',
-      subject: row._id.toHexString(),
+      subject: job._id.toHexString(),
       count: 1,
       reason: 'JobControl.cancel',
-      jobs: [auditedJob(row)],
+      jobs: [auditedJob(job)],
     };
     await inSession(tx, () => insertAudit(tx.session, this.collections, change));
   }
 
-  private async take(tx: Tx | ForeignTx, row: JobDoc): Promise<'taken' | 'running' | 'dead' | 'gone'> {
-    if (row.status === JobStatus.running) return 'running';
-    if (row.status === JobStatus.dead) return 'dead';
-    const taken = await inSession(tx, () => this.changes.take(tx, row));
+  private async lockIfWaiting(tx: Tx | ForeignTx, job: JobDoc): Promise<'taken' | 'running' | 'dead' | 'gone'> {
+    if (job.status === JobStatus.running) return 'running';
+    if (job.status === JobStatus.dead) return 'dead';
+    const taken = await inSession(tx, () => this.changes.take(tx, job));
     return taken === 'lost' ? 'gone' : taken;
   }
 
-  /** Finds the job and changes it, in the caller's transaction or in one of its own. */
-  private async change<Answer>(
+  /** Finds the job and calls `work` on it, in the caller's transaction or in a new one. */
+  private async change<Result>(
     target: Target,
     dedupe_key: string,
-    given: TxArgument,
-    work: (tx: Tx | ForeignTx, row: JobDoc, tell: Tell) => Promise<Answer>,
-  ): Promise<Answer | 'gone'> {
-    const known = this.known(target);
+    callerTx: TxArgument,
+    work: (tx: Tx | ForeignTx, job: JobDoc, callHooks: CallHooks) => Promise<Result>,
+  ): Promise<Result | 'gone'> {
+    const registered = this.requireTarget(target);
     if (!isKey(dedupe_key))
-      throw new InvalidInputError('invalid_key', 'expected the dedupe_key of a job', 'dedupe_key');
-    const found = async (tx: Tx | ForeignTx, tell: Tell): Promise<Answer | 'gone'> => {
-      const meant = await inSession(tx, () => findMeant(this.collections, [known], [dedupe_key], tx.session));
-      let answer: Answer | 'gone' = 'gone';
-      for (const row of meant.get(dedupe_key) ?? [])
-        if (row.status !== JobStatus.done) answer = await work(tx, row, tell);
-      return answer;
+      throw new InvalidInputError('invalid_key', 'dedupe_key: expected a non-empty string', 'dedupe_key');
+    const findAndChange = async (tx: Tx | ForeignTx, callHooks: CallHooks): Promise<Result | 'gone'> => {
+      const matches = await inSession(tx, () => findMeant(this.collections, [registered], [dedupe_key], tx.session));
+      let result: Result | 'gone' = 'gone';
+      for (const job of matches.get(dedupe_key) ?? [])
+        if (job.status !== JobStatus.done) result = await work(tx, job, callHooks);
+      return result;
     };
-    const open = openTransaction(given);
-    if (open) return found(open, (rows, ended) => this.ended.tellWithin(open, rows, ended));
-    return outsideTransaction(() => this.ended.inTransaction((tx, { tell }) => found(tx, tell)));
+    const open = openTransaction(callerTx);
+    if (open) return findAndChange(open, (jobs, ended) => this.ended.tellWithin(open, jobs, ended));
+    return outsideTransaction(() =>
+      this.ended.inTransaction((tx, { tell: callHooks }) => findAndChange(tx, callHooks)),
+    );
   }
 
-  private allKnown(targets: Targets): RegisteredTarget[] {
-    return ([targets].flat() as Target[]).map((target) => this.known(target));
+  private requireTargets(targets: Targets): RegisteredTarget[] {
+    return ([targets].flat() as Target[]).map((target) => this.requireTarget(target));
   }
 
-  /** Throws `unknown_target`, and `lossy_target` for one whose jobs have no rows. */
-  private known(target: Target): RegisteredTarget {
-    const known = this.targets.require(typeof target === 'string' ? target : target?.name);
-    if (!known.lossy) return known;
-    throw new InvalidInputError('lossy_target', `${known.name} is lossy: its jobs cannot be found again`, 'target');
+  /** Throws `unknown_target` if the target is not registered, and `lossy_target` if it does not store its jobs. */
+  private requireTarget(target: Target): RegisteredTarget {
+    const registered = this.targets.require(typeof target === 'string' ? target : target?.name);
+    if (!registered.lossy) return registered;
+    throw new InvalidInputError(
+      'lossy_target',
+      `${registered.name} is lossy: its jobs are not stored, so they cannot be found or changed`,
+      'target',
+    );
   }
 
-  private hint(tx: Tx | ForeignTx, row: JobDoc): void {
-    afterCommit(tx, () => this.wakeUp.committed([row]));
+  private hint(tx: Tx | ForeignTx, job: JobDoc): void {
+    afterCommit(tx, () => this.wakeUp.committed([job]));
   }
 }
 

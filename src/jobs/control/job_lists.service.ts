@@ -1,4 +1,4 @@
-/** What business code reads of its jobs: a page or a number at a time, however many there are. */
+/** Implements `JobControl.list` and `JobControl.count`. All queries are bounded, however large the backlog is. */
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -11,9 +11,13 @@ import * as store from '../store/job_control.store.js';
 import { readPlace, writePlace } from '../store/lane_place.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
-/** `dead`: it failed for good, and waits for a person. `done`: only where a target keeps finished jobs. */
+/**
+ * The state of a job. `dead`: it failed permanently and runs again only if it is retried explicitly. `done`: it
+ * succeeded; only targets with `keep_done_ms` keep such jobs.
+ */
 export type JobState = 'waiting' | 'running' | 'dead' | 'done';
 
+/** A job as returned by `JobControl.find` and `JobControl.list`. */
 export interface FoundJob {
   readonly id: string;
   readonly target: string;
@@ -21,32 +25,34 @@ export interface FoundJob {
   readonly key?: string;
   readonly code: string;
   readonly state: JobState;
-  /** When it comes due, or did. */
+  /** When the job is, or was, due to run. */
   readonly due_at: Date;
-  /** Answered failures so far. */
+  /** Number of failed attempts so far. */
   readonly attempts: number;
-  /** Pods that died, or stalled, while it ran. */
+  /** How many times a pod crashed or stalled while running the job. */
   readonly crashes: number;
-  /** What its last failure said. */
+  /** The error message of the last failure. */
   readonly error?: string;
   readonly created_at: Date;
 }
 
+/** One page of results from `JobControl.list`. */
 export interface JobPage {
   readonly jobs: readonly FoundJob[];
-  /** For the next page; missing on the last one. */
+  /** Pass this cursor as `after` to get the next page. Missing on the last page. */
   readonly next?: string;
 }
 
+/** The result of `JobControl.count`. */
 export interface JobCount {
   readonly count: number;
-  /** There may be more: the count stopped at `admin.count_limit`. */
+  /** True if `count` is a lower bound: counting stops at `admin.count_limit` waiting jobs or 1,000 running jobs. */
   readonly at_least: boolean;
-  /** Of waiting jobs: for how long the oldest has been due, in ms. 0: none is. */
+  /** How long the oldest waiting job has been due, in ms. 0 if no job is due, and when counting running jobs. */
   readonly oldest_due_ms: number;
 }
 
-const MOST_LISTED = 1_000;
+const MAX_PAGE_SIZE = 1_000;
 const STATES: Readonly<Record<JobStatus, JobState>> = {
   PENDING: 'waiting',
   RUNNING: 'running',
@@ -54,7 +60,7 @@ const STATES: Readonly<Record<JobStatus, JobState>> = {
   DONE: 'done',
 };
 
-type Listed = Pick<RegisteredTarget, 'name' | 'lane'>;
+type ListedTarget = Pick<RegisteredTarget, 'name' | 'lane'>;
 
 @Injectable()
 export class JobLists {
@@ -65,75 +71,75 @@ export class JobLists {
   ) {}
 
   async list(
-    { name: target, lane }: Listed,
+    { name: target, lane }: ListedTarget,
     { state, limit = 100, after }: { state: 'waiting' | 'running'; limit?: number; after?: string },
   ): Promise<JobPage> {
-    expectState(state);
-    if (!Number.isSafeInteger(limit) || limit < 1 || limit > MOST_LISTED) {
-      throw new InvalidInputError('invalid_limit', `list: expected a limit from 1 to ${MOST_LISTED}`, 'limit');
+    validateState(state);
+    if (!Number.isSafeInteger(limit) || limit < 1 || limit > MAX_PAGE_SIZE) {
+      throw new InvalidInputError('invalid_limit', `list: expected a limit from 1 to ${MAX_PAGE_SIZE}`, 'limit');
     }
-    const sent = lane === JobLane.fast ? await this.sentOf(target) : [];
+    const inFlight = lane === JobLane.fast ? await this.findInFlight(target) : [];
     if (state === 'running') {
-      const rows = lane === JobLane.fast ? sent : await store.listClaimed(this.collections, target, limit);
-      return { jobs: rows.slice(0, limit).map((row) => toFound(row, true)) };
+      const jobs = lane === JobLane.fast ? inFlight : await store.listClaimed(this.collections, target, limit);
+      return { jobs: jobs.slice(0, limit).map((job) => toFound(job, true)) };
     }
-    const place = after === undefined ? undefined : readPlace(after, lane);
-    if (after !== undefined && !place) {
+    const cursor = after === undefined ? undefined : readPlace(after, lane);
+    if (after !== undefined && !cursor) {
       throw new InvalidInputError('invalid_cursor', 'list: expected the `next` of an earlier page', 'after');
     }
-    const page = { after: place, limit };
-    const { rows, next } = await store.listWaiting(this.collections, { target, lane }, page);
-    const running = new Set(sent.map(({ _id }) => _id.toHexString()));
-    const waiting = rows.filter(({ _id }) => !running.has(_id.toHexString()));
-    return { jobs: waiting.map((row) => toFound(row, false)), ...(next && { next: writePlace(next) }) };
+    const page = { after: cursor, limit };
+    const { rows: jobs, next } = await store.listWaiting(this.collections, { target, lane }, page);
+    const running = new Set(inFlight.map(({ _id }) => _id.toHexString()));
+    const waiting = jobs.filter(({ _id }) => !running.has(_id.toHexString()));
+    return { jobs: waiting.map((job) => toFound(job, false)), ...(next && { next: writePlace(next) }) };
   }
 
-  async count({ name: target, lane }: Listed, state: 'waiting' | 'running'): Promise<JobCount> {
-    expectState(state);
-    const most = this.config.admin.count_limit;
+  async count({ name: target, lane }: ListedTarget, state: 'waiting' | 'running'): Promise<JobCount> {
+    validateState(state);
+    const countLimit = this.config.admin.count_limit;
     const fast = lane === JobLane.fast;
-    const sent = fast ? (await this.sentOf(target)).length : 0;
+    const inFlight = fast ? (await this.findInFlight(target)).length : 0;
     if (state === 'running') {
-      const running = fast ? sent : (await store.listClaimed(this.collections, target, MOST_LISTED)).length;
-      return { count: running, at_least: running === MOST_LISTED, oldest_due_ms: 0 };
+      const running = fast ? inFlight : (await store.listClaimed(this.collections, target, MAX_PAGE_SIZE)).length;
+      return { count: running, at_least: running === MAX_PAGE_SIZE, oldest_due_ms: 0 };
     }
-    const found = await store.countWaiting(this.collections, { target, lane }, most + 1);
+    const found = await store.countWaiting(this.collections, { target, lane }, countLimit + 1);
     const now = this.clock.now();
     const partitions = Array.from({ length: this.config.partitions }, (_, partition) => partition);
     const oldest = (await oldestDue(this.collections, { [lane]: [target] }, { partitions, now })).get(target);
     return {
-      count: Math.min(most, Math.max(0, found - sent)),
-      at_least: found > most,
+      count: Math.min(countLimit, Math.max(0, found - inFlight)),
+      at_least: found > countLimit,
       oldest_due_ms: oldest ? now.getTime() - oldest.getTime() : 0,
     };
   }
 
-  /** Rows of the fast lane that are being sent: only the marks of their partitions tell. */
-  private async sentOf(target: string): Promise<store.ShownJob[]> {
-    const marks = await store.findMarksOf(this.collections, target);
-    const ids = marks.flatMap((mark) => mark.ids);
-    const rows = ids.length === 0 ? [] : await store.findShown(this.collections, ids);
-    return rows.filter((row) => isUnsettled(row, marks));
+  /** Finds the running jobs of a fast-lane target. They stay PENDING, so only the in-flight markers identify them. */
+  private async findInFlight(target: string): Promise<store.ShownJob[]> {
+    const markers = await store.findMarksOf(this.collections, target);
+    const ids = markers.flatMap((marker) => marker.ids);
+    const jobs = ids.length === 0 ? [] : await store.findShown(this.collections, ids);
+    return jobs.filter((job) => isUnsettled(job, markers));
   }
 }
 
-export function toFound(row: store.ShownJob, sent: boolean): FoundJob {
+export function toFound(job: store.ShownJob, inFlight: boolean): FoundJob {
   return {
-    id: row._id.toHexString(),
-    target: row.target,
-    dedupe_key: row.dedupe_key,
-    ...(row.key !== undefined && { key: row.key }),
-    code: row.code,
-    state: sent ? 'running' : STATES[row.status],
-    due_at: row.next_run_at,
-    attempts: row.attempts,
-    crashes: row.crashes,
-    ...(row.last_error !== undefined && { error: row.last_error }),
-    created_at: row.created_at,
+    id: job._id.toHexString(),
+    target: job.target,
+    dedupe_key: job.dedupe_key,
+    ...(job.key !== undefined && { key: job.key }),
+    code: job.code,
+    state: inFlight ? 'running' : STATES[job.status],
+    due_at: job.next_run_at,
+    attempts: job.attempts,
+    crashes: job.crashes,
+    ...(job.last_error !== undefined && { error: job.last_error }),
+    created_at: job.created_at,
   };
 }
 
-function expectState(state: unknown): void {
+function validateState(state: unknown): void {
   if (state === 'waiting' || state === 'running') return;
   throw new InvalidInputError('invalid_state', `expected waiting or running, got ${String(state)}`, 'state');
 }

@@ -1,6 +1,7 @@
 /**
- * Which jobs a caller means by a key: the one with this `dedupe_key`, or else those that were debounced with it. Of these the
- * one that waits, and if none does, the one that runs. For a moment two may wait (docs/decisions/0025).
+ * Finds the jobs that a key passed to `JobControl` refers to. A job with that `dedupe_key` takes precedence. Otherwise
+ * the key is treated as a debounce key: it matches the waiting job or, if there is none, the running one. Two jobs with
+ * the same debounce key can briefly wait at the same time (docs/decisions/0025).
  */
 import type { ClientSession } from 'mongoose';
 import { waitingKeyOf } from '../enqueue/enqueue_row.js';
@@ -10,7 +11,7 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import * as store from '../store/job_control.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
-/** Keys that mean no job are missing. */
+/** Keys that match no job are missing from the result. */
 export async function findMeant(
   collections: HostCollections,
   targets: readonly Pick<RegisteredTarget, 'name' | 'lane'>[],
@@ -18,20 +19,20 @@ export async function findMeant(
   session?: ClientSession,
 ): Promise<Map<string, readonly JobDoc[]>> {
   const names = targets.map(({ name }) => name);
-  const given = await store.findByKeys(collections, names, keys, session);
-  const meant = new Map<string, readonly JobDoc[]>();
-  for (const row of given.sort((a, b) => names.indexOf(a.target) - names.indexOf(b.target)))
-    meant.set(row.dedupe_key, [...(meant.get(row.dedupe_key) ?? []), row]);
-  const others = keys.filter((key) => !meant.has(key));
+  const exactMatches = await store.findByKeys(collections, names, keys, session);
+  const matches = new Map<string, readonly JobDoc[]>();
+  for (const job of exactMatches.sort((a, b) => names.indexOf(a.target) - names.indexOf(b.target)))
+    matches.set(job.dedupe_key, [...(matches.get(job.dedupe_key) ?? []), job]);
+  const unmatchedKeys = keys.filter((key) => !matches.has(key));
   const long = targets.filter(({ lane }) => lane === JobLane.long);
-  const keyOf = new Map(long.flatMap(({ name }) => others.map((key) => [waitingKeyOf(name, key), key])));
-  // Two reads: one for both would go through all given keys, whatever indexes there are.
+  const keyOf = new Map(long.flatMap(({ name }) => unmatchedKeys.map((key) => [waitingKeyOf(name, key), key])));
+  // This is a separate query because a combined one would scan all dedupe keys, regardless of the indexes.
   const debounced = keyOf.size > 0 ? await store.findDebounced(collections, [...keyOf.keys()], session) : [];
-  const waits = ({ status }: JobDoc): boolean => status === JobStatus.pending;
-  for (const row of [...debounced.filter(waits), ...debounced.filter((one) => !waits(one))]) {
-    const key = keyOf.get(row.waiting_key!)!;
-    const before = meant.get(key) ?? [];
-    if (before.length === 0 || waits(row)) meant.set(key, [...before, row]);
+  const isWaiting = ({ status }: JobDoc): boolean => status === JobStatus.pending;
+  for (const job of [...debounced.filter(isWaiting), ...debounced.filter((one) => !isWaiting(one))]) {
+    const key = keyOf.get(job.waiting_key!)!;
+    const before = matches.get(key) ?? [];
+    if (before.length === 0 || isWaiting(job)) matches.set(key, [...before, job]);
   }
-  return meant;
+  return matches;
 }

@@ -1,6 +1,7 @@
 /**
- * Business code in one process against the lanes of three others, and those against each other. The ledger tells what ran
- * (racing_targets.ts): what a call has answered is true, and no limit is exceeded for a moment.
+ * Races `JobControl` calls in this process against three worker processes, which also race each other. The ledger
+ * (racing_targets.ts) records every run. The tests check that each call's result is true and that no limit is ever
+ * exceeded.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import type { mongo } from 'mongoose';
@@ -13,7 +14,7 @@ import { realClock } from '../../support/real_clock.js';
 import { sized } from '../../support/size.js';
 import { waitFor } from '../../support/wait_for.js';
 
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 const CANCELS = sized(100, 500);
 const DELAY_MS = 10_000;
 const db = new TestDatabase();
@@ -28,7 +29,7 @@ beforeAll(async () => {
   ledger = race.ledgerOf(pod.connection);
   children = [1, 2, 3].map(() => startChild('test/support/racing_pod.ts', { URI: db.uri, DB: db.name }));
   await Promise.all(children.map((child) => child.said('ready')));
-}, 2 * PATIENCE_MS);
+}, 2 * TIMEOUT_MS);
 afterAll(async () => {
   await Promise.all(children.map((child) => child.end()));
   await db.drop();
@@ -39,15 +40,15 @@ const enqueue = (target: string, payload: race.Work, options?: EnqueueOptions) =
   pod.sideEffect.enqueue(target, payload, options);
 const order = (orders: readonly race.Order[]) =>
   pod.sideEffect.enqueueMany(orders.map((payload) => ({ target: race.ORDER, payload })));
-/** Nothing waits or runs any more. */
-const settled = (filter: mongo.Filter<mongo.Document> = {}, beforeEachLook?: () => Promise<void>) =>
+/** Waits until no matching job is waiting or running. */
+const waitUntilIdle = (filter: mongo.Filter<mongo.Document> = {}, beforeEachPoll?: () => Promise<void>) =>
   waitFor(
     'every job has ended',
     async () => {
-      await beforeEachLook?.();
+      await beforeEachPoll?.();
       return (await pod.jobs.countDocuments({ status: { $in: ['PENDING', 'RUNNING'] }, ...filter })) === 0;
     },
-    PATIENCE_MS,
+    TIMEOUT_MS,
   );
 const runsOf = (...targets: readonly string[]) =>
   ledger.runs
@@ -55,8 +56,8 @@ const runsOf = (...targets: readonly string[]) =>
     .sort({ from: 1 })
     .toArray();
 
-/** Most of these runs that were under way at once. `until`: when one ended that has not told. */
-function mostAtOnce(runs: readonly race.Run[], until: (run: race.Run) => Date = () => new Date()): number {
+/** Returns the peak number of concurrent runs. `until` supplies the end time of a run that did not record one. */
+function peakConcurrency(runs: readonly race.Run[], until: (run: race.Run) => Date = () => new Date()): number {
   const steps = runs.flatMap((run) => [
     { at: run.from, by: 1 },
     { at: run.to ?? until(run), by: -1 },
@@ -68,8 +69,9 @@ function mostAtOnce(runs: readonly race.Run[], until: (run: race.Run) => Date = 
 }
 
 /**
- * Ten at a time against starts, so many reads after the enqueue that on this machine about half of them win. Goes on until
- * each side has won a twentieth of `count`. If one side never wins, the test times out.
+ * Races `act` against the start of a job, ten at a time. The number of reads between enqueue and action adapts so that
+ * about half of the actions win. Continues until each side has won more than 5% of `count`, so the test times out if
+ * one side never wins.
  */
 async function raceStarts(count: number, act: (n: number, reads: number) => Promise<boolean>): Promise<void> {
   let late = 2;
@@ -82,58 +84,58 @@ async function raceStarts(count: number, act: (n: number, reads: number) => Prom
 }
 
 it(
-  `of ${CANCELS} cancels against starts none is wrong`,
+  `reports the correct result for ${CANCELS} cancels that race with job starts`,
   async () => {
-    const answers = new Map<string, string>();
+    const results = new Map<string, string>();
     const cancel = async (n: number, reads: number): Promise<boolean> => {
       const target = race.PLAIN[n % 2]!;
       const dedupe_key = `cancel ${n}`;
       await enqueue(target, {}, { dedupe_key, ...(n % 3 === 0 && { key: `${n % 7}`, version: n }) });
       for (let read = 0; read < reads; read++) await pod.jobs.findOne({ dedupe_key });
-      const answer = await control.cancel(target, dedupe_key);
-      answers.set(dedupe_key, answer);
-      return answer === 'cancelled';
+      const result = await control.cancel(target, dedupe_key);
+      results.set(dedupe_key, result);
+      return result === 'cancelled';
     };
     await raceStarts(CANCELS, cancel);
-    await settled();
+    await waitUntilIdle();
     const started = new Set((await runsOf(...race.PLAIN)).map(({ dedupe_key }) => dedupe_key));
-    const wrong = [...answers].filter(([key, answer]) => started.has(key) === (answer === 'cancelled'));
+    const wrong = [...results].filter(([key, result]) => started.has(key) === (result === 'cancelled'));
     expect(wrong).toEqual([]);
   },
-  4 * PATIENCE_MS,
+  4 * TIMEOUT_MS,
 );
 
 it(
-  'a job that is put off while lanes look at it runs once: before the answer, or at its new time',
+  'runs a job once if a reschedule races with its start, at the new time only if the reschedule won',
   async () => {
-    const answers = new Map<string, string>();
+    const results = new Map<string, string>();
     const times = new Map<string, Date>();
-    const putOff = async (n: number, reads: number): Promise<boolean> => {
+    const reschedule = async (n: number, reads: number): Promise<boolean> => {
       const target = race.PLAIN[n % 2]!;
       const dedupe_key = `later ${n}`;
       await enqueue(target, {}, { dedupe_key });
       for (let read = 0; read < reads; read++) await pod.jobs.findOne({ dedupe_key });
       const run_at = new Date(Date.now() + DELAY_MS);
       times.set(dedupe_key, run_at);
-      const answer = await control.reschedule(target, dedupe_key, { run_at });
-      answers.set(dedupe_key, answer);
-      return answer === 'rescheduled';
+      const result = await control.reschedule(target, dedupe_key, { run_at });
+      results.set(dedupe_key, result);
+      return result === 'rescheduled';
     };
-    await raceStarts(sized(50, 200), putOff);
-    await settled();
-    const runs = (await runsOf(...race.PLAIN)).filter(({ dedupe_key }) => answers.has(dedupe_key));
-    expect(runs.map(({ dedupe_key }) => dedupe_key).sort()).toEqual([...answers.keys()].sort());
-    // Without it a job starts at once: half of the delay tells the two apart, whatever the clocks of pods say.
-    const wasPutOff = ({ dedupe_key, from }: race.Run): boolean =>
+    await raceStarts(sized(50, 200), reschedule);
+    await waitUntilIdle();
+    const runs = (await runsOf(...race.PLAIN)).filter(({ dedupe_key }) => results.has(dedupe_key));
+    expect(runs.map(({ dedupe_key }) => dedupe_key).sort()).toEqual([...results.keys()].sort());
+    // A job that was not rescheduled starts immediately. Half the delay separates the two cases despite clock skew.
+    const wasRescheduled = ({ dedupe_key, from }: race.Run): boolean =>
       from.getTime() > times.get(dedupe_key)!.getTime() - DELAY_MS / 2;
-    const wrong = runs.filter((run) => wasPutOff(run) !== (answers.get(run.dedupe_key) === 'rescheduled'));
+    const wrong = runs.filter((run) => wasRescheduled(run) !== (results.get(run.dedupe_key) === 'rescheduled'));
     expect(wrong).toEqual([]);
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
 it(
-  'a dead job that several callers retry runs once for each that was told so',
+  'runs a dead job once per successful retry when several callers retry it concurrently',
   async () => {
     const retried = new Map<string, number>();
     const retry = async (n: number): Promise<void> => {
@@ -142,26 +144,26 @@ it(
       await enqueue(target, { refuse: true }, { dedupe_key });
       let count = 0;
       while (count < 4) {
-        const answers = await Promise.all([1, 2].map(() => control.retry(target, dedupe_key)));
-        count += answers.filter((answer) => answer === 'retried').length;
+        const results = await Promise.all([1, 2].map(() => control.retry(target, dedupe_key)));
+        count += results.filter((result) => result === 'retried').length;
       }
       retried.set(dedupe_key, count);
     };
     await Promise.all(numbers(20).map(retry));
-    await settled();
+    await waitUntilIdle();
     const runs = await runsOf(...race.PLAIN);
     for (const [key, count] of retried) {
       expect([key, runs.filter(({ dedupe_key }) => dedupe_key === key)]).toMatchObject([key, { length: count + 1 }]);
     }
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
 it(
-  'a job with start_before begins in time, or is told too late, and never both',
+  'either starts a job before its start_before or reports too_late, never both',
   async () => {
     const now = Date.now();
-    // Those that come first in their key have the most time: somewhere in between it is over.
+    // Earlier jobs of a key have later deadlines, so the first jobs run and the last ones expire.
     const items = numbers(100).map((n) => ({
       target: race.TOLD[n % 2]!,
       payload: { hold_ms: 10 },
@@ -170,7 +172,7 @@ it(
       start_before: new Date(now + (n < 4 ? 60_000 : 50 * (100 - n))),
     }));
     await pod.sideEffect.enqueueMany(items);
-    await settled();
+    await waitUntilIdle();
     const runs = new Map((await runsOf(...race.TOLD)).map((run) => [run.dedupe_key, run]));
     const ends = await ledger.ends.find().toArray();
     expect([...runs.keys(), ...ends.map(({ dedupe_key }) => dedupe_key)].sort()).toEqual(
@@ -184,61 +186,61 @@ it(
     });
     expect(late).toEqual([]);
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
 it(
-  'two targets that share a rate limit never have more starts than it allows',
+  'never exceeds a rate limit that two targets share',
   async () => {
     const { limit, window_ms } = race.TICKETS;
     const jobs = 2 * limit;
     await pod.sideEffect.enqueueMany(numbers(jobs).map((n) => ({ target: race.LIMITED[n % 2]!, payload: {} })));
-    await settled();
+    await waitUntilIdle();
     const starts = (await runsOf(...race.LIMITED)).map(({ began }) => began.getTime());
     expect(starts).toHaveLength(jobs);
-    // A start may come three round trips and a second after its ticket, on a machine that may stall for some seconds.
+    // Shorten the window: a job may start three round trips plus a second after its ticket, and the machine may stall.
     const window = window_ms - 5_000;
-    const most = starts.map((from) => starts.filter((at) => at >= from && at < from + window).length);
-    expect(Math.max(...most)).toBeLessThanOrEqual(limit);
+    const startsPerWindow = starts.map((from) => starts.filter((at) => at >= from && at < from + window).length);
+    expect(Math.max(...startsPerWindow)).toBeLessThanOrEqual(limit);
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
 it(
-  'after the last of many triggers one more run begins, which knows of it, and no two of a key at once',
+  'runs a debounced job after the last trigger, and never twice concurrently for one key',
   async () => {
     const customers = ['ada', 'bob', 'eve'];
     await ledger.customers.insertMany(customers.map((_id) => ({ _id, changes: 0 })));
     const changes = 30;
     await order(numbers(changes * customers.length).map((n) => ({ index: customers[n % customers.length]! })));
-    await settled();
+    await waitUntilIdle();
     for (const key of customers) {
       const runs = (await runsOf(race.INDEX)).filter((run) => run.key === key);
       const seen = runs.map(({ payload }) => payload.n!);
       expect(seen).toEqual([...new Set(seen)].sort((a, b) => a - b));
       expect(seen.at(-1)).toBe(changes);
       expect(seen.length).toBeLessThan(changes);
-      expect(mostAtOnce(runs)).toBe(1);
+      expect(peakConcurrency(runs)).toBe(1);
     }
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
 it(
-  'of triggers that find none waiting, each in a process of its own, one makes a job',
+  'creates one job when several processes debounce the same key concurrently',
   async () => {
     const customers = numbers(10).map((n) => `new ${n}`);
     await order(customers.flatMap((later) => numbers(6).map(() => ({ later }))));
-    await settled({ target: race.ORDER });
+    await waitUntilIdle({ target: race.ORDER });
     expect(await pod.jobs.countDocuments({ target: race.INDEX })).toBe(customers.length);
     for (const key of customers) expect(await control.cancel(race.INDEX, key)).toBe('cancelled');
     expect(await pod.jobs.countDocuments({ target: race.INDEX })).toBe(0);
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
 it(
-  'schedules that several processes set and remove get one job per slot, and none once they are gone',
+  'creates one job per slot while several processes set a schedule, and none after its removal',
   async () => {
     const slots = async (name: string) =>
       (await runsOf(race.SLOT))
@@ -246,35 +248,35 @@ it(
         .map(({ headers }) => headers['slot']!);
     const names = ['a', 'b', 'c', 'd'];
     for (let n = 0; (await slots('a')).length < 5; n++) {
-      // Two ways to say "every second": each change computes the next slot anew.
+      // Alternate two expressions for "every second", so that each update recomputes the next slot.
       const cron = n % 2 === 0 ? '* * * * * *' : '*/1 * * * * *';
       await order(names.flatMap((set) => numbers(3).map((i) => ({ set, cron, n: 3 * n + i }))));
-      await settled({ target: race.ORDER });
+      await waitUntilIdle({ target: race.ORDER });
     }
     const [witness, ...others] = names;
     await order(others.flatMap((remove) => numbers(3).map(() => ({ remove }))));
-    await settled({ target: race.ORDER });
-    const gone = new Date(Date.now() + 1_000).toISOString(); // the clocks of pods differ a little
+    await waitUntilIdle({ target: race.ORDER });
+    const gone = new Date(Date.now() + 1_000).toISOString(); // allow for clock skew between pods
     const after = async (name: string) => (await slots(name)).filter((slot) => slot > gone);
     await waitFor('the next slots', async () => (await after(witness!)).length > 1);
     for (const name of others) expect(await after(name)).toEqual([]);
     await order([{ remove: witness! }]);
-    await settled();
+    await waitUntilIdle();
     for (const name of names) {
       const all = await slots(name);
       expect(all).toHaveLength(new Set(all).size);
       expect(all.length).toBeGreaterThan(1);
     }
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
 it(
-  'of each tenant no more jobs run than it has places, also while a pod is killed, and all of them run',
+  'keeps each tenant within max_running and runs all jobs when a pod is killed',
   async () => {
     const tenants = ['ada', 'bob', 'eve'];
     const jobs = 20 * tenants.length;
-    // The first ones take longer: a pod is to die in the middle of one.
+    // The first jobs run longer, so that the pod is killed in the middle of one.
     const items = numbers(jobs).map((n) => ({
       target: race.TENANT,
       payload: { hold_ms: n < tenants.length ? 1_000 : 30 },
@@ -282,25 +284,26 @@ it(
     }));
     await pod.sideEffect.enqueueMany(items);
     let victim: Child | undefined;
-    await waitFor('one runs', async () => {
+    await waitFor('a slow job is running', async () => {
       const run = await ledger.runs.findOne({ target: race.TENANT, 'payload.hold_ms': 1_000 });
       return (victim = children.find(({ process }) => process.pid === run?.pod)) !== undefined;
     });
     const killed = new Date();
     await victim!.end('SIGKILL');
-    await settled({}, () => forget(victim!)); // the server may still carry out its last claim
+    // Expire the leases on every poll, because the server may still apply the killed pod's last claim.
+    await waitUntilIdle({}, () => expireLeases(victim!));
     const runs = await runsOf(race.TENANT);
     const ended = new Set(runs.filter((run) => run.to).map(({ dedupe_key }) => dedupe_key));
     expect(ended.size).toBe(jobs);
     for (const key of tenants) {
-      expect(mostAtOnce(runs.filter((run) => run.key === key), () => killed)).toBe(race.TENANT_PLACES); // prettier-ignore
+      expect(peakConcurrency(runs.filter((run) => run.key === key), () => killed)).toBe(race.TENANT_PLACES); // prettier-ignore
     }
   },
-  PATIENCE_MS,
+  TIMEOUT_MS,
 );
 
-/** As if its leases had run out: nobody may take what it held before. */
-async function forget({ process: { pid } }: Child): Promise<void> {
+/** Expires a killed pod's leases and claims, so that other pods can take over without waiting. */
+async function expireLeases({ process: { pid } }: Child): Promise<void> {
   const id = new RegExp(`:${pid}:`);
   const over = { $set: { lease_until: new Date(0) } };
   await pod.collections.partitions.updateMany({ owner: id }, over);

@@ -1,4 +1,4 @@
-/** Callers whose transactions stay open for longer than a lease, in real time: they stand in nobody's way. */
+/** Tests, in real time, that a transaction which stays open longer than a lease does not block other jobs. */
 import { afterAll, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
@@ -8,7 +8,7 @@ import { realClock } from '../../support/real_clock.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const OPEN_MS = 40_000;
-/** By then the transactions hold them, on any machine. */
+/** Long enough for the transactions to lock the jobs before they become due, even on a slow machine. */
 const DUE_MS = 15_000;
 const [FAST, LONG] = ['open:fast', 'open:long'] as const;
 const db = new TestDatabase();
@@ -16,7 +16,7 @@ afterAll(() => db.drop());
 
 const wait = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-it('a cancel and a debounced enqueue, open for 40 s, cost no other job its lease, mark or claim', async () => {
+it('keeps all leases, markers and claims while a cancel and a debounce stay uncommitted for 40 s', async () => {
   const ended: string[] = [];
   const handler: JobTargetOptions['handler'] = async ({ payload }) => {
     await wait(payload === 'long run' ? OPEN_MS - 5_000 : 200);
@@ -26,11 +26,11 @@ it('a cancel and a debounced enqueue, open for 40 s, cost no other job its lease
     { name: FAST, lane: 'fast', handler },
     { name: LONG, lane: 'long', handler },
   ];
-  // A partition's lease lasts 30 s; a claim does as well here, so that it has to be renewed meanwhile.
+  // Shorten claims to 30 s, like partition leases, so that both need renewing while the transactions are open.
   const long_lane = { lease_ms: 30_000, renew_ms: 9_000 };
   const pod = await db.pod({ partitions: 1, workers: 'on', long_lane }, targets, await realClock());
   const control = pod.module.get(JobControl);
-  await waitFor('it owns the partition', () => pod.leases.readable().length === 1);
+  await waitFor('the pod owns the partition', () => pod.leases.readable().length === 1);
   const dedupe = { key: 'x', while: 'waiting' } as const;
   for (const target of [FAST, LONG])
     await pod.sideEffect.enqueue(target, 'cancelled', { dedupe_key: target, delay_ms: DUE_MS });
@@ -54,11 +54,11 @@ it('a cancel and a debounced enqueue, open for 40 s, cost no other job its lease
   for (let n = 0; performance.now() - begun < OPEN_MS; n++) {
     const pair = [FAST, LONG].map((target) => ({ target, payload: `${target} ${n}` }));
     await pod.sideEffect.enqueueMany(pair);
-    await waitFor('they end', () => pair.every(({ payload }) => ended.includes(payload)), OPEN_MS / 2);
+    await waitFor('both jobs finish', () => pair.every(({ payload }) => ended.includes(payload)), OPEN_MS / 2);
     others.push(...pair.map(({ payload }) => payload));
   }
   await Promise.all(open);
-  await waitFor('the rest ends', async () => (await pod.jobs.countDocuments()) === 0);
+  await waitFor('the remaining jobs finish', async () => (await pod.jobs.countDocuments()) === 0);
   expect(ended.sort()).toEqual([...others, 'long run', 'newest'].sort());
   for (const type of ['partitions_lost', 'claim_lost', 'outcome_lost', 'reclaimed', 'taken_over'] as const)
     expect(pod.eventsOf(type)).toEqual([]);
