@@ -1,14 +1,13 @@
 /**
- * Looks after running rows: renews their claims in one update, tells handlers that an admin has cancelled their row,
- * and writes their progress.
+ * Background loop for running long-lane jobs. It renews all their claims in one update, aborts the handlers of jobs
+ * that an admin cancelled, and stores reported progress. It runs until the last handler ends, even during a shutdown.
  *
- * The database decides whose a row is. When a renewal matches fewer rows than it named, the others were reclaimed after
- * a stall, or ended by an admin: their handlers are told to stop, and their outcomes will match nothing. While the
- * database does not answer, the pod gives a row up at its deadline, counted from before the last renewal. Renewals go
- * on until the last handler has ended, also during a shutdown.
+ * The database decides who owns a job. If a renewal does not match a job, another pod reclaimed it after a stall or an
+ * admin ended it. The handler is then aborted, and its outcome write will match nothing. If the database does not
+ * respond, the pod aborts the job at its local deadline, measured from just before the last successful renewal.
  *
- * A command may hang for a quarter of an hour when its connection has died. `look` does not wait that long: the next
- * call asks again on another connection. A late answer still counts, from the time when it was asked for.
+ * A command on a dead connection can hang for 15 minutes. `poll` times out much sooner, and the next call uses another
+ * connection. A late response still extends the deadline, measured from when the renewal was sent.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -22,8 +21,8 @@ import { claimId, findCancelRequests, findOwned, renewClaims, writeProgress } fr
 import type { RunningRow } from './long_run.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
-/** Least time that a command gets, in ms, however soon a claim runs out. */
-const LEAST_ANSWER_MS = 1_000;
+/** Minimum timeout of a command, even if a claim expires sooner. */
+const MIN_TIMEOUT_MS = 1_000;
 
 @Injectable()
 export class ClaimRenewal {
@@ -43,7 +42,7 @@ export class ClaimRenewal {
     wakeUp.cancelRequested.on((id) => this.running.get(id)?.callOff('cancelled', CANCELLED));
   }
 
-  /** Rows that wait for a ticket, whose handlers run, or whose outcomes are still to be written. */
+  /** All claimed jobs: waiting for a rate-limit ticket, running, or waiting for their outcome to be written. */
   rows(): RunningRow[] {
     return [...this.running.values()];
   }
@@ -52,70 +51,73 @@ export class ClaimRenewal {
     return this.running.has(id);
   }
 
-  add(row: RunningRow): void {
+  add(job: RunningRow): void {
     if (this.running.size === 0) this.renewAt = this.clock.monotonic() + this.config.long_lane.renew_ms;
-    this.running.set(row.id, row);
+    this.running.set(job.id, job);
   }
 
-  remove(row: RunningRow): void {
-    if (this.running.get(row.id) === row) this.running.delete(row.id);
+  remove(job: RunningRow): void {
+    if (this.running.get(job.id) === job) this.running.delete(job.id);
   }
 
   /**
-   * Renews the claims when it is time, then carries cancel requests and progress. Sends no command while nothing runs.
-   * Returns the wait until the next look, in ms. Throws when a command fails or takes too long.
+   * Renews the claims if a renewal is due, checks for cancel requests and stores progress. Sends no command if no job
+   * is running. Returns the delay until the next poll, in ms. Throws if a command fails or times out.
    */
   async look(): Promise<number> {
     const { renew_ms, cancel_check_ms } = this.config.long_lane;
     try {
       if (this.running.size > 0) {
-        if (this.clock.monotonic() >= this.renewAt) await this.inTime('renewal', this.renew());
-        await this.inTime('cancel requests', this.carryCancels());
-        await this.inTime('progress', this.carryProgress());
+        if (this.clock.monotonic() >= this.renewAt) await this.awaitWithTimeout('renewal', this.renew());
+        await this.awaitWithTimeout('cancel requests', this.abortCancelled());
+        await this.awaitWithTimeout('progress', this.flushProgress());
       }
     } finally {
-      this.giveUpOverdue();
+      this.abortOverdue();
     }
     return Math.min(renew_ms, cancel_check_ms);
   }
 
-  /** Waits for a third of the renewal interval at most, less near the end of a claim: there must be time to retry. */
-  private async inTime(what: string, work: Promise<void>): Promise<void> {
+  /**
+   * Times out after a third of the renewal interval, to leave time for a retry, or sooner if a claim is about to
+   * expire.
+   */
+  private async awaitWithTimeout(operation: string, work: Promise<void>): Promise<void> {
     const now = this.clock.monotonic();
-    const ends = this.rows().flatMap((row) =>
-      row.ended || row.calledOff === 'claim_lost' ? [] : [this.overdueAt(row)],
+    const deadlines = this.rows().flatMap((job) =>
+      job.ended || job.calledOff === 'claim_lost' ? [] : [this.overdueAt(job)],
     );
-    const soonest = Math.ceil(Math.min(...ends) - now);
-    const ms = Math.max(LEAST_ANSWER_MS, Math.min(this.config.long_lane.renew_ms / 3, soonest));
-    if (!(await settlesWithin(this.clock, ms, work))) throw new Error(`claims: ${what}: no answer within ${ms} ms`);
+    const soonest = Math.ceil(Math.min(...deadlines) - now);
+    const ms = Math.max(MIN_TIMEOUT_MS, Math.min(this.config.long_lane.renew_ms / 3, soonest));
+    if (!(await settlesWithin(this.clock, ms, work))) throw new Error(`claims: ${operation}: timed out after ${ms} ms`);
   }
 
   private async renew(): Promise<void> {
     const { lease_ms, renew_ms } = this.config.long_lane;
-    const rows = this.rows();
-    const asked = this.clock.monotonic();
+    const jobs = this.rows();
+    const sentAt = this.clock.monotonic();
     const until = new Date(this.clock.now().getTime() + lease_ms);
-    const docs = rows.map(({ row }) => row);
+    const docs = jobs.map((job) => job.row);
     const { matched, locked } = await renewClaims(this.collections, docs, until);
-    const owned = matched === rows.length ? undefined : await findOwned(this.collections, docs);
-    // Only now: after an error the next look renews again. So it does where a transaction holds a row.
-    if (locked.length === 0) this.renewAt = asked + renew_ms;
-    for (const row of rows) {
-      if (locked.includes(row.row)) continue;
-      if (!owned || owned.has(claimId(row.row))) row.deadline = Math.max(row.deadline, asked + lease_ms);
-      else if (!row.completing && this.has(row.id)) this.lose(row);
+    const owned = matched === jobs.length ? undefined : await findOwned(this.collections, docs);
+    // Schedule the next renewal only after a full success. After an error or a locked job, the next poll tries again.
+    if (locked.length === 0) this.renewAt = sentAt + renew_ms;
+    for (const job of jobs) {
+      if (locked.includes(job.row)) continue;
+      if (!owned || owned.has(claimId(job.row))) job.deadline = Math.max(job.deadline, sentAt + lease_ms);
+      else if (!job.completing && this.has(job.id)) this.handleLostClaim(job);
     }
   }
 
-  private async carryCancels(): Promise<void> {
-    const open = this.rows().filter((row) => !row.ended && row.calledOff === undefined);
-    if (open.length === 0) return;
-    const docs = open.map(({ row }) => row);
+  private async abortCancelled(): Promise<void> {
+    const active = this.rows().filter((job) => !job.ended && job.calledOff === undefined);
+    if (active.length === 0) return;
+    const docs = active.map((job) => job.row);
     const cancelled = await findCancelRequests(this.collections, docs);
-    for (const row of open) if (cancelled.has(claimId(row.row))) row.callOff('cancelled', CANCELLED);
+    for (const job of active) if (cancelled.has(claimId(job.row))) job.callOff('cancelled', CANCELLED);
   }
 
-  private async carryProgress(): Promise<void> {
+  private async flushProgress(): Promise<void> {
     const at = this.clock.now();
     const reports = this.rows().flatMap((running) => {
       const report = running.takeReport();
@@ -125,22 +127,22 @@ export class ClaimRenewal {
     await writeProgress(this.collections, reports);
   }
 
-  /** Gives up rows whose claim was not renewed in time: another pod may have reclaimed them. */
-  private giveUpOverdue(): void {
+  /** Aborts jobs whose claim was not renewed in time, because another pod may have reclaimed them. */
+  private abortOverdue(): void {
     const now = this.clock.monotonic();
-    for (const row of this.rows()) if (this.overdueAt(row) <= now) this.lose(row);
+    for (const job of this.rows()) if (this.overdueAt(job) <= now) this.handleLostClaim(job);
   }
 
-  private overdueAt(row: RunningRow): number {
-    return row.deadline - this.config.lease.margin_ms;
+  private overdueAt(job: RunningRow): number {
+    return job.deadline - this.config.lease.margin_ms;
   }
 
-  private lose(row: RunningRow): void {
-    // The handler has ended: the fence of its outcome tells whether the row was still ours.
-    if (row.ended || row.calledOff === 'claim_lost') return;
-    row.callOff('claim_lost', 'the lease of this run is lost: another pod may run the job');
-    const { target } = row.row;
-    this.events.emit({ type: 'claim_lost', target, count: 1, where: 'renewal', rows: [rowRef(row.row)] });
+  private handleLostClaim(job: RunningRow): void {
+    // If the handler has already ended, the conditional write of its outcome detects the lost claim.
+    if (job.ended || job.calledOff === 'claim_lost') return;
+    job.callOff('claim_lost', 'this pod lost its claim on the job; another pod may run it');
+    const { target } = job.row;
+    this.events.emit({ type: 'claim_lost', target, count: 1, where: 'renewal', rows: [rowRef(job.row)] });
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Finds the rows that are worth a claim: the most urgent due ones of each target. Another pod may win them first; then
- * the claim's fence does not match.
+ * Reads the candidates for a claim: the most urgent due jobs of each target. If another pod claims a candidate first,
+ * this pod's conditional update does not match it.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -15,42 +15,45 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 
 export interface OpenTarget {
   readonly target: RegisteredTarget;
-  /** How many of its rows may start on this pod. */
+  /** How many more jobs of the target may start on this pod. */
   readonly places: number;
   /** Set when the target is paused and this pod may probe it. */
   readonly probe?: Probe;
-  /** How many more are to be claimed, only to learn their rate keys. */
+  /** How many extra jobs to claim, only to check their rate limits. */
   readonly beyond?: number;
 }
 
-/** A target that may have more due rows than were read. */
+/** A target that may have more due jobs than were read. */
 interface Backlog {
   readonly target: string;
   readonly limit: number;
 }
 
-/** Rows a cold check reads to find the targets that have work. */
+/** How many jobs an idle poll reads to find the targets that have work. */
 const COLD_CHECK_LIMIT = 256;
 
-/** How long a row that could not be claimed, because a transaction holds it, is left out: each try holds up the lane. */
+/** How long to skip a job that another transaction has locked. Each attempt to claim it would delay the lane. */
 export const LOCKED_MS = 10_000;
-/** A client that was killed keeps its locks for as long, and may have several that the lane meets one after the other. */
-const LOCKS_ABOUT_MS = 60_000;
+/**
+ * After hitting a lock, claims use a short lock timeout for this long. A killed client keeps its locks for a minute,
+ * and the lane may hit several of them one after another.
+ */
+const FAIL_FAST_PERIOD_MS = 60_000;
 
-/** Among so many rows of a paused target one is chosen to probe it. */
+/** How many jobs of a paused target are read to choose the one that probes it. */
 const PROBE_CANDIDATES = 100;
 
-/** Most rows of one target that are read for one claim. */
-const MOST_CANDIDATES = 1_000;
+/** Maximum number of jobs read per target for one claim. */
+const MAX_CANDIDATES = 1_000;
 
 @Injectable()
 export class DueRows {
   private readonly ahead: ReadAhead;
-  /** Ids of locked rows, and until when they are left out. */
+  /** Maps the id of a locked job to the monotonic time until which it is skipped. */
   private readonly locked = new Map<string, number>();
-  private locksAboutUntil = -Infinity;
-  /** Per target that counts by key: the key whose rows were read last behind a crowded front. */
-  private readonly turns = new Map<string, string>();
+  private failFastUntil = -Infinity;
+  /** Round-robin cursor for each target with `running_per: 'key'`: the last key that `readFairly` read. */
+  private readonly keyCursors = new Map<string, string>();
 
   constructor(
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
@@ -61,24 +64,24 @@ export class DueRows {
     this.ahead = new ReadAhead(clock);
   }
 
-  /** Somebody else's transaction holds these rows: others come first for a while. `tried`: rows that were left out. */
+  /** Skips these locked jobs for `LOCKED_MS`. `tried` lists jobs that were skipped so far and have now been retried. */
   leaveOut(ids: readonly Types.ObjectId[], tried: readonly Types.ObjectId[] = []): void {
     for (const id of tried) this.locked.delete(id.toHexString());
     if (ids.length === 0) return;
     const now = this.clock.monotonic();
     for (const id of ids) this.locked.set(id.toHexString(), now + LOCKED_MS);
-    this.locksAboutUntil = now + LOCKS_ABOUT_MS;
+    this.failFastUntil = now + FAIL_FAST_PERIOD_MS;
   }
 
-  /** How long the lane may wait for a claim. */
+  /** The lock timeout to use for the next claim. */
   get lockWait(): LockWait {
-    return this.clock.monotonic() < this.locksAboutUntil ? 'fail_fast' : 'normal';
+    return this.clock.monotonic() < this.failFastUntil ? 'fail_fast' : 'normal';
   }
 
   /**
-   * Returns the targets that have due rows, and when the next row comes due, if that is within `ahead_ms`. `unsure`: so many
-   * rows come due soon that they may hide an earlier one. One query, and one more for each large backlog that may hide
-   * others.
+   * Returns the targets that have due jobs, and the next due time if it is within `ahead_ms`. `unsure` means that the
+   * query hit its limit, so a job may be due before `next`. Sends one query, plus one for each backlog that is large
+   * enough to hide other targets.
    */
   async findWork(
     targets: readonly string[],
@@ -88,13 +91,13 @@ export class DueRows {
     let next: Date | undefined;
     let unsure = false;
     for (let unseen = targets, ahead = ahead_ms; unseen.length > 0;) {
-      const answer = await findTargetsWithWork(this.collections, unseen, this.clock.now(), COLD_CHECK_LIMIT, ahead);
-      withWork.push(...answer.found);
-      if (answer.next && !(next && next <= answer.next)) next = answer.next;
-      if (!answer.full) break;
-      unseen = unseen.filter((name) => !answer.found.includes(name));
-      if (answer.found.length > 0) continue;
-      // Rows that are not yet due may have hidden due ones: from here on they are left out.
+      const result = await findTargetsWithWork(this.collections, unseen, this.clock.now(), COLD_CHECK_LIMIT, ahead);
+      withWork.push(...result.found);
+      if (result.next && !(next && next <= result.next)) next = result.next;
+      if (!result.full) break;
+      unseen = unseen.filter((name) => !result.found.includes(name));
+      if (result.found.length > 0) continue;
+      // Future jobs filled the result and may hide due ones, so query only due jobs from now on.
       unsure = true;
       ahead = 0;
     }
@@ -102,143 +105,148 @@ export class DueRows {
   }
 
   /**
-   * `running`: how many rows of each code run, over all pods. Calls `stillHot` for targets that may have more due rows.
-   * The caller calls `readAhead` once the rows are claimed.
+   * Reads the candidates of all targets. `running` counts the running jobs per code across all pods. Calls `markHot`
+   * for each target that may have more due jobs. Call `readAhead` after claiming the jobs.
    */
   async read(
     open: readonly OpenTarget[],
-    places: number,
+    slots: number,
     running: ReadonlyMap<string, number>,
-    stillHot: (target: string) => void,
-  ): Promise<{ rows: readonly DueRow[]; readAhead(): void }> {
+    markHot: (target: string) => void,
+  ): Promise<{ jobs: readonly DueRow[]; readAhead(): void }> {
     const backlogs: Backlog[] = [];
-    const reads = open.map((each) => this.readTarget(each, places, running, stillHot, backlogs));
-    const rows = (await Promise.all(reads)).flat();
+    const reads = open.map((each) => this.readTarget(each, slots, running, markHot, backlogs));
+    const jobs = (await Promise.all(reads)).flat();
     const readAhead = (): void => {
       for (const { target, limit } of backlogs) this.ahead.begin(target, limit, () => this.readDue(target, [], limit));
     };
-    return { rows, readAhead };
+    return { jobs, readAhead };
   }
 
   private async readTarget(
-    { target, places, probe, beyond = 0 }: OpenTarget,
+    { target, places: slots, probe, beyond: lookahead = 0 }: OpenTarget,
     free: number,
     running: ReadonlyMap<string, number>,
-    stillHot: (target: string) => void,
+    markHot: (target: string) => void,
     backlogs: Backlog[],
   ): Promise<readonly DueRow[]> {
-    const most = target.max_running;
-    if (probe) return this.readProbe(target, running, stillHot);
-    const wanted = Math.min(free, places);
-    if (most !== undefined && target.running_per === 'key')
-      return this.readInTurn({ target, most }, { wanted, limit: free }, running, stillHot);
-    const busy = most === undefined ? [] : [...running].filter(([, count]) => count >= most).map(([code]) => code);
-    const limit = this.limitFor(target, wanted, free) + beyond;
-    const plain = most === undefined;
-    const ahead = plain ? await this.ahead.take(target.name, limit) : undefined;
-    const rows = ahead ?? (await this.readDue(target.name, busy, limit));
-    if (plain && rows.length >= limit) backlogs.push({ target: target.name, limit });
-    const own = plain ? ownShare(rows, wanted, this.pods.share) : rows;
-    // Where tickets are scarce the most urgent rows get them, whichever pod asks.
-    const mine = beyond > 0 ? [...new Set([...rows.slice(0, wanted), ...own])] : own;
-    // Rows read ahead may lack newer ones, which get no second hint: only a fresh read lets a target go cold.
-    if (ahead || rows.length >= limit || rows.length > wanted || mine.length < rows.length) stillHot(target.name);
+    const maxRunning = target.max_running;
+    if (probe) return this.readProbe(target, running, markHot);
+    const wanted = Math.min(free, slots);
+    if (maxRunning !== undefined && target.running_per === 'key')
+      return this.readFairly({ target, maxRunning }, { wanted, limit: free }, running, markHot);
+    const busy =
+      maxRunning === undefined ? [] : [...running].filter(([, count]) => count >= maxRunning).map(([code]) => code);
+    const limit = this.limitFor(target, wanted, free) + lookahead;
+    const isUnlimited = maxRunning === undefined;
+    const ahead = isUnlimited ? await this.ahead.take(target.name, limit) : undefined;
+    const jobs = ahead ?? (await this.readDue(target.name, busy, limit));
+    if (isUnlimited && jobs.length >= limit) backlogs.push({ target: target.name, limit });
+    const own = isUnlimited ? ownShare(jobs, wanted, this.pods.share) : jobs;
+    // If rate-limit tickets are scarce, the most urgent jobs should get them, even those in another pod's share.
+    const mine = lookahead > 0 ? [...new Set([...jobs.slice(0, wanted), ...own])] : own;
+    // A read-ahead result may miss newer jobs, whose wake-up hints are not repeated. So only a fresh read can show that
+    // the target has no more work.
+    if (ahead || jobs.length >= limit || jobs.length > wanted || mine.length < jobs.length) markHot(target.name);
     return mine;
   }
 
-  /** One row, of a group with a free place. */
+  /** Picks one job to probe a paused target. Its code or key must have a free concurrency slot. */
   private async readProbe(
     target: RegisteredTarget,
     running: ReadonlyMap<string, number>,
-    stillHot: (target: string) => void,
+    markHot: (target: string) => void,
   ): Promise<readonly DueRow[]> {
-    const { name, max_running: most = Infinity } = target;
-    const full = [...running].filter(([, count]) => count >= most).map(([group]) => group);
+    const { name, max_running: maxRunning = Infinity } = target;
+    const full = [...running].filter(([, count]) => count >= maxRunning).map(([group]) => group);
     const due = await this.readDue(name, full, PROBE_CANDIDATES, true);
-    if (due.length > 1) stillHot(name);
-    const rows = due.map((row) => ({ ...row, group: groupIn(target, row) }));
-    const free = rows.filter(({ group }) => !full.includes(group));
+    if (due.length > 1) markHot(name);
+    const jobs = due.map((job) => ({ ...job, group: groupIn(target, job) }));
+    const free = jobs.filter(({ group }) => !full.includes(group));
     return this.pause.inProbeOrder(target.name, free, ({ _id }) => _id).slice(0, 1);
   }
 
   /**
-   * Two reads, however many rows one key has: the most urgent rows, and where few keys crowd the front of the backlog, rows
-   * of others. Where these are many as well, the next claim begins behind them.
+   * Reads candidates so that one key's backlog cannot starve the other keys. The first query reads the most urgent
+   * jobs. If they belong to only a few keys, a second query reads jobs of other keys, continuing after the key where
+   * the previous claim stopped.
    */
-  private async readInTurn(
-    { target, most }: { target: RegisteredTarget; most: number },
+  private async readFairly(
+    { target, maxRunning }: { target: RegisteredTarget; maxRunning: number },
     { wanted, limit }: { wanted: number; limit: number },
     running: ReadonlyMap<string, number>,
-    stillHot: (target: string) => void,
+    markHot: (target: string) => void,
   ): Promise<readonly DueRow[]> {
     const { name } = target;
-    const grouped = (rows: readonly DueRow[]): DueRow[] => rows.map((row) => ({ ...row, group: groupIn(target, row) }));
+    const grouped = (jobs: readonly DueRow[]): DueRow[] => jobs.map((job) => ({ ...job, group: groupIn(target, job) }));
     const front = grouped(await this.readDue(name, [], limit, true));
     const keys = new Set(front.map(({ key }) => key ?? ''));
-    if (front.length >= limit || front.length > wanted) stillHot(name);
-    const chosen = inTurn(front, running, most);
+    if (front.length >= limit || front.length > wanted) markHot(name);
+    const chosen = inTurn(front, running, maxRunning);
     if (front.length < limit || new Set(chosen.map(groupOf)).size >= wanted) return chosen.slice(0, wanted);
-    const busy = [...running].filter(([, count]) => count >= most).map(([group]) => group);
+    const busy = [...running].filter(([, count]) => count >= maxRunning).map(([group]) => group);
     const range = { target: name, without: [...keys, ...keysOf(name, busy)], now: this.clock.now(), limit: wanted };
-    const after = this.turns.get(name);
+    const after = this.keyCursors.get(name);
     let others = await readOtherKeys(this.collections, { ...range, after });
     if (others.length === 0 && after !== undefined) others = await readOtherKeys(this.collections, range);
     const last = others.at(-1);
-    if (last) this.turns.set(name, last.key ?? '');
-    else this.turns.delete(name);
-    return inTurn([...front, ...grouped(this.withoutLocked(others))], running, most).slice(0, wanted);
+    if (last) this.keyCursors.set(name, last.key ?? '');
+    else this.keyCursors.delete(name);
+    return inTurn([...front, ...grouped(this.withoutLocked(others))], running, maxRunning).slice(0, wanted);
   }
 
-  private withoutLocked(rows: readonly DueRow[]): DueRow[] {
-    return rows.filter(({ _id }) => !this.locked.has(_id.toHexString()));
+  private withoutLocked(jobs: readonly DueRow[]): DueRow[] {
+    return jobs.filter(({ _id }) => !this.locked.has(_id.toHexString()));
   }
 
   private async readDue(target: string, busy: readonly string[], limit: number, keys = false): Promise<DueRow[]> {
     for (const [id, until] of this.locked) if (until <= this.clock.monotonic()) this.locked.delete(id);
     const more = this.locked.size;
-    const rows = await readDue(this.collections, { target, busy, now: this.clock.now(), limit: limit + more, keys });
-    return more === 0 ? rows : this.withoutLocked(rows).slice(0, limit);
+    const jobs = await readDue(this.collections, { target, busy, now: this.clock.now(), limit: limit + more, keys });
+    return more === 0 ? jobs : this.withoutLocked(jobs).slice(0, limit);
   }
 
-  /** Reads as many rows as all pods together can start, so that each pod finds its own share among them. */
+  /** Reads as many jobs as all pods together can start, so that each pod finds its own share among them. */
   private limitFor(target: RegisteredTarget, wanted: number, free: number): number {
-    // The first rows may all be of one code, of which few may run: read more than can start.
+    // The first jobs may all share a code that `max_running` limits, so read more than this target can start.
     if (target.max_running !== undefined) return free;
-    return Math.min(wanted * this.pods.share.count, MOST_CANDIDATES);
+    return Math.min(wanted * this.pods.share.count, MAX_CANDIDATES);
   }
 }
 
-/** Rows are read ahead when a target's claims are at most this far apart, and thrown away when they are older. */
+/** Read-ahead is used if a target's claims are at most this far apart. Results older than this are discarded. */
 const FRESH_MS = 200;
 
-interface Ahead {
+interface Prefetch {
   readonly limit: number;
   readonly at: number;
-  readonly rows: Promise<DueRow[] | undefined>;
+  readonly jobs: Promise<DueRow[] | undefined>;
 }
 
-/** Reads a busy target's next rows while the claimed ones run: a backlog of short rows must not wait for each read. */
+/** Prefetches a busy target's next jobs while the claimed ones run, so that short jobs do not wait for each query. */
 export class ReadAhead {
-  private readonly reads = new Map<string, Ahead>();
+  private readonly reads = new Map<string, Prefetch>();
   private readonly claimedAt = new Map<string, number>();
 
   constructor(private readonly clock: Clock) {}
 
-  /** The rows that were read ahead for this target; undefined when there are none, or only old ones. */
+  /**
+   * Returns the prefetched jobs. Undefined if there are none, they are stale, or they were read with a smaller limit.
+   */
   async take(target: string, limit: number): Promise<DueRow[] | undefined> {
     const ahead = this.reads.get(target);
     this.reads.delete(target);
     if (!ahead || ahead.limit < limit || this.clock.monotonic() - ahead.at > FRESH_MS) return undefined;
-    return ahead.rows;
+    return ahead.jobs;
   }
 
-  /** Call after a claim that left rows behind. Reads them now if claims of this target follow one another fast. */
+  /** Call after a claim that left due jobs unclaimed. Prefetches them if the target's previous claim was recent. */
   begin(target: string, limit: number, read: () => Promise<DueRow[]>): void {
     const at = this.clock.monotonic();
     const before = this.claimedAt.get(target);
     this.claimedAt.set(target, at);
     if (before === undefined || at - before > FRESH_MS) return;
-    // Errors are not reported here: the next claim then reads for itself, and reports its own.
-    this.reads.set(target, { limit, at, rows: read().catch(() => undefined) });
+    // Ignore errors: the next claim then runs its own query and reports any error.
+    this.reads.set(target, { limit, at, jobs: read().catch(() => undefined) });
   }
 }

@@ -1,13 +1,13 @@
 /**
- * Finds RUNNING rows whose claim has run out, because their pod died or stalled, and makes them due again, or DEAD.
+ * Recovers RUNNING jobs whose claim expired because their pod crashed or stalled. Each job becomes due again or DEAD.
  *
- * The old pod may wake up, and other pods sweep as well. The sweep's fence names the claim, and that it has run out. So
- * whoever writes first wins: after a late renewal the sweep matches nothing, and after a sweep their writes match
- * nothing.
+ * The stalled pod may resume, and other pods sweep too. The sweep's update requires the same claim token and an expired
+ * lease, so the first write wins: after a late renewal the sweep matches nothing, and after a sweep the other pods'
+ * writes match nothing.
  *
- * Of a row whose target this pod does not know, it can only say that nobody runs it. Whether it may run again, and what
- * its `on_end` has to write, is known to the target's code, which may be back with the next deploy. So such a row stays
- * RUNNING until a pod that knows it sweeps, or an admin cancels it. But it no longer holds a place of its code.
+ * If a job's target is not registered on this pod, its delivery mode and `on_end` hook are unknown. The next deploy may
+ * bring the target back, so the sweep only releases the job's concurrency slot. The job stays RUNNING until a pod that
+ * has the target sweeps it or an admin cancels it.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -37,7 +37,7 @@ import { EngineLoops } from '../pod/engine_loops.js';
 import { OutageGrace } from '../pod/outage_grace.js';
 import { JobOutcome } from '../runs/outcome.service.js';
 
-/** Most rows of one sweep. After a sweep that changed any, the next one follows at once. */
+/** Maximum number of jobs per sweep. If a sweep changed any job, the next sweep starts immediately. */
 const SWEEP_LIMIT = 100;
 
 @Injectable()
@@ -51,8 +51,8 @@ export class ExpiredClaims {
     @Inject(ID_SOURCE) private readonly ids: IdSource,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(JobOutcome) private readonly outcome: JobOutcome,
-    @Inject(EndedRows) private readonly ended: EndedRows,
-    @Inject(ClaimRenewal) private readonly keeper: ClaimRenewal,
+    @Inject(EndedRows) private readonly finalizer: EndedRows,
+    @Inject(ClaimRenewal) private readonly renewal: ClaimRenewal,
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(OutageGrace) private readonly outage: OutageGrace,
     @Inject(EngineLoops) loops: EngineLoops,
@@ -61,31 +61,32 @@ export class ExpiredClaims {
     this.loop = loops.open('sweep', error_poll_ms, async () => ((await this.sweep()) > 0 ? 0 : sweep_ms));
   }
 
-  /** One sweep; a single query when nothing has expired. Returns how many rows it changed. */
+  /** Runs one sweep and returns the number of changed jobs. Costs a single query if no claim has expired. */
   async sweep(): Promise<number> {
     const now = this.clock.now();
     const found = await this.findExpired(now);
-    // Rows that run on this pod are only late with their renewal: the claim keeper renews them or gives them up.
-    const expired = found.filter((row) => !this.keeper.has(row._id.toHexString()));
-    const known = (row: JobDoc): boolean => this.targets.get(row.target) !== undefined;
-    // A pod that knows the target comes first: it has the `on_end` to tell.
-    const forsaken = new Date(now.getTime() - this.config.long_lane.lease_ms);
+    // Skip jobs that are running on this pod. Their renewal is only late, and `ClaimRenewal` renews or aborts them.
+    const expired = found.filter((job) => !this.renewal.has(job._id.toHexString()));
+    const hasKnownTarget = (job: JobDoc): boolean => this.targets.get(job.target) !== undefined;
+    // Leave a cancelled job of an unknown target for one more lease period, so that a pod that has the target can
+    // remove it and call `on_end`.
+    const abandonedBefore = new Date(now.getTime() - this.config.long_lane.lease_ms);
     const cancelled = await this.removeCancelled(
-      expired.filter((row) => row.cancel_requested && (known(row) || row.lease_until! <= forsaken)),
+      expired.filter((job) => job.cancel_requested && (hasKnownTarget(job) || job.lease_until! <= abandonedBefore)),
       now,
     );
-    const left = expired.filter((row) => !row.cancel_requested);
-    const { again, dead } = await this.reclaim(left.filter(known), now);
+    const remaining = expired.filter((job) => !job.cancel_requested);
+    const { again, dead } = await this.reclaim(remaining.filter(hasKnownTarget), now);
     if (again + dead + cancelled > 0) this.events.emit({ type: 'reclaimed', again, dead, cancelled });
-    const freed = await this.freePlaces(
-      left.filter((row) => !known(row)),
+    const freed = await this.releaseSlots(
+      remaining.filter((job) => !hasKnownTarget(job)),
       now,
     );
     return again + dead + cancelled + freed;
   }
 
   private async findExpired(now: Date): Promise<JobDoc[]> {
-    // In any lane: a target may have left the long lane while a row of it was running.
+    // Include fast-lane targets: a target may have changed lanes while one of its jobs was running.
     const names = this.targets.all().map((target) => target.name);
     const started = this.clock.monotonic();
     try {
@@ -99,62 +100,65 @@ export class ExpiredClaims {
     }
   }
 
-  private async freePlaces(rows: readonly JobDoc[], now: Date): Promise<number> {
+  private async releaseSlots(jobs: readonly JobDoc[], now: Date): Promise<number> {
     let freed = 0;
-    await this.each(rows, async (row) => {
-      if (!(await freePlace(this.collections, row, { token: this.ids.token(), now }))) return;
+    await this.forEachJob(jobs, async (job) => {
+      if (!(await freePlace(this.collections, job, { token: this.ids.token(), now }))) return;
       freed++;
-      this.events.emit({ type: 'left_behind', row: rowRef(row) });
+      this.events.emit({ type: 'left_behind', row: rowRef(job) });
     });
     return freed;
   }
 
-  private async removeCancelled(rows: readonly JobDoc[], now: Date): Promise<number> {
+  private async removeCancelled(jobs: readonly JobDoc[], now: Date): Promise<number> {
     let removed = 0;
-    await this.each(rows, async (row) => {
-      // Once this pod has claimed it to call `on_end`, the claim is no longer the one that ran out.
+    await this.forEachJob(jobs, async (job) => {
+      // To call `on_end`, this pod first claims the job. The delete must then match the new claim, not the expired one.
       const operation = (found: JobDoc): DeleteOne =>
-        found === row ? abandonedRemoval(row, now) : cancelledRemoval(found);
-      const { crashes } = row;
-      if (!(await this.ended.endLeft({ row, crashes, operation, ended: CANCELLED }))) return;
+        found === job ? abandonedRemoval(job, now) : cancelledRemoval(found);
+      const { crashes } = job;
+      if (!(await this.finalizer.endLeft({ row: job, crashes, operation, ended: CANCELLED }))) return;
       removed++;
-      this.events.emit({ type: 'cancelled', row: rowRef(row) });
+      this.events.emit({ type: 'cancelled', row: rowRef(job) });
     });
     return removed;
   }
 
-  private async reclaim(rows: readonly JobDoc[], now: Date): Promise<{ again: number; dead: number }> {
+  private async reclaim(jobs: readonly JobDoc[], now: Date): Promise<{ again: number; dead: number }> {
     const counts = { again: 0, dead: 0 };
-    await this.each(rows, async (row) => {
-      const target = this.targets.get(row.target)!;
-      const mode = row.started_at ? target.delivery_mode : DeliveryMode.atLeastOnce; // it did not run: it may run now
-      const stopped = mode === DeliveryMode.atLeastOnce ? judgeStopped(row) : undefined;
-      const verdict = stopped ?? judgeExpired(mode, row.crashes, target.max_crashes);
+    await this.forEachJob(jobs, async (job) => {
+      const target = this.targets.get(job.target)!;
+      // A job that never started can safely run, whatever its delivery mode.
+      const mode = job.started_at ? target.delivery_mode : DeliveryMode.atLeastOnce;
+      const stopped = mode === DeliveryMode.atLeastOnce ? judgeStopped(job) : undefined;
+      const verdict = stopped ?? judgeExpired(mode, job.crashes, target.max_crashes);
       const run = this.outcome.runRecord(target, { token: '', now, ms: 0, class: 'lease_expired' });
       const dead = verdict.do === 'dead';
       const operation = (found: JobDoc): UpdateOne => reclaimOperation(found, verdict, run);
-      if ((await this.ended.writeJudged([{ row, verdict, operation }])) === 0) return; // another pod was first
+      // another pod changed the job first
+      if ((await this.finalizer.writeJudged([{ row: job, verdict, operation }])) === 0) return;
       counts[dead ? 'dead' : 'again']++;
-      if (dead) this.events.emit({ type: 'dead', row: rowRef(row), reason: verdict.reason });
+      if (dead) this.events.emit({ type: 'dead', row: rowRef(job), reason: verdict.reason });
     });
     return counts;
   }
 
   /**
-   * Goes on after an error, so that one bad row does not block the others, but stops when the database is away. Rows with
-   * an `on_end` are written through the host's client: when its connections are all in use, only these wait.
+   * Calls `work` for each job. Continues after an error, so that one bad job does not block the others, but stops if
+   * the database is unavailable. Jobs with an `on_end` hook use the application's connection pool. If that pool is
+   * exhausted, only those jobs are skipped.
    */
-  private async each(rows: readonly JobDoc[], work: (row: JobDoc) => Promise<void>): Promise<void> {
-    let hostWaits = false;
-    for (const row of rows) {
-      if (hostWaits && this.ended.isHeard(row)) continue;
+  private async forEachJob(jobs: readonly JobDoc[], work: (job: JobDoc) => Promise<void>): Promise<void> {
+    let isAppPoolBusy = false;
+    for (const job of jobs) {
+      if (isAppPoolBusy && this.finalizer.isHeard(job)) continue;
       try {
-        await work(row);
+        await work(job);
       } catch (error) {
-        if (isLocked(error)) continue; // the next sweep finds it again
+        if (isLocked(error)) continue; // the next sweep retries this job
         if (comesOfDatabaseAway(error)) {
-          if (!this.ended.isHeard(row)) throw error;
-          hostWaits = true;
+          if (!this.finalizer.isHeard(job)) throw error;
+          isAppPoolBusy = true;
         }
         this.events.emit({ type: 'loop_failed', loop: 'sweep', error });
       }

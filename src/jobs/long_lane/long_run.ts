@@ -1,4 +1,4 @@
-/** Runs a claimed row: calls its handler, tells the pause how the run ended, and has the outcome written. */
+/** Runs a claimed job: calls its handler, reports the result to the circuit breaker, and writes the outcome. */
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -20,32 +20,36 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { OutcomeBatch } from './outcome_batch.js';
 
 const MAX_NOTE_CHARS = 500;
-/** How long the outcome of a row that did not start waits until its ticket is free: a pod that stops has little time. */
-const FREED_MS = 500;
+/** Maximum wait for an unused rate-limit ticket to be returned. It is short because the pod may be shutting down. */
+const TICKET_RETURN_TIMEOUT_MS = 500;
 
-/** A claimed row, from its claim until its outcome is written. */
+/** The in-memory state of a long-lane job, from its claim until its outcome is written. */
 export class RunningRow {
   readonly abort = new LazyAbort();
-  /** The handler was called. */
+  /** True once the handler has been called. */
   began = false;
-  /** The handler has ended; only the outcome is still to be written. */
+  /** True once the handler has ended and only the outcome remains to be written. */
   ended = false;
-  /** `ctx.complete` is under way: the row may be gone already, though nobody here has heard of it. */
+  /** True while `ctx.complete` is in progress. The job may already be deleted before the commit is acknowledged. */
   completing = false;
   calledOff: RunCalledOff['why'] | undefined;
-  /** Why the row is given back without a run: another suspect runs, or the rate limiter refused it. */
+  /**
+   * If set, the job does not run and this is its result. For example, the rate limiter refused it, or another suspected
+   * poison job is running.
+   */
   refusal: RunResult | undefined;
-  /** Monotonic time after which its ticket is stale. */
+  /** Monotonic time after which the job's rate-limit ticket is too old to use. */
   startBy = Infinity;
   private report: Omit<JobProgress, 'at'> | undefined;
 
   constructor(
     readonly row: JobDoc,
     readonly target: RegisteredTarget,
-    /** Monotonic time until which this pod trusts the claim, counted from before the database was asked. */
+    /** Monotonic time until which this pod trusts the claim, measured from before the claim or renewal was sent. */
     public deadline: number,
-    /** Whether the row runs as the probe of a paused target, or because the target was open when it was claimed. */
+    /** How the job passed the circuit breaker: as the probe of a paused target, or at a time when it was not paused. */
     readonly passed: Passed,
+    /** True if the job has no concurrency slot and was claimed only to check its rate limit. */
     readonly beyond = false,
   ) {}
 
@@ -59,7 +63,7 @@ export class RunningRow {
     this.abort.abort(new RunCalledOff(why, message));
   }
 
-  /** Kept in memory until the claim keeper's next look: a handler may report as often as it likes. */
+  /** Buffers the progress until the next poll of `ClaimRenewal`, so a handler can call this as often as it likes. */
   progress(percent: number, note?: string): void {
     if (typeof percent !== 'number' || !(percent >= 0 && percent <= 100)) {
       throw new InvalidInputError(
@@ -72,7 +76,7 @@ export class RunningRow {
     this.report = { percent, ...(text !== undefined && { note: text }) };
   }
 
-  /** The progress that was reported since the last call. */
+  /** Returns and clears the progress reported since the last call. */
   takeReport(): Omit<JobProgress, 'at'> | undefined {
     const { report } = this;
     this.report = undefined;
@@ -80,11 +84,11 @@ export class RunningRow {
   }
 }
 
-interface Run {
+interface RunOptions {
   readonly mayStart: boolean;
-  /** The handler has ended its row by `ctx.complete`, and may go on. */
+  /** Called when `ctx.complete` has committed. The handler may still be running. */
   onCompleted(): void;
-  /** The handler has ended. */
+  /** Called when the handler has ended. */
   onEnded(): void;
 }
 
@@ -103,90 +107,95 @@ export class LongRuns {
   ) {}
 
   /** Resolves once the outcome is written. Never rejects. */
-  async run(running: RunningRow, { mayStart, onCompleted, onEnded }: Run): Promise<void> {
-    const { row, target } = running;
+  async run(running: RunningRow, { mayStart, onCompleted, onEnded }: RunOptions): Promise<void> {
+    const { row: doc, target } = running;
     const started = this.clock.monotonic();
     let result: RunResult = { kind: 'not_started' };
-    if (mayStart && this.isTrusted(running) && !running.refusal && !running.calledOff) {
+    if (mayStart && this.canStartSafely(running) && !running.refusal && !running.calledOff) {
       running.began = true;
-      result = await this.runner.runLong(target, row, {
+      result = await this.runner.runLong(target, doc, {
         abort: running.abort,
         progress: (percent, note) => running.progress(percent, note),
         completing: (written) => {
           running.completing = true;
-          const over = (): void => void (running.completing = false);
-          void written.then(onCompleted, () => undefined).then(over);
+          const onSettled = (): void => void (running.completing = false);
+          void written.then(onCompleted, () => undefined).then(onSettled);
         },
       });
     }
     try {
-      const ended: RunResults = new Map([[row, result]]);
+      const ended: RunResults = new Map([[doc, result]]);
       this.pause.learn(target, ended, running.passed);
-      result = ended.get(row)!; // `learn` may have turned an unknown end into a charged one
+      result = ended.get(doc)!; // The circuit breaker may have changed an unknown outcome into a failed attempt.
     } catch (error) {
-      // Go on to the outcome: without it, this pod would renew the claim for ever. Rethrown, the error would end this
-      // process, and then the next one that claims the row.
+      // Still write the outcome, or this pod would renew the claim forever. Rethrowing would crash this process, and
+      // then the next one that claims the job.
       this.events.emit({ type: 'loop_failed', loop: 'long_lane', error });
     }
-    result = running.refusal ?? result; // only now: the pause must not learn from a refusal
+    result = running.refusal ?? result; // applied last, because a refusal must not affect the circuit breaker
     running.ended = true;
     onEnded();
-    if (target.rate_limit) await settlesWithin(this.clock, FREED_MS, this.limiter.free(new Map([[row, result]])));
+    if (target.rate_limit)
+      await settlesWithin(this.clock, TICKET_RETURN_TIMEOUT_MS, this.limiter.free(new Map([[doc, result]])));
     await this.outcomes.submit(this.prepare(running, result, this.clock.monotonic() - started));
   }
 
   /**
-   * Asked right before the start, because time has passed since the claim. If the claim could run out before its first
-   * renewal, another pod could start the row beside this run.
+   * Checks, right before the start, that the claim and the rate-limit ticket are still fresh. If the claim could expire
+   * before its first renewal, another pod could run the job concurrently.
    */
-  private isTrusted({ deadline, startBy }: RunningRow): boolean {
+  private canStartSafely({ deadline, startBy }: RunningRow): boolean {
     const { lease, long_lane } = this.config;
     const now = this.clock.monotonic();
     return deadline - lease.margin_ms - long_lane.renew_ms > now && startBy >= now;
   }
 
   /**
-   * For handlers that do not give up in a shutdown: makes their at-least-once rows due again, at no charge. Where few rows of a
-   * code may run at once, that waits until this process, and with it the handler, is gone.
+   * On shutdown, releases at-least-once jobs whose handlers ignore the abort signal. This does not count as an attempt.
+   * A job under `max_running` keeps its slot until this process has exited, because its handler is still running.
    */
-  async giveBack(rows: readonly RunningRow[]): Promise<void> {
-    // Nobody knows how far the others got: an at-most-once row keeps its claim until it runs out, and then goes DEAD.
-    const again = rows.filter(({ ended, target }) => !ended && target.delivery_mode === DeliveryMode.atLeastOnce);
-    const limited = again.filter(({ target }) => target.max_running !== undefined);
-    const others = again.filter((row) => !limited.includes(row));
+  async giveBack(jobs: readonly RunningRow[]): Promise<void> {
+    // An at-most-once job may already have had its effect. It keeps its claim and becomes DEAD when the claim expires.
+    const retryable = jobs.filter(({ ended, target }) => !ended && target.delivery_mode === DeliveryMode.atLeastOnce);
+    const limited = retryable.filter(({ target }) => target.max_running !== undefined);
+    const others = retryable.filter((job) => !limited.includes(job));
     await Promise.all([
-      this.letEnd(limited.map(({ row }) => row)),
-      ...others.map((row) => this.outcomes.submit(this.prepare(row, { kind: 'not_started' }, 0))),
+      this.expireClaimsAfterExit(limited.map(({ row: doc }) => doc)),
+      ...others.map((job) => this.outcomes.submit(this.prepare(job, { kind: 'not_started' }, 0))),
     ]);
   }
 
-  private async letEnd(rows: readonly JobDoc[]): Promise<void> {
-    if (rows.length === 0) return;
+  private async expireClaimsAfterExit(jobs: readonly JobDoc[]): Promise<void> {
+    if (jobs.length === 0) return;
     const interrupted_at = this.clock.now();
     const lease_until = new Date(interrupted_at.getTime() + SHUTDOWN_MARGIN_MS);
-    // If the database is away, the claims run out later, and count as a crash.
-    await letClaimsEnd(this.collections, rows, { lease_until, interrupted_at }).catch((error: unknown) =>
+    // If this write fails, the claims expire at their normal time and count as a crash.
+    await letClaimsEnd(this.collections, jobs, { lease_until, interrupted_at }).catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }),
     );
   }
 
-  /** Outcomes whose write has failed are written now, and not after a wait. */
+  /** Retries failed outcome writes now, without waiting for the retry delay. */
   hurry(): void {
     this.outcomes.hurry();
   }
 
-  /** The connections are about to close: rows whose outcome cannot be written now are reclaimed later. */
+  /** Call before the connections close. Jobs whose outcome cannot be written now are reclaimed later. */
   giveUp(): void {
     this.outcomes.giveUp();
   }
 
-  private prepare({ row, target, calledOff, began }: RunningRow, result: RunResult, ms: number): PreparedOutcome {
+  private prepare(
+    { row: doc, target, calledOff: abortReason, began }: RunningRow,
+    result: RunResult,
+    ms: number,
+  ): PreparedOutcome {
     const scope = { target: target.name };
     const succeeded = result.kind === 'success' || result.kind === 'completed';
-    if (calledOff === 'cancelled' && !succeeded) {
+    if (abortReason === 'cancelled' && !succeeded) {
       const started = result.kind !== 'not_started' && result.kind !== 'too_late';
-      return this.outcome.prepareRemoval(scope, row, started ? ms : undefined);
+      return this.outcome.prepareRemoval(scope, doc, started ? ms : undefined);
     }
-    return this.outcome.prepare(scope, target, new Map([[row, result]]), { ms, began });
+    return this.outcome.prepare(scope, target, new Map([[doc, result]]), { ms, began });
   }
 }

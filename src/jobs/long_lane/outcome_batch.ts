@@ -1,8 +1,8 @@
 /**
- * Writes the outcomes of the long lane in batches: a busy lane would otherwise send one command per row.
+ * Writes long-lane outcomes in batches, so that a busy lane does not send one command per job.
  *
- * While the database is away, an outcome is tried again until it is written. The claim of its row is renewed meanwhile,
- * because the run does not end before `submit` resolves.
+ * A failed write is retried until it succeeds. The job's claim is renewed in the meantime, because the run does not end
+ * until `submit` resolves.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -12,18 +12,18 @@ import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { emptyOutcome, JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';
 
-/** How long the `on_end` hook of one row may hold up the next such row, in ms. */
-const HOOK_PATIENCE_MS = 1_000;
-/** A write that nobody answers must not hold up those behind it for a minute. */
-const WRITE_PATIENCE_MS = 5_000;
+/** How long one job's `on_end` hook may delay the next job in `hookGroup`. */
+const HOOK_MAX_WAIT_MS = 1_000;
+/** If a write takes longer than this, the next batch is sent without waiting for it. */
+const WRITE_MAX_WAIT_MS = 5_000;
 
 @Injectable()
 export class OutcomeBatch {
   private readonly group: GroupCommit<PreparedOutcome, 'written' | 'locked'>;
-  /** Rows that end with a call of `on_end`: a hook that hangs must not hold up the other outcomes of the pod. */
-  private readonly dying: GroupCommit<PreparedOutcome, 'written' | 'locked'>;
+  /** A separate queue for outcomes that may call `on_end`, so that a hanging hook does not delay other outcomes. */
+  private readonly hookGroup: GroupCommit<PreparedOutcome, 'written' | 'locked'>;
   private readonly waits = new Set<() => void>();
-  private givenUp = false;
+  private isStopped = false;
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -32,30 +32,32 @@ export class OutcomeBatch {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {
     const write = async (batch: readonly PreparedOutcome[]): Promise<('written' | 'locked')[]> => {
-      const end = await this.writeUntilDone(merge(batch));
-      return batch.map(() => end);
+      const result = await this.writeUntilDone(merge(batch));
+      return batch.map(() => result);
     };
-    this.group = new GroupCommit({ write, patience: { clock, ms: WRITE_PATIENCE_MS } });
-    this.dying = new GroupCommit({ write, most: 1, patience: { clock, ms: HOOK_PATIENCE_MS } });
+    this.group = new GroupCommit({ write, patience: { clock, ms: WRITE_MAX_WAIT_MS } });
+    this.hookGroup = new GroupCommit({ write, most: 1, patience: { clock, ms: HOOK_MAX_WAIT_MS } });
   }
 
-  /** Resolves once the outcome is written, or given up. Never rejects. */
+  /** Resolves when the outcome is written, or when retries stop on shutdown. Never rejects. */
   async submit(prepared: PreparedOutcome): Promise<void> {
-    const end = await (prepared.dead.length + prepared.removed.length > 0 ? this.dying : this.group).submit(prepared);
-    if (end === 'written') return;
-    // Somebody else's transaction holds one of the batch: each goes on by itself, and holds up no other.
+    const result = await (prepared.dead.length + prepared.removed.length > 0 ? this.hookGroup : this.group).submit(
+      prepared,
+    );
+    if (result === 'written') return;
+    // Another transaction has locked a job in the batch. Retry each outcome separately, so that only that job waits.
     prepared.repeated = true;
     while ((await this.writeUntilDone(prepared)) === 'locked');
   }
 
-  /** Tries unwritten outcomes at once instead of after the wait. */
+  /** Retries failed writes now, without waiting for the retry delay. */
   hurry(): void {
-    for (const cut of this.waits) cut();
+    for (const wake of this.waits) wake();
   }
 
-  /** The pod ends: an outcome whose write fails now is not tried again, and its row is reclaimed as after a crash. */
+  /** Call on shutdown. If a write still fails, it is not retried, and its job is later reclaimed as after a crash. */
   giveUp(): void {
-    this.givenUp = true;
+    this.isStopped = true;
     this.hurry();
   }
 
@@ -66,7 +68,7 @@ export class OutcomeBatch {
         return 'written';
       } catch (error) {
         if (tries === 0) this.events.emit({ type: 'outcome_kept', target: merged.scope.target, error });
-        if (this.givenUp) return 'written';
+        if (this.isStopped) return 'written';
         if (isLocked(error)) return 'locked';
         await this.wait(this.config.long_lane.error_poll_ms);
       }
@@ -75,13 +77,13 @@ export class OutcomeBatch {
 
   private wait(ms: number): Promise<void> {
     return new Promise<void>((resolve) => {
-      const cut = (): void => {
+      const wake = (): void => {
         timer.cancel();
-        this.waits.delete(cut);
+        this.waits.delete(wake);
         resolve();
       };
-      const timer = this.clock.after(ms, cut);
-      this.waits.add(cut);
+      const timer = this.clock.after(ms, wake);
+      this.waits.add(wake);
     });
   }
 }

@@ -1,9 +1,10 @@
 /**
- * Keeps `max_running` on a sharded cluster when two targets use the same code. There the unique index covers one target only.
+ * Enforces `max_running` on a sharded cluster when two targets use the same job code. On such a cluster, the unique
+ * index applies only within one target.
  *
- * So a pod reads after its claim whether another job holds the same place, and if so returns its own job without a run. Of two
- * concurrent claims the later one always sees the earlier one, because the read is causally consistent on every shard. If
- * both see each other, both retry after a random delay.
+ * After a claim, the pod therefore checks whether another job holds the same concurrency slot. If so, it releases its
+ * own job without running it. The later of two concurrent claims always sees the earlier one, because the read is
+ * causally consistent on every shard. If both see each other, both retry after a random delay.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -22,11 +23,11 @@ export class SharedCodes {
     @Inject(RANDOM) private readonly random: Random,
   ) {}
 
-  /** Sets `refusal` on each claimed job that must not start. Sends no command to a replica set. */
+  /** Sets `refusal` on each claimed job that must not start. Does nothing unless the cluster is sharded. */
   async refuseConflicts(claimed: readonly RunningRow[]): Promise<void> {
-    const places = claimed.flatMap(({ row }) => row.running_code ?? []);
-    if (places.length === 0 || !this.collections.isBehindRouter()) return;
-    const holders = await findPlaceHolders(this.collections, places);
+    const slots = claimed.flatMap(({ row: doc }) => doc.running_code ?? []);
+    if (slots.length === 0 || !this.collections.isBehindRouter()) return;
+    const holders = await findPlaceHolders(this.collections, slots);
     for (const running of claimed) {
       const { running_code, target } = running.row;
       if (!holders.some((other) => other.running_code === running_code && other.target !== target)) continue;

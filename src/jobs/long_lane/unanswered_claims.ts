@@ -3,37 +3,37 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import { claimId } from '../store/long_lane.store.js';
 
 export interface OpenClaim {
-  /** Rows that it may still win. */
+  /** The jobs that this claim may still acquire. */
   ids: readonly Types.ObjectId[];
   readonly token: string;
   /** Monotonic time until which this pod trusts the claim. */
   readonly deadline: number;
-  /** Its rows have no place to start (`beyond`). */
+  /** True if the jobs have no concurrency slot and were claimed only to check their rate limits. */
   readonly beyond?: boolean;
-  /** The database has said which rows the claim won: no more can turn up. */
+  /** True once the claim's result is final, so that no more jobs can appear with its token. */
   answered: boolean;
-  /** Monotonic time of the next search for its rows. */
+  /** Monotonic time of the next query for the claim's jobs. */
   lookAt: number;
-  /** Monotonic time of the last search; set by the first one. */
+  /** Monotonic time of the final query. It is set by the first query. */
   lookUntil: number;
 }
 
-/** How long after the first search the database may still carry out a claim, in ms. */
-const LATE_MS = 30_000;
+/** How long after the first check the database may still apply a delayed claim. */
+const MAX_APPLY_DELAY_MS = 30_000;
 
-/** Wait between two searches, in ms: a busy lane has many rounds a second. */
+/** Interval between checks of a claim. Without it, a busy lane would check many times a second. */
 export const LOOK_MS = 1_000;
 
 /**
- * Claims that may have won rows which this pod has not started, because the reply was lost or the round failed. The
- * rows are searched for by the claim's token, and more than once: the database may carry out a claim after the first
- * search. This class sends no commands itself.
+ * Tracks claims that may have acquired jobs which this pod has not started, because the response was lost or the round
+ * failed. `Claims` queries those jobs by claim token. It does so repeatedly, because the database may apply a claim
+ * after the first query. This class sends no commands.
  */
 export class UnansweredClaims {
   private claims: OpenClaim[] = [];
 
   add(claim: Pick<OpenClaim, 'ids' | 'token' | 'deadline' | 'beyond'>): OpenClaim {
-    const open = { ...claim, answered: false, lookAt: 0, lookUntil: Infinity };
+    const open: OpenClaim = { ...claim, answered: false, lookAt: 0, lookUntil: Infinity };
     this.claims.push(open);
     return open;
   }
@@ -42,23 +42,23 @@ export class UnansweredClaims {
     return this.claims.length === 0;
   }
 
-  /** The claims whose rows are to be searched for now. */
+  /** Returns the claims that should be checked now. */
   due(now: number): OpenClaim[] {
-    return this.claims.filter(({ lookAt }) => lookAt <= now);
+    return this.claims.filter(({ lookAt: checkAt }) => checkAt <= now);
   }
 
-  /** The rows of these claims were searched for. A search at or after `lookUntil` is the last one. */
+  /** Records that these claims were checked. A check at or after `checkUntil` is the final one. */
   looked(claims: readonly OpenClaim[], now: number): void {
     for (const claim of claims) {
       claim.lookAt = now + LOOK_MS;
-      claim.lookUntil = Math.min(claim.lookUntil, now + LATE_MS);
+      claim.lookUntil = Math.min(claim.lookUntil, now + MAX_APPLY_DELAY_MS);
       if (now >= claim.lookUntil) claim.answered = true;
     }
   }
 
-  /** A round has taken over these rows: no search must find them again. Forgets claims that can win no more. */
-  handOver(rows: readonly Pick<JobDoc, '_id' | 'claim_token'>[]): void {
-    const handed = new Set(rows.map(claimId));
+  /** Stops tracking jobs that were passed to the worker, so they start only once. Drops claims that are finished. */
+  handOver(jobs: readonly Pick<JobDoc, '_id' | 'claim_token'>[]): void {
+    const handed = new Set(jobs.map(claimId));
     this.claims = this.claims.filter((claim) => {
       claim.ids = claim.ids.filter((_id) => !handed.has(claimId({ _id, claim_token: claim.token })));
       return claim.ids.length > 0 && !claim.answered;

@@ -1,4 +1,7 @@
-/** Renewals while a command hangs: a connection that died without a word takes no claim with it, and no handler is left untold. */
+/**
+ * Tests claim renewal when a command hangs on a dead connection. The pod must either keep the claim or abort the
+ * handler.
+ */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { mongo } from 'mongoose';
@@ -11,7 +14,7 @@ import { stubCursor } from '../../support/driver_stubs.js';
 const MINUTE = 60_000;
 const T = 'test:work';
 
-describe('claims while a command hangs', () => {
+describe('claim renewal with a hanging command', () => {
   const db = new TestDatabase();
   let finish: () => void;
   afterEach(() => db.reset());
@@ -23,8 +26,10 @@ describe('claims while a command hangs', () => {
     readonly context: JobContext;
   }
 
-  /** One row that runs until its signal aborts or the test ends it; a minute later, so that its claim is to be renewed. */
-  async function running(): Promise<Running> {
+  /**
+   * Starts a job that runs until it is aborted or the test ends it, then advances the clock so that a renewal is due.
+   */
+  async function startJob(): Promise<Running> {
     const clock = new FakeClock();
     let arrived = (_: JobContext): void => undefined;
     const arrival = new Promise<JobContext>((resolve) => (arrived = resolve));
@@ -48,23 +53,23 @@ describe('claims while a command hangs', () => {
     await pod.longLane.idle();
   }
 
-  interface Hung {
-    /** Settles once the call was made. */
+  interface HungCommand {
+    /** Resolves when the method has been called. */
     readonly called: Promise<void>;
-    /** Carries it out, late. */
-    answer(): Promise<void>;
+    /** Executes the delayed command and delivers its response. */
+    respond(): Promise<void>;
   }
 
-  /** The next call never comes back, unless the test lets it. */
-  function hang(pod: TestPod, method: 'updateMany' | 'bulkWrite' | 'find'): Hung {
+  /** Makes the next call of `method` hang until the test calls `respond`. */
+  function hang(pod: TestPod, method: 'updateMany' | 'bulkWrite' | 'find'): HungCommand {
     const jobs = pod.jobs as unknown as Record<string, (...args: unknown[]) => unknown>;
     const real = jobs[method]!.bind(pod.jobs);
-    let answer = (): Promise<void> => Promise.resolve();
+    let respond = (): Promise<void> => Promise.resolve();
     const called = new Promise<void>((resolve) => {
       jobs[method] = (...args) => {
         jobs[method] = real;
         const hung = new Promise<unknown>((done) => {
-          answer = async () =>
+          respond = async () =>
             done(await (method === 'find' ? (real(...args) as mongo.FindCursor).toArray() : real(...args)));
         });
         resolve();
@@ -72,29 +77,29 @@ describe('claims while a command hangs', () => {
       };
     });
     const late = async (): Promise<void> => {
-      await answer();
+      await respond();
       await turn();
     };
-    return { called, answer: late };
+    return { called, respond: late };
   }
 
-  /** A look whose command hangs, and the time it may take. */
-  async function lookInVain({ pod, clock }: Running, { called }: Hung, ms = 20_000): Promise<void> {
-    const look = pod.keeper.look().then(
+  /** Runs a poll whose command hangs, and expects it to time out after `ms`. */
+  async function expectPollTimeout({ pod, clock }: Running, { called }: HungCommand, ms = 20_000): Promise<void> {
+    const poll = pod.keeper.look().then(
       () => 'done',
       (error: Error) => error.message,
     );
     await called;
     clock.advance(ms);
-    expect(await look).toContain(`no answer within ${ms} ms`);
+    expect(await poll).toContain(`timed out after ${ms} ms`);
   }
 
   const leaseLeft = async ({ pod, clock }: Running): Promise<number> =>
     (await pod.jobs.findOne())!.lease_until!.getTime() - clock.now().getTime();
 
-  it('a renewal that never comes back does not hold up the next', async () => {
-    const run = await running();
-    await lookInVain(run, hang(run.pod, 'updateMany'));
+  it('sends the next renewal even if the previous one never returns', async () => {
+    const run = await startJob();
+    await expectPollTimeout(run, hang(run.pod, 'updateMany'));
     await run.pod.keeper.look();
     expect(await leaseLeft(run)).toBe(5 * MINUTE);
     run.clock.advance(5 * MINUTE - 2_000);
@@ -103,33 +108,33 @@ describe('claims while a command hangs', () => {
     await end(run);
   });
 
-  it.each(['find', 'bulkWrite'] as const)('a look that hangs (%s) does not hold up the renewals', async (method) => {
-    const run = await running();
+  it.each(['find', 'bulkWrite'] as const)('keeps renewing after a %s command hangs', async (method) => {
+    const run = await startJob();
     await run.pod.keeper.look();
     run.context.progress(50);
-    await lookInVain(run, hang(run.pod, method));
+    await expectPollTimeout(run, hang(run.pod, method));
     run.clock.advance(MINUTE);
     await run.pod.keeper.look();
     expect(await leaseLeft(run)).toBe(5 * MINUTE);
     await end(run);
   });
 
-  it('a handler is told before another pod may take its row, though no renewal comes back', async () => {
-    const run = await running();
-    // A minute and 220 s: 20 s of the lease are left.
-    for (let vain = 0; vain < 11; vain++) await lookInVain(run, hang(run.pod, 'updateMany'));
+  it('aborts the handler before the claim expires if every renewal hangs', async () => {
+    const run = await startJob();
+    // After the first minute and 11 timeouts of 20 s, the lease has 20 s left.
+    for (let timeouts = 0; timeouts < 11; timeouts++) await expectPollTimeout(run, hang(run.pod, 'updateMany'));
     expect(run.context.signal.aborted).toBe(false);
-    await lookInVain(run, hang(run.pod, 'updateMany'), 19_000);
+    await expectPollTimeout(run, hang(run.pod, 'updateMany'), 19_000);
     expect(run.context.signal.reason).toMatchObject({ why: 'claim_lost' });
     expect(run.pod.eventsOf('claim_lost')).toMatchObject([{ where: 'renewal' }]);
     await run.pod.longLane.idle();
   });
 
-  it('the answer of a renewal that was given up still counts, from the time it was asked for', async () => {
-    const run = await running();
+  it('accepts a late renewal response, measured from when the renewal was sent', async () => {
+    const run = await startJob();
     const hung = hang(run.pod, 'updateMany');
-    await lookInVain(run, hung);
-    await hung.answer();
+    await expectPollTimeout(run, hung);
+    await hung.respond();
     run.clock.advance(5 * MINUTE - 20_000 - 1_001);
     run.pod.jobs.updateMany = () => Promise.reject(new Error('gone'));
     await expect(run.pod.keeper.look()).rejects.toThrow('gone');
@@ -140,12 +145,12 @@ describe('claims while a command hangs', () => {
     await run.pod.longLane.idle();
   });
 
-  it('a renewal that arrives after a later one does not shorten the lease', async () => {
-    const run = await running();
+  it('does not shorten the lease when renewals arrive out of order', async () => {
+    const run = await startJob();
     const hung = hang(run.pod, 'updateMany');
-    await lookInVain(run, hung);
+    await expectPollTimeout(run, hung);
     await run.pod.keeper.look();
-    await hung.answer();
+    await hung.respond();
     expect(await leaseLeft(run)).toBe(5 * MINUTE);
     run.clock.advance(5 * MINUTE - 1_001);
     run.pod.jobs.updateMany = () => Promise.reject(new Error('gone'));
@@ -154,21 +159,21 @@ describe('claims while a command hangs', () => {
     await end(run);
   });
 
-  it('a pod that wakes up after its claims ran out waits a second for the renewal: where nobody took the row, it runs on', async () => {
-    const run = await running();
+  it('waits a second for the renewal after a stall, and continues if the job was not reclaimed', async () => {
+    const run = await startJob();
     run.clock.advance(4 * MINUTE);
     const hung = hang(run.pod, 'updateMany');
-    const look = run.pod.keeper.look();
+    const poll = run.pod.keeper.look();
     await hung.called;
     run.clock.advance(999);
-    await hung.answer();
-    await look;
+    await hung.respond();
+    await poll;
     expect(run.context.signal.aborted).toBe(false);
     await end(run);
   });
 
-  it('a handler whose row is gone is told with the next look when the first could not ask whose it is', async () => {
-    const run = await running();
+  it('detects a lost claim on the next poll if the ownership query failed', async () => {
+    const run = await startJob();
     await run.pod.jobs.updateOne({}, { $set: { claim_token: 'another' } });
     const find = run.pod.jobs.find.bind(run.pod.jobs);
     run.pod.jobs.find = () => {
@@ -181,39 +186,39 @@ describe('claims while a command hangs', () => {
     await run.pod.longLane.idle();
   });
 
-  it('a handler that works on after ctx.complete is not told that its claim is lost', async () => {
-    const run = await running();
-    const lookAgain = async (): Promise<void> => {
+  it('does not abort a handler that keeps running after ctx.complete', async () => {
+    const run = await startJob();
+    const pollAgain = async (): Promise<void> => {
       run.clock.advance(MINUTE);
       await run.pod.keeper.look();
     };
-    let asked: Hung | undefined;
-    let look: Promise<void> | undefined;
+    let hungQuery: HungCommand | undefined;
+    let poll: Promise<void> | undefined;
     await run.context.complete(async (tx) =>
       tx.afterCommit(async () => {
-        await lookAgain(); // before the handler hears of its commit
-        asked = hang(run.pod, 'find');
-        look = lookAgain(); // and while it does
-        await asked.called;
+        await pollAgain(); // this poll finishes before ctx.complete resolves
+        hungQuery = hang(run.pod, 'find');
+        poll = pollAgain(); // this poll is still in progress when ctx.complete resolves
+        await hungQuery.called;
       }),
     );
-    await asked!.answer();
-    await look;
-    for (let minute = 0; minute < 5; minute++) await lookAgain();
+    await hungQuery!.respond();
+    await poll;
+    for (let minute = 0; minute < 5; minute++) await pollAgain();
     expect(run.context.signal.aborted).toBe(false);
     expect(run.pod.eventsOf('claim_lost')).toEqual([]);
     await end(run);
   });
 
-  it('a renewal under another claim than the row’s own changes nothing', async () => {
-    const run = await running();
-    const row = (await run.pod.jobs.findOne())!;
+  it('ignores a renewal with the wrong claim token', async () => {
+    const run = await startJob();
+    const job = (await run.pod.jobs.findOne())!;
     const far = new Date(run.clock.now().getTime() + 60 * MINUTE);
-    expect(await renewClaims(run.pod.collections, [{ ...row, claim_token: 'another' }], far)).toEqual({
+    expect(await renewClaims(run.pod.collections, [{ ...job, claim_token: 'another' }], far)).toEqual({
       matched: 0,
       locked: [],
     });
-    expect((await run.pod.jobs.findOne())!.lease_until).toEqual(row.lease_until);
+    expect((await run.pod.jobs.findOne())!.lease_until).toEqual(job.lease_until);
     await end(run);
   });
 });

@@ -1,4 +1,4 @@
-/** Claims of the long lane while the database fails: what was won is run, or given back, whatever else of the round fails. */
+/** Tests that every claimed long-lane job is either run or released when database commands fail. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { NoAnswerError } from '../../../src/common/errors.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
@@ -9,222 +9,224 @@ import { TestDatabase, type TestPod } from '../../support/pod.js';
 import { stubCursor, withoutSession } from '../../support/driver_stubs.js';
 
 const T = 'test:work';
-const ALONE = 'test:alone';
+const EXCLUSIVE = 'test:alone';
 
-describe('claims of the long lane', () => {
+describe('long-lane claims during database failures', () => {
   const db = new TestDatabase();
   let seen: string[];
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  async function pod(clock = new FakeClock(), options: JobsModuleOptions = {}): Promise<TestPod> {
+  async function startPod(clock = new FakeClock(), options: JobsModuleOptions = {}): Promise<TestPod> {
     seen = [];
     const handler = async (job: Job): Promise<void> => void seen.push(job.payload as string);
     const targets: JobTargetOptions[] = [
       { name: T, lane: 'long', delivery_mode: 'at_most_once', handler },
-      { name: ALONE, lane: 'long', exclusive: true, handler },
+      { name: EXCLUSIVE, lane: 'long', exclusive: true, handler },
     ];
     return db.pod(options, targets, clock);
   }
 
-  /** The `nth` call of a method of the collection fails; it is carried out before, or not at all. */
+  /**
+   * Makes the `nth` call of a collection method fail. If `isApplied`, the command runs and only its response is lost.
+   */
   function failAt(
-    a: TestPod,
+    pod: TestPod,
     method: 'updateMany' | 'findOneAndUpdate' | 'find',
     nth: number,
-    carriedOut = true,
+    isApplied = true,
   ): void {
-    const jobs = a.jobs as unknown as Record<string, (...args: unknown[]) => unknown>;
-    const real = jobs[method]!.bind(a.jobs);
+    const jobs = pod.jobs as unknown as Record<string, (...args: unknown[]) => unknown>;
+    const real = jobs[method]!.bind(pod.jobs);
     let calls = 0;
     jobs[method] = (...args) => {
       if (++calls !== nth) return real(...args);
       jobs[method] = real;
-      if (!carriedOut) throw new Error('lost');
+      if (!isApplied) throw new Error('lost');
       return Promise.resolve(real(...args)).then(() => Promise.reject(new Error('lost')));
     };
   }
 
   it.each([
     ['a batch', 'an exclusive claim of the same round', 1, ['one of a batch', 'alone']],
-    ['an exclusive code', 'the next one', 2, ['x', 'y']],
-  ])('of %s are not forgotten when %s fails', async (_, __, failing, payloads) => {
-    const a = await pod();
-    const alone = (payload: string) => ({ target: ALONE, payload, code: payload });
-    await a.sideEffect.enqueueMany(
+    ['an exclusive claim', 'the next exclusive claim', 2, ['x', 'y']],
+  ])('runs the jobs of %s after %s fails', async (_, __, failing, payloads) => {
+    const pod = await startPod();
+    const alone = (payload: string) => ({ target: EXCLUSIVE, payload, code: payload });
+    await pod.sideEffect.enqueueMany(
       payloads.map((payload) => (payload === 'one of a batch' ? { target: T, payload } : alone(payload))),
     );
-    failAt(a, 'findOneAndUpdate', failing);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    await a.longLane.runOnce();
+    failAt(pod, 'findOneAndUpdate', failing);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    await pod.longLane.runOnce();
     expect(seen).toHaveLength(2);
     expect(new Set(seen)).toEqual(new Set(payloads));
   });
 
-  it('of one round are not forgotten when they cannot be read at once', async () => {
-    const a = await pod();
-    await a.sideEffect.enqueueMany([
+  it('runs the claimed jobs even if the first attempt to read them back fails', async () => {
+    const pod = await startPod();
+    await pod.sideEffect.enqueueMany([
       { target: T, payload: 'one of a batch' },
-      { target: ALONE, payload: 'alone', code: 'x' },
+      { target: EXCLUSIVE, payload: 'alone', code: 'x' },
     ]);
-    failAt(a, 'findOneAndUpdate', 1);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    failAt(a, 'find', 2, false);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    await a.longLane.runOnce();
+    failAt(pod, 'findOneAndUpdate', 1);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    failAt(pod, 'find', 2, false);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    await pod.longLane.runOnce();
     expect(seen).toHaveLength(2);
     expect(new Set(seen)).toEqual(new Set(['alone', 'one of a batch']));
   });
 
-  /** Its reply is lost at once; it is carried out when the test says so. */
-  function lateClaim(a: TestPod): () => Promise<unknown> {
-    const updateMany = a.jobs.updateMany.bind(a.jobs);
-    let carryOut = (): Promise<unknown> => Promise.resolve();
-    a.jobs.updateMany = (...args) => {
-      a.jobs.updateMany = updateMany;
-      carryOut = () => updateMany(...withoutSession(args));
+  /** Makes the next claim fail immediately. Returns a function that applies the claim later. */
+  function delayNextClaim(pod: TestPod): () => Promise<unknown> {
+    const updateMany = pod.jobs.updateMany.bind(pod.jobs);
+    let applyClaim = (): Promise<unknown> => Promise.resolve();
+    pod.jobs.updateMany = (...args) => {
+      pod.jobs.updateMany = updateMany;
+      applyClaim = () => updateMany(...withoutSession(args));
       return Promise.reject(new Error('lost'));
     };
-    return () => carryOut();
+    return () => applyClaim();
   }
 
-  /** The next `find` has read its rows when this happens. */
-  function rightAfterLook(a: TestPod, happens: () => Promise<unknown>): void {
-    const find = a.jobs.find.bind(a.jobs);
-    a.jobs.find = ((...args: Parameters<typeof find>) => {
-      a.jobs.find = find;
+  /** Calls `action` after the next `find` has read its results, but before it returns them. */
+  function afterNextFind(pod: TestPod, action: () => Promise<unknown>): void {
+    const find = pod.jobs.find.bind(pod.jobs);
+    pod.jobs.find = ((...args: Parameters<typeof find>) => {
+      pod.jobs.find = find;
       const cursor = find(...args);
       const toArray = cursor.toArray.bind(cursor);
       cursor.toArray = async () => {
-        const rows = await toArray();
-        await happens();
-        return rows;
+        const jobs = await toArray();
+        await action();
+        return jobs;
       };
       return cursor;
     }) as typeof find;
   }
 
-  it('that are carried out after their rows were looked for are not forgotten', async () => {
+  it('runs the jobs of a claim that is applied after the first check', async () => {
     const clock = new FakeClock();
-    const a = await pod(clock);
-    await a.sideEffect.enqueue(T, 'late');
-    const carryOut = lateClaim(a);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    rightAfterLook(a, carryOut);
-    expect(await a.longLane.runOnce()).toBe(0);
+    const pod = await startPod(clock);
+    await pod.sideEffect.enqueue(T, 'late');
+    const applyClaim = delayNextClaim(pod);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    afterNextFind(pod, applyClaim);
+    expect(await pod.longLane.runOnce()).toBe(0);
     clock.advance(1_000);
-    expect(await a.longLane.runOnce()).toBe(1);
+    expect(await pod.longLane.runOnce()).toBe(1);
     expect(seen).toEqual(['late']);
-    expect(await a.jobs.countDocuments()).toBe(0);
+    expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('that may still be carried out are looked for once a second, for 30 s, with one command', async () => {
+  it('checks unconfirmed claims with one query per second for 30 s', async () => {
     const clock = new FakeClock();
-    const a = await pod(clock);
-    await a.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: T, payload })));
-    lateClaim(a);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    lateClaim(a);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    expect(await a.longLane.runOnce()).toBe(3);
-    const looks = async (): Promise<number> => {
-      const before = await a.commandsOf(() => a.longLane.runOnce());
+    const pod = await startPod(clock);
+    await pod.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: T, payload })));
+    delayNextClaim(pod);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    delayNextClaim(pod);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    expect(await pod.longLane.runOnce()).toBe(3);
+    const finds = async (): Promise<number> => {
+      const before = await pod.commandsOf(() => pod.longLane.runOnce());
       return before.filter((name) => name === 'find').length;
     };
-    const idle = await looks(); // not due again: the look for work alone
+    const idle = await finds(); // baseline: no check is due, so this is only the poll for due jobs
     clock.advance(1_000);
-    expect(await looks()).toBe(idle + 1);
-    expect(await looks()).toBe(idle);
+    expect(await finds()).toBe(idle + 1);
+    expect(await finds()).toBe(idle);
     clock.advance(29_000);
-    expect(await looks()).toBe(idle + 5); // the last, after four reads that wait for the majority
+    expect(await finds()).toBe(idle + 5); // the final check, plus four reads that wait for the majority
     clock.advance(1_000);
-    expect(await looks()).toBe(idle);
+    expect(await finds()).toBe(idle);
   });
 
-  it('whose rows cannot be seen at once are not forgotten', async () => {
+  it('runs claimed jobs that were not visible in the first read', async () => {
     const clock = new FakeClock();
-    const a = await pod(clock);
-    await a.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload: String(payload) })));
-    const find = a.jobs.find.bind(a.jobs);
-    a.jobs.find = ((...[filter, options]: Parameters<typeof find>) => {
+    const pod = await startPod(clock);
+    await pod.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload: String(payload) })));
+    const find = pod.jobs.find.bind(pod.jobs);
+    pod.jobs.find = ((...[filter, options]: Parameters<typeof find>) => {
       if (!('claim_token' in filter)) return find(filter, options);
-      a.jobs.find = find;
+      pod.jobs.find = find;
       return find(filter, { ...options, limit: 1 });
     }) as typeof find;
-    expect(await a.longLane.runOnce()).toBe(1);
-    expect(await a.longLane.runOnce()).toBe(1);
+    expect(await pod.longLane.runOnce()).toBe(1);
+    expect(await pod.longLane.runOnce()).toBe(1);
     expect(new Set(seen)).toEqual(new Set(['1', '2']));
-    expect(await a.jobs.countDocuments()).toBe(0);
+    expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('that named the same rows start each of them once', async () => {
+  it('starts each job once when two claims list the same jobs', async () => {
     const clock = new FakeClock();
     const started: unknown[] = [];
     let end = (): void => undefined;
     const over = new Promise<void>((resolve) => (end = resolve));
     const handler = ({ payload }: Job): Promise<void> => (started.push(payload), over);
-    const a = await db.pod({}, [{ name: T, lane: 'long', handler }], clock);
-    await a.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload })));
-    lateClaim(a); // never carried out
-    await expect(a.longLane.startOnce()).rejects.toThrow('lost');
-    const find = a.jobs.find.bind(a.jobs);
-    let looks = 0;
-    a.jobs.find = ((...[filter, options]: Parameters<typeof find>) => {
-      const second = 'claim_token' in filter && ++looks === 2; // the first look was for the lost claim
+    const pod = await db.pod({}, [{ name: T, lane: 'long', handler }], clock);
+    await pod.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload })));
+    delayNextClaim(pod); // this claim is never applied
+    await expect(pod.longLane.startOnce()).rejects.toThrow('lost');
+    const find = pod.jobs.find.bind(pod.jobs);
+    let finds = 0;
+    pod.jobs.find = ((...[filter, options]: Parameters<typeof find>) => {
+      const second = 'claim_token' in filter && ++finds === 2; // the first query checks the lost claim
       return find(filter, second ? { ...options, limit: 1 } : options);
     }) as typeof find;
-    await a.longLane.startOnce();
+    await pod.longLane.startOnce();
     expect(started).toHaveLength(1);
     clock.advance(1_000);
-    await a.longLane.startOnce();
+    await pod.longLane.startOnce();
     end();
-    await a.longLane.idle();
+    await pod.longLane.idle();
     expect(started).toHaveLength(2);
     expect(new Set(started)).toEqual(new Set([1, 2]));
   });
 
-  it('whose reply was lost before a stop are given back', async () => {
-    const a = await pod();
-    await a.sideEffect.enqueue(T, 1);
-    failAt(a, 'updateMany', 1);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    expect(await a.jobs.findOne()).toMatchObject({ status: 'RUNNING' });
-    expect(await a.longLane.stop(1_000)).toBe(true);
+  it('releases the jobs of a claim with a lost response on shutdown', async () => {
+    const pod = await startPod();
+    await pod.sideEffect.enqueue(T, 1);
+    failAt(pod, 'updateMany', 1);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    expect(await pod.jobs.findOne()).toMatchObject({ status: 'RUNNING' });
+    expect(await pod.longLane.stop(1_000)).toBe(true);
     expect(seen).toEqual([]);
-    expect(await a.jobs.findOne()).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+    expect(await pod.jobs.findOne()).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
   });
 
-  it('that are carried out between a look for them and a stop are given back', async () => {
-    const a = await pod();
-    await a.sideEffect.enqueue(T, 1);
-    const carryOut = lateClaim(a);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    rightAfterLook(a, carryOut);
-    expect(await a.longLane.runOnce()).toBe(0);
-    expect(await a.jobs.findOne()).toMatchObject({ status: 'RUNNING' });
-    expect(await a.longLane.stop(1_000)).toBe(true);
+  it('releases the jobs of a claim that is applied between a check and the shutdown', async () => {
+    const pod = await startPod();
+    await pod.sideEffect.enqueue(T, 1);
+    const applyClaim = delayNextClaim(pod);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    afterNextFind(pod, applyClaim);
+    expect(await pod.longLane.runOnce()).toBe(0);
+    expect(await pod.jobs.findOne()).toMatchObject({ status: 'RUNNING' });
+    expect(await pod.longLane.stop(1_000)).toBe(true);
     expect(seen).toEqual([]);
-    expect(await a.jobs.findOne()).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+    expect(await pod.jobs.findOne()).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
   });
 
-  it('that cannot be looked for do not fail a stop', async () => {
-    const a = await pod();
-    await a.sideEffect.enqueue(T, 1);
-    failAt(a, 'updateMany', 1);
-    await expect(a.longLane.runOnce()).rejects.toThrow('lost');
-    failAt(a, 'find', 1, false);
-    expect(await a.longLane.stop(1_000)).toBe(true);
+  it('shuts down even if unconfirmed claims cannot be checked', async () => {
+    const pod = await startPod();
+    await pod.sideEffect.enqueue(T, 1);
+    failAt(pod, 'updateMany', 1);
+    await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
+    failAt(pod, 'find', 1, false);
+    expect(await pod.longLane.stop(1_000)).toBe(true);
   });
 
   it.each([
     ['updateMany', T],
-    ['findOneAndUpdate', ALONE],
+    ['findOneAndUpdate', EXCLUSIVE],
     ['find', T],
-  ] as const)('whose reply never comes (%s) are given up, looked for, and run', async (method, target) => {
-    const a = await pod(new FakeClock(), { command_timeout_ms: 3_000 });
-    await a.sideEffect.enqueue(target, 'hung');
-    const jobs = a.jobs as unknown as Record<string, (...args: unknown[]) => unknown>;
-    const real = jobs[method]!.bind(a.jobs);
+  ] as const)('times out a hanging %s, then finds and runs the claimed job', async (method, target) => {
+    const pod = await startPod(new FakeClock(), { command_timeout_ms: 3_000 });
+    await pod.sideEffect.enqueue(target, 'hung');
+    const jobs = pod.jobs as unknown as Record<string, (...args: unknown[]) => unknown>;
+    const real = jobs[method]!.bind(pod.jobs);
     const called = new Promise<void>((resolve) => {
       jobs[method] = (...args) => {
         if (method === 'find' && !('claim_token' in (args[0] as object))) return real(...args);
@@ -239,11 +241,11 @@ describe('claims of the long lane', () => {
         });
       };
     });
-    const round = a.longLane.runOnce();
+    const round = pod.longLane.runOnce();
     await called;
     await expect(round).rejects.toThrow(NoAnswerError);
-    await a.longLane.runOnce();
+    await pod.longLane.runOnce();
     expect(seen).toEqual(['hung']);
-    expect(await a.jobs.countDocuments()).toBe(0);
+    expect(await pod.jobs.countDocuments()).toBe(0);
   });
 });

@@ -9,7 +9,7 @@ const T = 'test:exclusive';
 const JOBS = sized(500, 2_000);
 const CODES = ['a', 'b', 'c', 'd', 'e'];
 
-describe('exclusive codes over processes', () => {
+describe('exclusive codes across processes', () => {
   const db = new TestDatabase();
   const children: Child[] = [];
   afterEach(async () => {
@@ -18,9 +18,9 @@ describe('exclusive codes over processes', () => {
   });
   afterAll(() => db.drop());
 
-  it(`4 pods and ${JOBS} jobs of 5 codes: never two runs of a code at once, each job once`, async () => {
+  it(`runs ${JOBS} jobs of 5 codes once each on 4 pods, never two of one code concurrently`, async () => {
     const target = { name: T, lane: 'long', exclusive: true, handler: async () => undefined } as const;
-    // Due for the children, whose time is the database's.
+    // Enqueue at time 0, so that the jobs are already due for the child processes, which use the database clock.
     const pod = await db.pod({}, [target], new FakeClock(0));
     for (let index = 0; index < 4; index++) {
       children.push(startChild('test/support/exclusive_pod.ts', { MONGO_URI: db.uri, DB: db.name }));
@@ -30,11 +30,11 @@ describe('exclusive codes over processes', () => {
       Array.from({ length: JOBS }, (_, index) => ({ target: T, payload: index, code: CODES[index % 5]! })),
     );
 
-    // The rows are processed by other processes: looked at until they are gone, or the time is up.
+    // The child processes run the jobs. Poll until all are done or the timeout is reached.
     const until = Date.now() + 240_000;
     while ((await pod.jobs.countDocuments()) > 0 && Date.now() < until) {
       const running = await pod.jobs.find({ status: 'RUNNING' }, { projection: { code: 1 } }).toArray();
-      expect(new Set(running.map((row) => row.code)).size).toBe(running.length);
+      expect(new Set(running.map((job) => job.code)).size).toBe(running.length);
       await wait(50);
     }
 

@@ -17,7 +17,7 @@ import { waitFor } from '../../support/wait_for.js';
 const MINUTE = 60_000;
 const T = 'test:work';
 
-/** Handlers that wait until the test lets them end. */
+/** Provides handlers that block until the test resolves or rejects them. */
 class Gate {
   readonly seen: Job[] = [];
   readonly contexts: JobContext[] = [];
@@ -28,7 +28,7 @@ class Gate {
     return { name: T, lane: 'long', handler: (job, context) => this.run(job, context), ...options };
   }
 
-  /** Resolves once `count` runs have started in all. */
+  /** Resolves once a total of `count` runs have started. */
   async started(count: number): Promise<void> {
     while (this.seen.length < count) await new Promise<void>((resolve) => this.arrivals.push(resolve));
   }
@@ -75,13 +75,13 @@ describe('long lane', () => {
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  const many = (count: number, extra: object = {}): { target: string; payload: number }[] =>
+  const buildJobs = (count: number, extra: object = {}): { target: string; payload: number }[] =>
     Array.from({ length: count }, (_, payload) => ({ target: T, payload, ...extra }));
 
-  const only = async (pod: TestPod): Promise<JobDoc> => (await pod.jobs.findOne())!;
+  const findOnlyJob = async (pod: TestPod): Promise<JobDoc> => (await pod.jobs.findOne())!;
 
   describe('claims', () => {
-    it('a row that succeeded is deleted', async () => {
+    it('deletes a job that succeeded', async () => {
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()]);
       await pod.sideEffect.enqueue(T, { a: 1 }, { key: 'k', headers: { h: 'v' } });
@@ -90,16 +90,16 @@ describe('long lane', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('at most as many rows as there are places run at once, under one token and a 5-min lease', async () => {
+    it('claims up to the concurrency limit, with one token and a 5-minute lease', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()], clock);
-      await pod.sideEffect.enqueueMany(many(12));
+      await pod.sideEffect.enqueueMany(buildJobs(12));
       expect(await pod.longLane.startOnce()).toBe(10);
       expect(await pod.longLane.startOnce()).toBe(0);
       const running = await pod.jobs.find({ status: 'RUNNING' }).toArray();
       expect(running).toHaveLength(10);
-      expect(new Set(running.map((row) => row.claim_token)).size).toBe(1);
+      expect(new Set(running.map((job) => job.claim_token)).size).toBe(1);
       expect(running[0]!.lease_until).toEqual(new Date(clock.now().getTime() + 5 * MINUTE));
       gate.open();
       await pod.longLane.idle();
@@ -112,7 +112,7 @@ describe('long lane', () => {
     it.each([
       ['one by one', 1],
       ['claimed together', 4],
-    ])('rows start by priority, then due time: %s', async (_, concurrency) => {
+    ])('starts jobs by priority, then due time: %s', async (_, concurrency) => {
       const recorder = new Recorder();
       const pod = await db.pod({ long_lane: { concurrency } }, [recorder.target()]);
       for (const [payload, priority] of [
@@ -126,7 +126,7 @@ describe('long lane', () => {
       expect(recorder.seen.map((job) => job.payload)).toEqual(['high', 'normal', 'normal too', 'low']);
     });
 
-    it('the most urgent rows of all targets go first', async () => {
+    it('starts the most urgent jobs first across all targets', async () => {
       const recorder = new Recorder();
       const targets = ['a:x', 'b:x'].map((name) => recorder.target({ name }));
       const pod = await db.pod({ long_lane: { concurrency: 2 } }, targets);
@@ -136,7 +136,7 @@ describe('long lane', () => {
       expect(recorder.seen.map((job) => job.payload)).toContain('urgent');
     });
 
-    it('a row is not claimed before its time', async () => {
+    it('does not claim a job before it is due', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()], clock);
@@ -148,36 +148,36 @@ describe('long lane', () => {
       expect(recorder.seen).toHaveLength(1);
     });
 
-    it('a target runs at most its own concurrency per pod', async () => {
+    it('respects the concurrency of a target on each pod', async () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target({ concurrency: 3 })]);
-      await pod.sideEffect.enqueueMany(many(8));
+      await pod.sideEffect.enqueueMany(buildJobs(8));
       expect(await pod.longLane.startOnce()).toBe(3);
       expect(await pod.longLane.startOnce()).toBe(0);
       gate.open();
       await pod.longLane.idle();
     });
 
-    it('a target that is full, with rows waiting, is looked at again when a place frees or at the idle pace, not in a spin', async () => {
+    it('does not busy-poll a target that has waiting jobs but no free slot', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const options = { workers: 'on', long_lane: { idle_poll_ms: [1_234] } } as const;
       const pod = await db.pod(options, [gate.target({ concurrency: 3 })], clock);
-      await pod.sideEffect.enqueueMany(many(8));
+      await pod.sideEffect.enqueueMany(buildJobs(8));
       let waits = false;
       void clock.armed(1_234).then(() => (waits = true));
       while (!(waits && gate.seen.length === 3)) {
         clock.advance(0);
         await turn();
       }
-      let looks = 0;
-      pod.connection.getClient().on('commandStarted', () => looks++);
-      const waiting = clock.armed(1_234).then(() => (looks = -Infinity));
-      while (looks >= 0 && looks < 100) {
+      let commandCount = 0;
+      pod.connection.getClient().on('commandStarted', () => commandCount++);
+      const waiting = clock.armed(1_234).then(() => (commandCount = -Infinity));
+      while (commandCount >= 0 && commandCount < 100) {
         clock.advance(0);
         await turn();
       }
-      expect(looks).toBe(-Infinity); // it sleeps
+      expect(commandCount).toBe(-Infinity); // the lane went to sleep before sending 100 commands
       await waiting;
       gate.open();
       await gate.started(6);
@@ -186,27 +186,28 @@ describe('long lane', () => {
       gate.open();
     });
 
-    it('two pods that claim at once share the rows: each runs once', async () => {
+    it('runs each job once when two pods claim concurrently', async () => {
       const recorder = new Recorder();
       const pods = [await db.pod({}, [recorder.target()]), await db.pod({}, [recorder.target()])];
-      await pods[0]!.sideEffect.enqueueMany(many(100));
+      await pods[0]!.sideEffect.enqueueMany(buildJobs(100));
       await Promise.all(pods.map((pod) => pod.drain()));
       expect(recorder.seen.map((job) => job.payload as number).sort((a, b) => a - b)).toEqual(
         Array.from({ length: 100 }, (_, index) => index),
       );
     });
 
-    it('pods that know of each other claim different rows of a backlog: no claim loses a row', async () => {
+    it('splits a backlog between live pods without claim conflicts', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pods = [];
       for (let index = 0; index < 4; index++) pods.push(await db.pod({}, [gate.target()], clock));
       for (let beat = 0; beat < 2; beat++) for (const pod of pods) await pod.leases.heartbeat();
-      await pods[0]!.sideEffect.enqueueMany(many(200));
-      // Each pod reads before any of them claims, and reads ahead after all have: else a list is older than a claim.
+      await pods[0]!.sideEffect.enqueueMany(buildJobs(200));
+      // Synchronize the pods: all read before any claims, and all claim before any reads ahead. Otherwise a pod's
+      // candidates could be stale.
       let together = true;
       let arrived: (() => void)[] = [];
-      const all = async (): Promise<void> => {
+      const barrier = async (): Promise<void> => {
         if (!together) return;
         await new Promise<void>((resolve) => {
           arrived.push(resolve);
@@ -218,9 +219,9 @@ describe('long lane', () => {
       for (const { jobs } of pods) {
         const updateMany = jobs.updateMany.bind(jobs);
         const claim = async (...args: Parameters<typeof updateMany>) => {
-          await all();
+          await barrier();
           const claimed = await updateMany(...args);
-          await all();
+          await barrier();
           return claimed;
         };
         Object.assign(jobs, { updateMany: claim });
@@ -242,18 +243,18 @@ describe('long lane', () => {
       expect(await pods[0]!.jobs.countDocuments()).toBe(0);
     });
 
-    it('a target this pod does not know is left alone and spends no attempt', async () => {
-      const knowing = await db.pod({}, [new Recorder().target()]);
+    it('ignores jobs of a target that this pod has not registered', async () => {
+      const podWithTarget = await db.pod({}, [new Recorder().target()]);
       const other = await db.pod({}, [new Recorder().target({ name: 'other:thing' })]);
-      await knowing.sideEffect.enqueue(T, 1);
+      await podWithTarget.sideEffect.enqueue(T, 1);
       await other.drain();
-      expect(await only(other)).toMatchObject({ status: 'PENDING', attempts: 0 });
+      expect(await findOnlyJob(other)).toMatchObject({ status: 'PENDING', attempts: 0 });
     });
 
-    it('a row that another pod has claimed, or that is not due, is not claimed over', async () => {
+    it('does not claim a job that is already claimed or not due', async () => {
       const pod = await db.pod({}, [new Recorder().target()]);
-      await pod.sideEffect.enqueueMany([...many(1), { target: T, payload: 'later', delay_ms: MINUTE }]);
-      const ids = (await pod.jobs.find().toArray()).map((row) => row._id);
+      await pod.sideEffect.enqueueMany([...buildJobs(1), { target: T, payload: 'later', delay_ms: MINUTE }]);
+      const ids = (await pod.jobs.find().toArray()).map((job) => job._id);
       const now = pod.now();
       const claim = (token: string) => ({
         pod: token,
@@ -268,7 +269,7 @@ describe('long lane', () => {
       expect(await readClaimed(pod.collections, ids, 'second')).toHaveLength(0);
     });
 
-    it('a claim whose reply was lost is read by its token in the next round, and run', async () => {
+    it('finds and runs a claimed job in the next round if the response was lost', async () => {
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()]);
       await pod.sideEffect.enqueue(T, 1);
@@ -279,13 +280,13 @@ describe('long lane', () => {
         throw new Error('the reply was lost');
       };
       await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
-      expect(await only(pod)).toMatchObject({ status: 'RUNNING' });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'RUNNING' });
       await pod.longLane.runOnce();
       expect(recorder.seen).toHaveLength(1);
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('a claim found after its lease is not started: the row is given back', async () => {
+    it('releases a job without running it if its claim is found after the lease expired', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()], clock);
@@ -301,12 +302,12 @@ describe('long lane', () => {
       await pod.longLane.startOnce();
       await pod.longLane.idle();
       expect(recorder.seen).toHaveLength(0);
-      expect(await only(pod)).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
     });
   });
 
   describe('outcomes', () => {
-    it('an answered failure spends an attempt, gives the claim back and waits 1, 2, 4, 8, 16 min; the sixth is DEAD', async () => {
+    it('releases the claim after a failure, backs off 1, 2, 4, 8 and 16 minutes, then marks the job DEAD', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       recorder.fail = () => new Error('no');
@@ -314,19 +315,19 @@ describe('long lane', () => {
       await pod.sideEffect.enqueue(T, 1);
       for (const [index, minutes] of [1, 2, 4, 8, 16].entries()) {
         await pod.drain();
-        const row = await only(pod);
-        expect(row).toMatchObject({ status: 'PENDING', attempts: index + 1, last_error: 'no' });
-        expect(row.next_run_at).toEqual(new Date(clock.now().getTime() + minutes * MINUTE));
+        const job = await findOnlyJob(pod);
+        expect(job).toMatchObject({ status: 'PENDING', attempts: index + 1, last_error: 'no' });
+        expect(job.next_run_at).toEqual(new Date(clock.now().getTime() + minutes * MINUTE));
         for (const field of ['claimed_by', 'claim_token', 'lease_until', 'running_code', 'started_at'])
-          expect(row).not.toHaveProperty(field);
+          expect(job).not.toHaveProperty(field);
         clock.advance(minutes * MINUTE);
       }
       await pod.drain();
-      expect(await only(pod)).toMatchObject({ status: 'DEAD', attempts: 6, closed_at: clock.now() });
-      expect((await only(pod)).history).toHaveLength(6);
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD', attempts: 6, closed_at: clock.now() });
+      expect((await findOnlyJob(pod)).history).toHaveLength(6);
     });
 
-    it('a code may have its own retries and its own number of attempts', async () => {
+    it('applies the retry policy and max_attempts of a job code', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       recorder.fail = () => new Error('no');
@@ -334,40 +335,40 @@ describe('long lane', () => {
       const pod = await db.pod({}, [recorder.target({ codes })], clock);
       await pod.sideEffect.enqueue(T, 1, { code: 'hasty' });
       await pod.drain();
-      expect((await only(pod)).next_run_at).toEqual(new Date(clock.now().getTime() + 500));
+      expect((await findOnlyJob(pod)).next_run_at).toEqual(new Date(clock.now().getTime() + 500));
       clock.advance(500);
       await pod.drain();
-      expect(await only(pod)).toMatchObject({ status: 'DEAD', attempts: 2 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD', attempts: 2 });
     });
 
-    it('a rejected row is DEAD at once', async () => {
+    it('marks a rejected job DEAD immediately', async () => {
       const recorder = new Recorder();
       recorder.fail = () => new JobRejected('never');
       const pod = await db.pod({}, [recorder.target()]);
       await pod.sideEffect.enqueue(T, 1);
       await pod.drain();
-      expect(await only(pod)).toMatchObject({ status: 'DEAD', last_error: 'never' });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD', last_error: 'never' });
     });
 
-    it('an unreachable target is paused, its row keeps its attempts and its place', async () => {
+    it('pauses an unreachable target without using attempts', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       recorder.fail = () => new TargetUnreachable('down');
       const pod = await db.pod({}, [recorder.target()], clock);
-      await pod.sideEffect.enqueueMany(many(3));
+      await pod.sideEffect.enqueueMany(buildJobs(3));
       await pod.drain();
       const before = recorder.seen.length;
       expect(await pod.jobs.countDocuments({ status: 'PENDING', attempts: 0 })).toBe(3);
       clock.advance(30_000);
       await pod.drain();
-      expect(recorder.seen).toHaveLength(before + 1); // one probe
+      expect(recorder.seen).toHaveLength(before + 1); // only one job ran, as the probe
       recorder.fail = () => undefined;
       clock.advance(30_000);
       await pod.drain();
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('a permit to probe goes back when the claim behind it fails: the next round probes', async () => {
+    it('releases the probe permit if the claim fails, so the next round can probe', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       recorder.fail = () => new TargetUnreachable('down');
@@ -389,29 +390,29 @@ describe('long lane', () => {
       expect(recorder.seen).toHaveLength(2);
     });
 
-    it('the rows of a target that came back start in a ramp, not all at once', async () => {
+    it('ramps up concurrency after a target recovers', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       recorder.fail = () => new TargetUnreachable('down');
       const pod = await db.pod({}, [recorder.target()], clock);
-      await pod.sideEffect.enqueueMany(many(20));
+      await pod.sideEffect.enqueueMany(buildJobs(20));
       await pod.longLane.runOnce();
       recorder.fail = () => undefined;
       clock.advance(30_000);
       const rounds: number[] = [];
       for (let round = 0; round < 3; round++) rounds.push(await pod.longLane.runOnce());
-      expect(rounds[0]).toBe(1); // the probe
+      expect(rounds[0]).toBe(1); // the first round runs only the probe
       expect(rounds[1]).toBeLessThan(5);
       expect(rounds[2]).toBeGreaterThan(rounds[1]!);
       await pod.drain();
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('the success of a run from before the pause does not end it', async () => {
+    it('does not resume a target when a run that started before the pause succeeds', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()], clock);
-      await pod.sideEffect.enqueueMany(many(2));
+      await pod.sideEffect.enqueueMany(buildJobs(2));
       await pod.longLane.startOnce();
       await gate.started(2);
       gate.failFirst(new TargetUnreachable('down'));
@@ -421,7 +422,7 @@ describe('long lane', () => {
       expect(pod.eventsOf('target_resumed')).toHaveLength(0);
     });
 
-    it('an unknown end is DEAD at most once, and waits at least once', async () => {
+    it('marks an at-most-once job DEAD after an unknown outcome, and keeps an at-least-once job waiting', async () => {
       const recorder = new Recorder();
       recorder.fail = () => new TargetOutcomeUnknown('no answer');
       const pod = await db.pod({}, [
@@ -435,7 +436,7 @@ describe('long lane', () => {
       expect(await pod.jobs.findOne({ target: 'again:x' })).toMatchObject({ status: 'PENDING', attempts: 0 });
     });
 
-    it('a handler that does not come back in time gives its slot back: an attempt at least once, DEAD at most once', async () => {
+    it('frees the slot after a timeout: an at-least-once job uses an attempt, an at-most-once job becomes DEAD', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const options = { timeout_ms: 1000 };
@@ -459,13 +460,13 @@ describe('long lane', () => {
       expect(pod.eventsOf('target_paused')).toHaveLength(0);
     });
 
-    it('a handler that holds the place of its code keeps it until it has ended, however long that takes', async () => {
+    it('keeps the slot of an exclusive job until its handler returns, even after the timeout', async () => {
       const clock = new FakeClock();
       const contexts: JobContext[] = [];
       let end = (): void => undefined;
       const handler = (_: Job, context: JobContext): Promise<void> => {
         contexts.push(context);
-        return new Promise((resolve) => (end = resolve)); // deaf to its signal
+        return new Promise((resolve) => (end = resolve)); // ignores the abort signal
       };
       const target = { name: T, lane: 'long', handler, exclusive: true, timeout_ms: 60 * MINUTE } as const;
       const [pod, other] = [await db.pod({}, [target], clock), await db.pod({}, [target], clock)];
@@ -487,7 +488,7 @@ describe('long lane', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('a handler that holds the place of its code and gives up when its time is up has spent an attempt', async () => {
+    it('counts an attempt when the handler of an exclusive job aborts on timeout', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target({ exclusive: true, timeout_ms: 1000 })], clock);
@@ -496,10 +497,14 @@ describe('long lane', () => {
       await gate.started(1);
       clock.advance(1000);
       await pod.longLane.idle();
-      expect(await only(pod)).toMatchObject({ status: 'PENDING', attempts: 1, last_error: 'no answer within 1000 ms' });
+      expect(await findOnlyJob(pod)).toMatchObject({
+        status: 'PENDING',
+        attempts: 1,
+        last_error: 'no answer within 1000 ms',
+      });
     });
 
-    it('outcomes that cannot be written are kept, with their claims renewed, and written when the database is back', async () => {
+    it('keeps the claim and retries the outcome write until the database is available', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()], clock);
@@ -519,30 +524,33 @@ describe('long lane', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('a finished row is kept as DONE where its target says so, and goes on rejecting its dedupe_key', async () => {
+    it('keeps a finished job as DONE with keep_done_ms, and still deduplicates its key', async () => {
       const clock = new FakeClock();
       const pod = await db.pod({}, [new Recorder().target({ keep_done_ms: MINUTE })], clock);
       await pod.sideEffect.enqueue(T, 1, { dedupe_key: 'd' });
       await pod.drain();
-      const row = await only(pod);
-      expect(row).toMatchObject({ status: 'DONE', expire_at: new Date(clock.now().getTime() + MINUTE) });
-      expect(row).not.toHaveProperty('claim_token');
+      const job = await findOnlyJob(pod);
+      expect(job).toMatchObject({ status: 'DONE', expire_at: new Date(clock.now().getTime() + MINUTE) });
+      expect(job).not.toHaveProperty('claim_token');
       expect(await pod.sideEffect.enqueue(T, 1, { dedupe_key: 'd' })).toMatchObject({ inserted: false });
     });
 
-    it('a DEAD row expires where its target says so', async () => {
+    it('sets expire_at on a dead job with keep_dead_ms', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       recorder.fail = () => new JobRejected('never');
       const pod = await db.pod({}, [recorder.target({ keep_dead_ms: MINUTE })], clock);
       await pod.sideEffect.enqueue(T, 1);
       await pod.drain();
-      expect(await only(pod)).toMatchObject({ status: 'DEAD', expire_at: new Date(clock.now().getTime() + MINUTE) });
+      expect(await findOnlyJob(pod)).toMatchObject({
+        status: 'DEAD',
+        expire_at: new Date(clock.now().getTime() + MINUTE),
+      });
     });
   });
 
   describe('leases', () => {
-    it('a 7-min run is renewed and never reclaimed', async () => {
+    it('renews the claim of a 7-minute run so that it is never reclaimed', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()], clock);
@@ -561,11 +569,11 @@ describe('long lane', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('all running rows are renewed with one update', async () => {
+    it('renews all running jobs with one update', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()], clock);
-      await pod.sideEffect.enqueueMany(many(10));
+      await pod.sideEffect.enqueueMany(buildJobs(10));
       await pod.longLane.startOnce();
       clock.advance(MINUTE);
       const commands = await pod.commandsOf(() => pod.keeper.look());
@@ -574,60 +582,60 @@ describe('long lane', () => {
       await pod.longLane.idle();
     });
 
-    it('a dead pod is found by its expired lease: the row runs again from the start, one crash more', async () => {
+    it('counts a crash and runs the job again after the lease of a crashed pod expires', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
-      const dying = await db.pod({}, [gate.target()], clock);
-      await dying.sideEffect.enqueue(T, 1);
-      await dying.longLane.startOnce();
-      await dying.die();
+      const crashing = await db.pod({}, [gate.target()], clock);
+      await crashing.sideEffect.enqueue(T, 1);
+      await crashing.longLane.startOnce();
+      await crashing.die();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()], clock);
       clock.advance(5 * MINUTE - 1);
       expect(await pod.sweeper.sweep()).toBe(0);
       clock.advance(1);
       expect(await pod.sweeper.sweep()).toBe(1);
-      expect(await only(pod)).toMatchObject({ status: 'PENDING', crashes: 1, attempts: 0 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'PENDING', crashes: 1, attempts: 0 });
       await pod.drain();
       expect(recorder.seen).toHaveLength(1);
     });
 
-    it('a row that kills its pods ends: DEAD at max_crashes', async () => {
+    it('marks a poison job DEAD at max_crashes', async () => {
       const clock = new FakeClock();
       const pod = await db.pod({ max_crashes: 2 }, [new Gate().target()], clock);
       await pod.sideEffect.enqueue(T, 1);
       for (let crash = 1; crash <= 2; crash++) {
-        const dying = await db.pod({ max_crashes: 2 }, [new Gate().target()], clock);
-        expect(await dying.longLane.startOnce()).toBe(1);
-        await dying.die();
+        const crashing = await db.pod({ max_crashes: 2 }, [new Gate().target()], clock);
+        expect(await crashing.longLane.startOnce()).toBe(1);
+        await crashing.die();
         clock.advance(5 * MINUTE);
         await pod.sweeper.sweep();
       }
-      expect(await only(pod)).toMatchObject({ status: 'DEAD', crashes: 2 });
-      expect((await only(pod)).last_error).toContain('lease expired');
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD', crashes: 2 });
+      expect((await findOnlyJob(pod)).last_error).toContain('lease expired');
     });
 
-    it('a target may allow its rows fewer crashes than the others', async () => {
+    it('lets a target override max_crashes', async () => {
       const clock = new FakeClock();
       const strict = { ...new Gate().target(), max_crashes: 1 };
       const pod = await db.pod({}, [strict], clock);
       await pod.sideEffect.enqueue(T, 1);
-      const dying = await db.pod({}, [strict], clock);
-      expect(await dying.longLane.startOnce()).toBe(1);
-      await dying.die();
+      const crashing = await db.pod({}, [strict], clock);
+      expect(await crashing.longLane.startOnce()).toBe(1);
+      await crashing.die();
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
-      expect(await only(pod)).toMatchObject({ status: 'DEAD', crashes: 1 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD', crashes: 1 });
     });
 
-    it('of rows that ran together when their pod died, twice, one runs at a time: what kills pods takes no neighbour with it again', async () => {
+    it('runs jobs one at a time after they were in two crashes', async () => {
       const clock = new FakeClock();
       const pod = await db.pod({}, [new Gate().target()], clock);
-      await pod.sideEffect.enqueueMany(many(3));
+      await pod.sideEffect.enqueueMany(buildJobs(3));
       for (let crash = 0; crash < 2; crash++) {
-        const dying = await db.pod({}, [new Gate().target()], clock);
-        expect(await dying.longLane.startOnce()).toBe(3); // once is no reason to wait for each other
-        await dying.die();
+        const crashing = await db.pod({}, [new Gate().target()], clock);
+        expect(await crashing.longLane.startOnce()).toBe(3); // after only one crash, the jobs still run together
+        await crashing.die();
         clock.advance(5 * MINUTE);
         await pod.sweeper.sweep();
       }
@@ -653,7 +661,7 @@ describe('long lane', () => {
       expect(await next.jobs.countDocuments()).toBe(0);
     });
 
-    it('a claim that may run out before its first renewal is not started', async () => {
+    it('does not start a job whose claim may expire before its first renewal', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()], clock);
@@ -661,60 +669,61 @@ describe('long lane', () => {
       const updateMany = pod.jobs.updateMany.bind(pod.jobs);
       pod.jobs.updateMany = async (...args) => {
         pod.jobs.updateMany = updateMany;
-        const answer = await updateMany(...args);
-        clock.advance(4 * MINUTE); // a slow answer: a minute of the lease is left, and the renewal comes in a minute
-        return answer;
+        const result = await updateMany(...args);
+        // Simulate a slow response: the lease has one minute left, and the first renewal is one minute away.
+        clock.advance(4 * MINUTE);
+        return result;
       };
       await pod.longLane.runOnce();
       expect(recorder.seen).toHaveLength(0);
-      expect(await only(pod)).toMatchObject({ status: 'PENDING', attempts: 0 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'PENDING', attempts: 0 });
     });
 
-    it('an at-most-once row whose lease expired is DEAD instead of running again', async () => {
+    it('marks an at-most-once job DEAD when its lease expires', async () => {
       const clock = new FakeClock();
       const target = { delivery_mode: 'at_most_once' } as const;
-      const dying = await db.pod({}, [new Gate().target(target)], clock);
-      await dying.sideEffect.enqueue(T, 1);
-      await dying.longLane.startOnce();
-      await dying.die();
+      const crashing = await db.pod({}, [new Gate().target(target)], clock);
+      await crashing.sideEffect.enqueue(T, 1);
+      await crashing.longLane.startOnce();
+      await crashing.die();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target(target)], clock);
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
       await pod.drain();
       expect(recorder.seen).toHaveLength(0);
-      expect(await only(pod)).toMatchObject({ status: 'DEAD' });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD' });
       expect(pod.eventsOf('dead')).toHaveLength(1);
     });
 
     it.each([
-      ['goes, once its own pod is heard again and knows of its success', 'lease_expired', 0],
-      ['stays DEAD if it was retried meanwhile, and refused', 'answered', 1],
-    ])('an at-most-once row that another pod judged %s', async (_, died_of, left) => {
+      ['is deleted when its original pod reports a late success', 'lease_expired', 0],
+      ['stays DEAD if it was retried and failed in the meantime', 'answered', 1],
+    ])('an at-most-once job that crash recovery marked DEAD %s', async (_, deathClass, left) => {
       const clock = new FakeClock();
       const gate = new Gate();
       const target = { delivery_mode: 'at_most_once' } as const;
-      const silent = await db.pod({}, [gate.target(target)], clock);
-      await silent.sideEffect.enqueue(T, 1);
-      await silent.longLane.startOnce();
+      const stalled = await db.pod({}, [gate.target(target)], clock);
+      await stalled.sideEffect.enqueue(T, 1);
+      await stalled.longLane.startOnce();
       await gate.started(1);
       const pod = await db.pod({}, [gate.target(target)], clock);
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
-      expect(await only(pod)).toMatchObject({ status: 'DEAD', death: { class: 'lease_expired' } });
-      await pod.jobs.updateOne({}, { $set: { 'death.class': died_of } });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD', death: { class: 'lease_expired' } });
+      await pod.jobs.updateOne({}, { $set: { 'death.class': deathClass } });
       gate.open();
-      await silent.longLane.idle();
+      await stalled.longLane.idle();
       expect(await pod.jobs.countDocuments()).toBe(left);
-      expect(silent.eventsOf('delivered_after_all')).toHaveLength(1 - left);
+      expect(stalled.eventsOf('delivered_after_all')).toHaveLength(1 - left);
     });
 
-    it('a renewal that comes between a sweep’s look and its write keeps the row', async () => {
+    it('keeps the claim if it is renewed between the read and the write of a sweep', async () => {
       const clock = new FakeClock();
-      const dying = await db.pod({}, [new Gate().target()], clock);
-      await dying.sideEffect.enqueue(T, 1);
-      await dying.longLane.startOnce();
-      await dying.die();
+      const crashing = await db.pod({}, [new Gate().target()], clock);
+      await crashing.sideEffect.enqueue(T, 1);
+      await crashing.longLane.startOnce();
+      await crashing.die();
       const pod = await db.pod({}, [new Recorder().target()], clock);
       clock.advance(5 * MINUTE);
       const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
@@ -723,22 +732,22 @@ describe('long lane', () => {
         return bulkWrite(...args);
       };
       expect(await pod.sweeper.sweep()).toBe(0);
-      expect(await only(pod)).toMatchObject({ status: 'RUNNING', crashes: 0 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'RUNNING', crashes: 0 });
     });
 
-    it('a pod that does not know the target does not reclaim its rows', async () => {
+    it('does not reclaim jobs of a target that this pod has not registered', async () => {
       const clock = new FakeClock();
-      const dying = await db.pod({}, [new Gate().target()], clock);
-      await dying.sideEffect.enqueue(T, 1);
-      await dying.longLane.startOnce();
-      await dying.die();
+      const crashing = await db.pod({}, [new Gate().target()], clock);
+      await crashing.sideEffect.enqueue(T, 1);
+      await crashing.longLane.startOnce();
+      await crashing.die();
       const other = await db.pod({}, [new Recorder().target({ name: 'other:thing' })], clock);
       clock.advance(5 * MINUTE);
       expect(await other.sweeper.sweep()).toBe(0);
-      expect(await only(other)).toMatchObject({ status: 'RUNNING', crashes: 0 });
+      expect(await findOnlyJob(other)).toMatchObject({ status: 'RUNNING', crashes: 0 });
     });
 
-    it('a stalled pod whose row was reclaimed loses the claim: signal aborted, late outcome without effect, counted', async () => {
+    it('aborts the handler and ignores the outcome of a stalled pod whose job was reclaimed', async () => {
       const stalled = new FakeClock();
       const gate = new Gate();
       const a = await db.pod({}, [gate.target()], stalled);
@@ -752,18 +761,18 @@ describe('long lane', () => {
       await b.longLane.startOnce();
       await second.started(1);
 
-      stalled.advance(MINUTE); // a wakes: its clock stood still, so its own deadline does not warn it
+      stalled.advance(MINUTE); // Pod a resumes. Its clock was frozen too, so its local deadline has not passed.
       await a.keeper.look();
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await a.longLane.idle();
       expect(a.eventsOf('claim_lost').map(({ where }) => where)).toEqual(['renewal', 'outcome']);
-      expect(await only(b)).toMatchObject({ status: 'RUNNING', claimed_by: expect.any(String), attempts: 0 });
+      expect(await findOnlyJob(b)).toMatchObject({ status: 'RUNNING', claimed_by: expect.any(String), attempts: 0 });
       second.open();
       await b.longLane.idle();
       expect(await b.jobs.countDocuments()).toBe(0);
     });
 
-    it('a late success of a reclaimed row does not delete the row that runs again', async () => {
+    it('does not delete a reclaimed job when its first run succeeds late', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const a = await db.pod({}, [gate.target()], clock);
@@ -775,7 +784,7 @@ describe('long lane', () => {
       const b = await db.pod({}, [second.target()], clock);
       await b.sweeper.sweep();
       await b.longLane.startOnce();
-      gate.open(); // a has not looked at its claims yet
+      gate.open(); // pod a has not noticed yet that it lost the claim
       await a.longLane.idle();
       expect(await b.jobs.countDocuments({ status: 'RUNNING' })).toBe(1);
       expect(a.eventsOf('claim_lost')).toHaveLength(1);
@@ -783,7 +792,7 @@ describe('long lane', () => {
       await b.longLane.idle();
     });
 
-    it('a blocked event loop is a lost claim when the deadline passed without a renewal', async () => {
+    it('aborts the handler if the claim deadline passes without a renewal', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()], clock);
@@ -801,10 +810,10 @@ describe('long lane', () => {
       ['at_most_once', { status: 'DEAD', attempts: 0 }],
       ['at_least_once', { status: 'PENDING', attempts: 0 }],
     ] as const)(
-      'a handler that fails because its claim was lost gave no answer, even where nobody took the row yet (%s)',
+      'counts no attempt for a failure caused by a lost claim, even before the job is reclaimed (%s)',
       async (delivery_mode, expected) => {
         const clock = new FakeClock();
-        const gate = new Gate(); // rejects when its signal aborts
+        const gate = new Gate(); // its handlers reject when they are aborted
         const pod = await db.pod({}, [gate.target({ delivery_mode })], clock);
         await pod.sideEffect.enqueue(T, 1);
         await pod.longLane.startOnce();
@@ -815,11 +824,11 @@ describe('long lane', () => {
         await expect(pod.keeper.look()).rejects.toThrow('gone');
         pod.jobs.updateMany = updateMany;
         await pod.longLane.idle();
-        expect(await only(pod)).toMatchObject(expected);
+        expect(await findOnlyJob(pod)).toMatchObject(expected);
       },
     );
 
-    it('a sweep leaves this pod’s own running rows to its renewals', async () => {
+    it('does not sweep jobs that are running on the same pod', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()], clock);
@@ -834,17 +843,17 @@ describe('long lane', () => {
   });
 
   describe('exclusive codes', () => {
-    it('one row per code runs over all pods; others of the code wait, other codes do not', async () => {
+    it('runs one job per code across all pods, without blocking other codes', async () => {
       const gate = new Gate();
       const pods = [
         await db.pod({}, [gate.target({ exclusive: true })]),
         await db.pod({}, [gate.target({ exclusive: true })]),
       ];
-      await pods[0]!.sideEffect.enqueueMany([...many(3, { code: 'a' }), ...many(1, { code: 'b' })]);
+      await pods[0]!.sideEffect.enqueueMany([...buildJobs(3, { code: 'a' }), ...buildJobs(1, { code: 'b' })]);
       await Promise.all(pods.map((pod) => pod.longLane.startOnce()));
       for (const pod of pods) await pod.longLane.startOnce();
       const running = await pods[0]!.jobs.find({ status: 'RUNNING' }).toArray();
-      expect(new Set(running.map((row) => row.running_code))).toEqual(new Set(['a', 'b']));
+      expect(new Set(running.map((job) => job.running_code))).toEqual(new Set(['a', 'b']));
       for (let round = 0; round < 3; round++) {
         gate.open();
         for (const pod of pods) await pod.longLane.idle();
@@ -853,18 +862,18 @@ describe('long lane', () => {
       expect(gate.seen).toHaveLength(4);
     });
 
-    it('a code that is busy is no error: the claim that the unique index refused goes on without it', async () => {
+    it('skips a busy code without an error when the unique index rejects the claim', async () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target({ exclusive: true })]);
-      await pod.sideEffect.enqueueMany([...many(1, { code: 'a' }), ...many(1, { code: 'b' })]);
-      // Another pod takes the place after this one looked for busy codes.
+      await pod.sideEffect.enqueueMany([...buildJobs(1, { code: 'a' }), ...buildJobs(1, { code: 'b' })]);
+      // Another pod takes the concurrency slot after this pod has checked which codes are busy.
       const findOneAndUpdate = pod.jobs.findOneAndUpdate.bind(pod.jobs);
       let first = true;
       pod.jobs.findOneAndUpdate = (async (...args: Parameters<typeof findOneAndUpdate>) => {
         if (first) {
           first = false;
-          const row = (await pod.jobs.findOne({ code: 'a' }))!;
-          const { _id, ...rest } = row;
+          const job = (await pod.jobs.findOne({ code: 'a' }))!;
+          const { _id, ...rest } = job;
           void _id;
           await pod.jobs.insertOne({
             ...rest,
@@ -883,28 +892,28 @@ describe('long lane', () => {
       await pod.longLane.idle();
     });
 
-    it('max_running lets so many rows of a code run over all pods', async () => {
+    it('runs up to max_running jobs of a code across all pods', async () => {
       const gate = new Gate();
       const pods = [
         await db.pod({}, [gate.target({ max_running: 3 })]),
         await db.pod({}, [gate.target({ max_running: 3 })]),
       ];
-      await pods[0]!.sideEffect.enqueueMany(many(6, { code: 'a' }));
+      await pods[0]!.sideEffect.enqueueMany(buildJobs(6, { code: 'a' }));
       for (let round = 0; round < 2; round++) await Promise.all(pods.map((pod) => pod.longLane.startOnce()));
       const running = await pods[0]!.jobs.find({ status: 'RUNNING' }).toArray();
-      expect(new Set(running.map((row) => row.running_code))).toEqual(
-        new Set([1, 2, 3].map((place) => placeOf('a', place))),
+      expect(new Set(running.map((job) => job.running_code))).toEqual(
+        new Set([1, 2, 3].map((slot) => placeOf('a', slot))),
       );
       gate.open();
       for (const pod of pods) await pod.longLane.idle();
     });
 
-    it('5,000 waiting rows of a busy code do not hide one row of another code', async () => {
+    it('finds a job of another code behind 5,000 waiting jobs of a busy code', async () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target({ exclusive: true })]);
-      await pod.sideEffect.enqueueMany(many(1, { code: 'busy' }));
+      await pod.sideEffect.enqueueMany(buildJobs(1, { code: 'busy' }));
       await pod.longLane.startOnce();
-      await pod.sideEffect.enqueueMany(many(5000, { code: 'busy' }));
+      await pod.sideEffect.enqueueMany(buildJobs(5000, { code: 'busy' }));
       await pod.sideEffect.enqueue(T, 'other', { code: 'other', priority: 1 });
       expect(await pod.longLane.startOnce()).toBe(1);
       expect(gate.seen[1]!.code).toBe('other');
@@ -912,12 +921,12 @@ describe('long lane', () => {
       await pod.longLane.idle();
     });
 
-    it('a reclaimed exclusive row frees its code', async () => {
+    it('frees the slot of an exclusive job when it is reclaimed', async () => {
       const clock = new FakeClock();
-      const dying = await db.pod({}, [new Gate().target({ exclusive: true })], clock);
-      await dying.sideEffect.enqueueMany(many(2, { code: 'a' }));
-      await dying.longLane.startOnce();
-      await dying.die();
+      const crashing = await db.pod({}, [new Gate().target({ exclusive: true })], clock);
+      await crashing.sideEffect.enqueueMany(buildJobs(2, { code: 'a' }));
+      await crashing.longLane.startOnce();
+      await crashing.die();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target({ exclusive: true })], clock);
       await pod.drain();
@@ -928,7 +937,7 @@ describe('long lane', () => {
       expect(recorder.seen).toHaveLength(2);
     });
 
-    it('a row whose target left the code frees its code, and still runs only as its target allows', async () => {
+    it('frees the slot of an expired job whose target is unknown, and recovers the job when the target returns', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const once = { exclusive: true, delivery_mode: 'at_most_once' } as const;
@@ -950,9 +959,10 @@ describe('long lane', () => {
       await pod.drain();
       expect(recorder.seen).toHaveLength(1);
       expect(pod.eventsOf('left_behind')).toMatchObject([{ row: { target: T, code: 'monthly' } }]);
-      expect(await only(pod)).toMatchObject({ status: 'RUNNING', crashes: 0 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'RUNNING', crashes: 0 });
 
-      await stalled.keeper.look(); // the old pod was only late: it must not go on beside the next row of the code
+      // The first pod had only stalled. It must abort now, because another job may hold the slot.
+      await stalled.keeper.look();
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await stalled.longLane.idle();
 
@@ -961,24 +971,24 @@ describe('long lane', () => {
       const back = await db.pod({}, [recorder.target({ ...once, on_end })], clock);
       await back.sweeper.sweep();
       await back.drain();
-      expect(await only(back)).toMatchObject({ status: 'DEAD', crashes: 1 });
+      expect(await findOnlyJob(back)).toMatchObject({ status: 'DEAD', crashes: 1 });
       expect(dead).toEqual([1]);
       expect(recorder.seen).toHaveLength(1);
     });
 
-    it('rows left behind do not hide those that this pod can judge', async () => {
+    it('reclaims a job behind many expired jobs of an unknown target', async () => {
       const clock = new FakeClock();
-      const dying = await db.pod({}, [new Gate().target()], clock);
-      await dying.sideEffect.enqueue(T, 1);
-      await dying.longLane.startOnce();
-      const { _id, ...left } = await only(dying);
-      const strangers = Array.from({ length: 150 }, (_, at) => ({
+      const crashing = await db.pod({}, [new Gate().target()], clock);
+      await crashing.sideEffect.enqueue(T, 1);
+      await crashing.longLane.startOnce();
+      const { _id, ...left } = await findOnlyJob(crashing);
+      const unknownJobs = Array.from({ length: 150 }, (_, at) => ({
         ...left,
         dedupe_key: `${at}`,
         target: 'gone:thing',
       }));
-      await dying.jobs.insertMany(strangers as JobDoc[]);
-      await dying.die();
+      await crashing.jobs.insertMany(unknownJobs as JobDoc[]);
+      await crashing.die();
       const pod = await db.pod({}, [new Recorder().target()], clock);
       clock.advance(5 * MINUTE);
       expect(await pod.sweeper.sweep()).toBe(1);
@@ -989,7 +999,7 @@ describe('long lane', () => {
   describe('cancel and progress', () => {
     const request = { at: new Date(), actor: 'ada', reason: 'wrong file' };
 
-    it('a RUNNING row that an admin cancels: its signal aborts, then the row is removed', async () => {
+    it('aborts and deletes a running job that an admin cancels', async () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()]);
       await pod.sideEffect.enqueue(T, 1);
@@ -1004,7 +1014,7 @@ describe('long lane', () => {
       expect(pod.eventsOf('dead')).toHaveLength(0);
     });
 
-    it('a failure that comes before the pod saw the request removes the row too', async () => {
+    it('deletes a cancelled job that fails before the pod sees the cancel request', async () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()]);
       await pod.sideEffect.enqueue(T, 1);
@@ -1016,13 +1026,13 @@ describe('long lane', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('a cancelled row whose pod died is removed by the sweep, not run again', async () => {
+    it('deletes a cancelled job of a crashed pod instead of running it again', async () => {
       const clock = new FakeClock();
-      const dying = await db.pod({}, [new Gate().target()], clock);
-      await dying.sideEffect.enqueue(T, 1);
-      await dying.longLane.startOnce();
-      await dying.jobs.updateOne({ status: 'RUNNING' }, { $set: { cancel_requested: request } });
-      await dying.die();
+      const crashing = await db.pod({}, [new Gate().target()], clock);
+      await crashing.sideEffect.enqueue(T, 1);
+      await crashing.longLane.startOnce();
+      await crashing.jobs.updateOne({ status: 'RUNNING' }, { $set: { cancel_requested: request } });
+      await crashing.die();
       const pod = await db.pod({}, [new Recorder().target()], clock);
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
@@ -1030,7 +1040,7 @@ describe('long lane', () => {
       expect(pod.eventsOf('cancelled')).toHaveLength(1);
     });
 
-    it('progress is written with the next look at the claims, and refused when it is no number', async () => {
+    it('stores progress on the next poll and rejects an invalid percentage', async () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()]);
       await pod.sideEffect.enqueue(T, 1);
@@ -1042,14 +1052,14 @@ describe('long lane', () => {
       expect(() => progress(101)).toThrow('from 0 to 100');
       expect(() => progress(Number.NaN)).toThrow('from 0 to 100');
       await pod.keeper.look();
-      expect((await only(pod)).progress).toMatchObject({ percent: 50, note: 'half' });
+      expect((await findOnlyJob(pod)).progress).toMatchObject({ percent: 50, note: 'half' });
       gate.open();
       await pod.longLane.idle();
     });
   });
 
   describe('completion and on_end', () => {
-    it('ctx.complete writes and removes the row in one transaction', async () => {
+    it('ctx.complete writes the results and deletes the job in one transaction', async () => {
       const handler = async (_: Job, context: JobContext): Promise<void> =>
         context.complete(
           async (tx) => void (await pod.sideEffect.enqueue('next:x', 'chained', { dedupe_key: 'n' }, tx)),
@@ -1063,7 +1073,7 @@ describe('long lane', () => {
     });
 
     it.each(['fast', 'long'] as const)(
-      'ctx.complete on the %s lane keeps nothing when the row is lost',
+      'ctx.complete in the %s lane writes nothing if the run no longer owns the job',
       async (lane) => {
         const errors: unknown[] = [];
         const handler = async (job: Job, context: JobContext): Promise<void> => {
@@ -1084,7 +1094,7 @@ describe('long lane', () => {
       },
     );
 
-    it('what fails inside ctx.complete keeps the row, and is an answered failure', async () => {
+    it('rolls back and counts a failed attempt if the ctx.complete callback throws', async () => {
       const handler = async (_: Job, context: JobContext): Promise<void> =>
         context.complete(async (tx) => {
           await pod.sideEffect.enqueue('next:x', 1, {}, tx);
@@ -1099,7 +1109,7 @@ describe('long lane', () => {
       expect(await pod.jobs.find().toArray()).toMatchObject([{ target: T, attempts: 1, last_error: 'half way' }]);
     });
 
-    it('a row that its handler completed and then failed is done', async () => {
+    it('keeps a job completed if its handler throws after ctx.complete', async () => {
       const handler = async (_: Job, context: JobContext): Promise<void> => {
         await context.complete(async () => undefined);
         throw new Error('too late to matter');
@@ -1112,7 +1122,7 @@ describe('long lane', () => {
     });
 
     it.each(['fast', 'long'] as const)(
-      'on_end on the %s lane writes in the transaction that makes the row DEAD',
+      'on_end in the %s lane writes in the transaction that marks the job DEAD',
       async (lane) => {
         const pod: TestPod = await db.pod({ partitions: 1 }, [
           {
@@ -1133,7 +1143,7 @@ describe('long lane', () => {
       },
     );
 
-    it('an on_end that throws does not keep the row alive, and leaves nothing of its own', async () => {
+    it('rolls back the writes of a failing on_end and still marks the job DEAD', async () => {
       const pod: TestPod = await db.pod({}, [
         {
           name: T,
@@ -1152,25 +1162,28 @@ describe('long lane', () => {
       expect(pod.eventsOf('on_end_failed')).toHaveLength(1);
     });
 
-    it('on_end is called for a row whose lease expired at most once, with its payload', async () => {
+    it('calls on_end with the payload when the lease of an at-most-once job expires', async () => {
       const clock = new FakeClock();
-      const told: Job[] = [];
-      const target = new Gate().target({ delivery_mode: 'at_most_once', on_end: async (job) => void told.push(job) });
-      const dying = await db.pod({}, [target], clock);
-      await dying.sideEffect.enqueue(T, { a: 1 });
-      await dying.longLane.startOnce();
-      await dying.die();
+      const hookCalls: Job[] = [];
+      const target = new Gate().target({
+        delivery_mode: 'at_most_once',
+        on_end: async (job) => void hookCalls.push(job),
+      });
+      const crashing = await db.pod({}, [target], clock);
+      await crashing.sideEffect.enqueue(T, { a: 1 });
+      await crashing.longLane.startOnce();
+      await crashing.die();
       const pod = await db.pod({}, [target], clock);
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
-      expect(told).toMatchObject([{ payload: { a: 1 } }]);
+      expect(hookCalls).toMatchObject([{ payload: { a: 1 } }]);
     });
   });
 
-  describe('a backlog read ahead', () => {
+  describe('read-ahead', () => {
     const noop = { name: T, lane: 'long', handler: async () => undefined } as const;
 
-    it('is run once each, also where another pod claims the same rows meanwhile', async () => {
+    it('runs each job once even if another pod claims the prefetched jobs', async () => {
       const runs: unknown[] = [];
       const handler: JobTargetOptions['handler'] = async (job) => void runs.push(job.payload);
       const clock = new FakeClock();
@@ -1178,27 +1191,27 @@ describe('long lane', () => {
         await db.pod({ long_lane: { concurrency: 10 } }, [{ ...noop, handler }], clock),
         await db.pod({ long_lane: { concurrency: 10 } }, [{ ...noop, handler }], clock),
       ];
-      await a.sideEffect.enqueueMany(many(95));
+      await a.sideEffect.enqueueMany(buildJobs(95));
       await Promise.all([a.drain(), b.drain()]);
       expect(new Set(runs).size).toBe(95);
       expect(runs).toHaveLength(95);
       expect(await a.jobs.countDocuments()).toBe(0);
     });
 
-    it('does not end a burst: only a read of now lets the target go cold', async () => {
+    it('keeps polling a target until a fresh read finds no more jobs', async () => {
       const pod = await db.pod({ long_lane: { concurrency: 10 } }, [noop]);
-      await pod.sideEffect.enqueueMany(many(25));
+      await pod.sideEffect.enqueueMany(buildJobs(25));
       const claims = pod.module.get(Claims);
       const target = pod.module.get(JobTargetsRegistry).require(T);
       const round = async (): Promise<{ rows: number; hot: boolean }> => {
         let hot = false;
-        const rows = await claims.claim([{ target, places: 10 }], 10, () => void (hot = true));
-        return { rows: rows.length, hot };
+        const jobs = await claims.claim([{ target, places: 10 }], 10, () => void (hot = true));
+        return { rows: jobs.length, hot };
       };
       expect([await round(), await round(), await round(), await round()]).toEqual([
         { rows: 10, hot: true },
         { rows: 10, hot: true },
-        { rows: 5, hot: true }, // read ahead
+        { rows: 5, hot: true }, // a prefetched result, which may miss newer jobs
         { rows: 0, hot: false },
       ]);
     });
@@ -1210,20 +1223,20 @@ describe('long lane', () => {
     it.each([
       [100, 0.1],
       [10, 1.1],
-    ])('%i places: at most %f commands per no-op row', async (places, most) => {
-      const pod = await db.pod({ long_lane: { concurrency: places } }, [noop]);
-      await pod.sideEffect.enqueueMany(many(300));
+    ])('with %i slots, sends at most %f commands per no-op job', async (slots, maxCommands) => {
+      const pod = await db.pod({ long_lane: { concurrency: slots } }, [noop]);
+      await pod.sideEffect.enqueueMany(buildJobs(300));
       const commands = await pod.commandsOf(() => pod.drain());
       expect(await pod.jobs.countDocuments()).toBe(0);
-      expect(commands.length / 300).toBeLessThanOrEqual(most);
+      expect(commands.length / 300).toBeLessThanOrEqual(maxCommands);
     });
   });
 
   describe('shutdown', () => {
-    it('starts nothing new and lets what runs end', async () => {
+    it('starts no new jobs and lets running jobs finish', async () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()]);
-      await pod.sideEffect.enqueueMany(many(2));
+      await pod.sideEffect.enqueueMany(buildJobs(2));
       await pod.longLane.startOnce();
       await gate.started(2);
       await pod.sideEffect.enqueue(T, 'later');
@@ -1234,7 +1247,7 @@ describe('long lane', () => {
       expect(await pod.jobs.countDocuments({ status: 'PENDING', payload: 'later' })).toBe(1);
     });
 
-    it('handlers still running after the grace are told to give up; at least once, their rows are due again at no charge', async () => {
+    it('aborts handlers after the grace period and releases at-least-once jobs without using an attempt', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target()], clock);
@@ -1246,10 +1259,10 @@ describe('long lane', () => {
       clock.advance(1000);
       expect(await stopped).toBe(false);
       expect(gate.contexts[0]!.signal.reason).toMatchObject({ why: 'shutdown' });
-      expect(await only(pod)).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+      expect(await findOnlyJob(pod)).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
     });
 
-    it('at most once: calls that break off with the pod say nothing against their target', async () => {
+    it('does not pause an at-most-once target when the shutdown interrupts its requests', async () => {
       const clock = new FakeClock();
       const begun: unknown[] = [];
       const handler = (job: Job, { signal }: JobContext): Promise<void> => {
@@ -1257,19 +1270,19 @@ describe('long lane', () => {
         return setTimeout(1_000_000, undefined, { signal }); // throws an AbortError, as many clients do
       };
       const pod = await db.pod({}, [{ name: T, lane: 'long', delivery_mode: 'at_most_once', handler }], clock);
-      await pod.sideEffect.enqueueMany(many(2));
+      await pod.sideEffect.enqueueMany(buildJobs(2));
       await pod.longLane.startOnce();
       await waitFor('both run', () => begun.length === 2);
       const stopped = pod.longLane.stop(1000);
       await clock.armed(1000);
       clock.advance(1000);
-      clock.release(); // a write that fails is tried again after a wait
+      clock.release(); // let timers run, because a failed write is retried after a delay
       expect(await stopped).toBe(false);
       expect(await pod.jobs.countDocuments({ status: 'DEAD', attempts: 0 })).toBe(2);
       expect(pod.eventsOf('target_paused')).toEqual([]);
     });
 
-    it('an exclusive job whose handler does not give up keeps its place until its process is gone', async () => {
+    it('keeps the slot of an exclusive job that ignores the abort until its process has exited', async () => {
       const clock = new FakeClock();
       const next = new Gate();
       let [begin, end] = [(): void => undefined, (): void => undefined];
@@ -1277,10 +1290,10 @@ describe('long lane', () => {
       const handler = (): Promise<void> => (begin(), new Promise((resolve) => (end = resolve)));
       const pod = await db.pod({}, [{ name: T, lane: 'long', exclusive: true, handler }], clock);
       const other = await db.pod({}, [{ ...next.target(), exclusive: true }], clock);
-      await pod.sideEffect.enqueueMany(many(2));
+      await pod.sideEffect.enqueueMany(buildJobs(2));
       await pod.longLane.startOnce();
       await begun;
-      clock.advance(MINUTE - 2000); // the next renewal is due while the pod stops
+      clock.advance(MINUTE - 2000); // makes the next renewal due during the shutdown
       const stopped = pod.longLane.stop(1000);
       for (const ms of [1000, 1000]) {
         await clock.armed(ms);

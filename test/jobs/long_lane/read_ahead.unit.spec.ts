@@ -6,14 +6,14 @@ import { FakeClock } from '../../support/fake_clock.js';
 
 const T = 'test:long';
 
-describe('candidates read ahead', () => {
+describe('ReadAhead', () => {
   let clock: FakeClock;
   let ahead: ReadAhead;
   let reads: number;
-  const row = { _id: new Types.ObjectId(), target: T, code: 'c', priority: 1, next_run_at: new Date(0) } as DueRow;
+  const job = { _id: new Types.ObjectId(), target: T, code: 'c', priority: 1, next_run_at: new Date(0) } as DueRow;
   const read = (): Promise<DueRow[]> => {
     reads++;
-    return Promise.resolve([row]);
+    return Promise.resolve([job]);
   };
 
   beforeEach(() => {
@@ -22,17 +22,17 @@ describe('candidates read ahead', () => {
     reads = 0;
   });
 
-  it('are read once claims follow one another fast, and taken once', async () => {
+  it('prefetches when claims are frequent, and returns the result once', async () => {
     ahead.begin(T, 10, read);
     expect(await ahead.take(T, 10)).toBeUndefined();
     clock.advance(100);
     ahead.begin(T, 10, read);
     expect(reads).toBe(1);
-    expect(await ahead.take(T, 10)).toEqual([row]);
+    expect(await ahead.take(T, 10)).toEqual([job]);
     expect(await ahead.take(T, 10)).toBeUndefined();
   });
 
-  it('are not read for a target whose claims are far apart', async () => {
+  it('does not prefetch when claims are far apart', async () => {
     for (let claims = 0; claims < 3; claims++) {
       ahead.begin(T, 10, read);
       clock.advance(201);
@@ -40,7 +40,7 @@ describe('candidates read ahead', () => {
     expect(reads).toBe(0);
   });
 
-  it('are thrown away when they are old, or fewer than are wanted', async () => {
+  it('discards a result that is stale or was read with a smaller limit', async () => {
     ahead.begin(T, 10, read);
     ahead.begin(T, 10, read);
     clock.advance(201);
@@ -50,7 +50,7 @@ describe('candidates read ahead', () => {
     expect(await ahead.take(T, 11)).toBeUndefined();
   });
 
-  it('are nothing when their read failed', async () => {
+  it('returns undefined if the prefetch failed', async () => {
     ahead.begin(T, 10, read);
     ahead.begin(T, 10, () => Promise.reject(new Error('gone')));
     expect(await ahead.take(T, 10)).toBeUndefined();

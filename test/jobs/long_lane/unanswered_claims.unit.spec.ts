@@ -1,12 +1,12 @@
-/** A claim whose reply was lost is looked for until all it may win is somebody's, and no row of it is named twice. */
+/** Tests that a claim with a lost response is tracked until all its jobs are handed to the worker, each only once. */
 import { describe, expect, it } from '@jest/globals';
 import { Types } from 'mongoose';
 import { UnansweredClaims } from '../../../src/jobs/long_lane/unanswered_claims.js';
 
-describe('claims without an answer', () => {
+describe('UnconfirmedClaims', () => {
   const ids = [new Types.ObjectId(), new Types.ObjectId()] as const;
 
-  it('name a row no more once it was handed over, and go on with the others', () => {
+  it('stops tracking a job that was handed over, and keeps the others', () => {
     const claims = new UnansweredClaims();
     claims.add({ ids, token: 'a', deadline: 9 });
     claims.handOver([{ _id: ids[0], claim_token: 'a' }]);
@@ -15,7 +15,7 @@ describe('claims without an answer', () => {
     expect(claims.due(0)).toEqual([]);
   });
 
-  it('still name a row that another claim won', () => {
+  it('keeps tracking a job that was handed over under another claim token', () => {
     const claims = new UnansweredClaims();
     claims.add({ ids, token: 'a', deadline: 9 });
     claims.handOver([{ _id: ids[0], claim_token: 'b' }]);

@@ -1,4 +1,7 @@
-/** Rows that have ended keep half of the lane's places until their outcomes are written: on a database that is slow at it. */
+/**
+ * Unwritten outcomes limit how many jobs the long lane claims. These tests check that it continues once they are
+ * written.
+ */
 import { afterAll, it } from '@jest/globals';
 import { TestDatabase } from '../../support/pod.js';
 import { realClock } from '../../support/real_clock.js';
@@ -8,7 +11,7 @@ const T = 'test:work';
 const db = new TestDatabase();
 afterAll(() => db.drop());
 
-it('the lane goes on as soon as they are written, not at its next poll', async () => {
+it('claims more jobs as soon as the outcomes are written, without waiting for the next poll', async () => {
   const seen: unknown[] = [];
   const handler = async ({ payload }: { payload: unknown }): Promise<void> => void seen.push(payload);
   const long_lane = { concurrency: 2, idle_poll_ms: [60_000] };
@@ -25,7 +28,7 @@ it('the lane goes on as soon as they are written, not at its next poll', async (
   await pod.longLane.stop(1_000);
 });
 
-it('the next job of an exclusive code starts once the last one has left its place, not at the next poll', async () => {
+it('starts the next exclusive job as soon as the slot is free, without waiting for the next poll', async () => {
   let runs = 0;
   const long_lane = { idle_poll_ms: [60_000] };
   const target = { name: T, lane: 'long', exclusive: true, handler: async () => void runs++ } as const;
