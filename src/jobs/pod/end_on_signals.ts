@@ -1,13 +1,13 @@
 /**
- * Stops a Nest application cleanly on SIGTERM and SIGINT, with exit code 0, and in time even if something hangs.
+ * Shuts a Nest application down gracefully on SIGTERM and SIGINT, with a deadline in case something hangs.
  *
- * By default Nest raises the signal again after its shutdown hooks, so that a clean stop looks like a kill; here the
- * process exits instead. The engine stops within `shutdown_grace_ms` + 3 s. But the driver may take a minute to close
- * its connection to a database that does not answer: so 4 s after the grace the process exits with code 1, which loses
- * no more than a crash does.
+ * By default Nest raises the signal again after its shutdown hooks, so a graceful shutdown looks like a kill. Here the
+ * process exits with code 0 instead. The engine stops within `shutdown_grace_ms` + 3 s, but the driver can take a
+ * minute to close a connection to an unresponsive database. So 4 s after the grace period the process exits with code
+ * 1, which is no worse than a crash.
  *
- * From the signal on, every HTTP response closes its connection. A closing server ends only idle connections: a client
- * that always has a request under way on the same connection (a load balancer) would hold up the stop.
+ * After the signal, every HTTP response closes its connection. A closing server ends only idle connections, so a client
+ * that keeps one connection busy, such as a load balancer, would block the shutdown.
  */
 import type { INestApplicationContext } from '@nestjs/common';
 import type { Server, ServerResponse } from 'node:http';
@@ -17,33 +17,38 @@ import { SHUTDOWN_MARGIN_MS } from './shutdown.js';
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 
-/** Call it once, before `listen()`, in place of `enableShutdownHooks()`. Further signals change nothing. */
+/**
+ * Shuts the application down gracefully on SIGTERM or SIGINT and exits with code 0. Exits with code 1 if the shutdown
+ * takes longer than `shutdown_grace_ms` + 4 s. Repeated signals are ignored.
+ *
+ * Call it once, before `listen()`, instead of `enableShutdownHooks()`.
+ */
 export function endOnSignals(app: INestApplicationContext): void {
-  const withinMs = app.get<JobsConfig>(JOBS_CONFIG, { strict: false }).shutdown_grace_ms + SHUTDOWN_MARGIN_MS;
-  let begun = false;
-  const endInTime = (): void => {
-    if (begun) return;
-    begun = true;
-    const server = serverOf(app);
+  const timeoutMs = app.get<JobsConfig>(JOBS_CONFIG, { strict: false }).shutdown_grace_ms + SHUTDOWN_MARGIN_MS;
+  let isShuttingDown = false;
+  const onSignal = (): void => {
+    if (isShuttingDown) return;
+    isShuttingDown = true;
+    const server = findHttpServer(app);
     if (server) closeWithAnswers(server);
     setTimeout(() => {
-      say('error', `the shutdown did not end within ${withinMs} ms: the process ends now`);
+      say('error', `graceful shutdown timed out after ${timeoutMs} ms; exiting now`);
       process.exit(1);
-    }, withinMs).unref();
+    }, timeoutMs).unref();
   };
-  for (const signal of SIGNALS) process.on(signal, endInTime);
+  for (const signal of SIGNALS) process.on(signal, onSignal);
   app.enableShutdownHooks([...SIGNALS], { useProcessExit: true });
 }
 
-/** Closes each connection with its next answer, also one that is always busy. */
+/** Closes each connection after its next response, so that connections that are never idle also close. */
 export function closeWithAnswers(server: Server): void {
   server.prependListener('request', (_, response: ServerResponse) => {
     response.setHeader('Connection', 'close');
   });
 }
 
-/** `undefined` for an application context, which has no server. */
-function serverOf(app: INestApplicationContext): Server | undefined {
+/** Returns `undefined` for a standalone application context, which has no HTTP server. */
+function findHttpServer(app: INestApplicationContext): Server | undefined {
   const { getHttpServer } = app as { getHttpServer?: () => Server };
   return getHttpServer?.call(app);
 }

@@ -1,6 +1,6 @@
 /**
- * All background loops of this pod. Loops that are opened here report their errors, and the health check watches them:
- * if a loop stood still unnoticed, its rows would wait for ever. Whoever opens a loop starts and stops it.
+ * Registry of this pod's background loops. Loops created here emit their errors as events. The health check monitors
+ * them, because jobs would wait forever if a loop stalled unnoticed. The caller starts and stops its own loop.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -16,7 +16,7 @@ export class EngineLoops {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** `errorDelayMs`: wait after a failed step. */
+  /** Creates and registers a loop. `errorDelayMs` is the delay after a failed step. */
   open(name: string, errorDelayMs: number, step: LoopStep): RunLoop {
     const onError = (loop: string, error: unknown): void => this.events.emit({ type: 'loop_failed', loop, error });
     const loop = new RunLoop({ name, clock: this.clock, step, errorDelayMs, onError });

@@ -1,12 +1,12 @@
-/** How many pods take new work, and the rank of this one among them, by name. Updated by the heartbeat. */
+/** Tracks how many pods accept new work, and this pod's rank among them by name. The heartbeat updates it. */
 import { Injectable } from '@nestjs/common';
 import type { Share } from '../policy/claim_plan.js';
 
 @Injectable()
 export class LivePods {
-  /** Until the first heartbeat this pod counts as the only one. */
+  /** Until the first heartbeat, this pod assumes that it is the only one. */
   share: Share = { rank: 0, count: 1 };
-  /** An admin has asked this pod to take no new work: what runs, runs on. */
+  /** True if an admin is draining this pod: running jobs continue, but no new ones start. */
   quiet = false;
 
   tell(pods: readonly string[], self: string): void {

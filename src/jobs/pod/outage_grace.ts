@@ -7,7 +7,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 
-/** On a sharded cluster, one of the two can fail while the other works. */
+/** Tracked separately, because on a sharded cluster the heartbeat can fail while the sweep works, or the reverse. */
 type Source = 'heartbeat' | 'sweep';
 
 @Injectable()
@@ -26,7 +26,10 @@ export class OutageGrace {
     return this.failingSince.size > 0;
   }
 
-  /** The database did not serve an attempt that began at `started`. If it served another one since, it is only slow. */
+  /**
+   * Records a failed request that began at `started`. Ignored if another one succeeded since: the database is only
+   * slow.
+   */
   failed(source: Source, started: number): void {
     if (this.failingSince.has(source) || started < (this.succeededAt.get(source) ?? -Infinity)) return;
     this.failingSince.set(source, started);
@@ -52,7 +55,9 @@ export class OutageGrace {
     return Math.min(now < this.grace.until ? this.grace.since : now, ...current);
   }
 
-  /** Shorter failures cost no healthy pod its leases. */
+  /**
+   * Failures count as an outage after a third of the lease TTL. Shorter ones cannot make a healthy pod lose a lease.
+   */
   private isOutage(since: number, now: number): boolean {
     return now - since >= this.config.lease.ttl_ms / 3;
   }

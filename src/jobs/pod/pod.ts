@@ -1,4 +1,7 @@
-/** The id of this process is `hostname:pid:uuid8`: a restarted container may get the same host name and pid again. */
+/**
+ * Identifies this worker process as `hostname:pid:uuid8`. The random part is needed because a restarted container may
+ * get the same hostname and pid.
+ */
 import { hostname } from 'node:os';
 import type { IdSource } from '../../common/ports/ids.js';
 
@@ -9,23 +12,24 @@ export interface Pod {
 
 export const POD = Symbol('sidelane.pod');
 
-/** Those of this process, which may hold several applications. */
-const own = new Set<string>();
+/** The pod ids created in this process, which may run several applications. */
+const localPodIds = new Set<string>();
 
 export function thisPod(ids: IdSource): Pod {
   const host = hostname();
   const id = `${host}:${process.pid}:${ids.token().slice(0, 8)}`;
-  own.add(id);
+  localPodIds.add(id);
   return { id, host };
 }
 
 /**
- * Whether this pod id belongs to a process of this machine that is gone. One with this process's own number came before
- * it: containers count from 1. Only to tell people: machines of one name may have processes of their own.
+ * Returns true if the pod id belongs to a process on this machine that has exited. An unknown id with our own pid is
+ * from an earlier process, because containers reuse pids. Use this only for messages: two machines can share a
+ * hostname.
  */
 export function hasEnded(id: string, { host }: Pod): boolean {
   const pid = Number(/:(\d+):\w+$/.exec(id)?.[1]);
-  if (own.has(id) || !id.startsWith(`${host}:${pid}:`)) return false;
+  if (localPodIds.has(id) || !id.startsWith(`${host}:${pid}:`)) return false;
   if (pid === process.pid) return true;
   try {
     process.kill(pid, 0);

@@ -1,6 +1,7 @@
 /**
- * Tells all pods that this one lives, and which targets it runs in which lane (`job_workers`). With every heartbeat, and
- * once before it moves rows from one lane to the other: two pods that disagree about a lane then know of each other.
+ * Records in `job_workers` that this pod is alive and which targets it runs in each lane. The record is written on
+ * every heartbeat, and once before moving jobs between lanes, so that pods which disagree about a target's lane can
+ * detect it.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { JobLane } from '../jobs.types.js';
@@ -9,8 +10,8 @@ import { DATA_FORMAT } from '../store/jobs.schema.js';
 import { beatHeart, removeWorker, takeNoWork } from '../store/partition_lease.store.js';
 import { POD, type Pod } from './pod.js';
 
-/** Most target names that a pod writes. One with more writes none: half a list would look complete. */
-const MAX_TOLD_TARGETS = 500;
+/** A pod with more targets than this stores no target names, because a truncated list would look complete. */
+const MAX_LISTED_TARGETS = 500;
 
 const DAY_MS = 24 * 3_600_000;
 
@@ -18,7 +19,7 @@ const DAY_MS = 24 * 3_600_000;
 export class Presence {
   private startedAt: Date | undefined;
   private quiet = false;
-  private gone = false;
+  private hasLeft = false;
   private lanes: JobLane[] = [JobLane.fast, JobLane.long];
 
   constructor(
@@ -26,36 +27,40 @@ export class Presence {
     @Inject(POD) private readonly pod: Pod,
   ) {}
 
-  /** Answers whether an admin has asked this pod to take no new work. */
+  /** Writes this pod's record. Returns true if an admin has asked to drain the pod. */
   async tell(targets: readonly { readonly name: string; readonly lane: JobLane }[], now: Date): Promise<boolean> {
-    if (this.gone) return false;
+    if (this.hasLeft) return false;
     this.startedAt ??= now;
     const { id: pod_id, host } = this.pod;
     const names = targets.map(({ name }) => name);
     const long_targets = targets.filter(({ lane }) => lane === JobLane.long).map(({ name }) => name);
-    const facts = {
+    const record = {
       pod_id,
       host,
       started_at: this.startedAt,
       version: process.version,
       format: DATA_FORMAT,
       lanes: this.lanes,
-      ...(names.length <= MAX_TOLD_TARGETS && { targets: names, long_targets }),
+      ...(names.length <= MAX_LISTED_TARGETS && { targets: names, long_targets }),
     };
-    // An admin's pod may be changing `quiet`, or have died over it: leases must not wait for that.
-    this.quiet = (await beatHeart(this.collections, facts, now)) ?? this.quiet;
+    // An admin's transaction, possibly from a crashed pod, may have locked the record to change `quiet`. Keep the last
+    // known value in that case, because lease renewal must not wait.
+    this.quiet = (await beatHeart(this.collections, record, now)) ?? this.quiet;
     return this.quiet;
   }
 
-  /** The pod begins to stop: it takes no new work, but who cancels a job has to know that it may still send. */
+  /**
+   * Announces at the start of a shutdown that this pod takes no new work. The record stays, because code that cancels a
+   * job must know that this pod may still be running it.
+   */
   async stepBack(): Promise<void> {
     this.lanes = [];
     await takeNoWork(this.collections, this.pod.id);
   }
 
-  /** Takes this pod off the list, and pods that died long ago. */
+  /** Deletes this pod's record, and the records of pods that have not been seen for a day. */
   async leave(now: Date): Promise<void> {
-    this.gone = true;
+    this.hasLeft = true;
     await removeWorker(this.collections, this.pod.id, new Date(now.getTime() - DAY_MS));
   }
 }

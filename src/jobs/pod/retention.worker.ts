@@ -1,6 +1,7 @@
 /**
- * Deletes expired rows, because the server's TTL monitor may be slow or absent; both may run side by side. Each pod
- * makes one pass a minute, in small slices that do not hold up the lanes. Rows without `expire_at` never expire.
+ * Deletes expired jobs, because the server's TTL monitor may be slow or missing. The two can safely run concurrently.
+ * Each pod makes one pass per minute, in small batches that do not delay the lanes. Jobs without `expire_at` never
+ * expire.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -12,17 +13,17 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js'
 import { deleteExpired, findExpired, trimDead } from '../store/retention.store.js';
 import { EngineLoops } from './engine_loops.js';
 
-/** Most rows of one delete. */
+/** Maximum number of jobs per delete command. */
 export const RETENTION_SLICE = 500;
 const PASS_MS = 60_000;
-/** DEAD slots of one schedule that stay for a person. One that runs every minute and is broken would leave 1,400 a day. */
+/** How many dead jobs to keep per schedule. A broken schedule that runs every minute would leave 1,440 a day. */
 export const DEAD_SLOTS = 10;
 
 @Injectable()
 export class RetentionWorker {
   readonly loop: RunLoop;
   private stopping = false;
-  private begun = false;
+  private hasStarted = false;
 
   constructor(
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
@@ -38,13 +39,13 @@ export class RetentionWorker {
     this.loop.start();
   }
 
-  /** Resolves when the running slice is done; no other starts. */
+  /** Waits for the current batch and starts no further batch. */
   async stop(): Promise<void> {
     this.stopping = true;
     await this.loop.stop();
   }
 
-  /** One pass: slice after slice until nothing is expired. Returns how many rows it deleted. */
+  /** Deletes batches until no expired job is left. Returns the number of deleted jobs. */
   async runOnce(): Promise<number> {
     let deleted = 0;
     while (!this.stopping) {
@@ -56,22 +57,22 @@ export class RetentionWorker {
     return deleted;
   }
 
-  /** Of a schedule's DEAD slots only the newest stay. */
+  /** Deletes all but the newest `MAX_DEAD_SLOTS` dead jobs of a schedule. */
   async trimSlots(target: string): Promise<void> {
-    const rows = await trimDead(this.collections, target, DEAD_SLOTS);
-    if (rows > 0) this.events.emit({ type: 'expired', rows });
+    const count = await trimDead(this.collections, target, DEAD_SLOTS);
+    if (count > 0) this.events.emit({ type: 'expired', rows: count });
   }
 
   private async delete(expired: readonly JobKey[], now: Date): Promise<number> {
-    const rows = await deleteExpired(this.collections, expired, now);
-    if (rows > 0) this.events.emit({ type: 'expired', rows });
-    return rows;
+    const count = await deleteExpired(this.collections, expired, now);
+    if (count > 0) this.events.emit({ type: 'expired', rows: count });
+    return count;
   }
 
-  /** Waits a random time before the first pass: pods that boot together must not all delete at once. */
+  /** Delays the first pass by a random time, so that pods that boot together do not all delete at once. */
   private async step(): Promise<number> {
-    if (!this.begun) {
-      this.begun = true;
+    if (!this.hasStarted) {
+      this.hasStarted = true;
       return this.random() * PASS_MS;
     }
     await this.runOnce();

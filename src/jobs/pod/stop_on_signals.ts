@@ -1,10 +1,10 @@
 /**
- * Stops the engine on SIGTERM and SIGINT without a line in the host's `main.ts`. Otherwise a pod would die with its
- * leases, and at every restart of a watcher the next one would wait until they have run out.
+ * Stops the engine on SIGTERM and SIGINT without any setup in the application's `main.ts`. Otherwise a pod would exit
+ * while holding its leases, and after each restart in watch mode the new process would wait for them to expire.
  *
- * Nest gives a module no way to close its application. So the engine stops alone, while everything that its handlers use
- * is still there, and then ends the process, as the signal alone would have done at once. Where the host listens to the
- * signal itself (`enableShutdownHooks()`, `endOnSignals()`, a function of its own), the process is the host's to end.
+ * A Nest module cannot close its application. So only the engine stops, while the handlers' dependencies are still
+ * available, and then it exits the process. If the application handles the signal itself (`enableShutdownHooks()`,
+ * `endOnSignals()` or its own listener), exiting is left to the application.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
@@ -18,13 +18,18 @@ import { closeWithAnswers } from './end_on_signals.js';
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 
-/** For one Ctrl-C the terminal, npm and a watcher may each send a signal. A later one is a person who will not wait. */
-const SAME_MS = 1_000;
-/** For requests under way. Not longer: a browser's open socket would hold up every restart. */
-const REQUESTS_MS = 1_000;
+/**
+ * Signals within this time count as one: the terminal, npm and a file watcher may each forward the same Ctrl-C. A later
+ * signal forces an immediate exit.
+ */
+const DUPLICATE_SIGNAL_MS = 1_000;
+/**
+ * How long to wait for in-flight HTTP requests. It is short because a browser's open socket would delay every restart.
+ */
+const REQUEST_DRAIN_MS = 1_000;
 
-/** On the listeners of all engines in this process, also of another copy of this package. */
-const OURS = Symbol.for('sidelane.signals');
+/** Tags the signal listeners of all engines in this process, including those of another copy of this package. */
+const ENGINE_LISTENER = Symbol.for('sidelane.signals');
 
 type Listener = ReturnType<typeof process.rawListeners>[number];
 
@@ -32,9 +37,11 @@ type Listener = ReturnType<typeof process.rawListeners>[number];
 export class StopOnSignals {
   private stop: () => Promise<void> = async () => undefined;
   private stopping = false;
-  /** Has said that the next signal ends the process. */
-  private told = false;
-  private readonly listener = Object.assign((signal: NodeJS.Signals) => this.hear(signal), { [OURS]: true });
+  /** True once the user was informed that the next signal forces an exit. */
+  private exitsOnNextSignal = false;
+  private readonly listener = Object.assign((signal: NodeJS.Signals) => this.onSignal(signal), {
+    [ENGINE_LISTENER]: true,
+  });
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: Pick<JobsConfig, 'signals' | 'shutdown_grace_ms'>,
@@ -42,74 +49,77 @@ export class StopOnSignals {
     @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
   ) {}
 
-  /** `stop` may be called although the application stops already. */
+  /** Calls `stop` on a signal. `stop` must be safe to call while the application is already shutting down. */
   listen(stop: () => Promise<void>): void {
     if (this.config.signals === 'off') return;
     this.stop = stop;
-    // First, because a listener that the host added by `once` is gone when its turn is over.
+    // Run before the application's listeners. One added with `once` is removed when it runs, so we would not see it.
     for (const signal of SIGNALS) process.prependListener(signal, this.listener);
   }
 
-  /** The engine has stopped: the next signal is none of its business. */
+  /** Removes the signal listeners after the engine has stopped. */
   forget(): void {
     for (const signal of SIGNALS) process.off(signal, this.listener);
   }
 
-  private hear(signal: NodeJS.Signals): void {
-    if (this.told) {
-      say('warn', `${signal} again: the process ends now, and the next one waits for its leases`);
+  private onSignal(signal: NodeJS.Signals): void {
+    if (this.exitsOnNextSignal) {
+      say('warn', `${signal} received again; exiting now. The next process must wait for this pod's leases to expire`);
       process.exit(1);
     }
-    if (!this.stopping) void this.end(signal, hostsListeners(signal));
+    if (!this.stopping) void this.shutDown(signal, findAppListeners(signal));
     this.stopping = true;
   }
 
-  private async end(signal: NodeJS.Signals, hosts: readonly Listener[]): Promise<void> {
-    const alone = hosts.length === 0;
-    const requests = alone ? this.closeServer() : undefined;
-    const patience = alone ? setTimeout(() => this.tell(signal), SAME_MS) : undefined;
-    await this.stop().catch((error: unknown) => say('error', `the engine did not stop in order: ${errorText(error)}`));
-    if (requests) await settlesWithin(this.clock, REQUESTS_MS, requests);
-    clearTimeout(patience);
+  private async shutDown(signal: NodeJS.Signals, appListeners: readonly Listener[]): Promise<void> {
+    const ownsExit = appListeners.length === 0;
+    const requests = ownsExit ? this.closeServer() : undefined;
+    const timer = ownsExit ? setTimeout(() => this.enableForcedExit(signal), DUPLICATE_SIGNAL_MS) : undefined;
+    await this.stop().catch((error: unknown) =>
+      say('error', `graceful shutdown of the engine failed: ${errorText(error)}`),
+    );
+    if (requests) await settlesWithin(this.clock, REQUEST_DRAIN_MS, requests);
+    clearTimeout(timer);
     this.forget();
     const listening = process.rawListeners(signal);
-    // Nest takes its listener away when it has closed its application, and sends the signal again.
-    const left = hosts.some((listener) => isOnce(listener) || listening.includes(listener));
-    if (!left && !listening.some(isOurs)) process.exit(0);
+    // Exit only if no other listener will. Nest removes its listener after closing the application, then raises the
+    // signal again.
+    const appWillExit = appListeners.some((listener) => isOnce(listener) || listening.includes(listener));
+    if (!appWillExit && !listening.some(isEngineListener)) process.exit(0);
   }
 
-  private tell(signal: NodeJS.Signals): void {
-    this.told = true;
+  private enableForcedExit(signal: NodeJS.Signals): void {
+    this.exitsOnNextSignal = true;
     const grace_s = this.config.shutdown_grace_ms / 1_000;
-    say('log', `${signal}: running jobs may finish, for ${grace_s} s at most. The same signal again ends them now`);
+    say('log', `${signal}: waiting up to ${grace_s} s for running jobs to finish. Send the signal again to exit now`);
   }
 
-  /** Its port is free at once: a watcher may start the next process before this one has ended. */
+  /** Frees the HTTP port immediately, because a file watcher may start the next process before this one exits. */
   private closeServer(): Promise<void> | undefined {
     const server = this.http.httpAdapter?.getHttpServer() as Server | undefined;
     if (!server?.listening) return undefined;
     closeWithAnswers(server);
-    server.keepAliveTimeout = 1; // for a connection whose request is under way
+    server.keepAliveTimeout = 1; // close busy connections as soon as their current request ends
     return new Promise((resolve) => server.close(() => resolve()));
   }
 }
 
-const isOurs = (listener: Listener): boolean => OURS in listener;
+const isEngineListener = (listener: Listener): boolean => ENGINE_LISTENER in listener;
 
-/** What `once` has added is a wrapper with the listener in it. */
+/** Node wraps a `once` listener in a function that has a `listener` property. */
 const isOnce = (listener: Listener): boolean => 'listener' in listener;
 
-function hostsListeners(signal: NodeJS.Signals): Listener[] {
-  const listeners = process.rawListeners(signal).filter((listener) => !isOurs(listener));
-  return listeners.length > signalExits() ? listeners : [];
+function findAppListeners(signal: NodeJS.Signals): Listener[] {
+  const listeners = process.rawListeners(signal).filter((listener) => !isEngineListener(listener));
+  return listeners.length > countSignalExitListeners() ? listeners : [];
 }
 
 /**
- * How many listeners are those of the package `signal-exit`, which many tools bring along. They end nothing while
- * anybody else listens, and tell each other their number in this way.
+ * Counts the listeners of the `signal-exit` package (versions 3 and 4), which many tools load. They do not exit the
+ * process while another listener exists. The package publishes their number in these globals.
  */
-function signalExits(): number {
-  const third = (process as { __signal_exit_emitter__?: { count?: number } }).__signal_exit_emitter__;
-  const fourth = (globalThis as { [key: symbol]: { count?: number } | undefined })[Symbol.for('signal-exit emitter')];
-  return (third?.count ?? 0) + (fourth?.count ?? 0);
+function countSignalExitListeners(): number {
+  const v3 = (process as { __signal_exit_emitter__?: { count?: number } }).__signal_exit_emitter__;
+  const v4 = (globalThis as { [key: symbol]: { count?: number } | undefined })[Symbol.for('signal-exit emitter')];
+  return (v3?.count ?? 0) + (v4?.count ?? 0);
 }

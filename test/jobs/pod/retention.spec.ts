@@ -1,4 +1,4 @@
-/** Retention: what expires, what never does, and that deleting it disturbs nothing. */
+/** Tests which finished jobs expire, and that deleting them does not affect other jobs. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { mongo } from 'mongoose';
 import { DatabaseClock } from '../../../src/common/ports/clock.js';
@@ -24,7 +24,7 @@ const target = (name: string, more: Partial<JobTargetOptions> = {}): JobTargetOp
   handler: async () => undefined,
   ...more,
 });
-const failing = (name: string, more: Partial<JobTargetOptions> = {}): JobTargetOptions =>
+const failingTarget = (name: string, more: Partial<JobTargetOptions> = {}): JobTargetOptions =>
   target(name, {
     handler: async () => Promise.reject(Object.assign(new Error('no'), { dead_now: true })),
     ...more,
@@ -32,8 +32,8 @@ const failing = (name: string, more: Partial<JobTargetOptions> = {}): JobTargetO
 
 const retentionOf = (pod: TestPod): RetentionWorker => pod.module.get(RetentionWorker);
 
-/** A finished row, as an outcome leaves it. */
-function finished(n: number, expire_at: Date | undefined, status: 'DONE' | 'DEAD' = 'DONE'): JobDoc {
+/** Builds the stored document of a DONE or DEAD job. */
+function finishedJob(n: number, expire_at: Date | undefined, status: 'DONE' | 'DEAD' = 'DONE'): JobDoc {
   const at = new Date(0);
   return {
     _id: new mongo.ObjectId(),
@@ -63,11 +63,11 @@ describe('retention', () => {
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  it('is off by default: success deletes, a DEAD row has no end, and a pass removes nothing ever', async () => {
+  it('by default deletes successful jobs immediately and keeps dead jobs forever', async () => {
     const clock = new FakeClock();
     const pod = await db.pod(
       {},
-      [target('test:ok'), failing('test:bad'), failing('test:bad_long', { lane: 'long' })],
+      [target('test:ok'), failingTarget('test:bad'), failingTarget('test:bad_long', { lane: 'long' })],
       clock,
     );
     for (const name of ['test:ok', 'test:bad', 'test:bad_long']) await pod.sideEffect.enqueue(name, 1);
@@ -76,23 +76,23 @@ describe('retention', () => {
     clock.advance(3_650 * DAY);
     expect(await retentionOf(pod).runOnce()).toBe(0);
     const left = await pod.jobs.find().toArray();
-    expect(left.map((row) => row.status)).toEqual(['DEAD', 'DEAD']);
-    for (const row of left) expect(row).not.toHaveProperty('expire_at');
+    expect(left.map((job) => job.status)).toEqual(['DEAD', 'DEAD']);
+    for (const job of left) expect(job).not.toHaveProperty('expire_at');
   });
 
   it.each(['fast', 'long'] as const)(
-    'keeps finished rows of the %s lane for as long as their target says, then deletes them',
+    'deletes finished jobs of the %s lane after keep_done_ms or keep_dead_ms',
     async (lane) => {
       const clock = new FakeClock();
       const pod = await db.pod(
         {},
-        [target('test:ok', { lane, ...KEEP }), failing('test:bad', { lane, ...KEEP })],
+        [target('test:ok', { lane, ...KEEP }), failingTarget('test:bad', { lane, ...KEEP })],
         clock,
       );
       for (const name of ['test:ok', 'test:bad']) await pod.sideEffect.enqueue(name, 1);
       await pod.leases.heartbeat();
       await pod.drain();
-      const statuses = async (): Promise<string[]> => (await pod.jobs.find().toArray()).map((row) => row.status).sort();
+      const statuses = async (): Promise<string[]> => (await pod.jobs.find().toArray()).map((job) => job.status).sort();
       clock.advance(DAY - 1);
       expect(await retentionOf(pod).runOnce()).toBe(0);
       expect(await statuses()).toEqual(['DEAD', 'DONE']);
@@ -102,11 +102,11 @@ describe('retention', () => {
       clock.advance(DAY);
       expect(await retentionOf(pod).runOnce()).toBe(1);
       expect(await statuses()).toEqual([]);
-      expect(pod.eventsOf('expired')).toEqual([1, 1].map((rows) => ({ type: 'expired', rows })));
+      expect(pod.eventsOf('expired')).toEqual([1, 1].map((jobs) => ({ type: 'expired', rows: jobs })));
     },
   );
 
-  it('a DONE row keeps rejecting its dedupe_key; once it expired and a pass went by, the key is free', async () => {
+  it('deduplicates against a DONE job until it has expired and is deleted', async () => {
     const clock = new FakeClock();
     const pod = await db.pod({}, [target('test:ok', KEEP)], clock);
     const enqueue = () => pod.sideEffect.enqueue('test:ok', 1, { dedupe_key: 'order-1' });
@@ -121,9 +121,9 @@ describe('retention', () => {
     expect(await enqueue()).toMatchObject({ inserted: true });
   });
 
-  it('a DEAD row that an admin retries, alone or with many, has no end any more', async () => {
+  it('clears expire_at when a dead job is retried, individually or in bulk', async () => {
     const clock = new FakeClock();
-    const pod = await db.pod({}, [failing('test:bad', KEEP)], clock);
+    const pod = await db.pod({}, [failingTarget('test:bad', KEEP)], clock);
     for (const key of ['a', 'b']) await pod.sideEffect.enqueue('test:bad', 1, { dedupe_key: key });
     await pod.leases.heartbeat();
     await pod.drain();
@@ -132,17 +132,17 @@ describe('retention', () => {
       await reviveDead(session, pod.host, one!, clock.now());
       await reviveSlice(session, pod.host, [other!], clock.now());
     });
-    for (const row of await pod.jobs.find().toArray()) {
-      expect(row).toMatchObject({ status: 'PENDING' });
-      expect(row).not.toHaveProperty('expire_at');
+    for (const job of await pod.jobs.find().toArray()) {
+      expect(job).toMatchObject({ status: 'PENDING' });
+      expect(job).not.toHaveProperty('expire_at');
     }
     clock.advance(10 * DAY);
     expect(await retentionOf(pod).runOnce()).toBe(0);
   });
 
-  it('never deletes what was retried between the look and the delete', async () => {
+  it('does not delete a job that is retried between the query and the delete', async () => {
     const clock = new FakeClock();
-    const pod = await db.pod({}, [failing('test:bad', KEEP)], clock);
+    const pod = await db.pod({}, [failingTarget('test:bad', KEEP)], clock);
     for (const key of ['a', 'b']) await pod.sideEffect.enqueue('test:bad', 1, { dedupe_key: key });
     await pod.leases.heartbeat();
     await pod.drain();
@@ -154,21 +154,21 @@ describe('retention', () => {
     expect(await pod.jobs.find().toArray()).toMatchObject([{ ...expired[0], status: 'PENDING' }]);
   });
 
-  it('never deletes what died again meanwhile, with a new end, nor a waiting row that carries an end by mistake', async () => {
+  it('does not delete a job whose expire_at was extended, or a waiting job that has an expire_at', async () => {
     const clock = new FakeClock();
     const pod = await db.pod({}, [], clock);
     const past = new Date(clock.now().getTime() - 1);
-    const row = finished(1, past, 'DEAD');
-    const waiting = { ...finished(2, past), status: 'PENDING' as const };
-    await pod.jobs.insertMany([row, waiting]);
+    const job = finishedJob(1, past, 'DEAD');
+    const waiting = { ...finishedJob(2, past), status: 'PENDING' as const };
+    await pod.jobs.insertMany([job, waiting]);
     const expired = await store.findExpired(pod.collections, clock.now(), RETENTION_SLICE);
-    expect(expired).toEqual([{ _id: row._id, target: row.target }]);
-    await pod.jobs.updateOne({ _id: row._id }, { $set: { expire_at: new Date(clock.now().getTime() + DAY) } });
-    expect(await store.deleteExpired(pod.collections, [row, waiting], clock.now())).toBe(0);
+    expect(expired).toEqual([{ _id: job._id, target: job.target }]);
+    await pod.jobs.updateOne({ _id: job._id }, { $set: { expire_at: new Date(clock.now().getTime() + DAY) } });
+    expect(await store.deleteExpired(pod.collections, [job, waiting], clock.now())).toBe(0);
     expect(await pod.jobs.countDocuments()).toBe(2);
   });
 
-  it('idle it sends one query per pass, answered from its index however many rows there are', async () => {
+  it('sends one indexed query per pass when nothing has expired', async () => {
     const pod = await db.pod();
     expect(await pod.commandsOf(() => retentionOf(pod).runOnce())).toEqual(['find']);
     const plan = JSON.stringify(
@@ -183,13 +183,13 @@ describe('retention', () => {
     expect(plan).not.toContain('COLLSCAN');
   });
 
-  it('looks once a minute, and not at once: pods that boot together do not look together', async () => {
+  it('runs once a minute after a random initial delay', async () => {
     const clock = new FakeClock();
     const pod = await db.pod({}, [], clock);
     const past = new Date(clock.now().getTime() - 1);
     const events = pod.module.get(JobsEvents);
     const retention = new RetentionWorker(pod.collections, clock, () => 0.5, pod.module.get(EngineLoops), events);
-    await pod.jobs.insertOne(finished(1, past));
+    await pod.jobs.insertOne(finishedJob(1, past));
     retention.start();
     await clock.armed(30_000);
     expect(await pod.jobs.countDocuments()).toBe(1);
@@ -199,35 +199,35 @@ describe('retention', () => {
     await retention.stop();
   });
 
-  it('stops between two slices, and a pass after the stop does nothing', async () => {
+  it('stops between batches and deletes nothing afterwards', async () => {
     const clock = new FakeClock();
     const pod = await db.pod({}, [], clock);
     const past = new Date(clock.now().getTime() - 1);
-    await pod.jobs.insertMany(Array.from({ length: 3 * RETENTION_SLICE }, (_, n) => finished(n, past)));
+    await pod.jobs.insertMany(Array.from({ length: 3 * RETENTION_SLICE }, (_, n) => finishedJob(n, past)));
     const retention = retentionOf(pod);
     const pass = retention.runOnce();
-    await retention.stop(); // during the first look
+    await retention.stop(); // stops while the first query is in progress
     expect(await pass).toBe(RETENTION_SLICE);
     expect(await retention.runOnce()).toBe(0);
     expect(await pod.jobs.countDocuments()).toBe(2 * RETENTION_SLICE);
   });
 
-  it('two pods at once delete each row once, and a TTL monitor beside them harms nothing', async () => {
+  it('deletes each job once when two pods and a TTL monitor run concurrently', async () => {
     const clock = new FakeClock();
     const pods = [await db.pod({}, [], clock), await db.pod({}, [], clock)];
     const past = new Date(clock.now().getTime() - 1);
-    const rows = 2_000;
-    await pods[0]!.jobs.insertMany(Array.from({ length: rows }, (_, n) => finished(n, past)));
+    const jobs = 2_000;
+    await pods[0]!.jobs.insertMany(Array.from({ length: jobs }, (_, n) => finishedJob(n, past)));
     const monitor = pods[0]!.jobs.deleteMany({ expire_at: { $lte: past }, partition: 3 });
     const deleted = await Promise.all(pods.map((pod) => retentionOf(pod).runOnce()));
-    expect(deleted[0]! + deleted[1]! + (await monitor).deletedCount).toBe(rows);
+    expect(deleted[0]! + deleted[1]! + (await monitor).deletedCount).toBe(jobs);
     expect(await pods[0]!.jobs.countDocuments()).toBe(0);
   });
 
-  it('deletes thousands of rows in slices while 500 rows a second flow through both lanes, in order, none lost or doubled', async () => {
+  it('deletes thousands of jobs while the lanes run 500 jobs per second without loss, duplicates or reordering', async () => {
     const clock = new DatabaseClock(async () => new Date());
     const runs = new Map<string, number[]>();
-    const note = async (job: { target: string; key?: string; version: number }): Promise<void> => {
+    const recordRun = async (job: { target: string; key?: string; version: number }): Promise<void> => {
       const of = `${job.target} ${job.key}`;
       runs.set(of, [...(runs.get(of) ?? []), job.version]);
     };
@@ -236,18 +236,18 @@ describe('retention', () => {
       long_lane: { concurrency: 50, idle_poll_ms: [50] },
       fast_lane: { idle_poll_ms: [50] },
     } as const;
-    const again = { delivery_mode: 'at_least_once' } as const;
+    const atLeastOnce = { delivery_mode: 'at_least_once' } as const;
     const flows = [
-      target('flow:fast', { ...again, handler: note }),
-      target('flow:long', { ...again, lane: 'long', concurrency: 50, handler: note }),
+      target('flow:fast', { ...atLeastOnce, handler: recordRun }),
+      target('flow:long', { ...atLeastOnce, lane: 'long', concurrency: 50, handler: recordRun }),
     ];
     const pod = await db.pod(options, flows, clock);
     const [past, future] = [-1_000, DAY].map((ms) => new Date(clock.now().getTime() + ms));
     const kept = 300;
     const expired = 4_000;
     await pod.jobs.insertMany([
-      ...Array.from({ length: expired }, (_, n) => finished(n, past, n % 3 === 0 ? 'DEAD' : 'DONE')),
-      ...Array.from({ length: kept }, (_, n) => finished(expired + n, future)),
+      ...Array.from({ length: expired }, (_, n) => finishedJob(n, past, n % 3 === 0 ? 'DEAD' : 'DONE')),
+      ...Array.from({ length: kept }, (_, n) => finishedJob(expired + n, future)),
     ]);
     const batches = 40;
     const items = (batch: number) =>
@@ -264,11 +264,15 @@ describe('retention', () => {
         await next;
       }
     })();
-    await waitFor('rows that flow', () => runs.size > 0);
-    await retentionOf(pod).runOnce(); // the server's own monitor may be faster with some
+    await waitFor('the first jobs run', () => runs.size > 0);
+    await retentionOf(pod).runOnce(); // the server's TTL monitor may delete some of the jobs first
     expect(await pod.jobs.countDocuments({ expire_at: past })).toBe(0);
     await flow;
-    await waitFor('every row run', async () => (await pod.jobs.countDocuments({ status: 'PENDING' })) === 0, 60_000);
+    await waitFor(
+      'every job has run',
+      async () => (await pod.jobs.countDocuments({ status: 'PENDING' })) === 0,
+      60_000,
+    );
     await waitFor('every outcome written', async () => (await pod.jobs.countDocuments()) === kept, 60_000);
     const versions = [...runs.values()];
     expect(versions.flat()).toHaveLength(batches * 50);

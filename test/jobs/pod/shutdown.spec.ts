@@ -1,6 +1,6 @@
 /**
- * The clean stop (invariant 11), seen from outside: a Nest application in a process of its own gets SIGTERM while its
- * handlers run, and the database tells what it left behind.
+ * End-to-end tests of graceful shutdown. A Nest application in a child process gets SIGTERM while its handlers run, and
+ * the tests then inspect the database.
  */
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
@@ -13,7 +13,7 @@ import { Host, type HostEnd, type HostSettings } from '../../support/host/host.j
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
 
-/** What an end may take beyond the grace, as documented. */
+/** The documented time that a shutdown may take after the grace period. */
 const MARGIN_MS = 4_000;
 const LANES = ['fast:at_least_once', 'fast:at_most_once', 'long:at_least_once', 'long:at_most_once'];
 const PARTITIONS = 8;
@@ -28,11 +28,11 @@ async function openProxy(target?: number): Promise<TcpProxy> {
 }
 
 const mongoPort = (): number => Number(/:(\d+)/.exec(process.env['MONGO_URI']!.replace('mongodb:', ''))![1]);
-/** Through a proxy: without the discovery of the replica set, which would go around it. */
-const through = (proxy: TcpProxy): string => `mongodb://127.0.0.1:${proxy.port}/?directConnection=true`;
+/** Uses a direct connection, because replica set discovery would bypass the proxy. */
+const proxyUri = (proxy: TcpProxy): string => `mongodb://127.0.0.1:${proxy.port}/?directConnection=true`;
 
-/** One host on a database of its own. */
-class Scene {
+/** One application process with its own database. */
+class TestApp {
   readonly db = testDatabase().name;
   readonly host: Host;
   readonly graceMs: number;
@@ -50,27 +50,27 @@ class Scene {
   }
 
   async send(target: string, dedupe_key: string, more: object = {}): Promise<Response> {
-    const answer = await fetch(`${await this.host.up()}/jobs`, {
+    const response = await fetch(`${await this.host.up()}/jobs`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ target, dedupe_key, ...more }),
     });
-    await answer.text();
-    return answer;
+    await response.text();
+    return response;
   }
 
-  /** One row of each, all with their handlers running. */
+  /** Enqueues one job per target and waits until all handlers are running. */
   async run(targets: readonly string[] = LANES): Promise<void> {
     for (const target of targets) expect(await this.post(target)).toBe(201);
     await waitFor('every handler running', () => this.host.said('started').length === targets.length, 30_000);
   }
 
-  /** Ends the host, and holds its end to what every end must look like, whatever ran. */
+  /** Stops the application and expects a timely exit with code 0, no unhandled errors and no open sockets. */
   async stop(...more: NodeJS.Signals[]): Promise<HostEnd> {
     const end = await this.host.stop(...more);
     const { code, signal } = end;
-    const said = { unhandled: this.host.said('UNHANDLED'), sockets: this.host.said('sockets') };
-    expect({ code, signal, ...said }).toEqual({ code: 0, signal: null, unhandled: [], sockets: ['0 '] });
+    const output = { unhandled: this.host.said('UNHANDLED'), sockets: this.host.said('sockets') };
+    expect({ code, signal, ...output }).toEqual({ code: 0, signal: null, unhandled: [], sockets: ['0 '] });
     expect(end.ms).toBeLessThan(this.graceMs + MARGIN_MS);
     return end;
   }
@@ -83,15 +83,15 @@ class Scene {
     return this.connection.collection('job_partitions').countDocuments(filter);
   }
 
-  /** Nobody has to wait for a lease of this host to run out. */
-  async expectGivenBack(): Promise<void> {
+  /** Expects that the pod released all partitions, so that no other pod must wait for a lease to expire. */
+  async expectReleased(): Promise<void> {
     expect(await this.partitionsOf({ owner: null, lease_until: null, inflight: [] })).toBe(PARTITIONS);
     expect(await this.connection.collection('job_workers').countDocuments()).toBe(0);
   }
 
   async leaseOf(filter: object): Promise<Date> {
-    const row = await this.connection.collection('job_partitions').findOne(filter);
-    return row!['lease_until'] as Date;
+    const doc = await this.connection.collection('job_partitions').findOne(filter);
+    return doc!['lease_until'] as Date;
   }
 
   async close(): Promise<void> {
@@ -100,7 +100,7 @@ class Scene {
   }
 }
 
-const open = (settings: Omit<HostSettings, 'db'> & { graceMs: number }): Scene => new Scene(settings);
+const startApp = (settings: Omit<HostSettings, 'db'> & { graceMs: number }): TestApp => new TestApp(settings);
 
 beforeAll(async () => {
   connection = await mongoose.createConnection(process.env['MONGO_URI']!).asPromise();
@@ -111,37 +111,37 @@ afterEach(async () => {
 afterAll(() => connection.close());
 
 describe('SIGTERM', () => {
-  it('with handlers of 1 s on both lanes: they finish, nothing new starts, all is written and given back', async () => {
-    const scene = open({ handler: '1000', graceMs: 8_000 });
-    await scene.run();
-    // Rows behind what runs: two more places per target are free, the rest wait.
-    for (let more = 0; more < 6; more++) for (const target of LANES) await scene.post(target, `${target}:${more}`);
-    await scene.stop();
-    const { host } = scene;
+  it('lets 1 s handlers finish in both lanes, starts no new jobs, writes outcomes and releases partitions', async () => {
+    const app = startApp({ handler: '1000', graceMs: 8_000 });
+    await app.run();
+    // Add a backlog. Each target has two more free concurrency slots, so the remaining jobs wait.
+    for (let more = 0; more < 6; more++) for (const target of LANES) await app.post(target, `${target}:${more}`);
+    await app.stop();
+    const { host } = app;
     expect(host.said('ended').sort()).toEqual(host.said('started').sort());
     expect(host.said('called_off')).toEqual([]);
     const late = host.lines().filter(({ what, at }) => what === 'started' && at !== undefined && at > 400);
     expect(late).toEqual([]);
-    const left = await scene.jobs();
+    const left = await app.jobs();
     expect(left).toHaveLength(7 * LANES.length - host.said('ended').length);
     expect(left.every((job) => job['status'] === 'PENDING' && job['attempts'] === 0 && !job['claim_token'])).toBe(true);
-    await scene.expectGivenBack();
+    await app.expectReleased();
   }, 60_000);
 
-  it('with a key whose rows run one after the other: the row that runs finishes, the next ones do not start', async () => {
-    const scene = open({ handler: '700', graceMs: 8_000 });
-    expect(await scene.post('fast:sequence', 'K', { rows: 4 })).toBe(201);
-    await waitFor('the first row', () => scene.host.said('started').length > 0, 30_000);
-    await scene.stop();
-    expect(scene.host.said('ended')).toEqual(scene.host.said('started'));
-    const late = scene.host.lines().filter(({ what, at }) => what === 'started' && at !== undefined && at > 400);
+  it('finishes the running job of a key and does not start the next ones', async () => {
+    const app = startApp({ handler: '700', graceMs: 8_000 });
+    expect(await app.post('fast:sequence', 'K', { rows: 4 })).toBe(201);
+    await waitFor('the first job', () => app.host.said('started').length > 0, 30_000);
+    await app.stop();
+    expect(app.host.said('ended')).toEqual(app.host.said('started'));
+    const late = app.host.lines().filter(({ what, at }) => what === 'started' && at !== undefined && at > 400);
     expect(late).toEqual([]);
-    expect(await scene.jobs()).toHaveLength(4 - scene.host.said('ended').length);
-    await scene.expectGivenBack();
+    expect(await app.jobs()).toHaveLength(4 - app.host.said('ended').length);
+    await app.expectReleased();
   }, 60_000);
 
-  it('with handlers of 30 s: they finish within their grace, claims and leases renewed until the last one ended', async () => {
-    const scene = open({
+  it('renews claims and leases until 30 s handlers finish within the grace period', async () => {
+    const app = startApp({
       handler: '30000',
       graceMs: 40_000,
       options: {
@@ -150,109 +150,109 @@ describe('SIGTERM', () => {
         long_lane: { lease_ms: 12_000, renew_ms: 500, cancel_check_ms: 250 },
       },
     });
-    await scene.run();
-    const ending = scene.stop();
-    await waitFor('the idle partitions given back', async () => (await scene.partitionsOf({ owner: null })) >= 6);
+    await app.run();
+    const ending = app.stop();
+    await waitFor('the idle partitions are released', async () => (await app.partitionsOf({ owner: null })) >= 6);
     const running = { owner: { $ne: null } };
-    const early = await scene.leaseOf(running);
-    const renewed = async (): Promise<boolean> => (await scene.leaseOf(running)).getTime() > early.getTime() + 15_000;
+    const early = await app.leaseOf(running);
+    const renewed = async (): Promise<boolean> => (await app.leaseOf(running)).getTime() > early.getTime() + 15_000;
     await waitFor('leases renewed for 15 s of the stop', renewed, 25_000);
     const now = new Date();
-    for (const job of await scene.jobs()) {
+    for (const job of await app.jobs()) {
       if (job['lane'] === 'long') expect((job['lease_until'] as Date).getTime()).toBeGreaterThan(now.getTime() - 500);
     }
     await ending;
-    expect(scene.host.said('ended').sort()).toEqual(LANES);
-    expect(scene.host.said('called_off')).toEqual([]);
-    expect(await scene.jobs()).toEqual([]);
-    await scene.expectGivenBack();
+    expect(app.host.said('ended').sort()).toEqual(LANES);
+    expect(app.host.said('called_off')).toEqual([]);
+    expect(await app.jobs()).toEqual([]);
+    await app.expectReleased();
   }, 120_000);
 
-  it('with endless handlers: the end comes with the grace; what may run again is given back, the rest is judged later', async () => {
-    const scene = open({ handler: 'endless', graceMs: 1_500 });
-    await scene.run();
-    await scene.stop();
-    expect(scene.host.said('called_off').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
-    const [fastAgain, fastOnce, longAgain, longOnce] = await scene.jobs();
+  it('exits after the grace period if handlers hang, releasing their jobs or leaving them for recovery', async () => {
+    const app = startApp({ handler: 'endless', graceMs: 1_500 });
+    await app.run();
+    await app.stop();
+    expect(app.host.said('called_off').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
+    const [fastAgain, fastOnce, longAgain, longOnce] = await app.jobs();
     for (const job of [fastAgain, fastOnce]) expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
-    // Still marked: whoever takes the partition over judges them.
-    const marked = await scene.partitionsOf({ 'inflight.ids': { $in: [fastAgain!._id, fastOnce!._id] } });
-    expect(marked).toBe(await scene.partitionsOf({ owner: { $ne: null } }));
+    // The fast-lane jobs keep their in-flight markers, so the next owner of the partition recovers them.
+    const marked = await app.partitionsOf({ 'inflight.ids': { $in: [fastAgain!._id, fastOnce!._id] } });
+    expect(marked).toBe(await app.partitionsOf({ owner: { $ne: null } }));
     expect([1, 2]).toContain(marked);
     expect(longAgain).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
     expect(longAgain).not.toHaveProperty('claim_token');
-    // Nobody knows how far it got: its lease runs out and it goes DEAD.
+    // The outcome of the at-most-once job is unknown. It becomes DEAD when its claim expires.
     expect(longOnce).toMatchObject({ status: 'RUNNING', claim_token: expect.any(String) });
   }, 120_000);
 
-  it('with handlers that obey their signal: at least once is due again at no charge, at most once is DEAD, all is given back', async () => {
-    const scene = open({ handler: 'obedient', graceMs: 1_000 });
-    await scene.run();
-    await scene.stop();
-    const [fastAgain, fastOnce, longAgain, longOnce] = await scene.jobs();
+  it('releases at-least-once jobs and marks at-most-once jobs DEAD if handlers honor the abort signal', async () => {
+    const app = startApp({ handler: 'obedient', graceMs: 1_000 });
+    await app.run();
+    await app.stop();
+    const [fastAgain, fastOnce, longAgain, longOnce] = await app.jobs();
     for (const job of [fastAgain, longAgain]) expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
     for (const job of [fastOnce, longOnce]) expect(job).toMatchObject({ status: 'DEAD', attempts: 0 });
-    await scene.expectGivenBack();
+    await app.expectReleased();
   }, 120_000);
 
-  it('three times in a row, and SIGINT on top: as once', async () => {
-    const scene = open({ handler: '1000', graceMs: 8_000 });
-    await scene.run();
-    await scene.stop('SIGTERM', 'SIGINT', 'SIGTERM');
-    expect(scene.host.said('ended').sort()).toEqual(LANES);
-    expect(await scene.jobs()).toEqual([]);
-    await scene.expectGivenBack();
+  it('treats repeated SIGTERM and SIGINT signals as one', async () => {
+    const app = startApp({ handler: '1000', graceMs: 8_000 });
+    await app.run();
+    await app.stop('SIGTERM', 'SIGINT', 'SIGTERM');
+    expect(app.host.said('ended').sort()).toEqual(LANES);
+    expect(await app.jobs()).toEqual([]);
+    await app.expectReleased();
   }, 60_000);
 
-  it('while requests still enqueue: each gets its answer, and every row that was answered for is there', async () => {
-    const scene = open({ handler: '8000', graceMs: 20_000 });
-    await scene.run();
+  it('responds to concurrent enqueue requests and loses no accepted job', async () => {
+    const app = startApp({ handler: '8000', graceMs: 20_000 });
+    await app.run();
     const accepted: string[] = [];
-    const answers = new Set<number>();
-    const kept = new Set<string | null>();
+    const statuses = new Set<number>();
+    const connectionHeaders = new Set<string | null>();
     let during = 0;
     let over = false;
     const client = async (): Promise<void> => {
       while (!over) {
         const dedupe_key = randomUUID();
         try {
-          const stopping = scene.host.said('signal').length > 0;
-          const { status, headers } = await scene.send('long:at_least_once', dedupe_key);
-          answers.add(status);
+          const stopping = app.host.said('signal').length > 0;
+          const { status, headers } = await app.send('long:at_least_once', dedupe_key);
+          statuses.add(status);
           if (status === 201) accepted.push(dedupe_key);
-          if (scene.host.said('signal').length > 0) during++;
-          if (stopping) kept.add(headers.get('connection'));
+          if (app.host.said('signal').length > 0) during++;
+          if (stopping) connectionHeaders.add(headers.get('connection'));
         } catch {
-          return; // nobody listens any more
+          return; // the server has stopped listening
         }
       }
     };
     const clients = [client(), client(), client()];
     await waitFor('requests', () => accepted.length > 5);
-    const ended = scene.stop().finally(() => (over = true));
+    const ended = app.stop().finally(() => (over = true));
     await Promise.all([ended, ...clients]);
-    expect([...answers]).toEqual([201]);
+    expect([...statuses]).toEqual([201]);
     expect(during).toBeGreaterThan(5);
-    expect([...kept]).toEqual(['close']); // a connection that is always busy would hold up the end
-    const left = new Set((await scene.jobs()).map((job) => job['dedupe_key'] as string));
+    expect([...connectionHeaders]).toEqual(['close']); // a busy keep-alive connection would block the shutdown
+    const left = new Set((await app.jobs()).map((job) => job['dedupe_key'] as string));
     const lost = accepted.filter((key) => !left.has(key)).length;
-    // What is not there any more has run: nothing else removes a row.
-    expect(lost).toBe(scene.host.said('ended').length - LANES.length);
-    await scene.expectGivenBack();
+    // Each accepted job that is missing from the database must have run.
+    expect(lost).toBe(app.host.said('ended').length - LANES.length);
+    await app.expectReleased();
   }, 60_000);
 });
 
 describe('SIGTERM while the Kafka broker hangs', () => {
-  it('in its first answer (a black hole): the end comes in time, the row waits', async () => {
+  it('exits in time and keeps the job if the broker never responds', async () => {
     const hole = await openProxy();
-    const scene = open({ graceMs: 1_500, env: { KAFKA: `127.0.0.1:${hole.port}` } });
-    expect(await scene.post('kafka:nowhere')).toBe(201);
+    const app = startApp({ graceMs: 1_500, env: { KAFKA: `127.0.0.1:${hole.port}` } });
+    expect(await app.post('kafka:nowhere')).toBe(201);
     await waitFor('a connection to the broker', () => hole.taken > 0, 30_000);
-    await scene.stop();
-    expect((await scene.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
+    await app.stop();
+    expect((await app.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
   }, 120_000);
 
-  it('in the middle of a send: the end comes in time, and the row runs again', async () => {
+  it('exits in time and keeps the job if the broker hangs during a send', async () => {
     const kafka = await startKafka();
     opened.push({ close: () => kafka.remove() });
     const { Kafka, logLevel } = await import('kafkajs');
@@ -260,79 +260,81 @@ describe('SIGTERM while the Kafka broker hangs', () => {
     await admin.connect();
     await createTopics(admin, [{ topic: 'orders' }]);
     await admin.disconnect();
-    const scene = open({ graceMs: 1_500, env: { KAFKA: kafka.brokers, TOPIC: 'orders' } });
-    expect(await scene.post('kafka:orders')).toBe(201);
-    await waitFor('a delivery', async () => (await scene.jobs()).length === 0, 30_000);
+    const app = startApp({ graceMs: 1_500, env: { KAFKA: kafka.brokers, TOPIC: 'orders' } });
+    expect(await app.post('kafka:orders')).toBe(201);
+    await waitFor('a delivery', async () => (await app.jobs()).length === 0, 30_000);
     kafka.freeze();
-    expect(await scene.post('kafka:orders')).toBe(201);
-    const [row] = await scene.jobs();
-    await waitFor('a send', async () => (await scene.partitionsOf({ 'inflight.ids': row!['_id'] })) === 1);
-    await scene.stop();
+    expect(await app.post('kafka:orders')).toBe(201);
+    const [doc] = await app.jobs();
+    await waitFor('a send', async () => (await app.partitionsOf({ 'inflight.ids': doc!['_id'] })) === 1);
+    await app.stop();
     kafka.thaw();
-    expect((await scene.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0 });
+    expect((await app.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0 });
   }, 120_000);
 });
 
-describe('SIGTERM while the database', () => {
-  it('is away (refused): the end comes in time, and the rows are left to the next owner', async () => {
+describe('SIGTERM during a database outage', () => {
+  it('exits in time and leaves the jobs to the next owner if connections are refused', async () => {
     const proxy = await openProxy(mongoPort());
-    const scene = open({ handler: '5000', graceMs: 2_000, uri: through(proxy) });
-    await scene.run();
+    const app = startApp({ handler: '5000', graceMs: 2_000, uri: proxyUri(proxy) });
+    await app.run();
     proxy.become('refuse');
-    await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length, 30_000);
-    await scene.stop();
-    const jobs = await scene.jobs();
+    await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length, 30_000);
+    await app.stop();
+    const jobs = await app.jobs();
     expect(jobs.map((job) => job['status'])).toEqual(['PENDING', 'PENDING', 'RUNNING', 'RUNNING']);
   }, 120_000);
 
-  it('is away (refused) while a schedule ticks: its tick, which waits for the database, holds up nothing', async () => {
+  it('exits in time while a scheduler tick is waiting for the database', async () => {
     const proxy = await openProxy(mongoPort());
-    // Practically never due: a pod that is cut off inside a slot's transaction ends with code 1.
+    // This schedule is almost never due. Losing the database in a slot's transaction would make the pod exit with code
+    // 1.
     const env = { SCHEDULE: '0 0 29 2 *' };
-    const scene = open({ handler: '5000', graceMs: 2_000, uri: through(proxy), env });
-    await scene.host.up();
-    await new Promise((resolve) => setTimeout(resolve, TICK_MS - 3_000)); // the next tick comes while handlers run
-    await scene.run();
+    const app = startApp({ handler: '5000', graceMs: 2_000, uri: proxyUri(proxy), env });
+    await app.host.up();
+    // Wait so that the next scheduler tick happens while the handlers run.
+    await new Promise((resolve) => setTimeout(resolve, TICK_MS - 3_000));
+    await app.run();
     await proxy.becomeAt('find\0\x0a\0\0\0schedules\0', 'refuse');
-    await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length);
-    await scene.stop();
+    await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length);
+    await app.stop();
   }, 120_000);
 
   it.each([
-    ['the engine waits for its own connections no longer than it must', 0],
-    ['a request of the host waits for its answer: the end comes in time all the same', 1],
+    ['only the engine is waiting for it', 0],
+    ['an application request is waiting for it', 1],
   ])(
-    'falls silent (a black hole), and %s',
+    'exits in time if the database stops responding and %s',
     async (_, code) => {
       const proxy = await openProxy(mongoPort());
-      const scene = open({ handler: '500', graceMs: 2_000, uri: through(proxy) });
-      await scene.run();
+      const app = startApp({ handler: '500', graceMs: 2_000, uri: proxyUri(proxy) });
+      await app.run();
       proxy.become('hole');
-      if (code === 1) void scene.post(LANES[0]!).catch(() => undefined);
-      await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length);
-      const end = await scene.host.stop();
-      expect({ code: end.code, unhandled: scene.host.said('UNHANDLED') }).toEqual({ code, unhandled: [] });
-      expect(end.ms).toBeLessThan(scene.graceMs + MARGIN_MS + 1_000);
+      if (code === 1) void app.post(LANES[0]!).catch(() => undefined);
+      await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length);
+      const end = await app.host.stop();
+      expect({ code: end.code, unhandled: app.host.said('UNHANDLED') }).toEqual({ code, unhandled: [] });
+      expect(end.ms).toBeLessThan(app.graceMs + MARGIN_MS + 1_000);
     },
     120_000,
   );
 
-  it('is away and comes back within the grace: outcomes are written before the connections close', async () => {
+  it('writes the outcomes if the database recovers within the grace period', async () => {
     const proxy = await openProxy(mongoPort());
-    const scene = open({
+    const app = startApp({
       handler: '500',
       graceMs: 10_000,
-      uri: through(proxy),
+      uri: proxyUri(proxy),
       mongoose: { serverSelectionTimeoutMS: 300, heartbeatFrequencyMS: 500 },
     });
-    await scene.run();
+    await app.run();
     proxy.become('refuse');
-    await waitFor('handlers that came back', () => scene.host.said('ended').length === LANES.length);
-    const ending = scene.stop();
+    await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length);
+    const ending = app.stop();
     await new Promise((resolve) => setTimeout(resolve, 2_000));
     proxy.become('pass');
     await ending;
-    expect(await scene.jobs()).toEqual([]);
-    await scene.expectGivenBack();
+    expect(await app.jobs()).toEqual([]);
+    await app.expectReleased();
   }, 60_000);
 });

@@ -1,4 +1,4 @@
-/** A pod whose host says nothing of signals ends in order all the same, and the next one waits for no lease. */
+/** Tests that a pod shuts down gracefully and releases its leases even if the application does not handle signals. */
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
@@ -14,10 +14,10 @@ afterEach(async () => {
   for (const child of started.splice(0)) await child.end('SIGKILL');
 });
 
-async function start(path: string, env: Record<string, string>, word: string): Promise<Child> {
+async function start(path: string, env: Record<string, string>, readyText: string): Promise<Child> {
   const child = startChild(path, env);
   started.push(child);
-  await child.said(word);
+  await child.said(readyText);
   return child;
 }
 
@@ -30,58 +30,64 @@ async function canListen(port: number): Promise<boolean> {
 }
 
 describe('on a signal', () => {
-  const engines = (ENGINES: string, ELSE: string, SIGNALS = 'on'): Promise<Child> =>
+  const startEngines = (ENGINES: string, ELSE: string, SIGNALS = 'on'): Promise<Child> =>
     start('test/support/signals_child.ts', { ENGINES, ELSE, SIGNALS }, 'ready');
   const linesOf = (child: Child): string[] => child.output().trim().split('\n').slice(1);
 
   it.each([
-    ['nobody else listens: the engine stops and ends the process', '100', 'nobody', 0, ['stopped']],
-    ['there are several engines: the last one to stop does', '400 100', 'nobody', 0, ['stopped', 'stopped']],
-    ['the host listens once: the end is its own', '10', 'once', 0, ['stopped', 'the host is done']],
-    ['the host listens: the end is its own', '10', 'always', 7, ['stopped', 'the host is done']],
-    ['another application closes sooner: the engine stops all the same', '600', 'nest', 0, ['stopped']],
-    ['only signal-exit listens: nobody waits for the other', '100', 'signal_exit', 0, ['stopped', 'its hook ran']],
+    ['there is no other listener, stops the engine and exits', '100', 'nobody', 0, ['stopped']],
+    ['there are several engines, exits after the last one stops', '400 100', 'nobody', 0, ['stopped', 'stopped']],
+    [
+      'the application has a once listener, lets the application exit',
+      '10',
+      'once',
+      0,
+      ['stopped', 'the host is done'],
+    ],
+    ['the application has a listener, lets the application exit', '10', 'always', 7, ['stopped', 'the host is done']],
+    ['another application closes first, still stops the engine', '600', 'nest', 0, ['stopped']],
+    ['only signal-exit listens, exits and runs its hook', '100', 'signal_exit', 0, ['stopped', 'its hook ran']],
   ])(
     'when %s',
     async (_, stops, others, code, lines) => {
-      const child = await engines(stops, others);
+      const child = await startEngines(stops, others);
       expect(await child.end('SIGTERM')).toEqual({ code, signal: null });
       expect(linesOf(child)).toEqual(lines);
     },
     60_000,
   );
 
-  it('the port is free at once, for the next start of a watcher, and a request under way gets its answer', async () => {
-    const child = await engines('8000', 'server');
+  it('frees the port immediately and finishes an in-flight request', async () => {
+    const child = await startEngines('8000', 'server');
     const port = Number(/port (\d+)/.exec(child.output())![1]);
-    const asking = request({ port, host: '127.0.0.1', method: 'POST', agent: new Agent({ keepAlive: true }) });
-    asking.write('half of it');
+    const pendingRequest = request({ port, host: '127.0.0.1', method: 'POST', agent: new Agent({ keepAlive: true }) });
+    pendingRequest.write('half of it');
     await child.said('asked');
     const ended = child.end('SIGTERM');
     await waitFor('the port', () => canListen(port));
     expect(child.output()).not.toContain('stopped');
-    asking.end();
-    const [answer] = (await once(asking, 'response')) as [IncomingMessage];
-    expect(answer.statusCode).toBe(200);
+    pendingRequest.end();
+    const [response] = (await once(pendingRequest, 'response')) as [IncomingMessage];
+    expect(response.statusCode).toBe(200);
     expect(await ended).toEqual({ code: 0, signal: null });
   }, 60_000);
 
-  it('with `signals: off` the process is left to the signal', async () => {
-    const child = await engines('10', 'nobody', 'off');
+  it('does not handle the signal with `signals: off`', async () => {
+    const child = await startEngines('10', 'nobody', 'off');
     expect(await child.end('SIGTERM')).toEqual({ code: null, signal: 'SIGTERM' });
   }, 60_000);
 
-  it('twice at once it stops in order; again a second later, because a person will not wait, it ends', async () => {
-    const child = await engines('never', 'nobody');
+  it('treats two simultaneous signals as one, and exits immediately on a later signal', async () => {
+    const child = await startEngines('never', 'nobody');
     child.process.kill('SIGINT');
     child.process.kill('SIGTERM');
-    await child.said('running jobs may finish, for 25 s at most. The same signal again ends them now');
+    await child.said('waiting up to 25 s for running jobs to finish. Send the signal again to exit now');
     expect(await child.end('SIGINT')).toEqual({ code: 1, signal: null });
     expect(linesOf(child)).not.toContain('stopped');
   }, 60_000);
 });
 
-describe('the sample, started by NestFactory.create() and listen() alone', () => {
+describe('the example application without shutdown hooks', () => {
   let connection: Connection;
   let uri: string;
   beforeAll(async () => {
@@ -95,7 +101,7 @@ describe('the sample, started by NestFactory.create() and listen() alone', () =>
     await connection.close();
   });
 
-  it('gives everything back on Ctrl-C and on SIGTERM, and the next start takes all partitions at once', async () => {
+  it('releases its partitions on SIGINT and SIGTERM, so the next process takes them immediately', async () => {
     const env = { NODE_ENV: 'development', MONGO_URI: uri, PORT: `${await freePort()}`, ADMIN_TOKENS: '' };
     const partitions = connection.collection('job_partitions');
     for (const signal of ['SIGINT', 'SIGTERM'] as const) {
