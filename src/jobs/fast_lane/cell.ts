@@ -1,57 +1,60 @@
-/** What this pod remembers of the partitions that it owns, and of their cells. */
+/** In-memory state of the partitions that this pod owns and of their cells. A cell is one target in one partition. */
 import type { LockWait } from '../../common/mongo/store_writer.js';
 import type { InflightMark, JobDoc, RowChange } from '../store/jobs.schema.js';
 import type { Term } from '../store/partition_lease.store.js';
 import type { PreparedOutcome } from '../runs/outcome.service.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
+/** A job whose outcome cannot be written yet, because another transaction has locked its document. */
 export interface LockedRow {
   readonly target: string;
   readonly order_key: string;
-  /** The mark that it ran under, with this row alone. Missing where no mark names it. */
+  /** The in-flight marker of the job's batch, reduced to this job. Undefined if no marker lists the job. */
   readonly mark: InflightMark | undefined;
-  /** May be called again after an error. */
+  /** Writes the job's outcome. Safe to retry after an error. */
   write(wait: LockWait): Promise<void>;
 }
 
-/** One term of this pod on one partition. Taking the partition again makes a new object. */
+/** This pod's state for one partition during one lease term. Acquiring the partition again creates a new object. */
 export class OwnedPartition {
-  /** The term is over: no row may start under it. */
+  /** True after the lease term has ended. No more jobs may start. */
   lost = false;
-  /** The pod has more than its share, or stops: no new batch starts, and the idle partition is given back. */
+  /** Set on rebalance or shutdown. No new batch starts, and the partition is released as soon as it is idle. */
   releasing = false;
-  /** The lane was told that it may read this partition. */
+  /** True after the worker has been notified that it may read this partition. */
   announced = false;
-  /** Cells that run right now. */
+  /** Number of cells that are running. */
   running = 0;
-  /** Outcomes that are not written yet. */
+  /** Number of batch outcomes that are not written yet. */
   kept = 0;
-  /** Rows whose end cannot be written now: their keys wait. */
+  /** Jobs whose outcome write is blocked by another transaction. Jobs with the same key must wait. */
   readonly locked = new Set<LockedRow>();
-  /** Rows that an open transaction is changing: their keys wait as well. */
+  /** Jobs that an open transaction is changing. Jobs with the same key must wait. */
   readonly changes = new Set<RowChange>();
-  /** Tokens of marks whose targets this pod does not know: it leaves them to a pod that does. */
+  /** Tokens of in-flight markers for targets that this pod does not register. A later owner recovers their jobs. */
   foreign: readonly string[] = [];
   /**
-   * Per target, the tokens of all marks of this term that may stand in the database: the last confirmed one, and those
-   * sent after it, which may still be written late. They stay few: a database that confirms no marks renews no leases,
-   * and no mark is sent without a lease.
+   * Per target, the tokens of this term's in-flight markers that may be in the database: the last confirmed marker, and
+   * later ones whose write may still be applied. The list stays short: if the database confirms no markers, it also
+   * renews no leases, and no marker is sent without a lease.
    */
   readonly marks = new Map<string, readonly string[]>();
-  /** Those of them that another pod wrote. */
-  private readonly left = new Set<string>();
+  /** The tokens in `markerTokens` that a previous owner of the partition wrote. */
+  private readonly inheritedTokens = new Set<string>();
 
   constructor(
     readonly term: Term,
-    /** Monotonic time until which this pod trusts its lease, counted from before the database was asked. */
+    /** Monotonic time until which this pod trusts its lease. Measured from before the lease write was sent. */
     public deadline: number,
-    /** The same by the database's time, as it was told to the database. */
+    /** The lease expiry as stored in the database, by the database's clock. */
     public until: Date,
-    /** Marks of the last owner, to be judged before any row of this partition runs. */
+    /** In-flight markers of the previous owner. Their jobs must be recovered before any job of this partition runs. */
     public unjudged: InflightMark[],
-    /** Number of admin actions on the partition's rows, as last read. After another one, marks are refused. */
+    /**
+     * The partition's revision as last read. A job change by an admin increments it, and the next marker write fails.
+     */
     public rev: number,
-    /** This pod's last term on the partition, until `unjudged` is judged: some of these marks may be its own. */
+    /** This pod's previous term on the partition. Kept until recovery ends, to recognize the markers that it wrote. */
     public earlier?: OwnedPartition,
   ) {}
 
@@ -63,58 +66,60 @@ export class OwnedPartition {
     return this.unjudged.length === 0;
   }
 
-  /** Nothing runs, and every outcome is written: those of earlier terms, too. */
+  /** True if no cell is running and all outcomes are written, including those of previous terms. */
   get dry(): boolean {
     return this.running === 0 && this.kept === 0 && this.locked.size === 0 && (this.earlier?.dry ?? true);
   }
 
-  /** A mark of an earlier owner that stands on, because some of its rows are locked. The next one replaces it. */
-  leaveMark(mark: InflightMark): void {
-    if (!this.wrote(mark)) this.left.add(mark.token);
-    this.marks.set(mark.target, [...(this.marks.get(mark.target) ?? []), mark.token]);
+  /**
+   * Tracks a previous term's marker that must stay because some of its jobs are locked. The next marker replaces it.
+   */
+  leaveMark(marker: InflightMark): void {
+    if (!this.wrote(marker)) this.inheritedTokens.add(marker.token);
+    this.marks.set(marker.target, [...(this.marks.get(marker.target) ?? []), marker.token]);
   }
 
-  /** Whether this pod wrote the mark, in this term or in an earlier one. */
-  wrote(mark: InflightMark): boolean {
-    const here = this.marks.get(mark.target)?.includes(mark.token) && !this.left.has(mark.token);
-    return (here || this.earlier?.wrote(mark)) ?? false;
+  /** Whether this pod wrote the in-flight marker, in this lease term or a previous one. */
+  wrote(marker: InflightMark): boolean {
+    const inThisTerm = this.marks.get(marker.target)?.includes(marker.token) && !this.inheritedTokens.has(marker.token);
+    return (inThisTerm || this.earlier?.wrote(marker)) ?? false;
   }
 }
 
-/** How long followers that could not be deferred are left alone: each try holds up the cell. */
-const UNDEFERRED_MS = 10_000;
+/** Backoff after a lock prevented postponing the jobs of a key. Each try blocks the cell until the lock timeout. */
+const DEFER_BACKOFF_MS = 10_000;
 
 export interface KeptOutcome {
   readonly outcome: PreparedOutcome;
-  /** The same row by row. */
+  /** Splits the batch outcome into one write per job. */
   apart(): LockedRow[];
 }
 
-/** Runs one batch at a time, and lives as long as its partition's term. */
+/** The state of one target in one partition. A cell runs one batch at a time and lives until the lease term ends. */
 export class Cell {
-  /** Set by hints and checks; cleared by a round that finds nothing due. */
+  /** True if the cell may have due jobs. Set by wake-up hints and polls, cleared when a read finds nothing due. */
   hot = false;
   running = false;
-  /** The last key that the walk has read; undefined outside of a walk. */
+  /** The last key that the current backlog scan has read (see cell_reader.ts). Undefined if no scan is active. */
   walk: string | undefined;
-  /** Where walks that jump over rows for later go on looking for due ones among them: a page each. */
+  /** Cursor into the key ranges that backlog scans skip. Each scan checks one page from here for due jobs. */
   far = '';
-  /** Whether the walk under way has done so. */
+  /** Whether the current scan has already read its page at `skippedCursor`. */
   lookedFar = false;
-  /** When the next row comes due, if the last search found none and this one soon. */
+  /** Due time of the cell's next delayed job, if the last query found one that is due soon. */
   next: Date | undefined;
-  /** Whether the walk under way has run or deferred anything. */
+  /** Whether the current scan has run or postponed any job. */
   walkProgress = false;
-  /** The last page has a suspect that waits for another cell's suspect to end. */
+  /** True if the last page had a suspected poison job that must wait, because another cell is running one. */
   holdsSuspect = false;
-  /** Rows of a batch that failed as a whole: each runs alone next time, so that only the bad one is charged. */
+  /** Ids of jobs whose batch failed as a whole. Each runs alone next time, so that only the bad job uses an attempt. */
   private readonly isolated = new Set<string>();
-  private readonly undeferred = new Map<string, number>();
-  /** An outcome that is not written yet: the cell must write it before it runs anything else. */
+  private readonly deferBackoffUntil = new Map<string, number>();
+  /** The cell must write this outcome before it runs any other job. */
   kept: KeptOutcome | undefined;
-  /** The last mark that the database confirmed. */
+  /** The last in-flight marker that the database confirmed. */
   mark: InflightMark | undefined;
-  /** Rows to read at once: fewer when rows are large. */
+  /** Number of jobs per read. Shrinks when the jobs are large. */
   pageSize: number;
 
   constructor(
@@ -130,64 +135,64 @@ export class Cell {
   }
 
   /**
-   * Call before a mark is sent. Returns the tokens of the marks that it may replace: nothing runs under them any more,
-   * because a cell writes the outcome of a batch before it marks the next.
+   * Call before an in-flight marker is sent. Returns the tokens of the markers that it may replace. Their batches have
+   * finished, because a cell writes the outcome of a batch before it marks the next one.
    */
   willMark(token: string): readonly string[] {
-    const { marks } = this.owned;
-    const replaces = marks.get(this.target.name) ?? [];
-    marks.set(this.target.name, [...replaces, token]);
+    const { marks: markerTokens } = this.owned;
+    const replaces = markerTokens.get(this.target.name) ?? [];
+    markerTokens.set(this.target.name, [...replaces, token]);
     return replaces;
   }
 
   /**
-   * The database confirmed this mark. Earlier ones can no longer be written late: none of them may replace it. `beside`:
-   * tokens of those that it left standing.
+   * Call after the database confirmed the marker. Earlier tokens are dropped: a delayed write of an earlier marker can
+   * no longer match. `retained` holds the tokens of locked jobs' markers, which remain stored.
    */
-  hasMarked(token: string, beside: readonly string[] = []): void {
-    this.owned.marks.set(this.target.name, [token, ...beside]);
+  hasMarked(token: string, retained: readonly string[] = []): void {
+    this.owned.marks.set(this.target.name, [token, ...retained]);
   }
 
-  /** What a new mark has to leave standing. */
+  /** The in-flight markers of locked jobs. The next marker write must preserve them. */
   lockedMarks(): InflightMark[] {
-    return this.lockedRows().flatMap(({ mark }) => mark ?? []);
+    return this.lockedJobs().flatMap(({ mark: marker }) => marker ?? []);
   }
 
-  /** A transaction is taking rows of the target into the other lane. */
+  /** True while an open transaction is moving jobs of this target to the long lane. */
   get leaves(): boolean {
     return [...this.owned.changes].some(({ target, leaves }) => leaves && target === this.target.name);
   }
 
-  /** Keys of which nothing may run. */
+  /** Keys whose jobs must not start, because one of their jobs is locked or being changed. */
   lockedKeys(): Set<string> {
     const changing = [...this.owned.changes].filter(({ target }) => target === this.target.name);
-    return new Set([...this.lockedRows(), ...changing].map(({ order_key }) => order_key));
+    return new Set([...this.lockedJobs(), ...changing].map(({ order_key }) => order_key));
   }
 
-  private lockedRows(): LockedRow[] {
+  private lockedJobs(): LockedRow[] {
     return [...this.owned.locked].filter(({ target }) => target === this.target.name);
   }
 
-  /** Somebody else's transaction holds the head, or a follower of it: nobody can defer the followers for now. */
+  /** Records that the key's jobs could not be postponed, because another transaction has locked one of them. */
   cannotDefer(order_key: string, now: Date): void {
-    this.undeferred.set(order_key, now.getTime() + UNDEFERRED_MS);
+    this.deferBackoffUntil.set(order_key, now.getTime() + DEFER_BACKOFF_MS);
   }
 
   mayDefer(order_key: string, now: Date): boolean {
-    if ((this.undeferred.get(order_key) ?? 0) > now.getTime()) return false;
-    this.undeferred.delete(order_key);
+    if ((this.deferBackoffUntil.get(order_key) ?? 0) > now.getTime()) return false;
+    this.deferBackoffUntil.delete(order_key);
     return true;
   }
 
-  isolate(row: JobDoc): void {
-    this.isolated.add(row._id.toHexString());
+  isolate(job: JobDoc): void {
+    this.isolated.add(job._id.toHexString());
   }
 
-  reunite(row: JobDoc): void {
-    if (this.isolated.size > 0) this.isolated.delete(row._id.toHexString());
+  reunite(job: JobDoc): void {
+    if (this.isolated.size > 0) this.isolated.delete(job._id.toHexString());
   }
 
-  isIsolated(row: JobDoc): boolean {
-    return this.isolated.size > 0 && this.isolated.has(row._id.toHexString());
+  isIsolated(job: JobDoc): boolean {
+    return this.isolated.size > 0 && this.isolated.has(job._id.toHexString());
   }
 }

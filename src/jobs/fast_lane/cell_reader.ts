@@ -1,9 +1,10 @@
 /**
- * Reads a cell's next page and tells which of its rows may run.
+ * Reads the next page of jobs for a cell (one target in one partition) and selects those that may run.
  *
- * First it asks the index for the keys of up to `batch_size` due rows. If there are fewer, it reads the rows of these
- * keys. Otherwise the cell has a backlog and walks through its keys, and asks the index again after the walk. Each
- * page begins behind the last key of the page before, even if that key has more rows: no key gets more than one page.
+ * The reader first queries the index for the keys of up to `batch_size` due jobs. If it finds fewer, it reads the jobs
+ * of those keys. Otherwise the cell has a backlog: the reader scans all keys page by page, then queries the index
+ * again. Each page starts after the last key of the previous page, even if that key has more jobs, so one busy key
+ * cannot starve the others.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -15,33 +16,36 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell } from './cell.js';
 
 export interface Page {
-  /** Per key: the rows that may run now, in their order. */
+  /** For each key, the jobs that may run now, in order. */
   readonly sequences: readonly (readonly JobDoc[])[];
-  /** Followers were deferred, so the next read finds other keys. */
+  /** True if blocked jobs were postponed, so the next read will find other keys. */
   readonly deferred: boolean;
   readonly walked: boolean;
 }
 
-const NOTHING: Page = { sequences: [], deferred: false, walked: false };
+const EMPTY_PAGE: Page = { sequences: [], deferred: false, walked: false };
 
-interface Read {
-  readonly rows: JobDoc[];
-  /** There may be more rows, also of the last key. */
+interface RawPage {
+  readonly jobs: JobDoc[];
+  /** True if more jobs may follow, including more jobs of the last key. */
   readonly full: boolean;
 }
 
-/** Where the next page begins; undefined when there is none. */
-const endOf = ({ rows, full }: Read): string | undefined => (full ? rows.at(-1)!.order_key : undefined);
+/** Returns the key after which the next page starts, or undefined on the last page. */
+const nextCursorOf = ({ jobs, full }: RawPage): string | undefined => (full ? jobs.at(-1)!.order_key : undefined);
 
-/** In the order of the index. */
-const isBehind = (key: string, other: string): boolean => Buffer.compare(Buffer.from(key), Buffer.from(other)) > 0;
+/** Compares UTF-8 bytes, as the MongoDB index does. */
+const sortsAfter = (key: string, other: string): boolean => Buffer.compare(Buffer.from(key), Buffer.from(other)) > 0;
 
-/** A server ends its answer near this size, even if more rows match. */
-const MOST_ANSWER_BYTES = 16 * 1024 * 1024;
-/** A larger page always counts as cut: the next row may have been enqueued under a higher `max_payload_bytes`. */
-const MAYBE_CUT_BYTES = 8 * 1024 * 1024;
-/** Room for what is added to a row after its enqueue: `max_payload_bytes` does not bound that. */
-const ROW_BYTES = 64 * 1024;
+/** MongoDB truncates a response at about this size, even if more documents match. */
+const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
+/**
+ * A page above this size always counts as truncated, because the next job may have been enqueued when
+ * `max_payload_bytes` was higher.
+ */
+const ASSUME_TRUNCATED_BYTES = 8 * 1024 * 1024;
+/** Allowance for fields that are added to a job after enqueue. `max_payload_bytes` does not limit them. */
+const JOB_OVERHEAD_BYTES = 64 * 1024;
 
 @Injectable()
 export class CellReader {
@@ -50,15 +54,15 @@ export class CellReader {
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
   ) {}
 
-  /** Undefined when nothing of the cell is due, or may start. */
+  /** Returns undefined if the cell has no due jobs, or if its jobs are moving to the long lane. */
   async next(cell: Cell, now: Date): Promise<Page | undefined> {
     if (cell.leaves) {
-      cell.next = undefined; // nothing to wake up for
+      cell.next = undefined; // schedule no wake-up
       return undefined;
     }
-    // From before the read: a row whose end is written meanwhile may still be on the page.
+    // Get the locked keys before the read: a job whose outcome is written during the read may still be on the page.
     const locked = cell.lockedKeys();
-    // Keys that cannot go on must not take the page of others.
+    // Blocked keys must not fill the page and crowd out other keys.
     const isFree = (key: string): boolean => !locked.has(key) && cell.mayDefer(key, now);
     if (cell.walk === undefined) {
       const { batch_size, idle_poll_ms } = this.config.fast_lane;
@@ -67,84 +71,87 @@ export class CellReader {
       if (keys.length === 0) return undefined;
       if (keys.length < batch_size) {
         const free = [...new Set(keys)].filter(isFree);
-        if (free.length === 0) return NOTHING;
-        return this.plan(cell, await this.read(cell, { keys: free }), now, { locked, walked: false });
+        if (free.length === 0) return EMPTY_PAGE;
+        return this.plan(cell, await this.read(cell, { keys: free }), now, { locked, fromScan: false });
       }
       cell.walk = '';
       cell.walkProgress = false;
       cell.lookedFar = false;
     }
-    const read = await this.walkOn(cell, cell.walk, now, isFree);
-    return this.plan(cell, read, now, { locked, walked: true });
+    const read = await this.continueScan(cell, cell.walk, now, isFree);
+    return this.plan(cell, read, now, { locked, fromScan: true });
   }
 
   /**
-   * The next page of a walk. Where one has nothing due, the walk jumps to the due keys behind it: a million rows may wait
-   * there for tomorrow. It asks for the oldest due rows, which may all be of one busy key. So each walk that jumps also looks
-   * at one page of what walks jump over.
+   * Reads the next page of a backlog scan. If the page has no due job, the scan skips ahead to the next due keys,
+   * because millions of delayed jobs may lie in between. Those keys come from the oldest due jobs, which may all belong
+   * to one busy key. To avoid starving other keys, a scan that skips also checks one page of the skipped ranges.
    */
-  private async walkOn(cell: Cell, after: string, now: Date, isFree: (key: string) => boolean): Promise<Read> {
-    const hasDue = ({ rows }: Read): boolean => rows.some(({ next_run_at }) => next_run_at <= now);
-    const read = await this.readBehind(cell, after);
-    const last = (cell.walk = endOf(read));
+  private async continueScan(cell: Cell, after: string, now: Date, isFree: (key: string) => boolean): Promise<RawPage> {
+    const hasDue = ({ jobs }: RawPage): boolean => jobs.some(({ next_run_at }) => next_run_at <= now);
+    const read = await this.readAfter(cell, after);
+    const last = (cell.walk = nextCursorOf(read));
     if (last === undefined || hasDue(read)) return read;
     const { batch_size } = this.config.fast_lane;
     const { keys } = await findDueKeys(this.collections, cell.id, now, batch_size);
     const mayBeMore = keys.length === batch_size;
     const free = [...new Set(keys)].filter(isFree);
-    const behind = free.filter((key) => isBehind(key, last));
-    if (behind.length === 0) {
-      if (!cell.walkProgress || (mayBeMore && free.length === 0)) return read; // the oldest due rows cannot run: look at all
-      cell.walk = undefined; // they are of keys that had their page: the next walk begins with them
+    const keysAhead = free.filter((key) => sortsAfter(key, last));
+    if (keysAhead.length === 0) {
+      // If the oldest due jobs are blocked, keep scanning page by page.
+      if (!cell.walkProgress || (mayBeMore && free.length === 0)) return read;
+      cell.walk = undefined; // the scan has passed all due keys, so start a new scan
     }
     if (mayBeMore && !cell.lookedFar) {
       cell.lookedFar = true;
-      const far = await this.readBehind(cell, cell.far);
-      if (hasDue(far)) return far;
+      const skippedPage = await this.readAfter(cell, cell.far);
+      if (hasDue(skippedPage)) return skippedPage;
     }
-    if (behind.length === 0) return { rows: [], full: false };
-    const jumped = await this.read(cell, { keys: behind });
-    cell.walk = endOf(jumped);
+    if (keysAhead.length === 0) return { jobs: [], full: false };
+    const jumped = await this.read(cell, { keys: keysAhead });
+    cell.walk = nextCursorOf(jumped);
     return jumped;
   }
 
-  /** The page behind this key. If `far` stands on it, `far` moves to its end. */
-  private async readBehind(cell: Cell, after: string): Promise<Read> {
+  /** Reads the page that follows the key `after`. Advances `skippedCursor` if the page covers it. */
+  private async readAfter(cell: Cell, after: string): Promise<RawPage> {
     const read = await this.read(cell, { after });
-    const end = endOf(read);
-    const passes = !isBehind(after, cell.far) && (end === undefined || isBehind(end, cell.far));
-    if (passes) cell.far = end ?? '';
+    const end = nextCursorOf(read);
+    const coversCursor = !sortsAfter(after, cell.far) && (end === undefined || sortsAfter(end, cell.far));
+    if (coversCursor) cell.far = end ?? '';
     return read;
   }
 
-  private async read(cell: Cell, range: ReadRange): Promise<Read> {
-    const rows = await readOrdered(this.collections, cell.id, range, cell.pageSize);
-    const bytes = rows.reduce((sum, row) => sum + row.bytes, 0);
-    const next = this.config.max_payload_bytes + ROW_BYTES;
-    const cut = rows.length > 0 && bytes > Math.min(MAYBE_CUT_BYTES, MOST_ANSWER_BYTES - next);
-    const full = rows.length === cell.pageSize || cut;
-    if (rows.length > 0) cell.pageSize = this.pageSizeFor(bytes / rows.length);
-    return { rows, full };
+  private async read(cell: Cell, range: ReadRange): Promise<RawPage> {
+    const jobs = await readOrdered(this.collections, cell.id, range, cell.pageSize);
+    const bytes = jobs.reduce((sum, job) => sum + job.bytes, 0);
+    const next = this.config.max_payload_bytes + JOB_OVERHEAD_BYTES;
+    const isTruncated = jobs.length > 0 && bytes > Math.min(ASSUME_TRUNCATED_BYTES, MAX_RESPONSE_BYTES - next);
+    const full = jobs.length === cell.pageSize || isTruncated;
+    if (jobs.length > 0) cell.pageSize = this.pageSizeFor(bytes / jobs.length);
+    return { jobs, full };
   }
 
   private async plan(
     cell: Cell,
-    { rows, full }: Read,
+    { jobs, full }: RawPage,
     now: Date,
-    { locked, walked }: { locked: ReadonlySet<string>; walked: boolean },
+    { locked, fromScan }: { locked: ReadonlySet<string>; fromScan: boolean },
   ): Promise<Page> {
-    const { sequences, held } = planPage(await this.withDeadHeads(cell, rows, now), now, full);
+    const { sequences, held } = planPage(await this.withDeadHeads(cell, jobs, now), now, full);
     const free = sequences.filter(([head]) => !locked.has(head!.order_key));
     const movable = held.filter(({ head }) => !locked.has(head.order_key));
-    return { sequences: free, walked, deferred: await this.defer(cell, movable, now) };
+    return { sequences: free, walked: fromScan, deferred: await this.defer(cell, movable, now) };
   }
 
-  /** A DEAD row that holds its key is a head that comes due later, each time that it is looked at. */
-  private async withDeadHeads(cell: Cell, rows: readonly JobDoc[], now: Date): Promise<readonly JobDoc[]> {
-    if (cell.target.after_dead !== 'block' || rows.length === 0) return rows;
-    const keys = [...new Set(rows.map(({ order_key }) => order_key))];
+  /**
+   * For `after_dead: 'block'`, adds the dead jobs to the page with a future due time, so that they block their keys.
+   */
+  private async withDeadHeads(cell: Cell, jobs: readonly JobDoc[], now: Date): Promise<readonly JobDoc[]> {
+    if (cell.target.after_dead !== 'block' || jobs.length === 0) return jobs;
+    const keys = [...new Set(jobs.map(({ order_key }) => order_key))];
     const heads = await findDeadHeads(this.collections, cell.id, keys);
-    return withHolders(rows, heads.map((head) => ({ ...head, next_run_at: nextLook(head, now) }))); // prettier-ignore
+    return withHolders(jobs, heads.map((head) => ({ ...head, next_run_at: nextLook(head, now) }))); // prettier-ignore
   }
 
   private async defer(cell: Cell, held: readonly HeldKey<JobDoc>[], now: Date): Promise<boolean> {

@@ -1,11 +1,13 @@
 /**
- * One round of a cell: read a page, then for each batch: mark it, run it, write its outcome.
+ * Runs one round of a cell (one target in one partition). A round reads a page of jobs. For each batch it then writes
+ * an in-flight marker, runs the handlers and writes the outcome.
  *
- * The guarantees rest on the order of these steps, and tests hold it in place:
- * - a cell with an unwritten outcome writes it before it runs anything else;
- * - no row starts without a mark, and no mark is sent unless the lease outlives the run;
- * - a rate limit's `key` runs under a mark of its own, then the ticket is taken, then comes the mark of the send;
- * - the lease is checked again right before every start, because the mark may have taken long.
+ * The delivery guarantees depend on the order of these steps:
+ * - A cell with an unwritten outcome writes it before it runs anything else.
+ * - No job starts without a marker, and no marker is sent unless the lease outlasts the handler timeout.
+ * - With a rate limit, the `key` function runs under its own marker. Then the ticket is taken, then the batch is
+ *   marked.
+ * - The lease is checked again right before each job starts, because the marker write may have been slow.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -28,37 +30,40 @@ import { CellReader, type Page } from './cell_reader.js';
 import { InflightMarks } from './inflight_marks.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
-/** `again`: there may be more. `empty`: nothing is due. `stopped`: nothing more may start now. */
+/** `again`: more jobs may be due. `empty`: no job is due. `stopped`: no more jobs may start now. */
 export type RoundEnd = 'again' | 'empty' | 'stopped';
 
 interface Round {
-  /** Set when the target is paused and this round is its probe. */
+  /** Set if the target's circuit breaker is open and this round sends the probe. */
   readonly probe?: Probe | undefined;
   /** Monotonic time right before the page was read. */
   readonly readAt: number;
-  /** The partition's `rev` from before the page was read: the mark fails if an admin has changed rows since. */
+  /** The partition's revision before the page was read. The marker write fails if an admin has changed jobs since. */
   readonly rev: number;
-  /** Rate keys of the page's rows, as far as they were asked for. */
+  /** The rate-limit keys computed so far for the jobs of this page. */
   readonly keys: RateKeys;
-  /** The mark under which rate keys were asked for, while it stands, and its rows that have no outcome under it. */
+  /**
+   * The in-flight marker written before computing rate-limit keys, and its jobs that have no outcome yet. Cleared when
+   * another marker replaces it.
+   */
   asked?: { readonly token: string; readonly open: Set<JobDoc> } | undefined;
   stopping(): boolean;
 }
 
-/** Ends the round, or names the keys that must start no further row of this page. */
-type BatchEnd = { readonly end: RoundEnd } | { readonly blocked: ReadonlySet<string> };
+/** Either ends the round, or lists the keys whose remaining jobs on this page must not start. */
+type BatchRunResult = { readonly end: RoundEnd } | { readonly blocked: ReadonlySet<string> };
 
-/** A batch has one suspect at most: `takeBatch` puts each into a batch of its own. */
-const suspectIn = (batch: readonly (readonly JobDoc[])[]): JobDoc | undefined =>
+/** Returns the batch's suspected poison job, if any. `takeBatch` puts each such job in its own batch. */
+const findSuspect = (batch: readonly (readonly JobDoc[])[]): JobDoc | undefined =>
   batch[0]?.find(({ crashes }) => crashes >= SUSPECT_CRASHES);
 
-/** It may be what made its batch fail, or killed its pod. */
-const runsAlone = (cell: Cell, row: JobDoc): boolean => row.crashes > 0 || cell.isIsolated(row);
+/** A job runs in its own batch if it may have crashed a pod or made a whole batch fail. */
+const runsAlone = (cell: Cell, job: JobDoc): boolean => job.crashes > 0 || cell.isIsolated(job);
 
 @Injectable()
 export class CellRound {
-  /** The cell whose suspect is running: no other cell of this pod may run one meanwhile. */
-  private suspectOf: Cell | undefined;
+  /** The cell that is running a suspected poison job. A pod runs at most one such job at a time. */
+  private cellRunningSuspect: Cell | undefined;
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -66,7 +71,7 @@ export class CellRound {
     @Inject(ID_SOURCE) private readonly ids: IdSource,
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(CellReader) private readonly reader: CellReader,
-    @Inject(InflightMarks) private readonly marks: InflightMarks,
+    @Inject(InflightMarks) private readonly markers: InflightMarks,
     @Inject(LockedRows) private readonly locked: LockedRows,
     @Inject(JobRunner) private readonly runner: JobRunner,
     @Inject(JobOutcome) private readonly outcome: JobOutcome,
@@ -78,8 +83,8 @@ export class CellRound {
   async run(cell: Cell, { probe, stopping }: Pick<Round, 'probe' | 'stopping'>): Promise<RoundEnd> {
     if (stopping() || cell.owned.releasing || !this.mayStart(cell)) return 'stopped';
     const now = this.clock.now();
-    // Taken before the read: another cell may refresh the partition's `rev` meanwhile, and the mark would then accept
-    // rows that an admin has cancelled.
+    // Capture `rev` before the read. Another cell may refresh it during the read, and the marker write would then
+    // accept jobs that an admin has cancelled.
     const round: Round = {
       probe,
       stopping,
@@ -90,51 +95,53 @@ export class CellRound {
     const page = await this.reader.next(cell, now);
     if (!page) return 'empty';
     const end = await this.runPage(cell, page, round);
-    await this.settleAsked(cell, round);
+    await this.closeRateKeyMarker(cell, round);
     if (end !== 'again') return end;
     if (page.deferred || page.sequences.length > 0) {
       cell.walkProgress = true;
       return 'again';
     }
     if (cell.walk !== undefined) return 'again';
-    // Nothing to run on this page. If it ends a walk that ran rows on earlier pages, look again at once; else wait for
-    // the next check, like any idle cell.
+    // This page had nothing to run. If it ends a scan that made progress on earlier pages, read again at once.
+    // Otherwise wait for the next poll.
     return page.walked && cell.walkProgress ? 'again' : 'empty';
   }
 
-  /** Tells running handlers to give up: the grace period of the shutdown is over. */
+  /** Aborts the running handlers. Called when the shutdown grace period has expired. */
   callOff(message: string): void {
     this.runner.callOffShort(message);
   }
 
-  /** Whether the cell waits for another cell's suspect to end. */
+  /** Whether the cell must wait until another cell finishes its suspected poison job. */
   mustWait(cell: Cell): boolean {
-    return cell.holdsSuspect && this.suspectOf !== undefined;
+    return cell.holdsSuspect && this.cellRunningSuspect !== undefined;
   }
 
   /**
-   * Writes the cell's unwritten outcome, if there is one, even after the term has ended: the write is fenced. Of what the
-   * next owner has judged it corrects only what nobody knew. Rows that somebody else's transaction holds are left behind.
+   * Writes the cell's unwritten outcome, if any. The write is fenced, so it is safe after the lease has ended: it
+   * overrides the next owner's recovery only for jobs whose outcome was recorded as unknown. Jobs that another
+   * transaction has locked are handed to `LockedJobs`.
    */
   async writeKept(cell: Cell): Promise<void> {
-    const { kept, owned } = cell;
-    if (!kept) return;
+    const { kept: unwritten, owned } = cell;
+    if (!unwritten) return;
     try {
-      await this.writeTogether(kept.outcome);
+      await this.writeBatchOutcome(unwritten.outcome);
     } catch (error) {
       if (!isLocked(error)) throw error;
-      await this.locked.part(owned, kept.apart());
+      await this.locked.part(owned, unwritten.apart());
     }
     cell.kept = undefined;
     owned.kept--;
   }
 
-  private async writeTogether(outcome: PreparedOutcome): Promise<void> {
+  private async writeBatchOutcome(outcome: PreparedOutcome): Promise<void> {
     try {
       await this.outcome.write(outcome);
     } catch (error) {
       if (!isLocked(error)) throw error;
-      await this.outcome.write(outcome, 'fail_fast'); // the first write was shared: the locked row may be another cell's
+      // The first write was batched with other cells, so the locked job may not be ours. Retry this outcome alone.
+      await this.outcome.write(outcome, 'fail_fast');
     }
   }
 
@@ -142,7 +149,7 @@ export class CellRound {
     return this.leases.mayStart(cell.owned, cell.target.timeout_ms);
   }
 
-  /** The target may be paused while the page runs: from then on only the probe may start. */
+  /** The target can be paused in the middle of a page. After that, only a probe may start. */
   private mayRun(cell: Cell, probe: Probe | undefined): boolean {
     return this.mayStart(cell) && (probe !== undefined || this.pause.look(cell.target.name) === 'open');
   }
@@ -156,148 +163,150 @@ export class CellRound {
     while (rest.length > 0) {
       if (round.stopping() || cell.owned.releasing || !this.mayRun(cell, round.probe)) return 'stopped';
       const max_rows = round.probe ? 1 : this.pause.rowsAtOnce(target);
-      // Rows of one key run one after the other: only the first can start at once, so only the first may take a ticket.
+      // Jobs of one key run sequentially. Only the first starts at once, so only it may take a rate-limit ticket.
       const max_per_key = target.rate_limit && target.handler ? 1 : Infinity;
-      const taken = takeBatch(rest, { max_rows, max_bytes: target.batch_bytes, max_per_key }, (row) =>
-        runsAlone(cell, row),
+      const taken = takeBatch(rest, { max_rows, max_bytes: target.batch_bytes, max_per_key }, (job) =>
+        runsAlone(cell, job),
       );
-      const suspect = suspectIn(taken.batch);
-      if (suspect && this.suspectOf) {
+      const suspect = findSuspect(taken.batch);
+      if (suspect && this.cellRunningSuspect) {
         cell.holdsSuspect = true;
         rest = taken.rest.filter((sequence) => sequence[0]!.order_key !== suspect.order_key);
         continue;
       }
-      if (suspect) this.suspectOf = cell;
+      if (suspect) this.cellRunningSuspect = cell;
       const { next, batch } = await this.admitAndRun(cell, taken, round).finally(() => {
-        if (suspect) this.suspectOf = undefined;
+        if (suspect) this.cellRunningSuspect = undefined;
       });
       if ('end' in batch) return batch.end;
-      await this.settleRefused(cell, next.refused, round);
+      await this.recordRateLimited(cell, next.refused, round);
       if (round.probe) return 'again';
       const locked = cell.lockedKeys();
       rest = next.rest.filter(([head]) => !batch.blocked.has(head!.order_key) && !locked.has(head!.order_key));
-      // An earlier version may have been enqueued since the page was read, or an admin may have changed a row.
+      // Reread a stale page: an earlier version may have been enqueued, or an admin may have changed a job.
       if (this.clock.monotonic() - round.readAt > this.config.fast_lane.page_max_age_ms) return 'again';
     }
     return cell.holdsSuspect ? 'stopped' : 'again';
   }
 
-  private async admitAndRun(cell: Cell, taken: Cut, round: Round): Promise<{ next: Admission; batch: BatchEnd }> {
-    const free = { ...taken, refused: new Map(), start_by: Infinity };
-    if (!cell.target.rate_limit) return { next: free, batch: await this.runBatch(cell, free, round) };
-    const asked = await this.askRateKeys(cell, taken, round);
-    if ('end' in asked) return { next: free, batch: asked };
-    const next = await this.limiter.admit(cell.target, asked, round.keys);
+  private async admitAndRun(cell: Cell, taken: Cut, round: Round): Promise<{ next: Admission; batch: BatchRunResult }> {
+    const unlimited = { ...taken, refused: new Map(), start_by: Infinity };
+    if (!cell.target.rate_limit) return { next: unlimited, batch: await this.runBatch(cell, unlimited, round) };
+    const keyed = await this.computeRateKeys(cell, taken, round);
+    if ('end' in keyed) return { next: unlimited, batch: keyed };
+    const next = await this.limiter.admit(cell.target, keyed, round.keys);
     return { next, batch: await this.runBatch(cell, next, round) };
   }
 
   /**
-   * Asks for the rate keys of the batch and of the keys behind it. That calls a function of the host, which may end this
-   * process: the mark makes the next owner count a crash for these rows. Nothing is sent under it, so no row of it goes
-   * DEAD as one that may have arrived. Rows whose key cannot be used are charged at once, each alone.
+   * Computes the rate-limit keys for the batch, and for the first job of each other ordering key on the page.
+   *
+   * This calls application code, which may crash the process. An in-flight marker is written first, so that the next
+   * owner counts the crash for these jobs. Nothing is sent yet, so the marker is at-least-once and recovery does not
+   * treat the jobs as possibly delivered. A job without a valid key fails at once and uses an attempt.
    */
-  private async askRateKeys(cell: Cell, { batch, rest }: Cut, round: Round): Promise<Cut | { end: RoundEnd }> {
+  private async computeRateKeys(cell: Cell, { batch, rest }: Cut, round: Round): Promise<Cut | { end: RoundEnd }> {
     const { target } = cell;
     const running = new Set(batch.map(([head]) => head!.order_key));
-    // A row that runs alone is also asked alone: if it kills this pod, no other row is charged with that.
+    // Compute an isolated job's key alone. If that crashes the pod, the crash is not counted for other jobs.
     const others = runsAlone(cell, batch[0]![0]!) ? [] : rest.map(([head]) => head!);
-    const behind = others.filter((row) => !running.has(row.order_key) && !runsAlone(cell, row));
-    const rows = [...batch.flat(), ...behind].filter((row) => !round.keys.has(row));
-    if (rows.length === 0) return { batch, rest };
-    const mark = await this.marks.set(cell, rows, round.rev, DeliveryMode.atLeastOnce);
-    if (mark === 'lost') return { end: 'stopped' };
-    if (mark === 'outdated') return { end: 'again' };
-    round.asked = { token: mark.token, open: new Set(rows) };
-    const faults = this.limiter.askKeys(target, rows, round.keys);
-    if (faults.size === 0) return { batch, rest };
-    const cut = cutAtRefused(batch, (row) => faults.has(row));
-    const charged = [...cut.heads, ...behind.filter((row) => faults.has(row))];
-    for (const row of charged) {
-      const result = new Map([[row, faults.get(row)!]]);
-      await this.settle(cell, result, { token: mark.token, ms: 0 });
-      round.asked.open.delete(row);
+    const upcoming = others.filter((job) => !running.has(job.order_key) && !runsAlone(cell, job));
+    const jobs = [...batch.flat(), ...upcoming].filter((job) => !round.keys.has(job));
+    if (jobs.length === 0) return { batch, rest };
+    const marker = await this.markers.set(cell, jobs, round.rev, DeliveryMode.atLeastOnce);
+    if (marker === 'lost') return { end: 'stopped' };
+    if (marker === 'outdated') return { end: 'again' };
+    round.asked = { token: marker.token, open: new Set(jobs) };
+    const failures = this.limiter.askKeys(target, jobs, round.keys);
+    if (failures.size === 0) return { batch, rest };
+    const cut = cutAtRefused(batch, (job) => failures.has(job));
+    const failedJobs = [...cut.heads, ...upcoming.filter((job) => failures.has(job))];
+    for (const job of failedJobs) {
+      const result = new Map([[job, failures.get(job)!]]);
+      await this.recordOutcome(cell, result, { token: marker.token, ms: 0 });
+      round.asked.open.delete(job);
     }
-    const held = new Set(charged.map((row) => row.order_key));
-    return { batch: cut.start, rest: rest.filter(([head]) => !held.has(head!.order_key)) };
+    const blockedKeys = new Set(failedJobs.map((job) => job.order_key));
+    return { batch: cut.start, rest: rest.filter(([head]) => !blockedKeys.has(head!.order_key)) };
   }
 
-  private async runBatch(cell: Cell, { batch, start_by }: Admission, round: Round): Promise<BatchEnd> {
+  private async runBatch(cell: Cell, { batch, start_by }: Admission, round: Round): Promise<BatchRunResult> {
     if (batch.length === 0) return { blocked: new Set() };
     const { target } = cell;
-    const mark = await this.markAdmitted(cell, batch.flat(), round.rev);
-    if (mark === 'lost') return { end: 'stopped' };
-    if (mark === 'outdated') return { end: 'again' }; // an admin cancelled or brought back rows: read the page again
-    round.asked = undefined; // replaced by this mark
+    const marker = await this.markAdmitted(cell, batch.flat(), round.rev);
+    if (marker === 'lost') return { end: 'stopped' };
+    if (marker === 'outdated') return { end: 'again' }; // an admin changed jobs, so reread the page
+    round.asked = undefined; // the batch's marker has replaced it
     const started = this.clock.monotonic();
-    const passed = round.probe ?? this.clock.now();
+    const gatePass = round.probe ?? this.clock.now();
     const mayStart = (): boolean =>
       !round.stopping() && this.clock.monotonic() <= start_by && this.mayRun(cell, round.probe);
     const results = await this.runner.run(target, batch, mayStart);
     const ms = this.clock.monotonic() - started;
-    const freed = target.rate_limit && this.limiter.free(results);
+    const ticketsReleased = target.rate_limit && this.limiter.free(results);
     try {
-      const { down, alone } = this.pause.learn(target, results, passed);
-      for (const row of alone) cell.isolate(row);
+      const { down, alone } = this.pause.learn(target, results, gatePass);
+      for (const job of alone) cell.isolate(job);
       const blocked = this.isolateAndBlock(cell, results);
       return down ? { end: 'stopped' } : { blocked };
     } finally {
-      // Also after an error: without an outcome, the next round would send these rows again.
-      await this.settle(cell, results, { token: mark.token, ms });
-      await freed;
+      // Write the outcome even after an error. Otherwise the next round would send these jobs again.
+      await this.recordOutcome(cell, results, { token: marker.token, ms });
+      await ticketsReleased;
     }
   }
 
-  private async markAdmitted(cell: Cell, rows: readonly JobDoc[], rev: number): ReturnType<InflightMarks['set']> {
-    let mark: Awaited<ReturnType<InflightMarks['set']>> | undefined;
+  private async markAdmitted(cell: Cell, jobs: readonly JobDoc[], rev: number): ReturnType<InflightMarks['set']> {
+    let marker: Awaited<ReturnType<InflightMarks['set']>> | undefined;
     try {
-      return (mark = await this.marks.set(cell, rows, rev));
+      return (marker = await this.markers.set(cell, jobs, rev));
     } finally {
-      if (typeof mark !== 'object') await this.limiter.free(unstarted(rows));
+      if (typeof marker !== 'object') await this.limiter.free(unstarted(jobs));
     }
   }
 
-  /** Returns the keys of rows that did not succeed: their later rows must not start from this page. */
+  /** Returns the keys of the jobs that did not succeed. Later jobs of those keys must not start from this page. */
   private isolateAndBlock(cell: Cell, results: RunResults): Set<string> {
     const blocked = new Set<string>();
-    for (const [row, result] of results) {
-      if (result.kind === 'answered' && result.speaks_for_many) cell.isolate(row);
-      else if (result.kind === 'success' || result.kind === 'answered') cell.reunite(row);
-      if (result.kind !== 'success') blocked.add(row.order_key);
+    for (const [job, result] of results) {
+      if (result.kind === 'answered' && result.speaks_for_many) cell.isolate(job);
+      else if (result.kind === 'success' || result.kind === 'answered') cell.reunite(job);
+      if (result.kind !== 'success') blocked.add(job.order_key);
     }
     return blocked;
   }
 
-  /** Writes down when the rows that the rate limiter refused come due. */
-  private async settleRefused(cell: Cell, refused: RunResults, { asked }: Round): Promise<void> {
+  /** Stores the new due times of the jobs that the rate limiter refused. */
+  private async recordRateLimited(cell: Cell, refused: RunResults, { asked: rateKeyMarker }: Round): Promise<void> {
     if (refused.size === 0) return;
-    const mark = asked && { token: asked.token };
-    await this.settle(cell, refused, { ...mark, ms: 0 });
-    for (const row of refused.keys()) asked?.open.delete(row);
+    const marker = rateKeyMarker && { token: rateKeyMarker.token };
+    await this.recordOutcome(cell, refused, { ...marker, ms: 0 });
+    for (const job of refused.keys()) rateKeyMarker?.open.delete(job);
   }
 
-  /** Stamps the rows that are left in the mark of the rate keys: they would look as if they were being sent. */
-  private async settleAsked(cell: Cell, { asked }: Round): Promise<void> {
-    if (!asked || asked.open.size === 0) return;
-    await this.settle(cell, unstarted([...asked.open]), { token: asked.token, ms: 0 });
+  /** Records the jobs that remain in the rate-key marker as not sent. Otherwise they would appear to be in flight. */
+  private async closeRateKeyMarker(cell: Cell, { asked: rateKeyMarker }: Round): Promise<void> {
+    if (!rateKeyMarker || rateKeyMarker.open.size === 0) return;
+    await this.recordOutcome(cell, unstarted([...rateKeyMarker.open]), { token: rateKeyMarker.token, ms: 0 });
   }
 
   /** If the write fails, the cell keeps the outcome and runs nothing else until it is written. */
-  private async settle(cell: Cell, results: RunResults, run: { token?: string; ms: number }): Promise<void> {
+  private async recordOutcome(cell: Cell, results: RunResults, run: { token?: string; ms: number }): Promise<void> {
     const now = this.clock.now();
-    const prepare = (some: RunResults): PreparedOutcome =>
-      this.outcome.prepare(cell.id, cell.target, some, { ...run, now });
-    const mark = cell.mark?.token === run.token ? cell.mark : undefined;
-    const apart = (): LockedRow[] =>
-      [...results].map(([row, result]) => {
-        const outcome = { ...prepare(new Map([[row, result]])), repeated: true };
+    const prepare = (subset: RunResults): PreparedOutcome =>
+      this.outcome.prepare(cell.id, cell.target, subset, { ...run, now });
+    const marker = cell.mark?.token === run.token ? cell.mark : undefined;
+    const splitByJob = (): LockedRow[] =>
+      [...results].map(([job, result]) => {
+        const outcome = { ...prepare(new Map([[job, result]])), repeated: true };
         return {
           target: cell.target.name,
-          order_key: row.order_key,
-          mark: mark && { ...mark, ids: [row._id] },
+          order_key: job.order_key,
+          mark: marker && { ...marker, ids: [job._id] },
           write: (wait) => this.outcome.write(outcome, wait),
         };
       });
-    cell.kept = { outcome: prepare(results), apart };
+    cell.kept = { outcome: prepare(results), apart: splitByJob };
     cell.owned.kept++;
     try {
       await this.writeKept(cell);

@@ -1,8 +1,9 @@
 /**
- * Finds the cells that have work and runs their rounds, in turn and up to each target's `concurrency` side by side.
- * cell_round.ts says what a round does, partition_lease.service.ts which partitions are ours.
+ * Finds the cells that have due jobs and runs them round-robin, up to each target's `concurrency`. A cell is one target
+ * in one partition. It is hot if it is known to have work, and cold otherwise.
  *
- * One query, the cold check, asks for all idle cells at once. Without hints, work is only found later.
+ * One polling query covers all cold cells, so a lost wake-up hint only delays a job. See batch_runner.ts for what a
+ * round does, and partition_lease.service.ts for which partitions this pod owns.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject, Injectable } from '@nestjs/common';
@@ -28,7 +29,7 @@ import { GIVE_UP_MS } from '../pod/shutdown.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
-/** Cells that are not hot: each of these targets in each of these partitions. */
+/** The idle cells that one polling query covers: every combination of these targets and partitions. */
 interface ColdGroup {
   readonly targets: string[];
   readonly partitions: number[];
@@ -37,19 +38,19 @@ interface ColdGroup {
 @Injectable()
 export class FastLaneWorker {
   private readonly cells = new Map<OwnedPartition, Map<string, Cell>>();
-  /** The same cells: who has waited longest for a round comes first. */
+  /** All cells in round-robin order. The cell that has waited longest comes first. */
   private readonly queue = new Set<Cell>();
-  /** Rounds under way: a clean stop waits for them. */
+  /** Rounds in progress. A graceful shutdown waits for them. */
   private readonly active = new Set<Promise<RoundEnd>>();
-  private readonly runningOf = new Map<string, number>();
+  private readonly runningByTarget = new Map<string, number>();
   readonly loop: RunLoop;
   private readonly subscriptions: readonly (() => void)[];
-  /** A hint arrives in the async context of its sender: rounds must not join the sender's transaction or request. */
+  /** A wake-up hint arrives in its sender's async context. Jobs must not run in the sender's transaction or request. */
   private readonly inOwnContext = AsyncLocalStorage.snapshot();
-  private emptyChecks = 0;
+  private emptyPolls = 0;
   private stopping = false;
-  private givenUp = false;
-  /** Hot cells run by themselves; otherwise only `runOnce` runs them. */
+  private shutdownTimedOut = false;
+  /** True after `start`. Until then, jobs run only when a test calls `runOnce`. */
   private background = false;
 
   constructor(
@@ -66,13 +67,13 @@ export class FastLaneWorker {
     @Inject(WakeUp) wakeUp: WakeUp,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
-    this.loop = loops.open('fast_lane', config.fast_lane.error_poll_ms, () => this.check());
+    this.loop = loops.open('fast_lane', config.fast_lane.error_poll_ms, () => this.poll());
     this.subscriptions = [
-      wakeUp.hinted.fast.on((cells) => this.hinted(cells)),
+      wakeUp.hinted.fast.on((cells) => this.onHint(cells)),
       locked.freed.on(({ target, partition }) => this.hint(target, partition)),
       leases.taken.on(() => this.loop.wake()),
       pause.resumed.on(() => this.loop.wake()),
-      pause.widened.on(() => void (this.background && this.pump())),
+      pause.widened.on(() => void (this.background && this.startRounds())),
     ];
   }
 
@@ -82,24 +83,24 @@ export class FastLaneWorker {
   }
 
   /**
-   * Starts nothing more and waits, up to `graceMs`, until all handlers have ended and their outcomes are written. Then
-   * tells the remaining handlers to give up. True when all ended in time. Rows whose handler still runs stay marked,
-   * and their partition is not given back: the next owner judges them.
+   * Stops starting jobs, and waits up to `graceMs` for the handlers to finish and their outcomes to be written. Then
+   * aborts the remaining handlers. Returns true if all finished in time. If a handler is still running, its job stays
+   * marked as in flight and its partition is not released. The next owner recovers the job.
    */
   async stop(graceMs: number): Promise<boolean> {
     this.stopping = true;
     for (const unsubscribe of this.subscriptions) unsubscribe();
     const drained = this.drain();
     if (await settlesWithin(this.clock, graceMs, drained)) return true;
-    this.rounds.callOff('the pod stops');
+    this.rounds.callOff('the pod is shutting down');
     await settlesWithin(this.clock, GIVE_UP_MS, drained);
-    this.givenUp = true;
+    this.shutdownTimedOut = true;
     return false;
   }
 
   /**
-   * For tests: one cold check, then one round of every hot cell. Returns how many rounds found work, and how many open changes
-   * of rows have ended: their keys may go on.
+   * For tests: polls once, then runs one round of every cell that has work. Returns the number of rounds that found
+   * work, plus the number of pending job changes that completed and unblocked their keys.
    */
   async runOnce(): Promise<number> {
     await this.coldCheck();
@@ -108,40 +109,40 @@ export class FastLaneWorker {
     let worked = 0;
     for (const cell of this.hotCells()) {
       if (!cell.kept && this.pause.look(cell.target.name) === 'closed') continue;
-      if ((await this.round(cell)) === 'again') worked++;
-      this.toEndOfQueue(cell);
+      if ((await this.runRound(cell)) === 'again') worked++;
+      this.moveToEndOfQueue(cell);
     }
     this.background = before;
-    await this.pause.written(); // until then, no cell is given the permit to probe
+    await this.pause.written(); // no probe can start until the pause is stored
     const changing = this.leases.readable().filter(({ changes }) => changes.size > 0);
     return changing.length === 0 ? worked : worked + (await this.changes.ended(changing));
   }
 
-  private hinted(cells: readonly HintedCell[] | 'all'): void {
+  private onHint(cells: readonly HintedCell[] | 'all'): void {
     if (cells !== 'all') return cells.forEach(({ target, partition }) => this.hint(target, partition));
-    this.emptyChecks = 0;
+    this.emptyPolls = 0;
     this.loop.wake();
   }
 
-  /** Rows were committed for this cell: read it now. */
+  /** Handles a wake-up hint: jobs were committed for this target and partition, so read them now. */
   hint(target: string, partition: number): void {
     const owned = this.leases.get(partition);
-    const known = this.targets.get(target);
-    if (!owned || owned.lost || known?.lane !== JobLane.fast) return;
-    this.cellOf(owned, known).hot = true;
-    this.emptyChecks = 0;
-    if (this.background) this.pump();
+    const registered = this.targets.get(target);
+    if (!owned || owned.lost || registered?.lane !== JobLane.fast) return;
+    this.cellOf(owned, registered).hot = true;
+    this.emptyPolls = 0;
+    if (this.background) this.startRounds();
   }
 
   private async drain(): Promise<void> {
     let running = true;
-    const ended = Promise.all([this.loop.stop(), this.roundsEnd()]).finally(() => (running = false));
-    // Try until the pod gives up: the next owner judges rows without a written outcome as if nobody knew their end. Wait for
-    // nothing meanwhile: the check, a round or one of the writes may hang for a minute.
-    while (!this.givenUp) {
-      const before = running; // a round that ends meanwhile may keep an outcome as well
+    const ended = Promise.all([this.loop.stop(), this.waitForRounds()]).finally(() => (running = false));
+    // Retry until the shutdown times out, because the next owner treats an unwritten outcome as unknown. Every wait
+    // here is bounded, because a poll, a round or a write may hang for a minute.
+    while (!this.shutdownTimedOut) {
+      const before = running; // a round that finishes during this pass may leave another unwritten outcome
       const wait = new Promise<void>((resolve) => void this.clock.after(this.config.fast_lane.error_poll_ms, resolve));
-      await Promise.race([this.writeKeptOutcomes(), wait]);
+      await Promise.race([this.flushAllOutcomes(), wait]);
       const written = this.locked.rows.size === 0 && ![...this.queue].some((cell) => cell.kept);
       if (written && !before) return;
       if (running) await Promise.race([ended, wait]);
@@ -150,68 +151,68 @@ export class FastLaneWorker {
     await ended;
   }
 
-  private async roundsEnd(): Promise<void> {
+  private async waitForRounds(): Promise<void> {
     while (this.active.size > 0) await Promise.all(this.active);
   }
 
-  private async check(): Promise<number> {
+  private async poll(): Promise<number> {
     const found = await this.coldCheck();
-    this.emptyChecks = found || this.hotCells().length > 0 ? 0 : this.emptyChecks + 1;
-    this.pump();
+    this.emptyPolls = found || this.hotCells().length > 0 ? 0 : this.emptyPolls + 1;
+    this.startRounds();
     const { idle_poll_ms, error_poll_ms } = this.config.fast_lane;
-    const idle = idleDelayMs(Math.max(0, this.emptyChecks - 1), idle_poll_ms);
+    const idle = idleDelayMs(Math.max(0, this.emptyPolls - 1), idle_poll_ms);
     if (this.locked.rows.size > 0) return Math.min(idle, error_poll_ms);
     return Math.min(idle, this.pause.nextProbeMs(JobLane.fast) ?? idle);
   }
 
-  /** Makes cells with due rows hot. Leaves out paused targets, unless their probe is due. */
+  /** Polls the idle cells and flags those with due jobs as `hot`. Skips paused targets unless their probe is due. */
   private async coldCheck(): Promise<boolean> {
     if (this.locked.rows.size > 0) void this.locked.again();
-    await this.endLostCells();
+    await this.dropLostCells();
     const open = this.targets.inLane(JobLane.fast).filter((target) => this.pause.look(target.name) !== 'closed');
-    let any = false;
-    // A cell with many rows can fill the whole answer and hide other cells. Hot cells are left out of the next query, so
-    // ask again until nothing is hidden. Rows that are not yet due make no cell hot: where they fill the answer, ask without
-    // them, and look again soon, because they may hide one that comes due before them.
+    let foundAny = false;
+    // A cell with a large backlog can fill the query result and hide other cells. The next query excludes the cells
+    // already found, so repeat until the result is not full. If jobs that are not due yet fill the result, repeat
+    // without the look-ahead and poll again soon, because they may hide a job that is due earlier.
     const { idle_poll_ms } = this.config.fast_lane;
     for (let ahead_ms = idle_poll_ms.at(-1)!, again = true; again;) {
       again = false;
-      let soon = false;
+      let pollSoon = false;
       for (const group of this.coldGroups(open)) {
         const { found, full } = await this.findWork(group, ahead_ms);
-        any ||= found;
+        foundAny ||= found;
         again ||= full && (found || ahead_ms > 0);
-        soon ||= full && !found && ahead_ms > 0;
+        pollSoon ||= full && !found && ahead_ms > 0;
       }
-      if (!soon) continue;
+      if (!pollSoon) continue;
       ahead_ms = 0;
       this.loop.wakeIn(idle_poll_ms[0]!);
     }
-    return any;
+    return foundAny;
   }
 
   private async findWork(group: ColdGroup, ahead_ms: number): Promise<{ found: boolean; full: boolean }> {
     const limit = this.config.fast_lane.cold_check_limit;
     const now = this.clock.now();
     const { found, full, next } = await findCellsWithWork(this.collections, group, now, limit, ahead_ms);
-    if (next) this.lookAgainAt(next);
-    let fresh = false;
+    if (next) this.pollAgainAt(next);
+    let foundNew = false;
     for (const { target, partition } of found) {
       const owned = this.leases.get(partition);
-      const known = this.targets.get(target);
-      if (!owned || !known) continue;
-      this.cellOf(owned, known).hot = true;
-      fresh = true;
+      const registered = this.targets.get(target);
+      if (!owned || !registered) continue;
+      this.cellOf(owned, registered).hot = true;
+      foundNew = true;
     }
-    return { found: fresh, full };
+    return { found: foundNew, full };
   }
 
-  /** The loop may be about to wait for longer than that. */
-  private lookAgainAt(next: Date): void {
+  /** Wakes the polling loop when the next job is due. Its idle delay may be longer than that. */
+  private pollAgainAt(next: Date): void {
     this.loop.wakeIn(untilDueMs(next, this.clock.now()));
   }
 
-  /** Groups the cold cells so that few queries cover them: nearly always one group. */
+  /** Groups the idle cells so that few queries cover them. The result is nearly always a single group. */
   private coldGroups(targets: readonly RegisteredTarget[]): ColdGroup[] {
     const readable = this.leases.readable();
     const groups = new Map<string, ColdGroup>();
@@ -230,63 +231,64 @@ export class FastLaneWorker {
     return [...this.queue].filter((cell) => cell.hot);
   }
 
-  /** Starts rounds of hot cells while their target has a free place. Cells take turns. */
-  private pump(): void {
+  /** Starts rounds for the cells that have work, round-robin, while their target has a free concurrency slot. */
+  private startRounds(): void {
     for (const cell of this.hotCells()) {
       if (this.stopping) return;
       const { name, concurrency } = cell.target;
       if (cell.running || (!cell.kept && (this.pause.look(name) === 'closed' || this.rounds.mustWait(cell)))) continue;
-      if (!cell.kept && (this.runningOf.get(name) ?? 0) >= Math.min(concurrency, this.pause.allowance(name))) continue;
-      void this.inOwnContext(() => this.round(cell)).then((end) => {
-        this.toEndOfQueue(cell);
-        if (end !== 'stopped') this.pump();
+      if (!cell.kept && (this.runningByTarget.get(name) ?? 0) >= Math.min(concurrency, this.pause.allowance(name)))
+        continue;
+      void this.inOwnContext(() => this.runRound(cell)).then((result) => {
+        this.moveToEndOfQueue(cell);
+        if (result !== 'stopped') this.startRounds();
       });
     }
   }
 
-  private toEndOfQueue(cell: Cell): void {
+  private moveToEndOfQueue(cell: Cell): void {
     if (this.queue.delete(cell)) this.queue.add(cell);
   }
 
-  private round(cell: Cell): Promise<RoundEnd> {
-    const run = this.guardedRound(cell).then(async (end) => {
-      // The cell has freed its place by now, so other cells do not wait for this write. A clean stop does, because the
-      // round is still in `active`.
+  private runRound(cell: Cell): Promise<RoundEnd> {
+    const run = this.tryRound(cell).then(async (result) => {
+      // The concurrency slot is already free, so other cells do not wait for this write. A graceful shutdown does,
+      // because the round is still in `active`.
       await this.pause.written(cell.target.name);
-      if (cell.owned.releasing) await this.giveBack();
-      return end;
+      if (cell.owned.releasing) await this.releaseIdlePartitions();
+      return result;
     });
     this.active.add(run);
     return run.finally(() => this.active.delete(run));
   }
 
-  /** Gives idle partitions back at once: other pods wait for them. After an error the next heartbeat tries again. */
-  private giveBack(): Promise<void> {
+  /** Releases idle partitions at once, because other pods are waiting for them. The next heartbeat retries on error. */
+  private releaseIdlePartitions(): Promise<void> {
     return this.leases
       .releaseDry()
       .catch((error: unknown) => this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }));
   }
 
-  /** One round; never throws. A cell stays hot after an error and is tried again with the next check. */
-  private async guardedRound(cell: Cell): Promise<RoundEnd> {
+  /** Runs one round and never throws. After an error, the next poll retries the cell. */
+  private async tryRound(cell: Cell): Promise<RoundEnd> {
     const { name } = cell.target;
     if (cell.owned.lost || cell.running) return 'stopped';
-    if (cell.kept) return this.writeKept(cell);
-    // Set before `pause.pass`, which may have to ask the database: nobody else may start this cell meanwhile.
+    if (cell.kept) return this.flushOutcome(cell);
+    // Set before the `await` below, which may query the database, so that the cell cannot be started twice.
     cell.running = true;
     cell.owned.running++;
-    this.runningOf.set(name, (this.runningOf.get(name) ?? 0) + 1);
+    this.runningByTarget.set(name, (this.runningByTarget.get(name) ?? 0) + 1);
     let probe: Probe | undefined;
-    let end: RoundEnd = 'stopped';
+    let result: RoundEnd = 'stopped';
     try {
       const gate = await this.pause.pass(name);
       if (gate === 'closed') return 'stopped';
       if (gate === 'probe') probe = this.pause.heldProbe(name);
-      // Cleared before the round: a hint that arrives meanwhile keeps the cell hot, even if this round finds nothing.
+      // Clear the flag before the round, so that a wake-up hint that arrives during the round is not lost.
       cell.hot = false;
-      end = await this.rounds.run(cell, { probe, stopping: () => this.stopping });
-      if (end !== 'empty') cell.hot = true;
-      else if (cell.next) this.lookAgainAt(cell.next);
+      result = await this.rounds.run(cell, { probe, stopping: () => this.stopping });
+      if (result !== 'empty') cell.hot = true;
+      else if (cell.next) this.pollAgainAt(cell.next);
     } catch (error) {
       cell.hot = true;
       this.events.emit({ type: 'round_failed', ...cell.id, error });
@@ -294,16 +296,16 @@ export class FastLaneWorker {
       if (probe) this.pause.unused(name, probe);
       cell.running = false;
       cell.owned.running--;
-      this.runningOf.set(name, this.runningOf.get(name)! - 1);
+      this.runningByTarget.set(name, this.runningByTarget.get(name)! - 1);
     }
-    return end;
+    return result;
   }
 
   /**
-   * Writes a kept outcome even while its target is paused: a pause may last for days, and if this pod died in it, the
-   * next owner would judge the rows without knowing their end. Takes no place of the target, because nothing is sent.
+   * Retries a failed outcome write, even if the target is paused. A pause can last for days, and a crash during it
+   * would leave the outcome unknown to the next owner. Uses no concurrency slot, because nothing is sent.
    */
-  private async writeKept(cell: Cell): Promise<RoundEnd> {
+  private async flushOutcome(cell: Cell): Promise<RoundEnd> {
     cell.running = true;
     cell.owned.running++;
     try {
@@ -328,13 +330,13 @@ export class FastLaneWorker {
   }
 
   /**
-   * Writes what the cells of ended terms still know, and forgets them; after an error the next check tries again. If this
-   * pod has taken such a partition again, it could not judge its marks before.
+   * Writes the remaining outcomes of partitions whose lease was lost, then drops their cells. The next poll retries on
+   * error. If this pod has reacquired such a partition, its takeover recovery was waiting for these writes.
    */
-  private async endLostCells(): Promise<void> {
+  private async dropLostCells(): Promise<void> {
     const ended = [...this.cells].filter(([owned]) => owned.lost && owned.running === 0);
     for (const [owned, cells] of ended) {
-      for (const cell of cells.values()) await this.writeIfKept(cell);
+      for (const cell of cells.values()) await this.flushOutcomeIfIdle(cell);
       if (owned.kept > 0) continue;
       for (const cell of cells.values()) this.queue.delete(cell);
       this.cells.delete(owned);
@@ -342,16 +344,16 @@ export class FastLaneWorker {
     if (ended.length > 0) await this.leases.judgeTaken();
   }
 
-  /** Tries to write every unwritten outcome, side by side. */
-  private async writeKeptOutcomes(): Promise<void> {
+  /** Retries all failed outcome writes concurrently. */
+  private async flushAllOutcomes(): Promise<void> {
     await Promise.all([
-      mapLimit([...this.queue], (cell) => this.writeIfKept(cell), WRITE_CONCURRENCY),
+      mapLimit([...this.queue], (cell) => this.flushOutcomeIfIdle(cell), WRITE_CONCURRENCY),
       this.locked.again(),
     ]);
   }
 
-  /** Does nothing while somebody else writes it. */
-  private async writeIfKept(cell: Cell): Promise<void> {
-    if (cell.kept && !cell.running) await this.writeKept(cell);
+  /** Skips a running cell, which writes its own outcome. */
+  private async flushOutcomeIfIdle(cell: Cell): Promise<void> {
+    if (cell.kept && !cell.running) await this.flushOutcome(cell);
   }
 }

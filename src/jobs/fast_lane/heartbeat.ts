@@ -12,13 +12,15 @@ import { HeldLeases } from './held_leases.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
 const ERROR_DELAY_MS = 1_000;
-/** A watcher compiles while the old pod ends: the database may take seconds for all its partitions. */
-const SPARE_MS = 3_000;
+/**
+ * Extra shutdown time for releasing partitions. That can take seconds on a busy machine, as in a watch-mode rebuild.
+ */
+const EXTRA_RELEASE_MS = 3_000;
 
 @Injectable()
 export class Heartbeat {
   private readonly loop: RunLoop;
-  private first = true;
+  private isFirstBeat = true;
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -26,7 +28,7 @@ export class Heartbeat {
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(PartitionLeaseService) private readonly leases: PartitionLeaseService,
     @Inject(TargetPause) private readonly pause: TargetPause,
-    @Inject(HeldLeases) private readonly held: HeldLeases,
+    @Inject(HeldLeases) private readonly orphanedLeases: HeldLeases,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
     this.loop = loops.open('heartbeat', Math.min(ERROR_DELAY_MS, config.lease.heartbeat_ms), () => this.beat());
@@ -41,40 +43,43 @@ export class Heartbeat {
     try {
       await this.leases.heartbeat();
     } catch (error) {
-      // It may fail for hours while the lanes go on, and they must hear of an admin's pause. The next renewal waits for no answer.
+      // Heartbeats can fail for hours while jobs keep running, and admin pauses must still take effect. Not awaited, so
+      // that the next renewal is not delayed.
       void this.pause.refresh().catch(() => undefined);
       throw error;
     }
-    if (this.first) void this.held.tell().catch(() => undefined); // what is wrong with the database others will say
-    this.first = false;
-    // After the renewal and with a deadline: a slow answer must not delay the next renewal.
+    // Errors are ignored here, because other loops report database failures.
+    if (this.isFirstBeat) void this.orphanedLeases.tell().catch(() => undefined);
+    this.isFirstBeat = false;
+    // Read the pauses after the renewal and with a timeout, so that a slow query cannot delay the next renewal.
     const { heartbeat_ms } = this.config.lease;
     if (!(await settlesWithin(this.clock, heartbeat_ms, this.pause.refresh())))
-      throw new Error(`no answer about paused targets within ${heartbeat_ms} ms`);
-    // The lease counts from the start of the heartbeat, which may have waited for an election.
+      throw new Error(`reading the paused targets from MongoDB timed out after ${heartbeat_ms} ms`);
+    // Measure the interval from the start of the heartbeat, as the lease does. A primary election may have delayed it.
     return Math.max(0, started + heartbeat_ms - this.clock.monotonic());
   }
 
   /**
-   * Gives idle partitions back at once, and the others when `drained` settles; until then their leases are renewed.
-   * Leases that could not be given back run out by themselves: this ends `2 * LAST_WORD_MS` after `drained`, and where the
-   * handlers have left some of their grace, up to `SPARE_MS` later.
+   * Releases idle partitions at once, and the others when `drained` settles. Their leases are renewed until then. A
+   * lease that cannot be released expires. Resolves at most `2 * FINAL_COMMAND_TIMEOUT_MS` after `drained`, plus up to
+   * `EXTRA_RELEASE_MS` of any unused grace period.
    */
   async stop(drained: Promise<unknown>): Promise<void> {
-    const begun = this.clock.monotonic();
-    const idleGivenBack = this.leave({ sending: true }); // other pods must not wait for our longest handler
+    const started = this.clock.monotonic();
+    // Release idle partitions now, so that other pods do not wait for our slowest handler.
+    const idleReleased = this.leave({ sending: true });
     await drained;
     await settlesWithin(this.clock, LAST_WORD_MS, this.loop.stop());
-    const left = idleGivenBack.then(() => this.leave());
-    const spare = begun + this.config.shutdown_grace_ms - this.clock.monotonic();
-    const most = LAST_WORD_MS + Math.max(0, Math.min(SPARE_MS, spare));
-    await settlesWithin(this.clock, most, Promise.all([left, this.pause.written()]));
+    const allReleased = idleReleased.then(() => this.leave());
+    const remainingGraceMs = started + this.config.shutdown_grace_ms - this.clock.monotonic();
+    const timeoutMs = LAST_WORD_MS + Math.max(0, Math.min(EXTRA_RELEASE_MS, remainingGraceMs));
+    await settlesWithin(this.clock, timeoutMs, Promise.all([allReleased, this.pause.written()]));
   }
 
-  /** Reports an error instead of throwing it: a database that is away must not fail the shutdown. */
-  private leave(how?: { sending: boolean }): Promise<void> {
+  /** Emits errors instead of throwing them, so that an unavailable database does not fail the shutdown. */
+  private leave(options?: { sending: boolean }): Promise<void> {
     return this.leases
-      .leave(how)
+      .leave(options)
       .catch((error: unknown) => this.events.emit({ type: 'loop_failed', loop: 'leave', error }));
   }
 }

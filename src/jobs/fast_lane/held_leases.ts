@@ -1,6 +1,6 @@
 /**
- * After a pod was killed, nobody may touch its partitions until its leases have run out. Where it was a process of this
- * machine, as in development or in a container that restarts, the next one says so once: its jobs seem to be stuck.
+ * Warns once at boot if a dead process on this machine still holds partition leases. This is common in development and
+ * after a container restart. The jobs of those partitions appear stuck until the leases expire.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -22,22 +22,22 @@ export class HeldLeases {
 
   async tell(): Promise<void> {
     const now = this.clock.now().getTime();
-    const held = (await listPartitions(this.collections)).flatMap(({ owner, lease_until }) =>
+    const orphaned = (await listPartitions(this.collections)).flatMap(({ owner, lease_until }) =>
       owner !== null && lease_until !== null && lease_until.getTime() > now && hasEnded(owner, this.pod)
         ? [{ owner, until: lease_until.getTime() }]
         : [],
     );
-    if (held.length === 0) return;
-    const until = Math.max(...held.map((each) => each.until));
-    const { heartbeat_ms } = this.config.lease; // free partitions are taken with a heartbeat
+    if (orphaned.length === 0) return;
+    const until = Math.max(...orphaned.map((lease) => lease.until));
+    const { heartbeat_ms } = this.config.lease; // expired leases are acquired on the next heartbeat
     const ms = Math.ceil((until - now) / heartbeat_ms) * heartbeat_ms;
-    const owners = [...new Set(held.map(({ owner }) => owner))].join(', ');
+    const owners = [...new Set(orphaned.map(({ owner }) => owner))].join(', ');
     this.events.emit({
       type: 'setup_warned',
       code: 'leases_held',
-      off: `${held.length} of ${this.config.partitions} partitions are leased to ${owners} until ${new Date(until).toISOString()}, though that process has ended`,
+      off: `${orphaned.length} of ${this.config.partitions} partitions are leased to ${owners} until ${new Date(until).toISOString()}, though that process has ended`,
       causes: `their jobs start in ${Math.ceil(ms / 1_000)} s`,
-      cure: 'End a pod with SIGTERM or Ctrl-C: it gives its leases back',
+      cure: 'Stop pods with SIGTERM or Ctrl-C so that they release their leases',
     });
   }
 }

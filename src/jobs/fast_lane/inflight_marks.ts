@@ -1,8 +1,8 @@
 /**
- * Writes a batch's mark, the last step before the send. A takeover judges only the rows that a mark names: a row that
- * was sent without one would be sent again.
+ * Writes the in-flight marker of a batch, which lists its jobs on the partition document. This is the last step before
+ * the send. Takeover recovery handles only jobs that a marker lists, so a job sent without one could be sent twice.
  *
- * Marks of several cells go out in one command, each under its own fence.
+ * Concurrent markers share one command, and each has its own fencing filter.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -17,10 +17,13 @@ import type { Cell } from './cell.js';
 import { OpenChanges } from './open_changes.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
-const MOST_MARKS = 64;
-const PATIENCE_MS = 50;
+const MAX_MARKERS_PER_WRITE = 64;
+const MAX_WAIT_MS = 50;
 
-/** `token`: names the new mark. `outdated`: an admin changed rows of the partition since they were read. */
+/**
+ * On success, the token of the new marker. `lost`: the lease has ended. `outdated`: an admin changed jobs of the
+ * partition after they were read.
+ */
 export type Mark = { readonly token: string } | 'lost' | 'outdated';
 
 @Injectable()
@@ -35,51 +38,53 @@ export class InflightMarks {
     @Inject(OpenChanges) private readonly changes: OpenChanges,
   ) {
     this.group = new GroupCommit({
-      most: MOST_MARKS,
-      patience: { clock, ms: PATIENCE_MS },
+      most: MAX_MARKERS_PER_WRITE,
+      patience: { clock, ms: MAX_WAIT_MS },
       write: (requests) => markInflight(collections, requests, clock.now()),
     });
   }
 
   /**
-   * `rev`: the partition's, from before the rows were read. `mode`: how a takeover judges the rows. When this throws, the
-   * batch must not start.
+   * Marks the jobs as in flight. `rev` is the partition's revision from before the jobs were read. `mode` decides how a
+   * takeover recovers them. If this throws, the batch must not start.
    */
-  async set(cell: Cell, rows: readonly JobDoc[], rev: number, mode = cell.target.delivery_mode): Promise<Mark> {
+  async set(cell: Cell, jobs: readonly JobDoc[], rev: number, mode = cell.target.delivery_mode): Promise<Mark> {
     const { target, owned } = cell;
     const token = this.ids.token();
-    const ids = rows.map((row) => row._id);
-    const mark = { target: target.name, mode, token, ids, at: this.clock.now() };
+    const ids = jobs.map((job) => job._id);
+    const marker = { target: target.name, mode, token, ids, at: this.clock.now() };
     const replaces = cell.willMark(token);
     crashPoint('before_mark');
     const locked = cell.lockedMarks();
-    const marked = await this.write({ term: owned.term, rev, mark, replaces, locked });
+    const marked = await this.write({ term: owned.term, rev, mark: marker, replaces, locked });
     crashPoint('after_mark');
     switch (marked.result) {
       case 'locked':
         throw new RowLockedError(`partition ${owned.partition}`);
       case 'marked':
-        cell.mark = mark;
+        cell.mark = marker;
         cell.hasMarked(token, [...new Set(locked.map((each) => each.token))]);
         return { token };
       case 'lost':
         this.leases.lose(owned);
         return 'lost';
       case 'changed':
-        this.changes.learn(owned, marked.changes); // first: under the new `rev` rows of these keys could be marked
+        // Block the changed keys first. With the new `rev`, the database would accept a marker for their jobs.
+        this.changes.learn(owned, marked.changes);
         owned.rev = Math.max(owned.rev, marked.rev);
         return 'outdated';
       case 'occupied':
-        // Nobody here knows what became of that mark's rows. Only a new owner judges them, so this term must end.
+        // This pod does not know the outcome of that marker's jobs. Only a new owner runs recovery, so give up the
+        // lease.
         this.leases.lose(owned);
         throw new Error(
-          `the mark ${marked.by}, which this cell did not write, stands in its place: the partition is let go, and ` +
-            'whoever takes it when its lease has run out judges that mark',
+          `unexpected in-flight marker ${marked.by}; this pod stops serving the partition, and ` +
+            'the next owner recovers its jobs after the lease expires',
         );
     }
   }
 
-  /** Sends the mark in the next command, together with those of other cells. */
+  /** Queues the marker for the next batched write. */
   write(request: MarkRequest): Promise<Marked> {
     return this.group.submit(request);
   }

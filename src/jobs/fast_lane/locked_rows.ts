@@ -1,9 +1,9 @@
 /**
- * Rows whose end cannot be written, because somebody else's transaction holds them: a slow host's, or for a minute that of
- * a client which was killed. The rest of their cell goes on. Until their end is written
- * - nothing of their keys runs: they would be sent twice, or overtaken;
- * - every mark of their cell names them too, under the token that they ran under: if this pod dies, the next owner judges
- *   them.
+ * Tracks jobs whose outcome cannot be written because another transaction has locked them. The transaction may be slow,
+ * or its client was killed and it stays open for a minute. Other keys keep running. Until the outcome is written:
+ * - No job with the same key runs. Otherwise the job could be sent twice or overtaken.
+ * - Each marker write for the same target and partition keeps the job marked as in flight, under its original token. If
+ *   this pod crashes, the next owner recovers the job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -16,42 +16,45 @@ import type { LockedRow, OwnedPartition } from './cell.js';
 
 @Injectable()
 export class LockedRows {
-  /** Sent when the end of one is written: its key may go on. */
+  /** Fires when a locked job's outcome has been written, so that its key can continue. */
   readonly freed = new Signal<CellId>((error) => this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }));
   readonly rows = new Map<LockedRow, OwnedPartition>();
   private readonly writing = new Map<LockedRow, Promise<void>>();
 
   constructor(@Inject(JobsEvents) private readonly events: JobsEvents) {}
 
-  /** Tries each row by itself. Keeps those that are locked, and answers them. */
-  async part(owned: OwnedPartition, rows: readonly LockedRow[]): Promise<readonly LockedRow[]> {
-    for (const row of rows) {
-      this.rows.set(row, owned);
-      owned.locked.add(row);
+  /** Writes each job's outcome separately. Returns the jobs whose write failed, and keeps them for `retryAll`. */
+  async part(owned: OwnedPartition, jobs: readonly LockedRow[]): Promise<readonly LockedRow[]> {
+    for (const job of jobs) {
+      this.rows.set(job, owned);
+      owned.locked.add(job);
     }
-    await mapLimit(rows, (row) => this.write(row, 'fail_fast'), WRITE_CONCURRENCY);
-    return rows.filter((row) => this.rows.has(row));
+    await mapLimit(jobs, (job) => this.write(job, 'fail_fast'), WRITE_CONCURRENCY);
+    return jobs.filter((job) => this.rows.has(job));
   }
 
-  /** Tries those that are left, beside whatever runs, and waits for those that are being tried. Never rejects. */
+  /**
+   * Retries the blocked outcome writes without holding up the lane. Awaits a retry that is already in progress instead
+   * of starting another. Never rejects.
+   */
   async again(): Promise<void> {
-    await mapLimit([...this.rows.keys()], (row) => this.write(row, 'background'), WRITE_CONCURRENCY);
+    await mapLimit([...this.rows.keys()], (job) => this.write(job, 'background'), WRITE_CONCURRENCY);
   }
 
-  private write(row: LockedRow, wait: LockWait): Promise<void> {
-    const writing = this.writing.get(row) ?? this.tryOnce(row, wait).finally(() => this.writing.delete(row));
-    this.writing.set(row, writing);
+  private write(job: LockedRow, wait: LockWait): Promise<void> {
+    const writing = this.writing.get(job) ?? this.tryWrite(job, wait).finally(() => this.writing.delete(job));
+    this.writing.set(job, writing);
     return writing;
   }
 
-  private async tryOnce(row: LockedRow, wait: LockWait): Promise<void> {
-    const owned = this.rows.get(row);
+  private async tryWrite(job: LockedRow, wait: LockWait): Promise<void> {
+    const owned = this.rows.get(job);
     if (!owned) return;
-    const cell = { target: row.target, partition: owned.partition };
+    const cell = { target: job.target, partition: owned.partition };
     try {
-      await row.write(wait);
-      this.rows.delete(row);
-      owned.locked.delete(row);
+      await job.write(wait);
+      this.rows.delete(job);
+      owned.locked.delete(job);
       this.freed.send(cell);
     } catch (error) {
       if (wait === 'fail_fast') this.events.emit({ type: 'outcome_kept', ...cell, error });

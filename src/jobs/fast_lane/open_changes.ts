@@ -1,6 +1,7 @@
 /**
- * Rows of this pod's partitions that an open transaction is changing (gates/row_changes.ts). Nothing of their keys starts
- * until it has ended. The partition may be given back meanwhile: the changes stand on its row.
+ * Tracks the jobs in this pod's partitions that an open transaction is changing (see gates/job_changes.ts). No job with
+ * the same key starts until the transaction ends. The partition can be released in the meantime, because the pending
+ * changes are stored on its document.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -11,12 +12,12 @@ import type { RowChange } from '../store/jobs.schema.js';
 import type { OwnedPartition } from './cell.js';
 import { LockedRows } from './locked_rows.js';
 
-/** Most changes that are waited for at the same time, each with a connection of its own. */
-const MOST_AT_ONCE = 4;
+/** Limits how many transactions are awaited concurrently. Each wait uses a connection. */
+const MAX_CONCURRENT_WAITS = 4;
 
 @Injectable()
 export class OpenChanges {
-  private readonly open = new Map<RowChange, OwnedPartition>();
+  private readonly queue = new Map<RowChange, OwnedPartition>();
   private waiting = 0;
 
   constructor(
@@ -25,38 +26,38 @@ export class OpenChanges {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** `changes`: as the partition's row names them now. */
+  /** Starts waiting for any new entries in `changes`, the current list from the partition document. */
   learn(owned: OwnedPartition, changes: readonly RowChange[] = []): void {
     for (const change of changes) {
       if ([...owned.changes].some(({ token }) => token === change.token)) continue;
       owned.changes.add(change);
-      this.open.set(change, owned);
+      this.queue.set(change, owned);
     }
-    while (this.waiting < Math.min(MOST_AT_ONCE, this.open.size)) void this.follow();
+    while (this.waiting < Math.min(MAX_CONCURRENT_WAITS, this.queue.size)) void this.processQueue();
   }
 
-  /** For tests: how many of them have ended by now. Waits a second for those that have not. */
+  /** For tests: waits up to a second for each pending change, and returns how many have completed. */
   async ended(partitions: readonly OwnedPartition[]): Promise<number> {
     const all = partitions.flatMap((owned) => [...owned.changes].map((change) => ({ change, owned })));
     await mapLimit(all, ({ change, owned }) => this.settle(change, owned), WRITE_CONCURRENCY);
     return all.filter(({ change, owned }) => !owned.changes.has(change)).length;
   }
 
-  /** The server answers as soon as the transaction has ended, or after a second: then it is the next one's turn. */
-  private async follow(): Promise<void> {
+  /** Waits for the pending changes round-robin. Each wait lasts until the transaction ends, or at most a second. */
+  private async processQueue(): Promise<void> {
     this.waiting++;
     try {
-      for (let next = this.take(); next; next = this.take()) await this.settle(...next);
+      for (let next = this.dequeue(); next; next = this.dequeue()) await this.settle(...next);
     } catch (error) {
-      this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }); // the next heartbeat tells of them again
+      this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }); // the next heartbeat retries
     } finally {
       this.waiting--;
     }
   }
 
-  private take(): [RowChange, OwnedPartition] | undefined {
-    const [next] = this.open;
-    if (next) this.open.delete(next[0]);
+  private dequeue(): [RowChange, OwnedPartition] | undefined {
+    const [next] = this.queue;
+    if (next) this.queue.delete(next[0]);
     return next;
   }
 
@@ -66,7 +67,7 @@ export class OpenChanges {
     try {
       await this.changes.settle([{ ...change, partition }]);
     } catch (error) {
-      this.open.set(change, owned);
+      this.queue.set(change, owned);
       if (isLocked(error)) return;
       throw error;
     }

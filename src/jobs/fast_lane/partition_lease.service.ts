@@ -1,14 +1,15 @@
 /**
- * Keeps this pod's share of the partitions (invariant 5).
+ * Acquires, renews and releases this pod's share of the partition leases (invariant 5). A term lasts from acquiring a
+ * partition until losing it, and has its own fencing token.
  *
  * The database decides who owns a partition and until when. This pod's monotonic clock only decides when to stop
- * trusting the last answer: `deadline = monotonic time BEFORE the renewal was sent + ttl`. So a slow or lost answer
+ * trusting the last response: `deadline = monotonic time BEFORE the renewal was sent + ttl`. So a slow or lost response
  * never makes the pod trust a lease for longer than the database grants it. A pod that sleeps past the deadline
- * (stopped process, blocked event loop) starts nothing until a heartbeat has read that the term is still its own. If
+ * (stopped process, blocked event loop) starts nothing until a heartbeat confirms that it still owns the partition. If
  * another pod has taken the partition, the term is lost.
  *
- * Renewals wait for nothing else. Judgements call the host's `on_end`, which may hang, so they run beside the
- * heartbeats. If a command never comes back, the next heartbeat starts without it.
+ * Renewals wait for nothing else. Takeover recovery calls the application's `on_end` hook, which may hang, so it runs
+ * in the background. If a command never returns, the next heartbeat starts anyway.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -35,30 +36,30 @@ import { TakeoverJudge } from './takeover_judge.js';
 
 const BEATS_PER_SYNC = 3;
 
-/** How long a heartbeat waits for judgements, which nearly always end at once. */
-const JUDGE_PATIENCE_MS = 1_000;
+/** How long a heartbeat waits for takeover recovery, which nearly always finishes at once. */
+const RECOVERY_WAIT_MS = 1_000;
 
 @Injectable()
 export class PartitionLeaseService {
-  /** Sent when more partitions of this pod may be read. */
+  /** Fires when newly acquired partitions are ready to be read. */
   readonly taken = new Signal((error) => this.events.emit({ type: 'loop_failed', loop: 'heartbeat', error }));
   private readonly held = new Map<number, OwnedPartition>();
-  /** The last term that ended here, of each partition: this pod may know more of its marks than the database. */
+  /** This pod's last ended lease term per partition. It may hold outcomes that are not in the database yet. */
   private readonly ended = new Map<number, OwnedPartition>();
-  /** Terms that this pod has ended, and gives back until the database answers. They are never taken up again. */
+  /** Ended lease terms whose release the database has not confirmed. The release is retried, and they never resume. */
   private readonly unreleased = new Set<OwnedPartition>();
-  /** Partitions that this pod tried to take without getting an answer: they may be ours. */
-  private unanswered: readonly number[] = [];
+  /** Partitions that this pod tried to acquire without getting a response. It may own them. */
+  private unconfirmed: readonly number[] = [];
   private beatsUntilSync = 0;
   private beats = 0;
   /**
-   * Number of the latest heartbeat that was told what this pod owns: answers to earlier ones are out of date. One that was
-   * given up still counts. Otherwise a slow database, which answers everything, would cost all pods all their leases.
+   * Number of the latest heartbeat whose result was applied. Results of earlier heartbeats are stale. A late result of
+   * a timed-out heartbeat is still applied; otherwise a slow but working database would make every pod lose its leases.
    */
-  private toldBeat = 0;
-  /** The judgements under way, one at a time: hooks that hang must not use up the connections for renewals. */
-  private judging: Promise<void> | undefined;
-  /** The pod stops and gives everything back: it must take no more partitions. */
+  private lastAppliedBeat = 0;
+  /** The recovery in progress. Only one runs at a time, so that hanging hooks cannot use up the connection pool. */
+  private recovering: Promise<void> | undefined;
+  /** True during shutdown, when the pod must not acquire more partitions. */
   private leaving = false;
 
   constructor(
@@ -69,7 +70,7 @@ export class PartitionLeaseService {
     @Inject(RANDOM) private readonly random: Random,
     @Inject(POD) private readonly pod: Pod,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(TakeoverJudge) private readonly judge: TakeoverJudge,
+    @Inject(TakeoverJudge) private readonly recovery: TakeoverJudge,
     @Inject(OpenChanges) private readonly changes: OpenChanges,
     @Inject(LivePods) private readonly livePods: LivePods,
     @Inject(Presence) private readonly presence: Presence,
@@ -77,7 +78,7 @@ export class PartitionLeaseService {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** Partitions whose rows may be read: judged, and not about to be given back. */
+  /** Returns the partitions whose jobs may be read: recovery has finished and no release is planned. */
   readable(): OwnedPartition[] {
     return [...this.held.values()].filter((owned) => !owned.lost && owned.judged && !owned.releasing);
   }
@@ -87,34 +88,37 @@ export class PartitionLeaseService {
   }
 
   /**
-   * The check before every start: will the lease outlive a run of `ms`? Also by the database's time: after a failover
-   * its clock may be ahead of the one by which the lease was written.
+   * Whether the lease will outlast a run of `ms`. Checked before each job starts. Also checks against the database's
+   * clock, because after a failover the new primary's clock may be ahead of the old one.
    */
   mayStart(owned: OwnedPartition, ms: number): boolean {
     if (owned.lost || !owned.judged) return false;
-    const left = Math.min(owned.deadline - this.clock.monotonic(), owned.until.getTime() - this.clock.now().getTime());
-    return left - this.config.lease.margin_ms >= ms;
+    const remainingMs = Math.min(
+      owned.deadline - this.clock.monotonic(),
+      owned.until.getTime() - this.clock.now().getTime(),
+    );
+    return remainingMs - this.config.lease.margin_ms >= ms;
   }
 
-  /** Ends the term here: none of its rows may start any more. */
+  /** Marks the lease as lost on this pod, so that no more jobs of the partition start. */
   lose(owned: OwnedPartition): void {
     if (owned.lost) return;
-    this.end(owned);
+    this.endTerm(owned);
     this.events.emit({ type: 'partitions_lost', partitions: [owned.partition] });
   }
 
-  private end(owned: OwnedPartition): void {
+  private endTerm(owned: OwnedPartition): void {
     owned.lost = true;
     this.held.delete(owned.partition);
     this.ended.set(owned.partition, owned);
   }
 
   /**
-   * One heartbeat: renews the leases, reads which partitions are its own, writes that this pod lives, and moves towards
-   * its fair share. The renewal comes first, and counts before anything else is asked: where answers take seconds, too
-   * little of the lease would be left to send anything. Four commands; one more for the clock, three more to take
-   * partitions. Throws when the database fails, or does not answer within a third of the lease; answers that come later
-   * still count.
+   * Renews the leases, reads which partitions this pod owns, records that the pod is alive, and rebalances.
+   *
+   * The renewal is sent and applied first. Otherwise, with a slow database, too little of the lease would remain to
+   * start a job. A heartbeat costs four commands, plus one to sync the clock and three to acquire partitions. Throws if
+   * the database fails or does not respond within a third of the lease TTL. Later responses are still applied.
    */
   async heartbeat(): Promise<void> {
     const beat = ++this.beats;
@@ -123,16 +127,16 @@ export class PartitionLeaseService {
     let timedOut = false;
     try {
       timedOut = !(await settlesWithin(this.clock, ms, this.beat(beat)));
-      if (timedOut) throw new Error(`no answer to a heartbeat within ${ms} ms`);
+      if (timedOut) throw new Error(`lease heartbeat timed out after ${ms} ms without a response from MongoDB`);
     } catch (error) {
       if (timedOut || isDatabaseAway(error)) this.outage.failed('heartbeat', started);
-      this.beatsUntilSync = 0; // whoever answers next may be another server, with another clock
+      this.beatsUntilSync = 0; // sync again: after a failover, the new primary has a different clock
       throw error;
     }
   }
 
-  /** Asks for the database's time with every third heartbeat: in between, the pod's clock drifts by some ms at most. */
-  private async followClock(): Promise<void> {
+  /** Syncs with the database's clock on every third heartbeat. The drift in between is at most a few milliseconds. */
+  private async syncClockIfDue(): Promise<void> {
     if (this.beatsUntilSync > 0) {
       this.beatsUntilSync--;
       return;
@@ -143,31 +147,31 @@ export class PartitionLeaseService {
 
   private async beat(beat: number): Promise<void> {
     const { ttl_ms, worker_ttl_ms } = this.config.lease;
-    const asked = this.clock.monotonic();
+    const sentAt = this.clock.monotonic();
     const now = this.clock.now();
     const until = new Date(now.getTime() + ttl_ms);
     const terms = [...this.held.values()];
-    const mine = { owner: this.pod.id, partitions: [...this.held.keys(), ...this.unanswered], now };
-    if (mine.partitions.length > 0) await store.renewLeases(this.collections, mine, until);
-    const owned = mine.partitions.length > 0 ? await store.readOwned(this.collections, mine) : [];
-    if (beat < this.toldBeat) return;
-    this.toldBeat = beat;
-    this.unanswered = await this.reconcile(terms, owned, { deadline: asked + ttl_ms, until });
+    const leaseSet = { owner: this.pod.id, partitions: [...this.held.keys(), ...this.unconfirmed], now };
+    if (leaseSet.partitions.length > 0) await store.renewLeases(this.collections, leaseSet, until);
+    const owned = leaseSet.partitions.length > 0 ? await store.readOwned(this.collections, leaseSet) : [];
+    if (beat < this.lastAppliedBeat) return;
+    this.lastAppliedBeat = beat;
+    this.unconfirmed = await this.reconcile(terms, owned, { deadline: sentAt + ttl_ms, until });
     this.livePods.quiet = await this.presence.tell(this.targets.all(), now);
     this.outage.succeeded('heartbeat');
     const since = new Date(now.getTime() - worker_ttl_ms);
     const pods = await store.livePods(this.collections, JobLane.fast, since);
     this.livePods.tell(pods, this.pod.id);
-    await this.settle();
-    // Only now: answers that are too slow to tell the time must not cost the pod its leases. But it takes nothing by a
-    // clock that may be wrong.
-    await this.followClock();
-    if (beat < this.toldBeat || this.leaving) return;
+    await this.releaseAndRecover();
+    // Sync the clock after the renewal, so that a failed sync does not lose the leases. Sync before rebalancing, so
+    // that the pod never takes over a lease based on a wrong clock.
+    await this.syncClockIfDue();
+    if (beat < this.lastAppliedBeat || this.leaving) return;
     const share = this.livePods.quiet ? 0 : fairShare(this.config.partitions, pods, this.pod.id);
-    if (await this.balance(share)) await this.settle();
+    if (await this.balance(share)) await this.releaseAndRecover();
   }
 
-  private async settle(): Promise<void> {
+  private async releaseAndRecover(): Promise<void> {
     await this.releaseDry();
     this.announce();
     await this.judgeTaken();
@@ -182,73 +186,75 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Gives back the idle partitions that are to be released. A stopping pod gives back unjudged ones as well, with their
-   * marks: the next owner can judge them at once instead of waiting for the lease to run out. If this pod's judgement
-   * still runs, whoever comes second finds the rows judged.
+   * Releases the idle partitions that are flagged as `releasing`. During shutdown this includes unrecovered partitions.
+   * Their in-flight markers stay, so the next owner can recover the jobs without waiting for the lease to expire.
+   * Recovery is idempotent, so this is safe even if this pod's recovery is still running.
    */
   async releaseDry(): Promise<void> {
-    const open = (owned: OwnedPartition): boolean => owned.judged || this.leaving;
-    const ready = [...this.held.values()].filter((owned) => owned.releasing && owned.dry && open(owned));
+    const mayRelease = (owned: OwnedPartition): boolean => owned.judged || this.leaving;
+    const ready = [...this.held.values()].filter((owned) => owned.releasing && owned.dry && mayRelease(owned));
     for (const owned of ready) {
-      this.end(owned); // first: nothing of it may start while the release is under way
+      this.endTerm(owned); // end the term first, so that no job starts during the release
       this.unreleased.add(owned);
     }
     const released: number[] = [];
     const release = async (owned: OwnedPartition): Promise<void> => {
-      const marks = [...owned.foreign, ...owned.unjudged.map(({ token }) => token)];
-      if (await store.releasePartition(this.collections, owned.term, marks)) released.push(owned.partition);
+      const markerTokens = [...owned.foreign, ...owned.unjudged.map(({ token }) => token)];
+      if (await store.releasePartition(this.collections, owned.term, markerTokens)) released.push(owned.partition);
       this.unreleased.delete(owned);
     };
-    const answers = await Promise.allSettled([...this.unreleased].map(release));
+    const results = await Promise.allSettled([...this.unreleased].map(release));
     if (released.length > 0) this.events.emit({ type: 'partitions_released', partitions: released });
-    for (const answer of answers) if (answer.status === 'rejected') throw answer.reason;
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
   }
 
-  private async releaseIdle(): Promise<void> {
+  private async releaseAllIdle(): Promise<void> {
     for (const owned of this.held.values()) owned.releasing = true;
     await this.releaseDry();
   }
 
   /**
-   * Clean stop: gives back every idle partition, takes this pod off the list of live pods, and takes no more
-   * partitions. Called when the stop begins, so that other pods serve the idle partitions while the last handlers run,
-   * and again when these have ended. Judges the marks of earlier owners first, because no other pod may be left to do
-   * it; marks that it cannot judge stay on their partition. The leases of busy partitions run out by themselves.
+   * Graceful shutdown: releases the idle partitions, removes this pod from the live pods, and stops acquiring
+   * partitions.
+   *
+   * Called when the shutdown begins, so that other pods can serve the idle partitions, and again after the last
+   * handlers finish. Runs pending takeover recovery first, because no other pod may be left to do it. Unrecovered
+   * markers stay on their partition. The leases of busy partitions are left to expire.
    */
   async leave({ sending = false } = {}): Promise<void> {
     this.leaving = true;
     try {
-      await this.giveBack();
+      await this.recoverAndReleaseAll();
     } finally {
       await (sending ? this.presence.stepBack() : this.presence.leave(this.clock.now()));
     }
   }
 
-  private async giveBack(): Promise<void> {
+  private async recoverAndReleaseAll(): Promise<void> {
     try {
       await this.judgeTaken();
     } finally {
-      await this.releaseIdle();
+      await this.releaseAllIdle();
     }
   }
 
   /**
-   * Judges the marks of earlier owners, and waits a moment for that. No partition is read before it is judged; after an
-   * error the next heartbeat tries again. If this pod itself was the last owner, its runs must have ended and their
-   * outcomes must be written before: it would otherwise judge as unknown what it knows.
+   * Starts takeover recovery for newly acquired partitions and waits briefly for it. A partition is not read until it
+   * is recovered. The next heartbeat retries on error. If this pod was also the previous owner, recovery waits until
+   * its handlers have finished and their outcomes are written. Otherwise it would record known outcomes as unknown.
    */
   async judgeTaken(): Promise<void> {
     if ([...this.held.values()].every((owned) => owned.judged)) return;
-    this.judging ??= this.judgeEach().finally(() => (this.judging = undefined));
-    await settlesWithin(this.clock, JUDGE_PATIENCE_MS, this.judging);
+    this.recovering ??= this.recoverEach().finally(() => (this.recovering = undefined));
+    await settlesWithin(this.clock, RECOVERY_WAIT_MS, this.recovering);
   }
 
-  private async judgeEach(): Promise<void> {
+  private async recoverEach(): Promise<void> {
     const failures: unknown[] = [];
     for (const owned of this.held.values()) {
       if (owned.judged || owned.earlier?.dry === false) continue;
       try {
-        if ((await this.judge.judge(owned)) === 'lost') this.lose(owned);
+        if ((await this.recovery.judge(owned)) === 'lost') this.lose(owned);
       } catch (error) {
         failures.push(error);
       }
@@ -258,35 +264,36 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Compares the terms that this pod had when it asked with the database's rows. Returns the partitions that are ours, but
-   * have no term here before the next heartbeat.
+   * Compares the leases that this pod held when the heartbeat began with the partition documents. Returns the
+   * partitions that this pod owns but cannot start serving until the next heartbeat.
    */
   private async reconcile(
     terms: readonly OwnedPartition[],
-    rows: PartitionDoc[],
+    docs: PartitionDoc[],
     { deadline, until }: { deadline: number; until: Date },
   ): Promise<number[]> {
-    const renewed = ({ lease_until }: PartitionDoc): boolean => lease_until !== null && lease_until >= until;
-    const byPartition = new Map(rows.map((row) => [row.partition, row]));
+    const isRenewed = ({ lease_until }: PartitionDoc): boolean => lease_until !== null && lease_until >= until;
+    const byPartition = new Map(docs.map((doc) => [doc.partition, doc]));
     for (const owned of terms) {
-      const row = byPartition.get(owned.partition);
-      if (row?.lease_token !== owned.term.lease_token) this.lose(owned);
-      else if (renewed(row)) Object.assign(owned, { deadline, until });
-      if (!owned.lost) this.changes.learn(owned, row?.changes);
+      const doc = byPartition.get(owned.partition);
+      if (doc?.lease_token !== owned.term.lease_token) this.lose(owned);
+      else if (isRenewed(doc)) Object.assign(owned, { deadline, until });
+      if (!owned.lost) this.changes.learn(owned, doc?.changes);
     }
-    if (this.leaving) return []; // partitions being given back may still look like ours
-    // Rows without a term here: the answer to a take was lost, but the take succeeded. Begin the term now, or nobody
-    // serves the partition until its lease runs out. If the take came after this renewal, the next heartbeat does it.
-    const found = rows.filter((row) => !this.held.has(row.partition));
-    const unknown = found.filter(renewed);
-    const partitions = unknown.map((row) => row.partition);
-    for (const lease_token of new Set(unknown.map((row) => row.lease_token!))) {
+    if (this.leaving) return []; // a partition that is being released may still show this pod as its owner
+    // If the database lists a partition that this pod does not track, the acquisition succeeded but its response was
+    // lost. Start serving it now, or it stalls until the lease expires. If it was acquired after this renewal, the next
+    // heartbeat handles it.
+    const found = docs.filter((doc) => !this.held.has(doc.partition));
+    const unknown = found.filter(isRenewed);
+    const partitions = unknown.map((doc) => doc.partition);
+    for (const lease_token of new Set(unknown.map((doc) => doc.lease_token!))) {
       this.adopt(await store.readTerm(this.collections, { partitions, owner: this.pod.id, lease_token }), deadline);
     }
-    return found.filter((row) => !renewed(row)).map((row) => row.partition);
+    return found.filter((doc) => !isRenewed(doc)).map((doc) => doc.partition);
   }
 
-  /** True when partitions are to be given back, or were taken. */
+  /** Moves towards owning `share` partitions. Returns true if it flagged any for release or tried to acquire any. */
   private async balance(share: number): Promise<boolean> {
     const staying = [...this.held.values()].filter((owned) => !owned.releasing);
     for (const owned of staying.sort((a, b) => a.running - b.running).slice(0, Math.max(0, staying.length - share))) {
@@ -295,17 +302,17 @@ export class PartitionLeaseService {
     const missing = share - staying.length;
     if (missing <= 0) return missing < 0;
     const free = await store.readFree(this.collections, this.outage.takeoverCutoff());
-    if (free.length > 0) await this.take(this.pick(free, missing));
+    if (free.length > 0) await this.acquire(this.pick(free, missing));
     return free.length > 0;
   }
 
-  private async take(partitions: number[]): Promise<void> {
-    const asked = this.clock.monotonic();
+  private async acquire(partitions: number[]): Promise<void> {
+    const sentAt = this.clock.monotonic();
     const now = this.clock.now();
     const until = new Date(now.getTime() + this.config.lease.ttl_ms);
     const lease_token = this.ids.token();
-    const before = this.unanswered;
-    const unanswered = (this.unanswered = [...before, ...partitions]);
+    const before = this.unconfirmed;
+    const unconfirmed = (this.unconfirmed = [...before, ...partitions]);
     const won = await store.takePartitions(this.collections, {
       partitions,
       owner: this.pod.id,
@@ -313,19 +320,19 @@ export class PartitionLeaseService {
       now,
       until,
     });
-    if (this.unanswered === unanswered) this.unanswered = before;
-    this.adopt(won, asked + this.config.lease.ttl_ms);
-    if (this.leaving) await this.giveBack(); // the stop began meanwhile, and has not seen these partitions
+    if (this.unconfirmed === unconfirmed) this.unconfirmed = before;
+    this.adopt(won, sentAt + this.config.lease.ttl_ms);
+    if (this.leaving) await this.recoverAndReleaseAll(); // the shutdown began during the write and missed these partitions
   }
 
-  private adopt(rows: PartitionDoc[], deadline: number): void {
-    const givenUp = new Set([...this.unreleased].map(({ term }) => `${term.partition} ${term.lease_token}`));
-    for (const { partition, lease_token, lease_until, inflight, rev, changes } of rows) {
-      // A partition may be held already: the late answer to a take can arrive after a heartbeat has found what it won.
-      if (givenUp.has(`${partition} ${lease_token}`) || this.held.has(partition)) continue;
+  private adopt(docs: PartitionDoc[], deadline: number): void {
+    const releasingTerms = new Set([...this.unreleased].map(({ term }) => `${term.partition} ${term.lease_token}`));
+    for (const { partition, lease_token, lease_until, inflight, rev, changes } of docs) {
+      // The partition may already be held: a heartbeat can discover it before the acquisition's response arrives.
+      if (releasingTerms.has(`${partition} ${lease_token}`) || this.held.has(partition)) continue;
       const term = { partition, owner: this.pod.id, lease_token: lease_token! };
-      const earlier = inflight.length > 0 ? this.ended.get(partition) : undefined;
-      const owned = new OwnedPartition(term, deadline, lease_until!, inflight, rev, earlier);
+      const previousTerm = inflight.length > 0 ? this.ended.get(partition) : undefined;
+      const owned = new OwnedPartition(term, deadline, lease_until!, inflight, rev, previousTerm);
       this.changes.learn(owned, changes);
       this.held.set(partition, owned);
     }

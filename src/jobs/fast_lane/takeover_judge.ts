@@ -1,15 +1,15 @@
 /**
- * Judges the marks of a dead or stalled owner before any row of the partition runs again (invariant 3).
+ * Recovers the in-flight jobs of a crashed or stalled owner before any job of the partition runs again (invariant 3).
  *
- * Judging may be repeated, and may race with the old owner: it writes the mark's token into each row's `outcome_token`,
- * which the fences of all writers name. So late writes of the old owner or of another judge match nothing. If this pod
- * dies before it has removed the marks, the next judge skips the rows that carry the token.
+ * Recovery is idempotent and may race with the old owner. It writes the marker's token to each job's `outcome_token`,
+ * which is part of the writers' fencing filters. So late writes by the old owner or by another recovery match nothing.
+ * If this pod crashes before it removes the markers, the next recovery skips the jobs that already have the token.
  *
- * A mark that this pod wrote itself, in an earlier term, hides nothing: all its runs have ended and their outcomes are
- * written (`PartitionLeaseService.judgeTaken`). What is left of its rows was not sent, and gets a stamp.
+ * If this pod wrote the marker itself in an earlier lease term, all its outcomes are already written (see
+ * `PartitionLeaseService.recoverAcquired`). The remaining jobs were never started and are recorded as not sent.
  *
- * Marks of targets that this pod does not know stay: it has no `on_end` for them, and starts none of their rows. The
- * first owner that knows the target judges them.
+ * Markers of targets that this pod does not register are kept: it has no `on_end` hook for them and runs none of their
+ * jobs. The first owner that registers the target recovers them.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -40,108 +40,112 @@ export class TakeoverJudge {
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(JobOutcome) private readonly outcome: JobOutcome,
-    @Inject(EndedRows) private readonly ended: EndedRows,
+    @Inject(EndedRows) private readonly finalizer: EndedRows,
     @Inject(LockedRows) private readonly locked: LockedRows,
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** `lost`: another pod took the partition meanwhile, and judges what is left. */
-  async judge(owned: OwnedPartition): Promise<'judged' | 'lost'> {
-    const judged = new Set<string>();
-    const left = new Set<string>();
-    const foreign: string[] = [];
-    for (const mark of owned.unjudged) {
-      const target = this.targets.get(mark.target);
-      const end = target ? await this.judgeMark(owned, mark, target) : 'foreign';
-      if (end === 'lost') return 'lost';
-      if (end === 'foreign') foreign.push(mark.token);
-      if (end === 'judged') judged.add(mark.token);
-      if (end === 'left') {
-        owned.leaveMark(mark);
-        left.add(mark.token);
+  /** Returns `lost` if another pod has taken the partition in the meantime. That pod finishes the recovery. */
+  async judge(owned: OwnedPartition): Promise<'recovered' | 'lost'> {
+    const recovered = new Set<string>();
+    const lockedTokens = new Set<string>();
+    const unknownTargetTokens: string[] = [];
+    for (const marker of owned.unjudged) {
+      const target = this.targets.get(marker.target);
+      const result = target ? await this.recoverMarker(owned, marker, target) : 'unknown_target';
+      if (result === 'lost') return 'lost';
+      if (result === 'unknown_target') unknownTargetTokens.push(marker.token);
+      if (result === 'recovered') recovered.add(marker.token);
+      if (result === 'locked') {
+        owned.leaveMark(marker);
+        lockedTokens.add(marker.token);
       }
     }
-    // Rows of one batch that were locked one by one have marks of their own, with the token of the batch.
-    const done = [...judged].filter((token) => !left.has(token));
+    // Locked jobs of one batch have separate markers that share a token. Remove it only when all are recovered.
+    const done = [...recovered].filter((token) => !lockedTokens.has(token));
     if (done.length > 0 && (await pullMarks(this.collections, owned.term, done)) === 'lost') return 'lost';
-    owned.foreign = foreign;
+    owned.foreign = unknownTargetTokens;
     owned.unjudged = [];
     owned.earlier = undefined;
-    return 'judged';
-  }
-
-  /** `left`: somebody else's transaction holds rows of it. Their cell goes on without them, and the mark stays. */
-  private async judgeMark(
-    owned: OwnedPartition,
-    mark: InflightMark,
-    target: RegisteredTarget,
-  ): Promise<'judged' | 'left' | 'lost'> {
-    const rows = await this.readUnsettled(owned, mark.ids, mark.token);
-    if (rows === 'lost') return 'lost';
-    if (rows.length === 0) return 'judged';
-    const own = owned.earlier?.wrote(mark);
-    const now = this.clock.now(); // for a second try as well: this time tells which rows the first one ended
-    const write = async (some: JobDoc[]): Promise<void> => {
-      if (own) await writeOutcomes(this.collections, stampOperations(some, mark.token));
-      else await this.judgeRows(owned, { mark, target, now }, some);
-    };
-    try {
-      await write(rows);
-      return 'judged';
-    } catch (error) {
-      if (!isLocked(error)) throw error;
-    }
-    const apart = rows.map((row) => ({
-      target: mark.target,
-      order_key: row.order_key,
-      mark: { ...mark, ids: [row._id] },
-      // As it is by then: the first try may have written down that it called `on_end`. If it did all, that is still to be told.
-      write: async () => {
-        const found = await this.readUnsettled(owned, [row._id], mark.token);
-        if (found !== 'lost') await write(found.length > 0 ? found : [row]);
-      },
-    }));
-    return (await this.locked.part(owned, apart)).length === 0 ? 'judged' : 'left';
+    return 'recovered';
   }
 
   /**
-   * Reads the rows first, then the term. This pod may have stalled: the next owner has judged the mark, and since then has
-   * run the rows under marks of its own. They only look as if they had no outcome.
+   * Returns `locked` if another transaction has locked some of the jobs. The marker then stays, and other keys
+   * continue.
+   */
+  private async recoverMarker(
+    owned: OwnedPartition,
+    marker: InflightMark,
+    target: RegisteredTarget,
+  ): Promise<'recovered' | 'locked' | 'lost'> {
+    const jobs = await this.readUnsettled(owned, marker.ids, marker.token);
+    if (jobs === 'lost') return 'lost';
+    if (jobs.length === 0) return 'recovered';
+    const isOwnMarker = owned.earlier?.wrote(marker);
+    const now = this.clock.now(); // reused by retries, to recognize the jobs that the first try made DEAD
+    const write = async (subset: JobDoc[]): Promise<void> => {
+      if (isOwnMarker) await writeOutcomes(this.collections, stampOperations(subset, marker.token));
+      else await this.recoverJobs(owned, { marker, target, now }, subset);
+    };
+    try {
+      await write(jobs);
+      return 'recovered';
+    } catch (error) {
+      if (!isLocked(error)) throw error;
+    }
+    const perJob = jobs.map((job) => ({
+      target: marker.target,
+      order_key: job.order_key,
+      mark: { ...marker, ids: [job._id] },
+      // Reread the job, because the first try may have recorded an `on_end` call. If the first try completed the write,
+      // run again with the old copy, because its events have not been emitted yet.
+      write: async () => {
+        const found = await this.readUnsettled(owned, [job._id], marker.token);
+        if (found !== 'lost') await write(found.length > 0 ? found : [job]);
+      },
+    }));
+    return (await this.locked.part(owned, perJob)).length === 0 ? 'recovered' : 'locked';
+  }
+
+  /**
+   * Reads the jobs first and verifies the lease afterwards. If this pod stalled, the next owner may have recovered the
+   * jobs and run them under new markers. Their `outcome_token` then differs, and they would wrongly appear unrecovered.
    */
   private async readUnsettled(
     { term }: OwnedPartition,
     ids: readonly Types.ObjectId[],
     token: string,
   ): Promise<JobDoc[] | 'lost'> {
-    const rows = await findUnsettled(this.collections, ids, token);
-    if (rows.length === 0) return rows;
+    const jobs = await findUnsettled(this.collections, ids, token);
+    if (jobs.length === 0) return jobs;
     const ours = await readTerm(this.collections, { ...term, partitions: [term.partition] });
-    return ours.length > 0 ? rows : 'lost';
+    return ours.length > 0 ? jobs : 'lost';
   }
 
-  private async judgeRows(
+  private async recoverJobs(
     owned: OwnedPartition,
-    { mark, target, now }: { mark: InflightMark; target: RegisteredTarget; now: Date },
-    rows: JobDoc[],
+    { marker, target, now }: { marker: InflightMark; target: RegisteredTarget; now: Date },
+    jobs: JobDoc[],
   ): Promise<void> {
-    const run = this.outcome.runRecord(target, { token: mark.token, now, ms: 0, class: 'taken_over' });
-    const judged = rows.map((row) => {
-      const verdict = judgeTakeover(mark.mode ?? target.delivery_mode, row.crashes, target.max_crashes);
-      return { row, verdict, operation: (found: JobDoc) => takeoverOperation(found, verdict, run) };
+    const run = this.outcome.runRecord(target, { token: marker.token, now, ms: 0, class: 'taken_over' });
+    const recovered = jobs.map((job) => {
+      const verdict = judgeTakeover(marker.mode ?? target.delivery_mode, job.crashes, target.max_crashes);
+      return { row: job, verdict, operation: (found: JobDoc) => takeoverOperation(found, verdict, run) };
     });
     crashPoint('before_judge');
-    const matched = await this.ended.writeJudged(judged);
+    const matched = await this.finalizer.writeJudged(recovered);
     crashPoint('after_judge');
     const deaths: Death[] = [];
-    for (const { row, verdict } of judged) {
+    for (const { row: job, verdict } of recovered) {
       if (verdict.do !== 'dead') continue;
-      deaths.push({ row, at: now, event: { type: 'dead', row: rowRef(row), reason: verdict.reason } });
+      deaths.push({ row: job, at: now, event: { type: 'dead', row: rowRef(job), reason: verdict.reason } });
     }
-    if (deaths.length > 0) await releaseFollowers(this.collections, deaths.map(({ row }) => row), now); // prettier-ignore
-    const told = await deathsToTell(this.collections, deaths, matched === judged.length);
-    for (const event of told) this.events.emit(event);
-    const counts = { dead: told.length, counted: judged.length - deaths.length };
+    if (deaths.length > 0) await releaseFollowers(this.collections, deaths.map(({ row: job }) => job), now); // prettier-ignore
+    const deadEvents = await deathsToTell(this.collections, deaths, matched === recovered.length);
+    for (const event of deadEvents) this.events.emit(event);
+    const counts = { dead: deadEvents.length, counted: recovered.length - deaths.length };
     if (counts.dead + counts.counted === 0) return;
-    this.events.emit({ type: 'taken_over', partition: owned.partition, target: mark.target, ...counts });
+    this.events.emit({ type: 'taken_over', partition: owned.partition, target: marker.target, ...counts });
   }
 }

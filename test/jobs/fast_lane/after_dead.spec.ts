@@ -1,4 +1,4 @@
-/** `after_dead: 'block'`: a job that failed for good holds the later ones of its key until a person decides. */
+/** With `after_dead: 'block'`, a dead job blocks the later jobs of its key until an admin retries or skips it. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import { JobRejected } from '../../../src/jobs/targets/target_errors.js';
@@ -12,7 +12,7 @@ const db = new TestDatabase();
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-/** A target that refuses each payload in `refused`, and fails once with each in `failing`. */
+/** Starts a target that rejects the payloads in `refused`, and fails once for each payload in `failing`. */
 async function start(after_dead: 'block' | 'continue' = 'block') {
   const ran: string[] = [];
   const refused = new Set<unknown>(['a1']);
@@ -30,63 +30,63 @@ async function start(after_dead: 'block' | 'continue' = 'block') {
   await pod.leases.heartbeat();
   const enqueue = (...payloads: string[]): Promise<unknown> =>
     pod.sideEffect.enqueueMany(payloads.map((p) => ({ target: T, payload: p, key: p[0]!, version: Number(p[1]) })));
-  const decide = async (action: string): Promise<void> => {
+  const actOnDeadJob = async (action: string): Promise<void> => {
     const dead = await pod.jobs.findOne({ status: 'DEAD' });
     await admin.post(`/jobs/${dead!._id.toHexString()}/${action}`, {}).expect(200);
     await pod.drain();
   };
-  return { admin, pod, ran, refused, failing, enqueue, decide };
+  return { admin, pod, ran, refused, failing, enqueue, decide: actOnDeadJob };
 }
 
-describe('followers of a dead head', () => {
+describe('jobs queued after a dead job of the same key', () => {
   it.each([
     ['retried', 'retry', ['b1', 'a1', 'a2', 'a3']],
     ['skipped', 'skip', ['b1', 'a2', 'a3']],
-  ])('wait until it is %s, also those that come later; other keys go on', async (_, action, order) => {
-    const { admin, pod, ran, refused, enqueue, decide } = await start();
+  ])('wait until it is %s, including newly enqueued jobs, while other keys continue', async (_, action, order) => {
+    const { admin, pod, ran, refused, enqueue, decide: actOnDeadJob } = await start();
     await enqueue('a1', 'a2', 'b1');
     await pod.drain();
     await enqueue('a3');
     await pod.drain();
     expect(ran).toEqual(['b1']);
     refused.clear();
-    await decide(action);
+    await actOnDeadJob(action);
     expect(ran).toEqual(order);
     await admin.close();
   });
 
-  it('wait for the next dead one in turn, and an earlier version runs meanwhile', async () => {
-    const { admin, pod, ran, refused, enqueue, decide } = await start();
+  it('wait for each dead job in turn, while an earlier version still runs', async () => {
+    const { admin, pod, ran, refused, enqueue, decide: actOnDeadJob } = await start();
     refused.add('a2');
     await enqueue('a1', 'a2', 'a3');
     await pod.drain();
     await enqueue('a0');
     await pod.drain();
     expect(ran).toEqual(['a0']);
-    await decide('skip');
+    await actOnDeadJob('skip');
     expect(ran).toEqual(['a0']);
-    await decide('skip');
+    await actOnDeadJob('skip');
     expect(ran).toEqual(['a0', 'a3']);
     await admin.close();
   });
 
-  it('that had failed before do not wait any longer than the others', async () => {
-    const { admin, pod, ran, failing, enqueue, decide } = await start();
+  it('are released immediately even if they have failed before', async () => {
+    const { admin, pod, ran, failing, enqueue, decide: actOnDeadJob } = await start();
     failing.add('a2');
     await enqueue('a2');
     await pod.drain();
     await enqueue('a1');
     await pod.drain();
-    admin.clock.advance(2 * MINUTE); // its own retry is due
+    admin.clock.advance(2 * MINUTE); // the retry of a2 is now due
     await pod.leases.heartbeat();
     await pod.drain();
     expect(ran).toEqual([]);
-    await decide('skip');
+    await actOnDeadJob('skip');
     expect(ran).toEqual(['a2']);
     await admin.close();
   });
 
-  it('cost nothing while they wait, and are released by a bulk call as well', async () => {
+  it('are not polled while blocked, and are released by a bulk skip', async () => {
     const { admin, pod, ran, enqueue } = await start();
     await enqueue('a1', ...Array.from({ length: 8 }, (_, i) => `a${i + 2}`));
     await pod.drain();
@@ -98,7 +98,7 @@ describe('followers of a dead head', () => {
     await admin.close();
   });
 
-  it('run where the target does not say so, or says so no more, an hour later at the latest', async () => {
+  it('run with after_dead: continue, and within an hour after switching to it', async () => {
     const free = await start('continue');
     await free.enqueue('a1', 'a2');
     await free.pod.drain();

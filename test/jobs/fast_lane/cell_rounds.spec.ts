@@ -1,4 +1,6 @@
-/** What a round of a cell leaves undone, or does too much of, when its target rests, its partition leaves or an answer is lost. */
+/**
+ * Edge cases of running fast-lane batches: paused targets, released partitions, failed writes and concurrent cancels.
+ */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
@@ -19,7 +21,7 @@ const db = new TestDatabase();
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-async function owner(
+async function startOwner(
   target: Partial<JobTargetOptions>,
   clock = new FakeClock(),
   options: JobsModuleOptions = {},
@@ -30,7 +32,7 @@ async function owner(
   return pod;
 }
 
-/** The next bulk write of rows does not reach the database. */
+/** Makes the next bulk write to `jobs` fail before it reaches the database. */
 function failNextBulkWrite(pod: TestPod): void {
   const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
   pod.jobs.bulkWrite = () => {
@@ -39,9 +41,9 @@ function failNextBulkWrite(pod: TestPod): void {
   };
 }
 
-describe('a kept outcome', () => {
-  it('is written while its target rests: a pause may last for days', async () => {
-    const pod = await owner({ handler: () => Promise.reject(new TargetUnreachable('connection refused')) });
+describe('a failed outcome write', () => {
+  it('is retried while the target is paused', async () => {
+    const pod = await startOwner({ handler: () => Promise.reject(new TargetUnreachable('connection refused')) });
     await pod.sideEffect.enqueue(T, 1);
     failNextBulkWrite(pod);
     await pod.lane.runOnce();
@@ -52,19 +54,19 @@ describe('a kept outcome', () => {
     expect((await pod.jobs.findOne({}))!.outcome_token).toBe(partition!.inflight[0]!.token);
   });
 
-  it('is written while its target rests by the loops of a pod, too', async () => {
+  it('is retried by the background loop while the target is paused', async () => {
     const clock = new FakeClock();
     const handler = (): Promise<void> => Promise.reject(new TargetUnreachable('connection refused'));
-    const pod = await owner({ handler }, clock);
+    const pod = await startOwner({ handler }, clock);
     await pod.sideEffect.enqueue(T, 1);
     failNextBulkWrite(pod);
     await pod.lane.runOnce();
     const written = new Promise<void>((resolve) => {
       const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
       pod.jobs.bulkWrite = async (...args) => {
-        const answer = await bulkWrite(...args);
+        const result = await bulkWrite(...args);
         resolve();
-        return answer;
+        return result;
       };
     });
     pod.lane.start();
@@ -74,10 +76,10 @@ describe('a kept outcome', () => {
   });
 });
 
-describe('a pod that stops with kept outcomes', () => {
-  /** Two jobs were sent, of two partitions out of three, and cannot be deleted before `heal`. */
-  async function keeping(): Promise<{ pod: TestPod; heal: () => void }> {
-    const pod = await owner({ handler: () => Promise.resolve() }, new FakeClock(), { partitions: 3 });
+describe('a shutdown with unwritten outcomes', () => {
+  /** Runs two jobs in different partitions. Their outcome writes fail until `heal` is called. */
+  async function startWithUnwrittenOutcomes(): Promise<{ pod: TestPod; heal: () => void }> {
+    const pod = await startOwner({ handler: () => Promise.resolve() }, new FakeClock(), { partitions: 3 });
     const keys = [0, 1].map((partition) => Array.from('abcdefghij').find((key) => partitionOf(key, 3) === partition)!);
     await pod.sideEffect.enqueueMany(keys.map((key) => ({ target: T, payload: key, key })));
     const deleteMany = pod.jobs.deleteMany.bind(pod.jobs);
@@ -87,55 +89,55 @@ describe('a pod that stops with kept outcomes', () => {
     return { pod, heal: () => (pod.jobs.deleteMany = deleteMany) };
   }
 
-  /** The next such command is not answered before `answer`. */
-  function silence(pod: TestPod, name: 'deleteMany' | 'find'): { met: Promise<void>; answer: () => void } {
+  /** Makes the next call of this command hang until `respond` is called. */
+  function hangNext(pod: TestPod, name: 'deleteMany' | 'find'): { called: Promise<void>; respond: () => void } {
     const command = pod.jobs[name].bind(pod.jobs) as (...sent: unknown[]) => unknown;
-    let [meet, answer] = [(): void => undefined, (): void => undefined];
-    const met = new Promise<void>((resolve) => (meet = resolve));
-    const answered = new Promise<void>((resolve) => (answer = resolve));
-    const silent = (...sent: unknown[]): unknown => {
+    let [onCall, respond] = [(): void => undefined, (): void => undefined];
+    const called = new Promise<void>((resolve) => (onCall = resolve));
+    const responded = new Promise<void>((resolve) => (respond = resolve));
+    const hanging = (...sent: unknown[]): unknown => {
       Object.assign(pod.jobs, { [name]: command });
-      meet();
-      if (name === 'find') return stubCursor(() => answered.then(() => []));
-      return answered.then(() => command(...sent));
+      onCall();
+      if (name === 'find') return stubCursor(() => responded.then(() => []));
+      return responded.then(() => command(...sent));
     };
-    Object.assign(pod.jobs, { [name]: silent });
-    return { met, answer };
+    Object.assign(pod.jobs, { [name]: hanging });
+    return { called, respond };
   }
 
-  it('writes them beside a check that is never answered', async () => {
-    const { pod, heal } = await keeping();
-    const { met, answer } = silence(pod, 'find');
+  it('writes them while a poll hangs', async () => {
+    const { pod, heal } = await startWithUnwrittenOutcomes();
+    const { called, respond } = hangNext(pod, 'find');
     pod.lane.start();
-    await met;
+    await called;
     heal();
     const stopped = pod.lane.stop(1_000);
     try {
-      await waitFor('their end', async () => (await pod.jobs.countDocuments()) === 0);
+      await waitFor('both jobs to be deleted', async () => (await pod.jobs.countDocuments()) === 0);
     } finally {
-      answer();
+      respond();
     }
     expect(await stopped).toBe(true);
   });
 
-  it('writes them beside one that is never answered', async () => {
-    const { pod, heal } = await keeping();
+  it('writes the others while one outcome write hangs', async () => {
+    const { pod, heal } = await startWithUnwrittenOutcomes();
     heal();
-    const { answer } = silence(pod, 'deleteMany');
+    const { respond } = hangNext(pod, 'deleteMany');
     const stopped = pod.lane.stop(1_000);
     try {
-      await waitFor('the end of the other one', async () => (await pod.jobs.countDocuments()) === 1);
+      await waitFor('the other job to be deleted', async () => (await pod.jobs.countDocuments()) === 1);
     } finally {
-      answer();
+      respond();
     }
     expect(await stopped).toBe(true);
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 });
 
-describe('a partition on its way out', () => {
-  it('is not read any more', async () => {
-    const pod = await owner({ handler: () => Promise.resolve() });
+describe('a partition that is being released', () => {
+  it('is no longer read', async () => {
+    const pod = await startOwner({ handler: () => Promise.resolve() });
     await pod.sideEffect.enqueue(T, 1);
     const [owned] = pod.leases.readable();
     pod.lane.hint(T, owned!.partition);
@@ -143,8 +145,8 @@ describe('a partition on its way out', () => {
     expect(await pod.commandsOf(() => pod.lane.runOnce())).not.toContain('find');
   });
 
-  it('is given back when its last round ends, not with the next heartbeat', async () => {
-    const pod = await owner({
+  it('is released when its last batch ends, without waiting for a heartbeat', async () => {
+    const pod = await startOwner({
       handler: async () => {
         pod.leases.readable()[0]!.releasing = true;
       },
@@ -156,19 +158,19 @@ describe('a partition on its way out', () => {
   });
 });
 
-describe('followers of a head that an admin cancels', () => {
+describe('jobs blocked by a delayed job that an admin cancels', () => {
   const MONTH = 30 * 24 * 3_600_000;
 
-  /** A handler that remembers, and a key whose head waits for a month with one that is due behind it. */
-  async function waiting(): Promise<{ pod: TestPod; ran: number[] }> {
+  /** Enqueues two jobs with one key. The first is delayed by a month and blocks the second, which is due. */
+  async function startWithBlockedJob(): Promise<{ pod: TestPod; ran: number[] }> {
     const ran: number[] = [];
-    const pod = await owner({ handler: async (job: Job) => void ran.push(job.version) });
+    const pod = await startOwner({ handler: async (job: Job) => void ran.push(job.version) });
     await pod.sideEffect.enqueue(T, 1, { key: 'k', version: 1, delay_ms: MONTH });
     await pod.sideEffect.enqueue(T, 2, { key: 'k', version: 2 });
     return { pod, ran };
   }
 
-  /** What the admin API does with a waiting head. `beforeRemoval`: once, when the transaction has seen the rows. */
+  /** Cancels the first job as the admin API does. `beforeRemoval` runs once, after the transaction has read the job. */
   async function cancelHead(pod: TestPod, beforeRemoval = (): Promise<unknown> => Promise.resolve()): Promise<void> {
     let once: typeof beforeRemoval | undefined = beforeRemoval;
     const head = (await pod.jobs.findOne({ version: 1 }))!;
@@ -180,8 +182,8 @@ describe('followers of a head that an admin cancels', () => {
     });
   }
 
-  it('run, when the cancel comes between the read of the page and the deferral', async () => {
-    const { pod, ran } = await waiting();
+  it('run if the cancel commits after they are read but before they are postponed', async () => {
+    const { pod, ran } = await startWithBlockedJob();
     const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
     pod.jobs.bulkWrite = async (...args) => {
       pod.jobs.bulkWrite = bulkWrite;
@@ -192,15 +194,15 @@ describe('followers of a head that an admin cancels', () => {
     expect(ran).toEqual([2]);
   });
 
-  it('run, when the deferral comes between the read of the cancel and its commit', async () => {
-    const { pod, ran } = await waiting();
+  it('run if they are postponed while the cancel transaction is open', async () => {
+    const { pod, ran } = await startWithBlockedJob();
     await cancelHead(pod, () => pod.lane.runOnce());
     await pod.drain();
     expect(ran).toEqual([2]);
   });
 
-  it('run, when the deferral had taken the time of their own retry', async () => {
-    const { pod, ran } = await waiting();
+  it('run even if they have failed before', async () => {
+    const { pod, ran } = await startWithBlockedJob();
     await pod.jobs.updateOne({ version: 2 }, { $set: { attempts: 1 } });
     await pod.drain();
     expect(ran).toEqual([]);
@@ -209,10 +211,10 @@ describe('followers of a head that an admin cancels', () => {
     expect(ran).toEqual([2]);
   });
 
-  it('run after an earlier one that was brought back and is due', async () => {
+  it('run after an earlier dead job that was retried', async () => {
     const clock = new FakeClock();
     const ran: unknown[] = [];
-    const pod = await owner({ handler: async (job: Job) => void ran.push(job.payload) }, clock);
+    const pod = await startOwner({ handler: async (job: Job) => void ran.push(job.payload) }, clock);
     const control = pod.module.get(JobControl);
     await pod.sideEffect.enqueue(T, 'first', { key: 'k', dedupe_key: 'first' });
     await pod.jobs.updateOne({}, { $set: { status: 'DEAD' } });
@@ -227,8 +229,8 @@ describe('followers of a head that an admin cancels', () => {
     expect(ran).toEqual(['first', 'third']);
   });
 
-  it('stay deferred while the head is there', async () => {
-    const { pod, ran } = await waiting();
+  it('stay postponed until the delayed job is cancelled', async () => {
+    const { pod, ran } = await startWithBlockedJob();
     await pod.drain();
     expect(ran).toEqual([]);
     const [head, follower] = await pod.jobs.find({}, { sort: { version: 1 } }).toArray();
@@ -236,11 +238,11 @@ describe('followers of a head that an admin cancels', () => {
   });
 });
 
-describe('a page', () => {
-  it('that the server cut by its bytes does not hold up the keys behind it', async () => {
+describe('page reads', () => {
+  it('reach later keys when the server truncates a response by size', async () => {
     const ran: (string | undefined)[] = [];
     const mib = (count: number): string => 'x'.repeat(count * 1024 * 1024);
-    const pod = await owner({ handler: async (job: Job) => void ran.push(job.key) }, new FakeClock(), {
+    const pod = await startOwner({ handler: async (job: Job) => void ran.push(job.key) }, new FakeClock(), {
       max_payload_bytes: 15 * 1024 * 1024,
       fast_lane: { batch_bytes: 8 * 1024 * 1024 },
     });
@@ -251,8 +253,10 @@ describe('a page', () => {
     expect(ran).toEqual(['b']);
   });
 
-  it('whose end cut a key takes what may be due behind the cut out of the probe', async () => {
-    const pod = await owner({ handler: () => Promise.resolve() }, new FakeClock(), { fast_lane: { batch_size: 2 } });
+  it('postpone the blocked jobs of a key even beyond the end of the page', async () => {
+    const pod = await startOwner({ handler: () => Promise.resolve() }, new FakeClock(), {
+      fast_lane: { batch_size: 2 },
+    });
     const delay_ms = 60_000;
     await pod.sideEffect.enqueue(T, 1, { key: 'a', version: 1, delay_ms });
     await pod.sideEffect.enqueue(T, 2, { key: 'a', version: 2, delay_ms });
@@ -262,15 +266,15 @@ describe('a page', () => {
   });
 });
 
-describe('a round', () => {
-  it('reads anew when its page has grown old: rows of it may have been overtaken', async () => {
+describe('a fast-lane round', () => {
+  it('rereads a page that is older than page_max_age_ms', async () => {
     const clock = new FakeClock();
     let ran = 0;
     const handler = async (): Promise<void> => {
       ran++;
       clock.advance(2_001);
     };
-    const pod = await owner({ handler }, clock);
+    const pod = await startOwner({ handler }, clock);
     await pod.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload, key: `k${payload}` })));
     await pod.lane.runOnce();
     expect(ran).toBe(1);
@@ -278,9 +282,9 @@ describe('a round', () => {
     expect(ran).toBe(2);
   });
 
-  it('defers no row that comes before the waiting head', async () => {
+  it('does not postpone an earlier version that is enqueued concurrently', async () => {
     const ran: number[] = [];
-    const pod = await owner({ handler: async (job: Job) => void ran.push(job.version) });
+    const pod = await startOwner({ handler: async (job: Job) => void ran.push(job.version) });
     await pod.sideEffect.enqueue(T, 1, { key: 'k', version: 1, delay_ms: 60_000 });
     await pod.sideEffect.enqueue(T, 2, { key: 'k', version: 2 });
     const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
@@ -293,9 +297,9 @@ describe('a round', () => {
     expect(ran).toEqual([0]);
   });
 
-  it('defers none that was brought back, either, and was enqueued before the waiting head', async () => {
+  it('does not postpone an earlier dead job that is retried concurrently', async () => {
     const ran: unknown[] = [];
-    const pod = await owner({ handler: async (job: Job) => void ran.push(job.payload) });
+    const pod = await startOwner({ handler: async (job: Job) => void ran.push(job.payload) });
     await pod.sideEffect.enqueue(T, 'first', { key: 'k' });
     await pod.jobs.updateOne({}, { $set: { status: 'DEAD' } });
     await pod.sideEffect.enqueue(T, 'second', { key: 'k', delay_ms: 60_000 });
@@ -310,14 +314,14 @@ describe('a round', () => {
     expect(ran).toEqual(['first']);
   });
 
-  it('probes with another row than the one that found the target down, which is charged when it alone ends unknown', async () => {
+  it('probes with a different job, then counts an attempt for the one job that keeps failing', async () => {
     const clock = new FakeClock();
     const ran: unknown[] = [];
     const handler = async ({ payload }: Job): Promise<void> => {
       ran.push(payload);
       if (payload === 'bad') throw new TargetOutcomeUnknown('no answer');
     };
-    const pod = await owner({ handler, delivery_mode: 'at_least_once', max_in_flight: 1 }, clock);
+    const pod = await startOwner({ handler, delivery_mode: 'at_least_once', max_in_flight: 1 }, clock);
     await pod.sideEffect.enqueue(T, 'bad', { key: 'a' });
     await pod.sideEffect.enqueue(T, 'good', { key: 'b' });
     await pod.lane.runOnce();

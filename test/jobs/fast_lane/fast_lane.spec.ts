@@ -9,7 +9,7 @@ import { TestDatabase, type TestPod } from '../../support/pod.js';
 const MINUTE = 60_000;
 const T = 'test:send';
 
-/** A target that records what it was given and fails as told. */
+/** A fake target that records its jobs and throws whatever `fail` returns. */
 class Recorder {
   readonly seen: Job[] = [];
   fail: (job: Job) => unknown = () => undefined;
@@ -40,19 +40,19 @@ class Recorder {
   }
 }
 
-// Hints are hints (invariant 12): with every one of them dropped, all of this holds as well.
+// Wake-up hints only reduce latency (invariant 12), so every test must also pass without them.
 describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
   const db = new TestDatabase();
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  async function owner(target: JobTargetOptions, clock = new FakeClock(), partitions = 1): Promise<TestPod> {
+  async function startOwner(target: JobTargetOptions, clock = new FakeClock(), partitions = 1): Promise<TestPod> {
     const pod = await db.pod({ partitions, hints }, [target], clock);
     await pod.leases.heartbeat();
     return pod;
   }
 
-  const rows = (
+  const makeJobs = (
     count: number,
     keys: number,
     extra: object = {},
@@ -65,27 +65,27 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
       ...extra,
     }));
 
-  it('a row that succeeded is deleted', async () => {
+  it('deletes a job that succeeded', async () => {
     const recorder = new Recorder();
-    const pod = await owner(recorder.target());
+    const pod = await startOwner(recorder.target());
     await pod.sideEffect.enqueue(T, { a: 1 }, { key: 'k', headers: { h: 'v' } });
     await pod.drain();
     expect(recorder.seen).toMatchObject([{ payload: { a: 1 }, key: 'k', headers: { h: 'v' }, attempts: 0 }]);
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('rows of one key run in version order, whatever the order of their enqueue', async () => {
+  it('runs the jobs of a key in version order, regardless of enqueue order', async () => {
     const recorder = new Recorder();
-    const pod = await owner(recorder.target());
+    const pod = await startOwner(recorder.target());
     for (const version of [3, 1, 2]) await pod.sideEffect.enqueue(T, version, { key: 'k', version });
     await pod.drain();
     expect(recorder.order).toEqual(['k:1', 'k:2', 'k:3']);
   });
 
-  it('250 rows run in three batches of a walk, each key in order', async () => {
+  it('keeps each key in order across a backlog of 250 jobs', async () => {
     const recorder = new Recorder();
-    const pod = await owner(recorder.batchTarget());
-    await pod.sideEffect.enqueueMany(rows(250, 7));
+    const pod = await startOwner(recorder.batchTarget());
+    await pod.sideEffect.enqueueMany(makeJobs(250, 7));
     await pod.drain();
     expect(recorder.seen).toHaveLength(250);
     for (let key = 0; key < 7; key++) {
@@ -94,20 +94,20 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     }
   });
 
-  it('an answered failure backs off 1, 2, 4, 8, 16 min, and the 6th is DEAD with closed_at', async () => {
+  it('backs off 1, 2, 4, 8 and 16 min, and makes the job DEAD on the 6th failure', async () => {
     const clock = new FakeClock();
     const recorder = new Recorder();
     recorder.fail = () => new Error('no');
-    const pod = await owner(recorder.target(), clock);
+    const pod = await startOwner(recorder.target(), clock);
     await pod.sideEffect.enqueue(T, 1, { key: 'k' });
     const waits: number[] = [];
     for (let attempt = 1; attempt <= 6; attempt++) {
       await pod.leases.heartbeat();
       await pod.drain();
-      const row = (await pod.jobs.findOne({}))!;
-      expect(row.attempts).toBe(attempt);
-      if (row.status === 'DEAD') {
-        expect(row).toMatchObject({
+      const job = (await pod.jobs.findOne({}))!;
+      expect(job.attempts).toBe(attempt);
+      if (job.status === 'DEAD') {
+        expect(job).toMatchObject({
           attempts: 6,
           closed_at: clock.now(),
           last_error: 'no',
@@ -115,7 +115,7 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
         });
         break;
       }
-      const wait = row.next_run_at.getTime() - clock.now().getTime();
+      const wait = job.next_run_at.getTime() - clock.now().getTime();
       waits.push(wait / MINUTE);
       for (let passed = 0; passed < wait; passed += 10_000) {
         clock.advance(Math.min(10_000, wait - passed));
@@ -128,11 +128,11 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect((await pod.jobs.findOne({}))!.history).toHaveLength(6);
   });
 
-  it('a row that waits for its retry holds every later version of its key, not other keys; a DEAD row holds nothing', async () => {
+  it('blocks only the later jobs of the same key during a retry backoff, until the job is DEAD', async () => {
     const clock = new FakeClock();
     const recorder = new Recorder();
     recorder.fail = (job) => (job.key === 'a' && job.version === 1 ? new Error('no') : undefined);
-    const pod = await owner(recorder.target({ max_attempts: 2 }), clock);
+    const pod = await startOwner(recorder.target({ max_attempts: 2 }), clock);
     for (const key of ['a', 'b'])
       for (const version of [1, 2, 3]) await pod.sideEffect.enqueue(T, version, { key, version });
     await pod.drain();
@@ -149,22 +149,23 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(await pod.jobs.countDocuments({ status: 'DEAD' })).toBe(1);
   });
 
-  it('behind a failed row of its batch nothing of the key starts, other keys do', async () => {
+  it('stops a key after a failure within a batch, and continues other keys', async () => {
     const recorder = new Recorder();
     recorder.fail = (job) => (job.key === 'k0' && job.version === 0 ? new Error('no') : undefined);
-    const pod = await owner(recorder.target({ delivery_mode: 'at_least_once' }));
-    await pod.sideEffect.enqueueMany(rows(4, 2));
+    const pod = await startOwner(recorder.target({ delivery_mode: 'at_least_once' }));
+    await pod.sideEffect.enqueueMany(makeJobs(4, 2));
     await pod.drain();
     expect(recorder.order.filter((name) => name.startsWith('k0'))).toEqual(['k0:0']);
     expect(recorder.order.filter((name) => name.startsWith('k1'))).toEqual(['k1:0', 'k1:1']);
   });
 
-  it('a row of a batch whose turn comes when the lease is too short does not start, and is not taken for sent', async () => {
+  it('records a job as not sent if the lease becomes too short in the middle of a batch', async () => {
     const clock = new FakeClock();
     const recorder = new Recorder();
-    recorder.fail = () => clock.advance(14_500); // 30 s lease, 15 s longest send, 1 s margin: too late for the next
-    const pod = await owner(recorder.target({ delivery_mode: 'at_least_once' }), clock);
-    await pod.sideEffect.enqueueMany(rows(2, 1));
+    // With a 30 s lease, a 15 s timeout and a 1 s margin, the second job can no longer start.
+    recorder.fail = () => clock.advance(14_500);
+    const pod = await startOwner(recorder.target({ delivery_mode: 'at_least_once' }), clock);
+    await pod.sideEffect.enqueueMany(makeJobs(2, 1));
     await pod.lane.runOnce();
     expect(recorder.order).toEqual(['k0:0']);
     expect(await pod.jobs.find({}).toArray()).toMatchObject([{ version: 1, status: 'PENDING', attempts: 0 }]);
@@ -172,18 +173,18 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect((await pod.jobs.findOne({}))!.outcome_token).toBe(partition!.inflight[0]!.token);
   });
 
-  it('held followers leave the probe: a second check finds nothing due', async () => {
+  it('postpones blocked jobs so that the next poll finds nothing due', async () => {
     const recorder = new Recorder();
     recorder.fail = () => new Error('no');
-    const pod = await owner(recorder.target());
-    await pod.sideEffect.enqueueMany(rows(300, 1));
+    const pod = await startOwner(recorder.target());
+    await pod.sideEffect.enqueueMany(makeJobs(300, 1));
     await pod.drain();
     expect(recorder.seen).toHaveLength(1);
     expect(await pod.jobs.countDocuments({ next_run_at: { $lte: pod.now() } })).toBe(0);
     expect(await pod.commandsOf(() => pod.lane.runOnce())).toEqual(['find']);
   });
 
-  it('an unreachable target pauses and spends no attempt; one probe goes through every 30 s; other targets go on', async () => {
+  it('pauses only the unreachable target, uses no attempts, and probes every 30 s', async () => {
     const clock = new FakeClock();
     const recorder = new Recorder();
     recorder.fail = () => new TargetUnreachable('connection refused');
@@ -193,7 +194,7 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
       clock,
     );
     await pod.leases.heartbeat();
-    await pod.sideEffect.enqueueMany(rows(5, 5));
+    await pod.sideEffect.enqueueMany(makeJobs(5, 5));
     await pod.sideEffect.enqueue('other', 1);
     await pod.drain();
     expect(recorder.seen).toHaveLength(1);
@@ -219,49 +220,49 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('due rows of a paused target are not looked at', async () => {
-    const pod = await owner(new Recorder().target());
-    pod.pause.down(T, 'the row that found it down', new TargetUnreachable('connection refused'));
+  it('does not query the jobs of a paused target', async () => {
+    const pod = await startOwner(new Recorder().target());
+    pod.pause.down(T, 'failed-job-id', new TargetUnreachable('connection refused'));
     await pod.pause.written();
-    await pod.sideEffect.enqueueMany(rows(5, 5));
+    await pod.sideEffect.enqueueMany(makeJobs(5, 5));
     expect(await pod.commandsOf(() => pod.lane.runOnce())).toEqual([]);
   });
 
-  it('an at-most-once row whose end is unknown is DEAD at once and never runs again', async () => {
+  it('makes an at-most-once job DEAD immediately if its outcome is unknown', async () => {
     const recorder = new Recorder();
     recorder.fail = () => new TargetOutcomeUnknown('no answer');
-    const pod = await owner(recorder.target());
+    const pod = await startOwner(recorder.target());
     await pod.sideEffect.enqueue(T, 1, { key: 'k' });
     await pod.drain();
     expect(await pod.jobs.findOne({})).toMatchObject({ status: 'DEAD', attempts: 0, last_error: 'no answer' });
     expect(pod.eventsOf('target_paused')).toHaveLength(1);
   });
 
-  it('a timed-out answer of a target that is up makes an at-most-once row DEAD without a pause', async () => {
+  it('makes an at-most-once job DEAD without a pause if the target itself reports a timeout', async () => {
     const recorder = new Recorder();
     recorder.fail = () => new TargetOutcomeUnknown('REQUEST_TIMED_OUT', { target_up: true });
-    const pod = await owner(recorder.target());
+    const pod = await startOwner(recorder.target());
     await pod.sideEffect.enqueue(T, 1);
     await pod.drain();
     expect(await pod.jobs.countDocuments({ status: 'DEAD' })).toBe(1);
     expect(pod.eventsOf('target_paused')).toHaveLength(0);
   });
 
-  it('one call for a whole batch that breaks off is one, and not two in a row', async () => {
+  it('counts a dropped connection once per batch call, and does not pause', async () => {
     const reset = Object.assign(new Error('read ECONNRESET'), { code: 'ECONNRESET', syscall: 'read' });
     const batch_handler = (): Promise<never> => Promise.reject(reset);
-    const pod = await owner({ name: T, lane: 'fast', batch_handler, max_in_flight: 10 });
+    const pod = await startOwner({ name: T, lane: 'fast', batch_handler, max_in_flight: 10 });
     await pod.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload, key: 'k' })));
     await pod.drain();
     expect(await pod.jobs.countDocuments({ status: 'DEAD', attempts: 0 })).toBe(2);
     expect(pod.eventsOf('target_paused')).toEqual([]);
   });
 
-  it('one receiver that breaks its connections does not pause an at-most-once target, two in a row do', async () => {
+  it('pauses an at-most-once target only after two consecutive dropped connections', async () => {
     const recorder = new Recorder();
     const reset = Object.assign(new Error('read ECONNRESET'), { code: 'ECONNRESET', syscall: 'read' });
     recorder.fail = ({ payload }) => (payload === 'bad' ? reset : undefined);
-    const pod = await owner(recorder.target());
+    const pod = await startOwner(recorder.target());
     const pauses: number[] = [];
     for (const payload of ['bad', 'good', 'bad', 'bad']) {
       await pod.sideEffect.enqueue(T, payload);
@@ -272,27 +273,27 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(await pod.jobs.countDocuments({ status: 'DEAD', attempts: 0 })).toBe(3);
   });
 
-  it('an at-least-once row whose end is unknown keeps its attempts and pauses the target', async () => {
+  it('pauses the target and uses no attempt if an at-least-once outcome is unknown', async () => {
     const recorder = new Recorder();
     recorder.fail = () => new TargetOutcomeUnknown('no answer', { target_up: true });
-    const pod = await owner(recorder.target({ delivery_mode: 'at_least_once' }));
+    const pod = await startOwner(recorder.target({ delivery_mode: 'at_least_once' }));
     await pod.sideEffect.enqueue(T, 1);
     await pod.drain();
     expect(await pod.jobs.findOne({})).toMatchObject({ status: 'PENDING', attempts: 0 });
     expect(pod.eventsOf('target_paused')).toHaveLength(1);
   });
 
-  it('a record that can never be sent is DEAD at once, whatever the mode, and its followers run', async () => {
+  it('makes a rejected job DEAD immediately, and runs the later jobs of its key', async () => {
     const recorder = new Recorder();
     recorder.fail = (job) => (job.version === 1 ? new JobRejected('not-sent, invalid record') : undefined);
-    const pod = await owner(recorder.target({ delivery_mode: 'at_least_once' }));
+    const pod = await startOwner(recorder.target({ delivery_mode: 'at_least_once' }));
     for (const version of [1, 2]) await pod.sideEffect.enqueue(T, version, { key: 'k', version });
     await pod.drain();
     expect(recorder.order).toEqual(['k:1', 'k:2']);
     expect(await pod.jobs.find({}).toArray()).toMatchObject([{ status: 'DEAD', version: 1 }]);
   });
 
-  it('a handler that never settles gives its slot back after its time', async () => {
+  it('aborts a hanging handler at its timeout and frees its concurrency slot', async () => {
     const clock = new FakeClock();
     let begun = (): void => undefined;
     const started = new Promise<void>((resolve) => void (begun = resolve));
@@ -302,7 +303,7 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
       begun();
       return new Promise(() => undefined);
     };
-    const pod = await owner({ name: T, lane: 'fast', handler }, clock);
+    const pod = await startOwner({ name: T, lane: 'fast', handler }, clock);
     await pod.sideEffect.enqueue(T, 1);
     const round = pod.lane.runOnce();
     await started;
@@ -312,20 +313,20 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(await pod.jobs.findOne({})).toMatchObject({ status: 'DEAD', last_error: 'no answer within 15000 ms' });
   });
 
-  it('one bad record in a batch is charged alone', async () => {
+  it('counts an attempt only for the bad job in a batch', async () => {
     const recorder = new Recorder();
     recorder.fail = (job) => (job.payload === 3 ? new Error('message too large') : undefined);
-    const pod = await owner(recorder.batchTarget());
-    await pod.sideEffect.enqueueMany(rows(6, 6));
+    const pod = await startOwner(recorder.batchTarget());
+    await pod.sideEffect.enqueueMany(makeJobs(6, 6));
     await pod.drain();
     expect(recorder.seen.map((job) => Number(job.payload)).sort((a, b) => a - b)).toEqual([0, 1, 2, 4, 5]);
     expect(await pod.jobs.find({}).toArray()).toMatchObject([{ payload: 3, attempts: 1, status: 'PENDING' }]);
   });
 
-  it('a postponed row starts no earlier than asked', async () => {
+  it('does not start a delayed job early', async () => {
     const clock = new FakeClock();
     const recorder = new Recorder();
-    const pod = await owner(recorder.target(), clock);
+    const pod = await startOwner(recorder.target(), clock);
     await pod.sideEffect.enqueue(T, 1, { delay_ms: 5_000 });
     await pod.drain();
     expect(recorder.seen).toHaveLength(0);
@@ -334,19 +335,19 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(recorder.seen).toHaveLength(1);
   });
 
-  it('a walk costs 3 commands per 100 at-least-once rows: read, mark, delete', async () => {
-    const pod = await owner(new Recorder().batchTarget());
-    await pod.sideEffect.enqueueMany(rows(300, 300));
-    await pod.lane.runOnce(); // cold check and the full probe that begins the walk
+  it('needs 3 commands per 100 at-least-once jobs in a backlog: read, mark, delete', async () => {
+    const pod = await startOwner(new Recorder().batchTarget());
+    await pod.sideEffect.enqueueMany(makeJobs(300, 300));
+    await pod.lane.runOnce(); // the first round also polls and starts the backlog scan
     expect(await pod.commandsOf(() => pod.lane.runOnce())).toEqual(['find', 'update', 'delete']);
   });
 
   it.each([
-    ['behind all that', (n: number) => `z${n}`],
-    ['of one key before all that', () => 'a'],
-  ])('a backlog %s does not read the thousands that wait for tomorrow', async (_, keyOf) => {
+    ['many keys that sort after them', (n: number) => `z${n}`],
+    ['one key that sorts before them', () => 'a'],
+  ])('skips thousands of delayed jobs when the backlog has %s', async (_, keyOf) => {
     const recorder = new Recorder();
-    const pod = await owner(recorder.batchTarget());
+    const pod = await startOwner(recorder.batchTarget());
     const job = (key: string, n: number) => ({ target: T, payload: n, key, version: n });
     const tomorrow = { delay_ms: 86_400_000 };
     for (let part = 0; part < 5; part++)
@@ -359,9 +360,9 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(reads.length).toBeLessThan(25);
   });
 
-  it('a key behind a gap of jobs for later is not kept waiting by a busy one before it', async () => {
+  it('does not let a busy key starve a later key when delayed jobs lie between them', async () => {
     const recorder = new Recorder();
-    const pod = await owner(recorder.batchTarget());
+    const pod = await startOwner(recorder.batchTarget());
     const job = (key: string, n: number) => ({ target: T, payload: n, key, version: n });
     for (let part = 0; part < 4; part++)
       await pod.sideEffect.enqueueMany(Array.from({ length: 500 }, (_, n) => job('a', 500 * part + n)));
@@ -373,9 +374,9 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(recorder.seen).toHaveLength(2_001);
   });
 
-  it('a key among jobs for later is not kept waiting by a busy one behind them', async () => {
+  it('does not let a busy key starve an earlier key that follows delayed jobs', async () => {
     const recorder = new Recorder();
-    const pod = await owner(recorder.batchTarget());
+    const pod = await startOwner(recorder.batchTarget());
     const job = (key: string, n: number) => ({ target: T, payload: n, key, version: n });
     const later = { delay_ms: 86_400_000 };
     const keys = Array.from({ length: 250 }, (_, n) => `a${String(n).padStart(3, '0')}`);
@@ -388,15 +389,15 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(recorder.seen).toHaveLength(2_001);
   });
 
-  it('a light round costs 4 commands: probe, read, mark, delete', async () => {
-    const pod = await owner(new Recorder().batchTarget());
-    await pod.sideEffect.enqueueMany(rows(99, 99));
+  it('needs 4 commands without a backlog: find due keys, read, mark, delete', async () => {
+    const pod = await startOwner(new Recorder().batchTarget());
+    await pod.sideEffect.enqueueMany(makeJobs(99, 99));
     const round = ['find', 'find', 'update', 'delete'];
-    // The hint makes the cell hot: what it saves is the cold check.
+    // A wake-up hint saves the polling query.
     expect(await pod.commandsOf(() => pod.lane.runOnce())).toEqual(hints === 'on' ? round : ['find', ...round]);
   });
 
-  it('errors that a batch handler answers after a shutdown called it off are no answers: at most once they are unknown', async () => {
+  it('treats errors from an at-most-once batch that shutdown aborted as unknown outcomes', async () => {
     const clock = new FakeClock();
     let begun = (): void => undefined;
     const began = new Promise<void>((resolve) => (begun = resolve));
@@ -406,8 +407,8 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
         signal.addEventListener('abort', () => resolve(jobs.map(() => new Error('stopped'))));
       });
     };
-    const pod = await owner({ name: T, lane: 'fast', batch_handler, max_in_flight: 10 }, clock);
-    await pod.sideEffect.enqueueMany(rows(2, 2));
+    const pod = await startOwner({ name: T, lane: 'fast', batch_handler, max_in_flight: 10 }, clock);
+    await pod.sideEffect.enqueueMany(makeJobs(2, 2));
     const round = pod.lane.runOnce();
     await began;
     const stopped = pod.lane.stop(1_000);
@@ -418,11 +419,11 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(await pod.jobs.countDocuments({ status: 'DEAD', attempts: 0 })).toBe(2);
   });
 
-  it('one check finds every cell that has work, however deep the backlog of the first', async () => {
+  it('finds all partitions with due jobs in one poll, even if the first has a large backlog', async () => {
     const recorder = new Recorder();
     const pod = await db.pod({ partitions: 4, hints: 'off', fast_lane: { cold_check_limit: 10 } }, [recorder.target()]);
     await pod.leases.heartbeat();
-    await pod.sideEffect.enqueueMany(rows(60, 60));
+    await pod.sideEffect.enqueueMany(makeJobs(60, 60));
     const { partition } = (await pod.jobs.findOne({}, { sort: { partition: 1 } }))!;
     await pod.sideEffect.enqueueMany(
       Array.from({ length: 400 }, (_, index) => ({ target: T, payload: index, key: `d${index}` })),
@@ -433,19 +434,19 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     expect(cells.size).toBe(4);
   });
 
-  it('an at-most-once row with one in flight costs at most 3 commands', async () => {
-    const pod = await owner(new Recorder().target());
-    await pod.sideEffect.enqueueMany(rows(50, 50));
+  it('needs at most 3 commands per at-most-once job with one job in flight', async () => {
+    const pod = await startOwner(new Recorder().target());
+    await pod.sideEffect.enqueueMany(makeJobs(50, 50));
     const commands = await pod.commandsOf(() => pod.drain());
     expect(commands.length).toBeLessThanOrEqual(3 * 50);
     expect(commands.filter((name) => name === 'update')).toHaveLength(50);
   });
 
-  it('an idle pod sends under one command a second', async () => {
-    const pod = await owner(new Recorder().target(), new FakeClock(), 64);
+  it('sends less than one command per second when idle', async () => {
+    const pod = await startOwner(new Recorder().target(), new FakeClock(), 64);
     const heartbeat = await pod.commandsOf(() => pod.leases.heartbeat());
     const check = await pod.commandsOf(() => pod.lane.runOnce());
-    // A minute of idling: 6 heartbeats, each with the clock's hello, and a check every 5 s.
+    // One idle minute has 6 heartbeats, each with at most one clock sync, and a poll every 5 s.
     expect(6 * (heartbeat.length + 1) + 12 * check.length).toBeLessThan(60);
   });
 });

@@ -1,4 +1,4 @@
-/** What a boot says of partitions that a killed pod has left leased. */
+/** Tests the boot warning about partitions that a killed pod still has leased. */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { hostname } from 'node:os';
@@ -11,7 +11,7 @@ const db = new TestDatabase();
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-async function toldOf(owner: string): Promise<string[]> {
+async function warningsFor(owner: string): Promise<string[]> {
   const clock = new FakeClock();
   const pod = await db.pod({ partitions: 4 }, [], clock);
   const lease_until = new Date(clock.now().getTime() + 24_000);
@@ -20,27 +20,29 @@ async function toldOf(owner: string): Promise<string[]> {
   return pod.eventsOf('setup_warned').flatMap((event) => linesOf(event).map(({ line }) => line.msg));
 }
 
-const ended = spawnSync(process.execPath, ['--version']).pid;
+const deadPid = spawnSync(process.execPath, ['--version']).pid;
 
 it.each([
-  ['a process of this machine that has ended', `${hostname()}:${ended}:a1b2c3d4`],
-  ['the process that had this number before, as in a container that restarts', `${hostname()}:${process.pid}:a1b2c3d4`],
-])('%s: which pod, until when, and when the jobs start', async (_, owner) => {
-  const [line, ...more] = await toldOf(owner);
+  ['a dead process on this machine', `${hostname()}:${deadPid}:a1b2c3d4`],
+  ['an earlier process with the same pid, as after a container restart', `${hostname()}:${process.pid}:a1b2c3d4`],
+])('warns with the owner, expiry and delay if leases are held by %s', async (_, owner) => {
+  const [line, ...more] = await warningsFor(owner);
   expect(more).toEqual([]);
   expect(line).toMatch(/^3 of 4 partitions are leased to \S+ until \d{4}-\S+Z, though that process has ended: /);
   expect(line).toContain(`${owner} `);
-  expect(line).toMatch(/: their jobs start in 30 s\. End a pod with SIGTERM or Ctrl-C: it gives its leases back$/);
+  expect(line).toMatch(
+    /: their jobs start in 30 s\. Stop pods with SIGTERM or Ctrl-C so that they release their leases$/,
+  );
 });
 
 it.each([
-  ['a process that lives', `${hostname()}:${process.ppid}:a1b2c3d4`],
-  ['a pod of another machine, of which nobody here knows', `elsewhere:${ended}:a1b2c3d4`],
-])('%s: nothing', async (_, owner) => {
-  expect(await toldOf(owner)).toEqual([]);
+  ['a running process', `${hostname()}:${process.ppid}:a1b2c3d4`],
+  ['a pod on another machine', `elsewhere:${deadPid}:a1b2c3d4`],
+])('does not warn if leases are held by %s', async (_, owner) => {
+  expect(await warningsFor(owner)).toEqual([]);
 });
 
-it('another application of this process, which holds its partitions itself: nothing', async () => {
+it('does not warn if leases are held by another application in the same process', async () => {
   const first = await db.pod({ partitions: 4 });
   await first.leases.heartbeat();
   const second = await db.pod({ partitions: 4 });

@@ -7,7 +7,7 @@ import { stubCursor } from '../../support/driver_stubs.js';
 
 const T = 'test:send';
 
-/** Lets a handler, or a command, be caught in the middle. */
+/** Blocks a handler or a command until the test calls `release`. */
 class Gate {
   starts: string[] = [];
   private open = (): void => undefined;
@@ -37,11 +37,11 @@ class Gate {
   }
 }
 
-function counting(starts: unknown[], options: Partial<JobTargetOptions> = {}): JobTargetOptions {
+function recordingTarget(starts: unknown[], options: Partial<JobTargetOptions> = {}): JobTargetOptions {
   return { name: T, lane: 'fast', handler: async (job) => void starts.push(job.payload), ...options };
 }
 
-/** The next such command fails; `sent`: only its reply is lost. */
+/** Makes the next call of this command fail. If `sent` is true, it is applied and only the response is lost. */
 function failNext<K extends string>(of: Record<K, unknown>, name: K, sent: boolean): void {
   const command = (of[name] as (...args: unknown[]) => Promise<unknown>).bind(of);
   of[name] = async (...args: unknown[]) => {
@@ -51,14 +51,14 @@ function failNext<K extends string>(of: Record<K, unknown>, name: K, sent: boole
   };
 }
 
-describe('ownership of partitions', () => {
+describe('partition ownership', () => {
   const db = new TestDatabase();
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
   const owned = (pod: TestPod): number => pod.leases.readable().length;
 
-  it('one pod owns all, two share evenly, and the partitions of a dead pod move after its lease', async () => {
+  it('shares partitions evenly, and takes over from a dead pod after its leases expire', async () => {
     const clock = new FakeClock();
     const a = await db.pod({ partitions: 64 }, [], clock);
     const b = await db.pod({ partitions: 64 }, [], clock);
@@ -77,7 +77,7 @@ describe('ownership of partitions', () => {
     expect(owned(b)).toBe(64);
   });
 
-  it('8 pods that boot at once on an empty database own every partition exactly once', async () => {
+  it('gives each partition one owner when 8 pods boot concurrently on an empty database', async () => {
     const clock = new FakeClock();
     const pods = await Promise.all(Array.from({ length: 8 }, () => db.pod({ partitions: 16 }, [], clock)));
     for (let round = 0; round < 50 && pods.some((pod) => owned(pod) !== 2); round++)
@@ -87,21 +87,22 @@ describe('ownership of partitions', () => {
     expect(pods.map(owned)).toEqual(Array(8).fill(2));
   });
 
-  it('a pod with another partition count refuses to start', async () => {
+  it('refuses to start a pod with a different partition count', async () => {
     await db.pod({ partitions: 4 });
     await expect(db.pod({ partitions: 8 })).rejects.toMatchObject({ code: 'partition_count' });
   });
 
-  it('at most once: a row in flight when its owner died goes DEAD and is never started again', async () => {
+  it('makes an in-flight at-most-once job DEAD on takeover and never starts it again', async () => {
     const clock = new FakeClock();
     const gate = new Gate();
-    const a = await db.pod({ partitions: 1 }, [gate.target()], new FakeClock()); // stalls: its time stands still
+    // This pod's clock never advances, which simulates a stall.
+    const a = await db.pod({ partitions: 1 }, [gate.target()], new FakeClock());
     await a.leases.heartbeat();
     for (const version of [1, 2]) await a.sideEffect.enqueue(T, version, { key: 'k', version });
     const round = a.lane.runOnce();
     await gate.inside;
     const starts: unknown[] = [];
-    const b = await db.pod({ partitions: 1 }, [counting(starts)], clock);
+    const b = await db.pod({ partitions: 1 }, [recordingTarget(starts)], clock);
     clock.advance(30_001);
     await b.leases.heartbeat();
     await b.drain();
@@ -114,12 +115,12 @@ describe('ownership of partitions', () => {
       death: { class: 'taken_over', error: 'in flight when its partition was taken over' },
     });
     gate.release();
-    await round; // the old owner wakes, and it alone knows how the run ended
+    await round; // the old owner resumes and writes the real outcome
     expect(await b.jobs.countDocuments()).toBe(0);
     expect(a.eventsOf('delivered_after_all')).toHaveLength(1);
   });
 
-  it('at least once: a row in flight when its owner died counts a crash and runs again, alone', async () => {
+  it('counts a crash for in-flight at-least-once jobs on takeover and reruns each alone', async () => {
     const clock = new FakeClock();
     const gate = new Gate();
     const a = await db.pod({ partitions: 1 }, [gate.target({ delivery_mode: 'at_least_once' })], clock);
@@ -138,14 +139,14 @@ describe('ownership of partitions', () => {
     const b = await db.pod({ partitions: 1 }, [batch], clock);
     clock.advance(30_001);
     await b.leases.heartbeat();
-    expect((await b.jobs.find({}).toArray()).map((row) => row.crashes)).toEqual([1, 1, 1]);
+    expect((await b.jobs.find({}).toArray()).map((job) => job.crashes)).toEqual([1, 1, 1]);
     await b.drain();
     expect(batches.map((each) => each.length)).toEqual([1, 1, 1]);
     expect(await b.jobs.countDocuments()).toBe(0);
     gate.release();
   });
 
-  it('rows in flight of a target that the new owner does not know are left for one that does', async () => {
+  it('leaves the in-flight jobs of an unregistered target to a later owner that registers it', async () => {
     const clock = new FakeClock();
     const gate = new Gate();
     const a = await db.pod({ partitions: 1 }, [gate.target()], clock);
@@ -156,27 +157,34 @@ describe('ownership of partitions', () => {
     await a.die();
     gate.release();
     const old = await db.pod({ partitions: 1 }, [], clock);
-    const before = { row: await old.jobs.findOne({}), mark: (await old.collections.partitions.findOne({}))!.inflight };
-    expect(before.mark).toHaveLength(1);
+    const before = {
+      job: await old.jobs.findOne({}),
+      markers: (await old.collections.partitions.findOne({}))!.inflight,
+    };
+    expect(before.markers).toHaveLength(1);
     clock.advance(30_001);
     await old.leases.heartbeat();
     expect(owned(old)).toBe(1);
-    const untouched = async (): Promise<void> => {
-      expect(await old.jobs.findOne({})).toEqual(before.row);
-      expect((await old.collections.partitions.findOne({}))!.inflight).toEqual(before.mark);
+    const expectUntouched = async (): Promise<void> => {
+      expect(await old.jobs.findOne({})).toEqual(before.job);
+      expect((await old.collections.partitions.findOne({}))!.inflight).toEqual(before.markers);
     };
-    await untouched();
+    await expectUntouched();
     await old.leases.leave();
-    await untouched();
+    await expectUntouched();
     const dead: unknown[] = [];
-    const c = await db.pod({ partitions: 1 }, [counting([], { on_end: async (job) => dead.push(job.payload) })], clock);
+    const c = await db.pod(
+      { partitions: 1 },
+      [recordingTarget([], { on_end: async (job) => dead.push(job.payload) })],
+      clock,
+    );
     await c.leases.heartbeat();
     expect(dead).toEqual([1]);
     expect(await c.jobs.findOne({})).toMatchObject({ status: 'DEAD' });
     expect((await c.collections.partitions.findOne({}))!.inflight).toEqual([]);
   });
 
-  it('a row that kills its pods ends DEAD after max_crashes takeovers', async () => {
+  it('makes a poison job DEAD after max_crashes takeovers', async () => {
     const clock = new FakeClock();
     for (let crash = 1; crash <= 3; crash++) {
       const gate = new Gate();
@@ -193,12 +201,12 @@ describe('ownership of partitions', () => {
       gate.release();
       clock.advance(30_001);
     }
-    const last = await db.pod({ partitions: 1, max_crashes: 3 }, [counting([])], clock);
+    const last = await db.pod({ partitions: 1, max_crashes: 3 }, [recordingTarget([])], clock);
     await last.leases.heartbeat();
     expect(await last.jobs.findOne({})).toMatchObject({ status: 'DEAD', crashes: 3 });
   });
 
-  it('a target may allow its rows fewer crashes than the others', async () => {
+  it('lets a target override max_crashes', async () => {
     const clock = new FakeClock();
     const gate = new Gate();
     const strict = (target: JobTargetOptions): JobTargetOptions => ({ ...target, max_crashes: 1 });
@@ -210,12 +218,16 @@ describe('ownership of partitions', () => {
     await pod.die();
     gate.release();
     clock.advance(30_001);
-    const last = await db.pod({ partitions: 1 }, [strict({ ...counting([]), delivery_mode: 'at_least_once' })], clock);
+    const last = await db.pod(
+      { partitions: 1 },
+      [strict({ ...recordingTarget([]), delivery_mode: 'at_least_once' })],
+      clock,
+    );
     await last.leases.heartbeat();
     expect(await last.jobs.findOne({})).toMatchObject({ status: 'DEAD', crashes: 1 });
   });
 
-  it('a row whose outcome was written under the mark stays open at a takeover', async () => {
+  it('does not recover a marked job whose outcome was already written', async () => {
     const clock = new FakeClock();
     const failing = (): JobTargetOptions => ({ name: T, lane: 'fast', handler: () => Promise.reject(new Error('no')) });
     const a = await db.pod({ partitions: 1 }, [failing()], clock);
@@ -229,7 +241,7 @@ describe('ownership of partitions', () => {
     expect(await b.jobs.findOne({})).toMatchObject({ status: 'PENDING', attempts: 1, crashes: 0 });
   });
 
-  it('a takeover tells no death of a row that its old owner has ended meanwhile', async () => {
+  it('emits no dead event for a job that the old owner completes during the takeover', async () => {
     const clock = new FakeClock();
     const gate = new Gate();
     const a = await db.pod({ partitions: 1 }, [gate.target({ max_in_flight: 2 })], clock);
@@ -241,7 +253,7 @@ describe('ownership of partitions', () => {
     gate.release();
     const on_end: JobTargetOptions['on_end'] = async ({ payload }) =>
       void (await b.jobs.deleteOne({ payload: { $ne: payload } }));
-    const b: TestPod = await db.pod({ partitions: 1 }, [counting([], { on_end })], clock);
+    const b: TestPod = await db.pod({ partitions: 1 }, [recordingTarget([], { on_end })], clock);
     clock.advance(30_001);
     await b.leases.heartbeat();
     expect(await b.jobs.find({}).toArray()).toMatchObject([{ status: 'DEAD' }]);
@@ -249,17 +261,17 @@ describe('ownership of partitions', () => {
     expect(b.eventsOf('taken_over')).toMatchObject([{ dead: 1, counted: 0 }]);
   });
 
-  it.each(['another pod', 'that pod itself'])(
-    'a pod that stalls while it judges a mark of %s leaves alone what the next owner has run since',
-    async (whose) => {
+  it.each(['another pod', 'the same pod'])(
+    'does not touch jobs that a later owner has run, after stalling while recovering a marker of %s',
+    async (markerOwner) => {
       const clock = new FakeClock();
       const handler = (): Promise<void> => Promise.reject(new Error('no'));
-      const owner = (): Promise<TestPod> => db.pod({ partitions: 1 }, [{ name: T, lane: 'fast', handler }], clock);
-      const first = await owner();
+      const startPod = (): Promise<TestPod> => db.pod({ partitions: 1 }, [{ name: T, lane: 'fast', handler }], clock);
+      const first = await startPod();
       await first.leases.heartbeat();
       await first.sideEffect.enqueue(T, 1);
       await first.drain();
-      const stalled = whose === 'another pod' ? await owner() : first;
+      const stalled = markerOwner === 'another pod' ? await startPod() : first;
       if (stalled !== first) await first.die();
       else first.leases.lose(first.leases.get(0)!);
       const stall = new Gate();
@@ -276,26 +288,26 @@ describe('ownership of partitions', () => {
       clock.advance(1_000);
       await beat;
 
-      const next = await owner();
+      const next = await startPod();
       clock.advance(30_001);
       await next.leases.heartbeat();
       await next.drain();
-      const row = await next.jobs.findOne({});
-      expect(row).toMatchObject({ status: 'PENDING', attempts: 2 });
+      const job = await next.jobs.findOne({});
+      expect(job).toMatchObject({ status: 'PENDING', attempts: 2 });
       stall.release();
       await stalled.leases.judgeTaken();
-      expect(await next.jobs.findOne({})).toEqual(row);
+      expect(await next.jobs.findOne({})).toEqual(job);
       expect(stalled.eventsOf('taken_over')).toEqual([]);
     },
   );
 
-  it('a pod whose lease has less time left than the longest send starts nothing', async () => {
+  it('starts no job if the remaining lease is shorter than the handler timeout', async () => {
     const clock = new FakeClock();
     const starts: unknown[] = [];
-    const pod = await db.pod({ partitions: 1 }, [counting(starts)], clock);
+    const pod = await db.pod({ partitions: 1 }, [recordingTarget(starts)], clock);
     await pod.leases.heartbeat();
     await pod.sideEffect.enqueue(T, 1);
-    clock.advance(14_001); // 30 s lease, 15 s longest send, 1 s margin
+    clock.advance(14_001); // 30 s lease, 15 s handler timeout, 1 s margin
     await pod.lane.runOnce();
     expect(starts).toEqual([]);
     await pod.leases.heartbeat();
@@ -303,7 +315,7 @@ describe('ownership of partitions', () => {
     expect(starts).toEqual([1]);
   });
 
-  it('a pod that stalled past its lease sends no further row when it wakes', async () => {
+  it('sends no more jobs after stalling past the lease', async () => {
     const clock = new FakeClock();
     const gate = new Gate();
     const a = await db.pod({ partitions: 1 }, [gate.target()], clock);
@@ -318,25 +330,25 @@ describe('ownership of partitions', () => {
     expect(gate.starts).toEqual(['1']);
   });
 
-  it('a mark by a pod whose partition was taken matches nothing, and nothing is sent', async () => {
+  it('rejects the in-flight marker of a former owner, which then sends nothing', async () => {
     const slow = new FakeClock();
     const fast = new FakeClock();
     const starts: unknown[] = [];
-    const a = await db.pod({ partitions: 1 }, [counting(starts)], slow);
+    const a = await db.pod({ partitions: 1 }, [recordingTarget(starts)], slow);
     await a.leases.heartbeat();
     await a.sideEffect.enqueue(T, 1);
     const b = await db.pod({ partitions: 1 }, [], fast);
     fast.advance(30_001);
-    await b.leases.heartbeat(); // a's clock stands still: it still trusts its lease
+    await b.leases.heartbeat(); // the clock of pod `a` has not advanced, so it still trusts its lease
     await a.lane.runOnce();
     expect(starts).toEqual([]);
     expect(a.eventsOf('partitions_lost')).toHaveLength(1);
   });
 
-  it('an outcome that could not be written is kept and written before anything else of its cell runs', async () => {
+  it('retries a failed outcome write before running the next job', async () => {
     const clock = new FakeClock();
     const starts: unknown[] = [];
-    const pod = await db.pod({ partitions: 1 }, [counting(starts)], clock);
+    const pod = await db.pod({ partitions: 1 }, [recordingTarget(starts)], clock);
     await pod.leases.heartbeat();
     await pod.sideEffect.enqueueMany([1, 2].map((version) => ({ target: T, payload: version, key: 'k', version })));
     const deleteMany = pod.jobs.deleteMany.bind(pod.jobs);
@@ -354,9 +366,9 @@ describe('ownership of partitions', () => {
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('a pod keeps an expired lease that no other pod has taken', async () => {
+  it('keeps an expired lease that no other pod has taken', async () => {
     const clock = new FakeClock();
-    const pod = await db.pod({ partitions: 1 }, [counting([])], clock);
+    const pod = await db.pod({ partitions: 1 }, [recordingTarget([])], clock);
     await pod.leases.heartbeat();
     const term = pod.leases.get(0)!;
     clock.advance(110_000);
@@ -366,13 +378,13 @@ describe('ownership of partitions', () => {
     expect(pod.eventsOf('partitions_lost')).toEqual([]);
   });
 
-  describe('a pod that takes its own partition again, after its term has ended', () => {
+  describe('a pod that reacquires a partition it has lost', () => {
     const endTerm = ({ leases }: TestPod): void => leases.lose(leases.get(0)!);
 
-    it('writes the outcome that it kept, before it judges what it sent', async () => {
+    it('writes its pending outcome before running recovery', async () => {
       const clock = new FakeClock();
       const starts: unknown[] = [];
-      const pod = await db.pod({ partitions: 1 }, [counting(starts)], clock);
+      const pod = await db.pod({ partitions: 1 }, [recordingTarget(starts)], clock);
       await pod.leases.heartbeat();
       await pod.sideEffect.enqueue(T, 'delivered');
       failNext(pod.jobs, 'deleteMany', false);
@@ -382,14 +394,14 @@ describe('ownership of partitions', () => {
       await pod.leases.heartbeat();
       expect(await pod.jobs.find({}).toArray()).toMatchObject([{ status: 'PENDING' }]);
       await pod.sideEffect.enqueue(T, 'next');
-      await pod.drain(); // without another heartbeat: the partition opens as soon as the outcome is written
+      await pod.drain(); // no heartbeat is needed: the partition is served as soon as the outcome is written
       expect(starts).toEqual(['delivered', 'next']);
       expect(await pod.jobs.countDocuments()).toBe(0);
       expect(pod.eventsOf('dead')).toEqual([]);
       expect(pod.eventsOf('outcome_lost')).toEqual([]);
     });
 
-    it('waits for the end of a run that is still under way', async () => {
+    it('waits for a job that is still running', async () => {
       const clock = new FakeClock();
       const gate = new Gate();
       const pod = await db.pod({ partitions: 1 }, [gate.target({ timeout_ms: 15_000 })], clock);
@@ -397,7 +409,7 @@ describe('ownership of partitions', () => {
       await pod.sideEffect.enqueue(T, 1);
       const round = pod.lane.runOnce();
       await gate.inside;
-      // The process stood still: its timers have not fired yet, but its lease is over.
+      // Simulate a frozen process: its timers have not fired, but its lease has expired.
       await pod.collections.partitions.updateMany({}, { $set: { lease_until: new Date(clock.now().getTime() - 1) } });
       endTerm(pod);
       await pod.leases.heartbeat();
@@ -412,10 +424,10 @@ describe('ownership of partitions', () => {
       expect(pod.eventsOf('dead')).toEqual([]);
     });
 
-    it('sends the rows of a mark whose answer was lost: it knows that it has not sent them', async () => {
+    it('sends the jobs that it never started because the marker response was lost', async () => {
       const clock = new FakeClock();
       const starts: unknown[] = [];
-      const pod = await db.pod({ partitions: 1 }, [counting(starts)], clock);
+      const pod = await db.pod({ partitions: 1 }, [recordingTarget(starts)], clock);
       await pod.leases.heartbeat();
       await pod.sideEffect.enqueue(T, 1);
       failNext(pod.collections.partitions, 'updateOne', true);
@@ -431,9 +443,9 @@ describe('ownership of partitions', () => {
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
-    it('gives it back, when it stops, only with the outcome written', async () => {
+    it('releases the partition on shutdown only after writing the outcome', async () => {
       const clock = new FakeClock();
-      const pod = await db.pod({ partitions: 1 }, [counting([])], clock);
+      const pod = await db.pod({ partitions: 1 }, [recordingTarget([])], clock);
       await pod.leases.heartbeat();
       await pod.sideEffect.enqueue(T, 1);
       failNext(pod.jobs, 'deleteMany', false);
@@ -441,52 +453,54 @@ describe('ownership of partitions', () => {
       clock.advance(30_001);
       endTerm(pod);
       await pod.leases.heartbeat();
-      await pod.leases.leave(); // the stop begins: idle partitions go at once
+      await pod.leases.leave(); // the first step of a shutdown releases only idle partitions
       expect(await pod.collections.partitions.countDocuments({ owner: null })).toBe(0);
       await pod.close();
       expect(pod.eventsOf('dead')).toEqual([]);
-      const next = await db.pod({ partitions: 1 }, [counting([])], clock);
+      const next = await db.pod({ partitions: 1 }, [recordingTarget([])], clock);
       await next.leases.heartbeat();
       expect(owned(next)).toBe(1);
       expect(await next.jobs.countDocuments()).toBe(0);
     });
   });
 
-  describe('a success that is written only after another pod took over', () => {
-    /** Pod `a` has sent the row; its write waits until the row was judged, and then arrives. */
-    async function judged(options: Partial<JobTargetOptions> = {}): Promise<{ a: TestPod; left: JobDoc | null }> {
+  describe('a success that is written after another pod took over', () => {
+    /** Pod `a` sends a job, but its outcome write is delayed until pod `b` has taken over and made the job DEAD. */
+    async function succeedAfterTakeover(
+      options: Partial<JobTargetOptions> = {},
+    ): Promise<{ a: TestPod; left: JobDoc | null }> {
       const clock = new FakeClock();
-      const owner = async (): Promise<TestPod> => db.pod({ partitions: 1 }, [counting([], options)], clock);
-      const [a, b] = [await owner(), await owner()];
+      const startPod = async (): Promise<TestPod> => db.pod({ partitions: 1 }, [recordingTarget([], options)], clock);
+      const [a, b] = [await startPod(), await startPod()];
       await a.leases.heartbeat();
       await a.sideEffect.enqueue(T, 'delivered');
       const write = options.keep_done_ms === undefined ? 'deleteMany' : 'bulkWrite';
       const real = a.jobs[write].bind(a.jobs) as (...args: unknown[]) => Promise<never>;
-      const silence = new Gate();
+      const writeGate = new Gate();
       a.jobs[write] = async (...args: unknown[]) => {
-        await silence.pass();
+        await writeGate.pass();
         return real(...args);
       };
       const round = a.lane.runOnce();
-      await silence.inside;
+      await writeGate.inside;
       clock.advance(30_001);
       await b.leases.heartbeat();
       expect(await b.jobs.find({}).toArray()).toMatchObject([{ status: 'DEAD' }]);
-      silence.release();
+      writeGate.release();
       await round;
       return { a, left: await b.jobs.findOne({}) };
     }
 
-    it('removes the row that is DEAD only because nobody knew, and tells so', async () => {
-      const { a, left } = await judged();
+    it('deletes the dead job and emits delivered_after_all', async () => {
+      const { a, left } = await succeedAfterTakeover();
       expect(left).toBeNull();
       expect(a.eventsOf('delivered_after_all')).toMatchObject([{ row: { target: T } }]);
     });
 
-    it('removes it also where the write had failed until then', async () => {
+    it('deletes the dead job when a failed outcome write is retried', async () => {
       const clock = new FakeClock();
-      const a = await db.pod({ partitions: 1 }, [counting([])], clock);
-      const b = await db.pod({ partitions: 1 }, [counting([])], clock);
+      const a = await db.pod({ partitions: 1 }, [recordingTarget([])], clock);
+      const b = await db.pod({ partitions: 1 }, [recordingTarget([])], clock);
       await a.leases.heartbeat();
       await a.sideEffect.enqueue(T, 'delivered');
       failNext(a.jobs, 'deleteMany', false);
@@ -498,19 +512,19 @@ describe('ownership of partitions', () => {
       expect(await b.jobs.countDocuments()).toBe(0);
     });
 
-    it('keeps it as DONE where its target does', async () => {
-      const { left } = await judged({ keep_done_ms: 3_600_000 });
+    it('sets the job to DONE if the target has keep_done_ms', async () => {
+      const { left } = await succeedAfterTakeover({ keep_done_ms: 3_600_000 });
       expect(left).toMatchObject({ status: 'DONE' });
       expect(left).not.toHaveProperty('death');
     });
 
-    it('leaves a row DEAD whose on_end has told the host', async () => {
-      const { left } = await judged({ on_end: () => Promise.resolve() });
+    it('leaves the job DEAD if on_end was already called', async () => {
+      const { left } = await succeedAfterTakeover({ on_end: () => Promise.resolve() });
       expect(left).toMatchObject({ status: 'DEAD' });
     });
   });
 
-  it('a clean stop writes outcomes, gives the partitions back and takes the pod off the list', async () => {
+  it('writes outcomes, releases partitions and deregisters the pod on graceful shutdown', async () => {
     const clock = new FakeClock();
     const gate = new Gate();
     const a = await db.pod({ partitions: 4 }, [gate.target()], clock);
@@ -527,21 +541,21 @@ describe('ownership of partitions', () => {
     expect(await b.jobs.countDocuments()).toBe(0);
   });
 
-  it('the database is asked for its time with every third heartbeat, and with the first after a failed one', async () => {
+  it('syncs the clock on every third heartbeat and after a failed heartbeat', async () => {
     const clock = new FakeClock();
     const pod = await db.pod({ partitions: 1 }, [], clock);
-    const asked = async (beats: number): Promise<number> => {
+    const countSyncs = async (beats: number): Promise<number> => {
       const before = clock.syncs;
       for (let beat = 0; beat < beats; beat++) await pod.leases.heartbeat().catch(() => undefined);
       return clock.syncs - before;
     };
-    expect(await asked(1)).toBe(1);
-    expect(await asked(2)).toBe(0);
-    expect(await asked(1)).toBe(1);
+    expect(await countSyncs(1)).toBe(1);
+    expect(await countSyncs(2)).toBe(0);
+    expect(await countSyncs(1)).toBe(1);
     const updateMany = pod.collections.partitions.updateMany.bind(pod.collections.partitions);
     pod.collections.partitions.updateMany = () => Promise.reject(new Error('the database is gone'));
-    await asked(1);
+    await countSyncs(1);
     pod.collections.partitions.updateMany = updateMany;
-    expect(await asked(1)).toBe(1);
+    expect(await countSyncs(1)).toBe(1);
   });
 });

@@ -1,4 +1,4 @@
-/** What a pod knows of its partitions when an answer of the database is lost, and what its heartbeats ask. */
+/** Tests partition leases with lost or slow database responses, and the commands that a heartbeat sends. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { DatabaseClock } from '../../../src/common/ports/clock.js';
 import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
@@ -13,26 +13,26 @@ const database = new TestDatabase();
 afterEach(() => database.reset());
 afterAll(() => database.drop());
 
-/** The n-th update of partitions is carried out, and its answer lost. */
-function loseAnswer({ collections: { partitions } }: TestPod, n: number): void {
+/** Applies the n-th update of the partitions but loses its response. */
+function loseResponse({ collections: { partitions } }: TestPod, n: number): void {
   const send = partitions.updateMany.bind(partitions);
   let left = n;
   partitions.updateMany = async (...sent) => {
-    const answer = await send(...sent);
+    const response = await send(...sent);
     if (--left === 0) throw new Error('the connection is gone');
-    return answer;
+    return response;
   };
 }
 
-/** The stop begins between the update of the first take and its answer. */
-function leaveAtFirstTake(pod: TestPod): void {
+/** Starts the shutdown after the first lease acquisition is applied, before its response arrives. */
+function shutDownDuringAcquire(pod: TestPod): void {
   const { partitions } = pod.collections;
   const updateMany = partitions.updateMany.bind(partitions);
   partitions.updateMany = async (...sent) => {
     partitions.updateMany = updateMany;
-    const answer = await updateMany(...sent);
+    const response = await updateMany(...sent);
     await pod.leases.leave();
-    return answer;
+    return response;
   };
 }
 
@@ -42,10 +42,10 @@ const owned = (pod: TestPod): number[] =>
     .map(({ partition }) => partition)
     .sort((a, b) => a - b);
 
-describe('a take whose answer was lost', () => {
-  it('is found by the next heartbeat, under the token of the take', async () => {
+describe('a lease acquisition whose response was lost', () => {
+  it('is discovered by the next heartbeat and keeps its fencing token', async () => {
     const pod = await database.pod();
-    loseAnswer(pod, 1);
+    loseResponse(pod, 1);
     await expect(pod.leases.heartbeat()).rejects.toThrow('the connection is gone');
     expect(owned(pod)).toEqual([]);
     const taken = await pod.collections.partitions.find({}).toArray();
@@ -56,15 +56,15 @@ describe('a take whose answer was lost', () => {
     expect(kept.map(({ lease_token }) => lease_token)).toEqual(taken.map(({ lease_token }) => lease_token));
   });
 
-  it('is found beside partitions that the pod holds', async () => {
+  it('is discovered when the pod already holds other partitions', async () => {
     const first = await database.pod();
     await first.leases.heartbeat();
     const second = await database.pod();
     for (const pod of [second, first, second, first]) await pod.leases.heartbeat();
     expect([...owned(first), ...owned(second)].sort((a, b) => a - b)).toEqual([0, 1, 2, 3]);
     await second.close();
-    // The renewal goes through, the take behind it does not.
-    loseAnswer(first, 2);
+    // The renewal (first update) succeeds. The acquisition (second update) loses its response.
+    loseResponse(first, 2);
     await expect(first.leases.heartbeat()).rejects.toThrow('the connection is gone');
     expect(owned(first)).toHaveLength(2);
     await first.leases.heartbeat();
@@ -72,27 +72,27 @@ describe('a take whose answer was lost', () => {
   });
 });
 
-it('what a take wins while the pod leaves is given back', async () => {
+it('releases partitions that are acquired during shutdown', async () => {
   const pod = await database.pod();
-  leaveAtFirstTake(pod);
+  shutDownDuringAcquire(pod);
   await pod.leases.heartbeat();
   expect(await pod.collections.partitions.countDocuments({ owner: null })).toBe(4);
   expect(owned(pod)).toEqual([]);
 });
 
 describe('a heartbeat', () => {
-  it('asks for free partitions only while its share is not full', async () => {
+  it('queries free partitions only while the pod is below its fair share', async () => {
     const pod = await database.pod();
     const finds = async (): Promise<number> => {
       const names = await pod.commandsOf(() => pod.leases.heartbeat());
       return names.filter((name) => name === 'find').length;
     };
-    // Live pods and free partitions, what was won; then live pods and what is its own.
+    // The first heartbeat reads live pods, free partitions and acquired ones. The second reads its own and live pods.
     expect(await finds()).toBe(3);
     expect(await finds()).toBe(2);
   });
 
-  it('names its partitions to the database, so that those of others cost it nothing', async () => {
+  it('filters on its own partition numbers, so that it does not scan the others', async () => {
     const pod = await database.pod();
     await pod.leases.heartbeat();
     const filters: unknown[] = [];
@@ -107,37 +107,34 @@ describe('a heartbeat', () => {
   });
 });
 
-it.each(['taken', 'renewed'])(
-  'a lease that was %s by a slow answer is trusted from when it was asked for',
-  async (how) => {
-    const clock = new FakeClock();
-    const pod = await database.pod({}, [], clock);
-    if (how === 'renewed') await pod.leases.heartbeat();
-    const { partitions } = pod.collections;
-    const updateMany = partitions.updateMany.bind(partitions);
-    partitions.updateMany = async (...sent) => {
-      const answer = await updateMany(...sent);
-      clock.advance(9_000);
-      return answer;
-    };
-    await pod.leases.heartbeat();
-    const [partition] = pod.leases.readable();
-    expect(pod.leases.mayStart(partition!, 20_000)).toBe(true); // 30 s lease, 9 s for the answer, 1 s margin
-    expect(pod.leases.mayStart(partition!, 20_001)).toBe(false);
-  },
-);
+it.each(['taken', 'renewed'])('measures a lease from when the request was sent if it is %s slowly', async (how) => {
+  const clock = new FakeClock();
+  const pod = await database.pod({}, [], clock);
+  if (how === 'renewed') await pod.leases.heartbeat();
+  const { partitions } = pod.collections;
+  const updateMany = partitions.updateMany.bind(partitions);
+  partitions.updateMany = async (...sent) => {
+    const response = await updateMany(...sent);
+    clock.advance(9_000);
+    return response;
+  };
+  await pod.leases.heartbeat();
+  const [partition] = pod.leases.readable();
+  expect(pod.leases.mayStart(partition!, 20_000)).toBe(true); // 30 s lease, 9 s response time, 1 s margin
+  expect(pod.leases.mayStart(partition!, 20_001)).toBe(false);
+});
 
-describe('a pod that stalls before it reads the time', () => {
-  it('trusts no lease that is over for the other pods', async () => {
+describe('a pod that stalls while syncing its clock', () => {
+  it('never trusts a lease that other pods consider expired', async () => {
     const time = new FakeClock();
     let stall_ms = 0;
-    const ask = (): Promise<Date> => {
-      const answer = time.now();
+    const readTime = (): Promise<Date> => {
+      const response = time.now();
       time.advance(stall_ms);
       stall_ms = 0;
-      return Promise.resolve(answer);
+      return Promise.resolve(response);
     };
-    const clock = new DatabaseClock(ask, { wall: () => time.now().getTime(), monotonic: () => time.monotonic() });
+    const clock = new DatabaseClock(readTime, { wall: () => time.now().getTime(), monotonic: () => time.monotonic() });
     await clock.sync();
     const stalled = await database.pod({}, [], clock);
     stall_ms = 50_000;
@@ -152,25 +149,29 @@ describe('a pod that stalls before it reads the time', () => {
   });
 });
 
-describe('the time of the database', () => {
-  /** A pod with four partitions; what the database answers when it is asked for its time can be changed. */
-  async function asking(): Promise<{ pod: TestPod; time: FakeClock; answer: { ms: number; ahead_ms: number } }> {
+describe('clock sync', () => {
+  /** Starts a pod with four partitions. `response` sets the latency and the offset of the database's clock readings. */
+  async function startWithDatabaseClock(): Promise<{
+    pod: TestPod;
+    time: FakeClock;
+    response: { ms: number; ahead_ms: number };
+  }> {
     const time = new FakeClock();
-    const answer = { ms: 0, ahead_ms: 0 };
-    const ask = (): Promise<Date> => {
-      time.advance(answer.ms);
-      return Promise.resolve(new Date(time.now().getTime() + answer.ahead_ms));
+    const response = { ms: 0, ahead_ms: 0 };
+    const readTime = (): Promise<Date> => {
+      time.advance(response.ms);
+      return Promise.resolve(new Date(time.now().getTime() + response.ahead_ms));
     };
-    const clock = new DatabaseClock(ask, { wall: () => time.now().getTime(), monotonic: () => time.monotonic() });
+    const clock = new DatabaseClock(readTime, { wall: () => time.now().getTime(), monotonic: () => time.monotonic() });
     await clock.sync();
     const pod = await database.pod({}, [], clock);
     await pod.leases.heartbeat();
-    return { pod, time, answer };
+    return { pod, time, response };
   }
 
-  it('costs no lease where round trips are too slow to tell it, but nothing is taken meanwhile', async () => {
-    const { pod, time, answer } = await asking();
-    answer.ms = 2_300;
+  it('keeps the leases but acquires no new ones while round trips are too slow to sync', async () => {
+    const { pod, time, response } = await startWithDatabaseClock();
+    response.ms = 2_300;
     const beats = async (count: number): Promise<void> => {
       for (let beat = 0; beat < count; beat++) {
         time.advance(10_000);
@@ -185,16 +186,16 @@ describe('the time of the database', () => {
     expect(failures).toEqual(Array(6).fill('DatabaseTooSlow'));
     expect(owned(pod)).toEqual([1, 2, 3]);
     for (const each of pod.leases.readable()) expect(pod.leases.mayStart(each, 10_000)).toBe(true);
-    answer.ms = 0;
+    response.ms = 0;
     await pod.leases.heartbeat();
     expect(owned(pod)).toHaveLength(4);
   });
 
-  it('keeps no pod from hearing of an admin who pauses a target, where it cannot be told', async () => {
-    const { pod, answer } = await asking();
-    answer.ms = 2_300;
+  it('still applies an admin pause while the sync fails', async () => {
+    const { pod, response } = await startWithDatabaseClock();
+    response.ms = 2_300;
     for (let beat = 0; beat < 2; beat++) await pod.leases.heartbeat();
-    await expect(pod.leases.heartbeat()).rejects.toThrow("the database's time"); // and from now on at every heartbeat
+    await expect(pod.leases.heartbeat()).rejects.toThrow("the database's time"); // every later heartbeat fails too
     const paused = { state: 'paused', since: pod.now(), reason: 'wrong amounts', by: 'admin' } as const;
     await pod.collections.targets.insertOne({ _id: 'pay:card', ...paused });
     const heartbeat = pod.module.get(Heartbeat);
@@ -206,14 +207,14 @@ describe('the time of the database', () => {
     for (const { error } of failures) expect(error).toMatchObject({ name: 'DatabaseTooSlow' });
   });
 
-  it('that is ahead after a failover ends the leases earlier that were written before', async () => {
-    const { pod, answer, time } = await asking();
+  it('shortens existing leases if the database clock jumps ahead after a failover', async () => {
+    const { pod, response, time } = await startWithDatabaseClock();
     const [partition] = pod.leases.readable();
     time.advance(5_000);
-    answer.ahead_ms = 20_000;
-    for (let beat = 0; beat < 3; beat++) await pod.leases.heartbeat(); // the third one asks for the time, when it has renewed
+    response.ahead_ms = 20_000;
+    for (let beat = 0; beat < 3; beat++) await pod.leases.heartbeat(); // the third one renews, then syncs the clock
     expect(pod.leases.mayStart(partition!, 9_000)).toBe(true);
-    expect(pod.leases.mayStart(partition!, 9_001)).toBe(false); // 30 s lease, 20 s ahead, 1 s margin
+    expect(pod.leases.mayStart(partition!, 9_001)).toBe(false); // 30 s lease, clock 20 s ahead, 1 s margin
     await pod.leases.heartbeat();
     expect(pod.leases.mayStart(partition!, 29_000)).toBe(true);
   });
@@ -221,18 +222,18 @@ describe('the time of the database', () => {
 
 describe('renewals', () => {
   const T = 'test:send';
-  const untilOf = async (pod: TestPod): Promise<(Date | null)[]> =>
+  const leaseExpiries = async (pod: TestPod): Promise<(Date | null)[]> =>
     (await pod.collections.partitions.find({}).toArray()).map(({ lease_until }) => lease_until);
 
-  function held(): { promise: Promise<void>; end: () => void } {
+  function deferred(): { promise: Promise<void>; end: () => void } {
     let end = (): void => undefined;
     const promise = new Promise<void>((resolve) => void (end = resolve));
     return { promise, end: () => end() };
   }
 
-  it('go on while the on_end of a takeover hangs, and the partition opens when it has ended', async () => {
+  it('continue while an on_end hook hangs during takeover, and the partition is served afterwards', async () => {
     const clock = new FakeClock();
-    const [inside, hook] = [held(), held()];
+    const [inside, hook] = [deferred(), deferred()];
     const handler = (): Promise<never> => {
       inside.end();
       return new Promise(() => undefined);
@@ -255,22 +256,22 @@ describe('renewals', () => {
     await beat();
     expect(owned(pod)).toHaveLength(1);
     clock.advance(9_000);
-    const asked = clock.now().getTime();
+    const sentAt = clock.now().getTime();
     await beat();
-    expect(await untilOf(pod)).toEqual([new Date(asked + 30_000), new Date(asked + 30_000)]);
+    expect(await leaseExpiries(pod)).toEqual([new Date(sentAt + 30_000), new Date(sentAt + 30_000)]);
     hook.end();
     await pod.leases.heartbeat();
     expect(owned(pod)).toEqual([0, 1]);
     expect(await pod.jobs.findOne({})).toMatchObject({ status: 'DEAD' });
-    const told = pod.eventsOf('partitions_taken').flatMap(({ partitions }) => partitions);
-    expect(told.sort((a, b) => a - b)).toEqual([0, 1]);
+    const announced = pod.eventsOf('partitions_taken').flatMap(({ partitions }) => partitions);
+    expect(announced.sort((a, b) => a - b)).toEqual([0, 1]);
   });
 
-  it('go on behind a heartbeat whose command never comes back', async () => {
+  it('continue after a heartbeat whose command never returns', async () => {
     const clock = new FakeClock();
     const pod = await database.pod({}, [], clock);
     await pod.leases.heartbeat();
-    const inside = held();
+    const inside = deferred();
     const { workers } = pod.collections;
     const { findOneAndUpdate } = workers;
     const hang = (): Promise<never> => {
@@ -282,73 +283,73 @@ describe('renewals', () => {
     const hanging = pod.leases.heartbeat();
     await inside.promise;
     clock.advance(10_000);
-    await expect(hanging).rejects.toThrow('no answer to a heartbeat within 10000 ms');
+    await expect(hanging).rejects.toThrow('lease heartbeat timed out after 10000 ms');
     await pod.leases.heartbeat();
     const until = new Date(clock.now().getTime() + 30_000);
-    expect(await untilOf(pod)).toEqual([until, until, until, until]);
+    expect(await leaseExpiries(pod)).toEqual([until, until, until, until]);
     expect(owned(pod)).toEqual([0, 1, 2, 3]);
   });
 
-  it('count also where every answer comes so late that its heartbeat was given up', async () => {
+  it('take effect even if every response arrives after the heartbeat timeout', async () => {
     const clock = new FakeClock();
     const pod = await database.pod({}, [], clock);
     await pod.leases.heartbeat();
     const [partition] = pod.leases.readable();
     const { partitions } = pod.collections;
     const updateMany = partitions.updateMany.bind(partitions);
-    /** A heartbeat that renews the leases and gets no further within its 10 s; `answer` lets it go on. */
-    const slowBeat = async (): Promise<{ answer: () => void }> => {
-      const [inside, late] = [held(), held()];
+    /** Runs a heartbeat whose renewal is applied but times out after 10 s. `respond` delivers the late response. */
+    const slowBeat = async (): Promise<{ respond: () => void }> => {
+      const [inside, late] = [deferred(), deferred()];
       partitions.updateMany = async (...sent) => {
-        const answer = await updateMany(...sent);
+        const response = await updateMany(...sent);
         inside.end();
         await late.promise;
-        return answer;
+        return response;
       };
       const beating = pod.leases.heartbeat();
       await inside.promise;
       clock.advance(10_000);
-      await expect(beating).rejects.toThrow('no answer to a heartbeat');
-      return { answer: late.end };
+      await expect(beating).rejects.toThrow('lease heartbeat timed out');
+      return { respond: late.end };
     };
     const [first, second, third] = [await slowBeat(), await slowBeat(), await slowBeat()];
-    expect(pod.leases.mayStart(partition!, 0)).toBe(false); // the last renewal that was answered is 30 s old
-    second.answer();
+    expect(pod.leases.mayStart(partition!, 0)).toBe(false); // the last confirmed renewal is 30 s old
+    second.respond();
     await waitFor('the second renewal', () => pod.leases.mayStart(partition!, 0));
-    expect(pod.leases.mayStart(partition!, 9_000)).toBe(true); // asked for 20 s ago, 1 s margin
+    expect(pod.leases.mayStart(partition!, 9_000)).toBe(true); // 30 s lease, requested 20 s ago, 1 s margin
     expect(pod.leases.mayStart(partition!, 9_001)).toBe(false);
-    for (const { answer } of [first, third]) answer();
+    for (const { respond } of [first, third]) respond();
     await pod.leases.heartbeat();
     expect(pod.leases.mayStart(partition!, 29_000)).toBe(true);
   });
 
-  it('keep what they found of a take whose answer comes after its heartbeat was given up', async () => {
+  it('keep the partitions they discovered when the acquisition response arrives late', async () => {
     const clock = new FakeClock();
     const pod = await database.pod({}, [], clock);
-    const [inside, answer] = [held(), held()];
+    const [inside, response] = [deferred(), deferred()];
     const { partitions } = pod.collections;
     const updateMany = partitions.updateMany.bind(partitions);
     partitions.updateMany = async (...sent) => {
       partitions.updateMany = updateMany;
       const result = await updateMany(...sent);
       inside.end();
-      await answer.promise;
+      await response.promise;
       return result;
     };
     const hanging = pod.leases.heartbeat();
     await inside.promise;
     clock.advance(10_000);
-    await expect(hanging).rejects.toThrow('no answer to a heartbeat');
+    await expect(hanging).rejects.toThrow('lease heartbeat timed out');
     await pod.leases.heartbeat();
     const found = pod.leases.readable();
     expect(found).toHaveLength(4);
-    answer.end();
+    response.end();
     for (let beat = 0; beat < 3; beat++) await pod.leases.heartbeat();
     for (const each of found) expect(pod.leases.get(each.partition)).toBe(each);
   });
 });
 
-it('a pod whose every command takes 2.3 s still sends: its leases count as soon as it knows them renewed', async () => {
+it('still sends jobs when every command takes 2.3 s', async () => {
   const commands = new LostCommands();
   const clock = new FakeClock();
   const sent: unknown[] = [];
@@ -367,39 +368,42 @@ it('a pod whose every command takes 2.3 s still sends: its leases count as soon 
   for (let second = 0; second < 120 && sent.length === 0; second++) await traffic.pass(clock, 1_000, 100);
   const sentSlowly = [...sent];
   commands.stop();
-  await traffic.pass(clock, 2_300); // what is held goes out, or the pod could not close
+  await traffic.pass(clock, 2_300); // flush the delayed commands, so that the pod can close
   expect(sentSlowly).toEqual(['order 1']);
   expect(pod.eventsOf('partitions_lost')).toEqual([]);
 });
 
-describe('marks that a dead owner left', () => {
+describe('in-flight markers of a dead owner', () => {
   const target: JobTargetOptions = { name: 'test:send', lane: 'fast', handler: () => Promise.resolve() };
 
-  /** Two partitions, each with a mark under another's term, and a pod that is about to take them. */
-  async function left(): Promise<TestPod> {
+  /** Creates a pod and two unowned partitions, each with an in-flight marker from a previous owner. */
+  async function startWithOldMarkers(): Promise<TestPod> {
     const pod = await database.pod({ partitions: 2 }, [target]);
-    const mark = { target: 'test:send', mode: 'at_most_once' as const, ids: [], at: pod.now() };
+    const marker = { target: 'test:send', mode: 'at_most_once' as const, ids: [], at: pod.now() };
     for (const partition of [0, 1]) {
-      const inflight = [{ ...mark, token: `mark ${partition}` }];
+      const inflight = [{ ...marker, token: `mark ${partition}` }];
       await pod.collections.partitions.updateOne({ partition }, { $set: { inflight } });
     }
     return pod;
   }
 
-  /** What the first removal of judged marks meets. */
-  function atFirstPull({ collections: { partitions } }: TestPod, meet: (partition: number) => Promise<void>): void {
+  /** Runs `hook` just before the first write that removes recovered markers. */
+  function beforeMarkerRemoval(
+    { collections: { partitions } }: TestPod,
+    hook: (partition: number) => Promise<void>,
+  ): void {
     const updateOne = partitions.updateOne.bind(partitions);
     partitions.updateOne = async (...sent) => {
       if (!('$pull' in sent[1])) return updateOne(...sent);
       partitions.updateOne = updateOne;
-      await meet(sent[0]['partition'] as number);
+      await hook(sent[0]['partition'] as number);
       return updateOne(...sent);
     };
   }
 
-  it('close no other partition when the judgement of one fails, and are judged with the next heartbeat', async () => {
-    const pod = await left();
-    atFirstPull(pod, () => Promise.reject(new Error('the connection is gone')));
+  it('block only their own partition if recovery fails, and are retried on the next heartbeat', async () => {
+    const pod = await startWithOldMarkers();
+    beforeMarkerRemoval(pod, () => Promise.reject(new Error('the connection is gone')));
     await expect(pod.leases.heartbeat()).rejects.toThrow('the connection is gone');
     expect(owned(pod)).toHaveLength(1);
     expect(pod.eventsOf('partitions_taken')).toHaveLength(1);
@@ -408,35 +412,35 @@ describe('marks that a dead owner left', () => {
     expect(await pod.collections.partitions.countDocuments({ inflight: [] })).toBe(2);
   });
 
-  it('are judged by a pod that leaves, before it gives their partitions back', async () => {
-    const pod = await left();
-    atFirstPull(pod, () => Promise.reject(new Error('the connection is gone')));
+  it('are recovered during shutdown before their partitions are released', async () => {
+    const pod = await startWithOldMarkers();
+    beforeMarkerRemoval(pod, () => Promise.reject(new Error('the connection is gone')));
     await expect(pod.leases.heartbeat()).rejects.toThrow('the connection is gone');
     await pod.leases.leave();
     expect(await pod.collections.partitions.countDocuments({ owner: null, inflight: [] })).toBe(2);
   });
 
-  it('are judged by a pod that takes them while it leaves', async () => {
-    const pod = await left();
-    leaveAtFirstTake(pod);
+  it('are recovered if their partitions are acquired during shutdown', async () => {
+    const pod = await startWithOldMarkers();
+    shutDownDuringAcquire(pod);
     await pod.leases.heartbeat();
     expect(await pod.collections.partitions.countDocuments({ owner: null, inflight: [] })).toBe(2);
   });
 
-  it('are given back by a pod that leaves and cannot judge them, for the next owner to judge', async () => {
-    const pod = await left();
-    for (const leaves of [() => pod.leases.heartbeat(), () => pod.leases.leave()]) {
-      atFirstPull(pod, () => Promise.reject(new Error('the connection is gone')));
-      await expect(leaves()).rejects.toThrow('the connection is gone');
+  it('stay for the next owner if recovery fails during shutdown', async () => {
+    const pod = await startWithOldMarkers();
+    for (const step of [() => pod.leases.heartbeat(), () => pod.leases.leave()]) {
+      beforeMarkerRemoval(pod, () => Promise.reject(new Error('the connection is gone')));
+      await expect(step()).rejects.toThrow('the connection is gone');
     }
     expect(await pod.collections.partitions.countDocuments({ owner: null })).toBe(2);
     expect(await pod.collections.partitions.countDocuments({ inflight: [] })).toBe(1);
   });
 
-  it('open no partition that somebody else took while they were judged', async () => {
-    const pod = await left();
+  it('stay, and the partition is lost, if another pod takes it during recovery', async () => {
+    const pod = await startWithOldMarkers();
     let taken: number | undefined;
-    atFirstPull(pod, async (partition) => {
+    beforeMarkerRemoval(pod, async (partition) => {
       taken = partition;
       await pod.collections.partitions.updateMany({ partition }, { $set: { lease_token: 'of another term' } });
     });
@@ -447,20 +451,20 @@ describe('marks that a dead owner left', () => {
   });
 });
 
-describe('a stop whose handlers have left it time', () => {
-  it('waits for a slow database to take the partitions back: a watcher compiles while the old pod ends', async () => {
+describe('a shutdown with grace time left', () => {
+  it('waits for a slow database to release the partitions', async () => {
     const clock = new FakeClock();
     const pod = await database.pod({}, [], clock);
     await pod.leases.heartbeat();
     const { partitions } = pod.collections;
     const updateOne = partitions.updateOne.bind(partitions);
-    let answer = (): void => undefined;
-    const slow = new Promise<void>((resolve) => (answer = resolve));
+    let respond = (): void => undefined;
+    const slow = new Promise<void>((resolve) => (respond = resolve));
     partitions.updateOne = (...sent) => slow.then(() => updateOne(...sent));
     const stopping = pod.module.get(Heartbeat).stop(Promise.resolve());
     await clock.armed(3_500);
     clock.advance(3_000);
-    answer();
+    respond();
     await stopping;
     expect(await partitions.countDocuments({ owner: { $ne: null } })).toBe(0);
   });

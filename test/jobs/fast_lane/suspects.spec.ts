@@ -1,4 +1,4 @@
-/** Rows that ran when their pods died, twice, run one at a time, whatever else holds rows of their target back. */
+/** A job that was running during two pod crashes is a suspected poison job. A pod runs only one such job at a time. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import { FakeClock } from '../../support/fake_clock.js';
@@ -12,19 +12,19 @@ const db = new TestDatabase();
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-describe('suspects of the fast lane', () => {
+describe('suspected poison jobs in the fast lane', () => {
   const targets = ['test:a', 'test:b'];
 
-  it('run one at a time over all cells of a pod, and the others go on', async () => {
+  it('run one at a time per pod, while other jobs continue', async () => {
     const seen: string[] = [];
-    let most = 0;
+    let maxRunning = 0;
     let running = 0;
-    const ends: (() => void)[] = [];
+    const finishers: (() => void)[] = [];
     const handler = async (job: Job): Promise<void> => {
       seen.push(`${job.target} ${String(job.payload as string)}`);
       if (job.payload !== 'suspect') return;
-      most = Math.max(most, ++running);
-      await new Promise<void>((resolve) => ends.push(resolve));
+      maxRunning = Math.max(maxRunning, ++running);
+      await new Promise<void>((resolve) => finishers.push(resolve));
       running--;
     };
     const pod = await db.pod(
@@ -32,10 +32,10 @@ describe('suspects of the fast lane', () => {
       targets.map((name) => ({ name, lane: 'fast', delivery_mode: 'at_least_once', handler })),
       await realClock(),
     );
-    const rows = targets.map((target) => ({ target, payload: 'suspect', key: 'k', delay_ms: 3_600_000 }));
-    await pod.sideEffect.enqueueMany(rows);
+    const items = targets.map((target) => ({ target, payload: 'suspect', key: 'k', delay_ms: 3_600_000 }));
+    await pod.sideEffect.enqueueMany(items);
     await pod.jobs.updateMany({}, { $set: { crashes: 2, next_run_at: new Date() } });
-    await waitFor('one of them runs', () => ends.length === 1);
+    await waitFor('the first suspect to start', () => finishers.length === 1);
     const [first] = seen[0]!.split(' ');
     const other = targets.find((target) => target !== first)!;
     await pod.sideEffect.enqueueMany(targets.map((target) => ({ target, payload: 'innocent', key: 'other' })));
@@ -47,22 +47,22 @@ describe('suspects of the fast lane', () => {
       return find(...args);
     };
     Object.assign(pod.jobs, { find: counted });
-    const looks = new Set<number | undefined>();
-    await waitFor('the lane has looked around often', () => looks.add(pod.lane.loop.lastRoundAt).size >= 20);
-    expect(reads).toBeLessThan(10); // the cell that holds its suspect is not read at each look
-    await waitFor('the first ends', () => {
-      ends[0]!();
-      return ends.length === 2;
+    const pollTimes = new Set<number | undefined>();
+    await waitFor('20 polls', () => pollTimes.add(pod.lane.loop.lastRoundAt).size >= 20);
+    expect(reads).toBeLessThan(10); // the target whose suspect must wait is not reread on every poll
+    await waitFor('the second suspect to start', () => {
+      finishers[0]!();
+      return finishers.length === 2;
     });
-    ends[1]!();
-    await waitFor('all have run', async () => (await pod.jobs.countDocuments()) === 0);
-    expect(most).toBe(1);
+    finishers[1]!();
+    await waitFor('all jobs to finish', async () => (await pod.jobs.countDocuments()) === 0);
+    expect(maxRunning).toBe(1);
     expect(seen).toHaveLength(5);
   });
 });
 
-describe('suspects of a rate-limited target', () => {
-  it('run one at a time, and those that wait take no slot of the limit', async () => {
+describe('suspected poison jobs of a rate-limited target', () => {
+  it('run one at a time, and take no rate-limit ticket while they wait', async () => {
     const clock = new FakeClock();
     const seen: unknown[] = [];
     let open = (): void => undefined;

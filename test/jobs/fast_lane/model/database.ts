@@ -1,6 +1,6 @@
 /**
- * The rows and the partition of one cell. Each method is one command, under the fence that its function in src/jobs/store
- * has; what becomes of a row is decided by the engine's own rules (src/jobs/policy).
+ * An in-memory model of the database, for one target in one partition. Each method is one command, with the same
+ * fencing conditions as its counterpart in src/jobs/store. Outcomes follow the real rules in src/jobs/policy.
  */
 import type { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
 import type { RowDecision } from '../../../../src/jobs/policy/outcome.js';
@@ -8,7 +8,7 @@ import { judgeTakeover } from '../../../../src/jobs/policy/crashes.js';
 
 export const SECOND = 1_000;
 export const LEASE_MS = 30 * SECOND;
-/** Rows of one read: few, so that pages cut keys. */
+/** Jobs per read. Small, so that pages often end in the middle of a key. */
 export const PAGE = 4;
 const MAX_CRASHES = 3;
 
@@ -23,7 +23,7 @@ export interface Row {
   attempts: number;
   crashes: number;
   outcome_token: string | undefined;
-  /** The turn in which it began to wait: when it was committed, or when an admin brought it back. */
+  /** The logical time at which the job was enqueued, or retried by an admin. */
   since: number;
   retried: boolean;
 }
@@ -33,7 +33,7 @@ export interface Mark {
   readonly ids: readonly number[];
 }
 
-/** What a pod is told of a partition that it owns. */
+/** The partition state that its owner reads. */
 export interface Term {
   readonly token: string;
   readonly rev: number;
@@ -41,8 +41,8 @@ export interface Term {
 }
 
 export interface End {
-  /** As it was read. */
-  readonly row: Row;
+  /** The job as the pod read it. */
+  readonly job: Row;
   readonly decision: RowDecision;
 }
 
@@ -50,10 +50,10 @@ export const inOrder = (a: Row, b: Row): number => a.version - b.version || a.id
 
 export class Database {
   now = 0;
-  /** Tells before from after, also where the clock stands still. */
+  /** A logical clock that orders events even when `now` does not advance. */
   turn = 0;
   awayUntil = 0;
-  private readonly rows = new Map<number, Row>();
+  private readonly jobs = new Map<number, Row>();
   private readonly enqueued: number[] = [];
   private owner: string | undefined;
   private lease_until = 0;
@@ -67,29 +67,29 @@ export class Database {
   }
 
   waiting(): Row[] {
-    return [...this.rows.values()].filter((row) => row.status === 'PENDING');
+    return [...this.jobs.values()].filter((job) => job.status === 'PENDING');
   }
 
   enqueue(order_key: string, version: number, delay_s: number): void {
     const run_at = new Date(this.now + delay_s * SECOND);
-    const row = { id: this.turn, order_key, version, bytes: 1, run_at, next_run_at: run_at, since: this.turn } as const;
+    const job = { id: this.turn, order_key, version, bytes: 1, run_at, next_run_at: run_at, since: this.turn } as const;
     const fresh = { status: 'PENDING', attempts: 0, crashes: 0, outcome_token: undefined, retried: false } as const;
-    this.rows.set(row.id, { ...row, ...fresh });
-    this.enqueued.push(row.id);
+    this.jobs.set(job.id, { ...job, ...fresh });
+    this.enqueued.push(job.id);
   }
 
-  /** Rows that were here once. */
+  /** Returns the ids of the jobs that were enqueued and later deleted. */
   gone(): number[] {
-    return this.enqueued.filter((id) => !this.rows.has(id));
+    return this.enqueued.filter((id) => !this.jobs.has(id));
   }
 
-  /** Brings a DEAD row back, if there is one; whatever was read before is out of date. */
+  /** Retries a dead job, if there is one, and increments `rev` to invalidate earlier reads. */
   retryDead(): Row | undefined {
-    const row = [...this.rows.values()].find(({ status }) => status === 'DEAD');
-    if (!row) return undefined;
+    const job = [...this.jobs.values()].find(({ status }) => status === 'DEAD');
+    if (!job) return undefined;
     this.term = { ...this.term, rev: this.term.rev + 1 };
     const fresh = { status: 'PENDING', attempts: 0, crashes: 0, next_run_at: new Date(this.now) } as const;
-    return Object.assign(row, fresh, { since: this.turn, retried: true });
+    return Object.assign(job, fresh, { since: this.turn, retried: true });
   }
 
   renewLease(owner: string): Term | undefined {
@@ -105,7 +105,9 @@ export class Database {
     return (this.term = { ...this.term, token: this.newToken() });
   }
 
-  /** `rev`: from before the rows of the mark were read; without it nobody asks what admins did since. */
+  /**
+   * Writes an in-flight marker. `rev` is the revision from before the jobs were read; undefined disables that check.
+   */
   mark(token: string, rev: number | undefined, inflight: Mark): 'marked' | 'lost' | { changed: number } {
     if (this.term.token !== token || this.lease_until <= this.now) return 'lost';
     if (rev !== undefined && rev !== this.term.rev) return { changed: this.term.rev };
@@ -115,17 +117,17 @@ export class Database {
 
   judge({ ids, token }: Mark): void {
     for (const id of ids) {
-      const row = this.rows.get(id);
-      if (row?.status !== 'PENDING' || row.outcome_token === token) continue;
-      const verdict = judgeTakeover(this.mode, row.crashes, MAX_CRASHES);
-      Object.assign(row, { crashes: verdict.crashes, outcome_token: token });
-      if (verdict.do === 'dead') row.status = 'DEAD';
+      const job = this.jobs.get(id);
+      if (job?.status !== 'PENDING' || job.outcome_token === token) continue;
+      const verdict = judgeTakeover(this.mode, job.crashes, MAX_CRASHES);
+      Object.assign(job, { crashes: verdict.crashes, outcome_token: token });
+      if (verdict.do === 'dead') job.status = 'DEAD';
     }
   }
 
-  /** The pod that wrote the mark, and knows the end of each run, has not sent what is left of its rows. */
+  /** Records a marker's remaining jobs as not sent. Used by the pod that wrote the marker, which knows what it sent. */
   stamp({ ids, token }: Mark): void {
-    for (const row of this.waiting()) if (ids.includes(row.id)) row.outcome_token = token;
+    for (const job of this.waiting()) if (ids.includes(job.id)) job.outcome_token = token;
   }
 
   pullMark(token: string): 'pulled' | 'lost' {
@@ -134,51 +136,51 @@ export class Database {
     return 'pulled';
   }
 
-  /** The probe: what is due, oldest first. */
+  /** Returns one page of due jobs, oldest first. */
   due(): Row[] {
-    const due = this.waiting().filter((row) => +row.next_run_at <= this.now);
+    const due = this.waiting().filter((job) => +job.next_run_at <= this.now);
     return due.sort((a, b) => +a.next_run_at - +b.next_run_at || a.id - b.id).slice(0, PAGE);
   }
 
-  /** The ordered read: each of these keys from its head on. */
+  /** Returns one page of the selected keys' jobs, in execution order. */
   ordered(wanted: (key: string) => boolean): Row[] {
-    const rows = this.waiting().filter((row) => wanted(row.order_key));
-    return rows.sort((a, b) => a.order_key.localeCompare(b.order_key) || inOrder(a, b)).slice(0, PAGE);
+    const jobs = this.waiting().filter((job) => wanted(job.order_key));
+    return jobs.sort((a, b) => a.order_key.localeCompare(b.order_key) || inOrder(a, b)).slice(0, PAGE);
   }
 
   deferFollowers(heads: readonly Row[]): void {
     for (const head of heads)
-      for (const row of this.waiting())
-        if (row.order_key === head.order_key && inOrder(row, head) > 0 && +row.next_run_at <= this.now)
-          row.next_run_at = head.next_run_at;
+      for (const job of this.waiting())
+        if (job.order_key === head.order_key && inOrder(job, head) > 0 && +job.next_run_at <= this.now)
+          job.next_run_at = head.next_run_at;
   }
 
   releaseFollowers(heads: readonly Row[]): void {
     for (const head of heads)
-      for (const row of this.waiting()) {
-        const deferred = row.attempts === 0 || +row.next_run_at === +head.next_run_at;
-        if (row.order_key === head.order_key && +row.next_run_at > this.now && deferred)
-          row.next_run_at = new Date(Math.max(+row.run_at, this.now));
+      for (const job of this.waiting()) {
+        const deferred = job.attempts === 0 || +job.next_run_at === +head.next_run_at;
+        if (job.order_key === head.order_key && +job.next_run_at > this.now && deferred)
+          job.next_run_at = new Date(Math.max(+job.run_at, this.now));
       }
   }
 
-  /** Answers for which rows it is recorded now how their run ended. */
-  writeOutcome(ends: readonly End[], token: string): Row[] {
-    return ends.filter((end) => this.end(end, token)).map(({ row }) => row);
+  /** Returns the jobs whose outcome was written. */
+  writeOutcome(outcomes: readonly End[], token: string): Row[] {
+    return outcomes.filter((outcome) => this.applyOutcome(outcome, token)).map(({ job }) => job);
   }
 
-  private end({ row: asRead, decision }: End, token: string): boolean {
-    const row = this.rows.get(asRead.id);
-    if (row?.status === 'DEAD' && row.outcome_token === token && decision.do === 'complete') {
-      return this.rows.delete(row.id); // judged by a takeover, which did not know
+  private applyOutcome({ job: asRead, decision }: End, token: string): boolean {
+    const job = this.jobs.get(asRead.id);
+    if (job?.status === 'DEAD' && job.outcome_token === token && decision.do === 'complete') {
+      return this.jobs.delete(job.id); // a late success overrides the takeover's unknown outcome
     }
-    if (row?.status !== 'PENDING') return false;
-    if (decision.do === 'complete') return this.rows.delete(row.id);
-    if (row.attempts !== asRead.attempts || row.outcome_token !== asRead.outcome_token) return false;
-    row.outcome_token = token;
-    if (decision.do === 'retry' || decision.do === 'dead') row.attempts = decision.attempts;
-    if (decision.do === 'retry') row.next_run_at = decision.next_run_at;
-    if (decision.do === 'dead') row.status = 'DEAD';
+    if (job?.status !== 'PENDING') return false;
+    if (decision.do === 'complete') return this.jobs.delete(job.id);
+    if (job.attempts !== asRead.attempts || job.outcome_token !== asRead.outcome_token) return false;
+    job.outcome_token = token;
+    if (decision.do === 'retry' || decision.do === 'dead') job.attempts = decision.attempts;
+    if (decision.do === 'retry') job.next_run_at = decision.next_run_at;
+    if (decision.do === 'dead') job.status = 'DEAD';
     return true;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * A pod: its heartbeats, and the rounds of its cell (src/jobs/fast_lane/cell_round.ts, step for step). Both are generators
- * that stand still wherever others may go on, so a story decides who does what before whom.
+ * A model of a pod's heartbeat loop and job loop, mirroring src/jobs/fast_lane/batch_runner.ts. Both loops are
+ * generators that yield wherever another process could run, so the scenario controls the interleaving.
  */
 import type { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
 import { planPage, takeBatch } from '../../../../src/jobs/policy/ordering.js';
@@ -13,18 +13,18 @@ export interface CellRules {
   readonly max_in_flight: number;
 }
 
-/** What a test may take away, to see which promise needs it. */
-export type Guard = 'mark' | 'judgement' | 'kept outcome' | 'ordered read' | 'revision' | 'lease check';
+/** The safety mechanisms that a test can disable, to show which guarantee depends on each. */
+export type Guard = 'marker' | 'recovery' | 'outcome retry' | 'ordered read' | 'revision' | 'lease check';
 
 interface OwnedPartition {
   readonly token: string;
   deadline: number;
   rev: number;
-  unjudged: Mark | undefined;
+  unrecovered: Mark | undefined;
 }
 
 interface Page {
-  readonly rows: readonly Row[];
+  readonly jobs: readonly Row[];
   readonly full: boolean;
   readonly read: number;
 }
@@ -34,20 +34,20 @@ type Batch = readonly (readonly Row[])[];
 const HEARTBEAT_MS = 10 * SECOND;
 const RETRIES = { max_attempts: 3, retry: { delays_ms: [5 * SECOND, 20 * SECOND], jitter: 0 } };
 
-/** One for all: a new one each time, with its stack, would take most of the time of a story. */
-const NO_ANSWER = new Error('the database did not answer');
+/** A shared instance, because capturing a stack trace per error would dominate the test's run time. */
+const NO_RESPONSE = new Error('the database did not respond');
 
 export class Pod {
   private owned: OwnedPartition | undefined;
   private beatAt = 0;
-  /** The last key of the last page of a walk through a backlog. */
-  private walk: string | undefined;
-  /** Commands of an outcome that are still to be written, each of which may be repeated. */
-  private kept: (() => void)[] = [];
+  /** The last key read in the current backlog scan. */
+  private scanCursor: string | undefined;
+  /** Outcome writes that have not succeeded yet. Each is idempotent. */
+  private unwritten: (() => void)[] = [];
   private losesReply = false;
-  /** Marks that this pod has written, or tried to: it knows itself what it sent under them. */
-  private readonly marks = new Set<string>();
-  /** A batch is under way. */
+  /** Tokens of the in-flight markers that this pod wrote or tried to write. It knows which of their jobs it sent. */
+  private readonly markerTokens = new Set<string>();
+  /** True while a batch is running. */
   private busy = false;
   private readonly loops = [this.loop(() => this.heartbeat()), this.loop(() => this.round())];
 
@@ -73,51 +73,51 @@ export class Pod {
       try {
         yield* step();
       } catch (error) {
-        if (error !== NO_ANSWER) throw error;
+        if (error !== NO_RESPONSE) throw error;
       }
     }
   }
 
-  /** Others go on while the command is on its way, and while its answer is. */
-  private *ask<T>(command: () => T): Generator<void, T> {
+  /** Runs a database command. Yields before and after it, to model the travel time of request and response. */
+  private *execute<T>(command: () => T): Generator<void, T> {
     yield;
-    if (this.database.now < this.database.awayUntil) throw NO_ANSWER;
-    const answer = command();
+    if (this.database.now < this.database.awayUntil) throw NO_RESPONSE;
+    const result = command();
     yield;
-    if (!this.losesReply) return answer;
+    if (!this.losesReply) return result;
     this.losesReply = false;
-    throw NO_ANSWER;
+    throw NO_RESPONSE;
   }
 
   private *heartbeat(): Generator<void> {
     const { database, name } = this;
     if (database.now < this.beatAt) return;
-    let asked = database.now;
-    let term = yield* this.ask(() => database.renewLease(name));
+    let sentAt = database.now;
+    let term = yield* this.execute(() => database.renewLease(name));
     if (!term) {
       this.owned = undefined;
-      asked = database.now;
-      term = yield* this.ask(() => database.takePartition(name));
+      sentAt = database.now;
+      term = yield* this.execute(() => database.takePartition(name));
     }
     if (term && term.token !== this.owned?.token) {
-      this.owned = { token: term.token, rev: term.rev, unjudged: term.inflight, deadline: 0 };
+      this.owned = { token: term.token, rev: term.rev, unrecovered: term.inflight, deadline: 0 };
     }
     this.beatAt = database.now + HEARTBEAT_MS;
     if (!this.owned) return;
-    this.owned.deadline = asked + LEASE_MS;
-    yield* this.judgeTaken(this.owned);
+    this.owned.deadline = sentAt + LEASE_MS;
+    yield* this.recoverAcquired(this.owned);
   }
 
-  private *judgeTaken(owned: OwnedPartition): Generator<void> {
-    const { unjudged, token } = owned;
-    if (!unjudged || this.busy || this.kept.length > 0) return;
-    if (this.marks.has(unjudged.token)) yield* this.ask(() => this.database.stamp(unjudged));
-    else if (this.without !== 'judgement') yield* this.ask(() => this.database.judge(unjudged));
-    if ((yield* this.ask(() => this.database.pullMark(token))) === 'pulled') owned.unjudged = undefined;
+  private *recoverAcquired(owned: OwnedPartition): Generator<void> {
+    const { unrecovered, token } = owned;
+    if (!unrecovered || this.busy || this.unwritten.length > 0) return;
+    if (this.markerTokens.has(unrecovered.token)) yield* this.execute(() => this.database.stamp(unrecovered));
+    else if (this.without !== 'recovery') yield* this.execute(() => this.database.judge(unrecovered));
+    if ((yield* this.execute(() => this.database.pullMark(token))) === 'pulled') owned.unrecovered = undefined;
   }
 
   private mayStart(owned: OwnedPartition): boolean {
-    if (owned.unjudged) return false;
+    if (owned.unrecovered) return false;
     if (this.without === 'lease check') return true;
     return owned === this.owned && owned.deadline - this.database.now >= LONGEST_SEND_MS;
   }
@@ -125,16 +125,16 @@ export class Pod {
   private *round(): Generator<void> {
     const { owned, database } = this;
     this.busy = false;
-    if (this.without === 'kept outcome') this.kept = [];
-    yield* this.writeKept();
+    if (this.without === 'outcome retry') this.unwritten = [];
+    yield* this.flushOutcome();
     if (!owned || !this.mayStart(owned)) return;
     const { rev } = owned;
     const now = new Date(database.now);
     const page = yield* this.readPage();
     if (!page) return;
-    const plan = planPage(page.rows, now, page.full);
+    const plan = planPage(page.jobs, now, page.full);
     const heads = plan.held.filter((key) => key.may_have_due_followers).map(({ head }) => head);
-    if (heads.length > 0) yield* this.ask(() => database.deferFollowers(heads));
+    if (heads.length > 0) yield* this.execute(() => database.deferFollowers(heads));
     const limits = { max_rows: this.rules.max_in_flight, max_bytes: Infinity };
     let rest = plan.sequences;
     while (rest.length > 0 && this.mayStart(owned)) {
@@ -148,28 +148,28 @@ export class Pod {
 
   private *readPage(): Generator<void, Page | undefined> {
     const { database } = this;
-    if (this.walk === undefined) {
+    if (this.scanCursor === undefined) {
       const due = yield* this.read(() => database.due());
-      if (due.rows.length === 0) return undefined;
+      if (due.jobs.length === 0) return undefined;
       if (this.without === 'ordered read') return due;
-      const keys = new Set(due.rows.map((row) => row.order_key));
+      const keys = new Set(due.jobs.map((job) => job.order_key));
       if (!due.full) return yield* this.read(() => database.ordered((key) => keys.has(key)));
-      this.walk = '';
+      this.scanCursor = '';
     }
-    const after = this.walk;
+    const after = this.scanCursor;
     const page = yield* this.read(() => database.ordered((key) => key > after));
-    this.walk = page.full ? page.rows.at(-1)!.order_key : undefined;
+    this.scanCursor = page.full ? page.jobs.at(-1)!.order_key : undefined;
     return page;
   }
 
   private read(command: () => readonly Row[]): Generator<void, Page> {
-    return this.ask(() => {
-      const rows = command().map((row) => ({ ...row }));
-      return { rows, full: rows.length === PAGE, read: this.database.turn };
+    return this.execute(() => {
+      const jobs = command().map((job) => ({ ...job }));
+      return { jobs, full: jobs.length === PAGE, read: this.database.turn };
     });
   }
 
-  /** Answers the keys of which nothing more of this page may start, or nothing where the page is over. */
+  /** Returns the keys that are blocked for the rest of the page, or undefined if the page must be abandoned. */
   private *runBatch(
     owned: OwnedPartition,
     batch: Batch,
@@ -177,35 +177,35 @@ export class Pod {
   ): Generator<void, Set<string> | undefined> {
     const { database, target, name } = this;
     const token = database.newToken();
-    const marked = this.without === 'mark' ? database.turn : yield* this.mark(owned, rev, token, batch);
+    const marked = this.without === 'marker' ? database.turn : yield* this.mark(owned, rev, token, batch);
     if (marked === undefined) return undefined;
     const results = this.mayStart(owned) ? this.send(batch, { read, marked }) : new Map<Row, RunResult>();
-    for (const row of batch.flat()) if (!results.has(row)) results.set(row, { kind: 'not_started' });
-    for (const began = database.now; database.now === began;) yield; // no answer comes at once
+    for (const job of batch.flat()) if (!results.has(job)) results.set(job, { kind: 'not_started' });
+    for (const began = database.now; database.now === began;) yield; // a send always takes some time
     target.answered(name);
-    this.kept = this.outcomeOf(results, token);
-    yield* this.writeKept();
-    return new Set([...results].filter(([, { kind }]) => kind !== 'success').map(([row]) => row.order_key));
+    this.unwritten = this.outcomeOf(results, token);
+    yield* this.flushOutcome();
+    return new Set([...results].filter(([, { kind }]) => kind !== 'success').map(([job]) => job.order_key));
   }
 
-  /** Answers the turn in which the mark was written, or nothing where it was not. */
+  /** Returns the logical time at which the in-flight marker was written, or undefined if it was refused. */
   private *mark(owned: OwnedPartition, rev: number, token: string, batch: Batch): Generator<void, number | undefined> {
     const mark = { token, ids: batch.flat().map(({ id }) => id) };
-    this.marks.add(token);
-    const asked = this.without === 'revision' ? undefined : rev;
-    const { answer, turn } = yield* this.ask(() => {
-      return { answer: this.database.mark(owned.token, asked, mark), turn: this.database.turn };
+    this.markerTokens.add(token);
+    const expectedRev = this.without === 'revision' ? undefined : rev;
+    const { result, tick } = yield* this.execute(() => {
+      return { result: this.database.mark(owned.token, expectedRev, mark), tick: this.database.turn };
     });
-    if (typeof answer === 'object') owned.rev = answer.changed;
-    return answer === 'marked' ? turn : undefined;
+    if (typeof result === 'object') owned.rev = result.changed;
+    return result === 'marked' ? tick : undefined;
   }
 
   private send(batch: Batch, seen: Seen): Map<Row, RunResult> {
     const results = new Map<Row, RunResult>();
     for (const sequence of batch) {
-      for (const [index, row] of sequence.entries()) {
-        const result = this.target.run(this.name, row, sequence.slice(0, index), seen);
-        results.set(row, result);
+      for (const [index, job] of sequence.entries()) {
+        const result = this.target.run(this.name, job, sequence.slice(0, index), seen);
+        results.set(job, result);
         if (targetVerdict(result, this.rules.mode) === 'down') return results;
         if (result.kind !== 'success') break;
       }
@@ -216,21 +216,24 @@ export class Pod {
   private outcomeOf(results: ReadonlyMap<Row, RunResult>, token: string): (() => void)[] {
     const rules = { delivery_mode: this.rules.mode, ...RETRIES };
     const now = new Date(this.database.now);
-    const ends = [...results].map(([row, result]) => ({ row, decision: decideRow(row, result, rules, now, () => 0) }));
-    const heads = ends.filter(({ row, decision }) => {
-      return decision.do === 'dead' || (decision.do === 'complete' && row.attempts > 0);
+    const outcomes = [...results].map(([job, result]) => ({
+      job,
+      decision: decideRow(job, result, rules, now, () => 0),
+    }));
+    const heads = outcomes.filter(({ job, decision }) => {
+      return decision.do === 'dead' || (decision.do === 'complete' && job.attempts > 0);
     });
     return [
       () => {
-        // An end that nobody knows stays unknown, whatever is written of it.
-        for (const row of this.database.writeOutcome(ends, token))
-          if (results.get(row)!.kind !== 'unknown') this.target.settled(row);
+        // Writing an unknown outcome does not make the job safe to send again.
+        for (const job of this.database.writeOutcome(outcomes, token))
+          if (results.get(job)!.kind !== 'unknown') this.target.settled(job);
       },
-      () => this.database.releaseFollowers(heads.map(({ row }) => row)),
+      () => this.database.releaseFollowers(heads.map(({ job }) => job)),
     ];
   }
 
-  private *writeKept(): Generator<void> {
-    for (; this.kept.length > 0; this.kept.shift()) yield* this.ask(this.kept[0]!);
+  private *flushOutcome(): Generator<void> {
+    for (; this.unwritten.length > 0; this.unwritten.shift()) yield* this.execute(this.unwritten[0]!);
   }
 }

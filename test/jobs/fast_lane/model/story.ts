@@ -1,6 +1,6 @@
 /**
- * The rules of the fast lane, small enough to be tried in every order: two pods, one cell, its database and its target. What
- * happens to them is a story; `tell` answers which promises were broken in it. Change a rule here first.
+ * Runs a scenario against a small model of the fast lane: two pods, one partition, a database and a target.
+ * `runModelScenario` returns the violated guarantees. Try any change to the fast lane's rules in this model first.
  */
 import { Database, SECOND } from './database.js';
 import { Pod, type CellRules, type Guard } from './pod.js';
@@ -9,34 +9,34 @@ import { Target, type Failure } from './target.js';
 type PodNumber = 0 | 1;
 
 export type Step =
-  /** A command takes two trips: there and back. A pod that is not told to go on stalls. */
-  | { readonly do: 'go on'; readonly pod: PodNumber; readonly trips: number }
+  /** Advances one pod. A command takes two trips: request and response. A pod that is not advanced is stalled. */
+  | { readonly do: 'advance'; readonly pod: PodNumber; readonly trips: number }
   | { readonly do: 'let time pass'; readonly seconds: number }
   | { readonly do: 'enqueue'; readonly key: string; readonly version: number; readonly delay_s: number }
-  | { readonly do: 'kill and start anew'; readonly pod: PodNumber }
-  /** The next command is carried out, and its pod does not learn of it. */
+  | { readonly do: 'restart'; readonly pod: PodNumber }
+  /** The pod's next command is applied, but its response is lost. */
   | { readonly do: 'lose a reply'; readonly pod: PodNumber }
-  | { readonly do: 'take the database away'; readonly seconds: number }
+  | { readonly do: 'database outage'; readonly seconds: number }
   | { readonly do: 'fail a run'; readonly after: number; readonly kind: Failure }
-  | { readonly do: 'retry a DEAD row' };
+  | { readonly do: 'retry a dead job' };
 
-/** Time that a lane gets to run dry once its troubles are over. */
-const CALM_MS = 600 * SECOND;
+/** Time allowed for the remaining jobs to finish after the last step. */
+const DRAIN_MS = 600 * SECOND;
 
-export function tell(rules: CellRules, story: readonly Step[], without?: Guard): string[] {
+export function tell(rules: CellRules, steps: readonly Step[], without?: Guard): string[] {
   const database = new Database(rules.mode);
   const target = new Target(database, rules.mode);
   let started = 0;
   const start = (): Pod => new Pod(`p${++started}`, rules, database, target, without);
   const pods = [start(), start()];
-  const goOn = (pod: Pod, trips: number): void => {
+  const advance = (pod: Pod, trips: number): void => {
     for (let trip = 0; trip < trips; trip++, database.turn++) pod.goOn();
   };
-  for (const step of story) {
+  for (const step of steps) {
     database.turn++;
     switch (step.do) {
-      case 'go on':
-        goOn(pods[step.pod]!, step.trips);
+      case 'advance':
+        advance(pods[step.pod]!, step.trips);
         break;
       case 'let time pass':
         database.now += step.seconds * SECOND;
@@ -44,32 +44,32 @@ export function tell(rules: CellRules, story: readonly Step[], without?: Guard):
       case 'enqueue':
         database.enqueue(step.key, step.version, step.delay_s);
         break;
-      case 'kill and start anew':
+      case 'restart':
         pods[step.pod] = start();
         break;
       case 'lose a reply':
         pods[step.pod]!.loseReply();
         break;
-      case 'take the database away':
+      case 'database outage':
         database.awayUntil = database.now + step.seconds * SECOND;
         break;
       case 'fail a run':
         target.failRun(step.after, step.kind);
         break;
-      case 'retry a DEAD row': {
-        const row = database.retryDead();
-        if (row) target.settled(row);
+      case 'retry a dead job': {
+        const job = database.retryDead();
+        if (job) target.settled(job);
       }
     }
   }
-  for (const end = database.now + CALM_MS; database.now < end && database.waiting().length > 0;) {
-    for (const pod of pods) goOn(pod, 4);
+  for (const end = database.now + DRAIN_MS; database.now < end && database.waiting().length > 0;) {
+    for (const pod of pods) advance(pod, 4);
     database.now += SECOND;
   }
   const lost = database.gone().filter((id) => !target.served.has(id));
   return [
     ...target.broken,
-    ...lost.map((id) => `no loss: row ${id} is gone, and no run of it ended well`),
-    ...database.waiting().map(({ id }) => `no loss: row ${id} is left behind`),
+    ...lost.map((id) => `no loss: job ${id} was deleted without a successful run`),
+    ...database.waiting().map(({ id }) => `no loss: job ${id} is still waiting`),
   ];
 }

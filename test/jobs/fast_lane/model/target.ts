@@ -1,4 +1,4 @@
-/** What the lane sends to. It sees every start, so it can tell which promise one broke. */
+/** A model of the job target. It sees every job start and records violations of the guarantees. */
 import { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
 import type { RunResult } from '../../../../src/jobs/policy/outcome.js';
 import { inOrder, SECOND, type Database, type Row } from './database.js';
@@ -7,7 +7,7 @@ export const LONGEST_SEND_MS = 12 * SECOND;
 
 export type Failure = 'answered' | 'unreachable' | 'unknown';
 
-/** The turns in which the page of a row was read, and in which its batch was marked. */
+/** The logical times at which a job was read and marked as in flight. */
 export interface Seen {
   readonly read: number;
   readonly marked: number;
@@ -15,9 +15,9 @@ export interface Seen {
 
 export class Target {
   readonly broken: string[] = [];
-  /** Rows of which a run ended well. */
+  /** Ids of the jobs that had a successful run. */
   readonly served = new Set<number>();
-  /** Rows that were started, and nobody recorded yet how that ended. */
+  /** Ids of the jobs that were started and have no recorded outcome yet. */
   private readonly unsettled = new Set<number>();
   private sending: { readonly pod: string; readonly until: number } | undefined;
   private failure: { after: number; readonly kind: Failure } | undefined;
@@ -27,20 +27,20 @@ export class Target {
     private readonly mode: DeliveryMode,
   ) {}
 
-  /** The run after the next `after` runs ends like this; the others end well. */
+  /** Lets `after` more runs succeed, then fails one run with `kind`. */
   failRun(after: number, kind: Failure): void {
     this.failure = { after, kind };
   }
 
-  /** `done`: what ended well before it in the same batch. */
-  run(pod: string, row: Row, done: readonly Row[], seen: Seen): RunResult {
-    this.holdAtMostOnce(row);
-    this.holdOrder(row, done, seen);
-    this.holdOneOwner(pod);
-    this.unsettled.add(row.id);
+  /** `done` lists the earlier jobs of the same key that succeeded in this batch. */
+  run(pod: string, job: Row, done: readonly Row[], seen: Seen): RunResult {
+    this.checkAtMostOnce(job);
+    this.checkOrder(job, done, seen);
+    this.checkOneOwner(pod);
+    this.unsettled.add(job.id);
     this.sending = { pod, until: this.database.now + LONGEST_SEND_MS };
     if (!this.failure || this.failure.after-- > 0) {
-      this.served.add(row.id);
+      this.served.add(job.id);
       return { kind: 'success' };
     }
     const { kind } = this.failure;
@@ -48,35 +48,35 @@ export class Target {
     return kind === 'unknown' ? { kind, error: kind, target_up: true } : { kind, error: kind };
   }
 
-  /** The pod has its answers: nothing of it is on its way any more. */
+  /** Records that the pod has no more sends in progress. */
   answered(pod: string): void {
     if (this.sending?.pod === pod) this.sending = undefined;
   }
 
-  /** It is recorded how the run ended, or a person looked. */
-  settled(row: Row): void {
-    this.unsettled.delete(row.id);
+  /** Records that the job may run again, because its outcome was written or an admin retried it. */
+  settled(job: Row): void {
+    this.unsettled.delete(job.id);
   }
 
-  private holdAtMostOnce({ id }: Row): void {
+  private checkAtMostOnce({ id }: Row): void {
     if (this.mode === DeliveryMode.atMostOnce && this.unsettled.has(id))
-      this.broken.push(`at most once: row ${id} starts again, and nobody knows how its last run ended`);
+      this.broken.push(`at most once: job ${id} started again although its last outcome is unknown`);
   }
 
-  private holdOrder(row: Row, done: readonly Row[], { read, marked }: Seen): void {
+  private checkOrder(job: Row, done: readonly Row[], { read, marked }: Seen): void {
     const before = this.database.waiting().find(
       (other) =>
-        other.order_key === row.order_key &&
-        inOrder(other, row) < 0 &&
-        // What was committed after the read, or brought back after the mark, came too late to go first.
+        other.order_key === job.order_key &&
+        inOrder(other, job) < 0 &&
+        // A job that was enqueued after the read, or retried after the marker write, is too late to run first.
         other.since < (other.retried ? marked : read) &&
         !done.some(({ id }) => id === other.id),
     );
-    if (before) this.broken.push(`order: row ${row.id} starts while row ${before.id}, which comes before it, waits`);
+    if (before) this.broken.push(`order: job ${job.id} started while the earlier job ${before.id} was waiting`);
   }
 
-  private holdOneOwner(pod: string): void {
+  private checkOneOwner(pod: string): void {
     if (this.sending && this.sending.pod !== pod && this.sending.until > this.database.now)
-      this.broken.push(`one owner: pod ${pod} sends while a send of pod ${this.sending.pod} may still be under way`);
+      this.broken.push(`one owner: pod ${pod} sent a job while pod ${this.sending.pod} may still be sending`);
   }
 }
