@@ -1,14 +1,11 @@
-/**
- * What the end of a run means if the run was told to give up: its pod stops or has lost the claim, or its time is up.
- * Pure.
- */
+/** Adjusts the result of a run that the engine aborted because of a shutdown, a lost claim or a timeout. */
 import { DeliveryMode } from '../jobs.types.js';
 import type { RunResult } from './outcome.js';
 
 /**
- * The handler may have failed only because it was told to give up, so its failure does not count. At least once: the
- * row is due again and spends no attempt. At most once: nobody knows how far the send got, so the row must not run
- * again. Other ends (a success, a target that was not reached, a rejected job) stand as they are.
+ * The abort itself may have caused the handler's failure, so it does not count as an attempt. An at-least-once job
+ * becomes due again. An at-most-once job may already have had its effect, so it must not run again. Other results
+ * (success, unreachable target, rejected job) are unchanged.
  */
 export function afterCallOff(result: RunResult, mode: DeliveryMode): RunResult {
   if (result.kind !== 'answered' && result.kind !== 'timed_out' && result.kind !== 'unknown') return result;
@@ -16,13 +13,13 @@ export function afterCallOff(result: RunResult, mode: DeliveryMode): RunResult {
   return result.kind === 'answered' ? { kind: 'unknown', error: result.error, target_up: true } : result;
 }
 
-/** A call that broke off because we told its handler to give up says nothing against its target. */
+/** A request that was interrupted by our own abort signal must not count as an outage of the target. */
 export const byOurselves = (result: RunResult): RunResult =>
   result.kind === 'unknown' && result.broken_off ? { ...result, target_up: true } : result;
 
 /**
- * A run that was over its time and was waited for. What it did is done; any other end may only be an effect of the
- * signal, and counts as the timeout.
+ * Returns the result of a handler that finished after its timeout. Success, skip and rejection are kept. Any other
+ * result may have been caused by the abort signal, so it counts as a timeout.
  */
 export function afterTimeout(result: RunResult, timedOut: RunResult): RunResult {
   return ['success', 'skipped', 'rejected'].includes(result.kind) ? result : timedOut;

@@ -1,93 +1,92 @@
-/** Which due rows a pod claims: the most urgent ones that fit into its free places and those of each code. Pure. */
+/** Chooses the due jobs that a pod claims: the most urgent ones that fit the pod, target and `max_running` limits. */
 
 export interface Candidate {
   readonly _id: { toHexString(): string };
   readonly target: string;
   readonly code: string;
-  /** What its running rows are counted by, where it is not the code (`groupOfKey`). */
+  /** The concurrency group that `max_running` applies to. Defaults to the job's code; see `groupOfKey`. */
   readonly group?: string;
   readonly priority: number;
   readonly next_run_at: Date;
 }
 
 export interface ClaimLimits {
-  /** Rows that the pod may start now. */
+  /** Free concurrency slots on this pod. */
   readonly places: number;
-  /** Free places per target on this pod. */
+  /** Free concurrency slots per target on this pod. */
   readonly perTarget: ReadonlyMap<string, number>;
   /** `max_running` of the targets that have one. */
   readonly maxRunning: ReadonlyMap<string, number>;
-  /** Places taken per code, or other group, over all pods. */
+  /** Running jobs per concurrency group (code or key), across all pods. */
   readonly running: ReadonlyMap<string, number>;
 }
 
-/** This pod's place among the pods that claim. */
+/** This pod's rank among the `count` pods that claim jobs. */
 export interface Share {
   readonly rank: number;
   readonly count: number;
 }
 
 /**
- * In a backlog all pods read the same most urgent rows, and of those that claim a row only one gets it. So a pod claims
- * only its own share of them, as long as this fills at least half of its free places; otherwise it claims any row. Rows
- * in the share of a pod that is full or gone are thus taken by the others: those of a higher priority at once.
+ * Reduces claim conflicts. In a backlog all pods read the same jobs, but only one pod can claim each. So a pod claims
+ * only its own share, chosen by job id, if that fills at least half of its free slots. Otherwise it claims any job, so
+ * the share of a busy or crashed pod still runs. Higher-priority jobs are claimed from any share.
  *
- * `rows`: the most urgent first.
+ * `jobs` must be sorted with the most urgent first.
  */
-export function ownShare<Row extends Candidate>(rows: readonly Row[], places: number, share: Share): readonly Row[] {
-  if (share.count === 1) return rows;
-  const isOwn = (row: Row): boolean =>
-    Number.parseInt(row._id.toHexString().slice(-4), 16) % share.count === share.rank;
-  const own = rows.filter(isOwn);
-  const last = own[Math.min(places, own.length) - 1];
-  if (!last || own.length < places / 2) return rows;
-  return rows.filter((row) => row.priority > last.priority || isOwn(row));
+export function ownShare<T extends Candidate>(jobs: readonly T[], slots: number, share: Share): readonly T[] {
+  if (share.count === 1) return jobs;
+  const isOwn = (job: T): boolean => Number.parseInt(job._id.toHexString().slice(-4), 16) % share.count === share.rank;
+  const own = jobs.filter(isOwn);
+  const last = own[Math.min(slots, own.length) - 1];
+  if (!last || own.length < slots / 2) return jobs;
+  return jobs.filter((job) => job.priority > last.priority || isOwn(job));
 }
 
-/** By priority, then due time, then age; rows of a code beyond its places wait. */
-export function planClaims<Row extends Candidate>(candidates: readonly Row[], limits: ClaimLimits): Row[] {
+/** Chooses jobs by priority, then due time, then age. Skips jobs whose target or concurrency group is full. */
+export function planClaims<T extends Candidate>(candidates: readonly T[], limits: ClaimLimits): T[] {
   const left = new Map(limits.perTarget);
   const running = new Map(limits.running);
-  const chosen: Row[] = [];
-  for (const row of [...candidates].sort(byUrgency)) {
+  const chosen: T[] = [];
+  for (const job of [...candidates].sort(byUrgency)) {
     if (chosen.length >= limits.places) break;
-    const places = left.get(row.target) ?? 0;
-    if (places <= 0) continue;
-    const most = limits.maxRunning.get(row.target);
-    if (most !== undefined) {
-      const taken = running.get(groupOf(row)) ?? 0;
-      if (taken >= most) continue;
-      running.set(groupOf(row), taken + 1);
+    const slots = left.get(job.target) ?? 0;
+    if (slots <= 0) continue;
+    const maxRunning = limits.maxRunning.get(job.target);
+    if (maxRunning !== undefined) {
+      const taken = running.get(groupOf(job)) ?? 0;
+      if (taken >= maxRunning) continue;
+      running.set(groupOf(job), taken + 1);
     }
-    left.set(row.target, places - 1);
-    chosen.push(row);
+    left.set(job.target, slots - 1);
+    chosen.push(job);
   }
   return chosen;
 }
 
 /**
- * Those that may run, in turn: rows of the group of which the fewest run come first, however many rows of another one are
- * more urgent.
+ * Returns the jobs that fit under `maxRunning`, in fair order: the group with the fewest running jobs comes first, even
+ * if another group has more urgent jobs.
  */
-export function inTurn<Row extends Candidate>(
-  candidates: readonly Row[],
+export function inTurn<T extends Candidate>(
+  candidates: readonly T[],
   running: ReadonlyMap<string, number>,
-  most: number,
-): Row[] {
+  maxRunning: number,
+): T[] {
   const taken = new Map(running);
-  const turns = [...candidates].sort(byUrgency).map((row) => {
-    const turn = taken.get(groupOf(row)) ?? 0;
-    taken.set(groupOf(row), turn + 1);
-    return { row, turn };
+  const turns = [...candidates].sort(byUrgency).map((job) => {
+    const turn = taken.get(groupOf(job)) ?? 0;
+    taken.set(groupOf(job), turn + 1);
+    return { job, turn };
   });
-  // The sort keeps the order of urgency within a turn.
+  // The sort is stable, so jobs with the same turn stay in order of urgency.
   return turns
-    .filter(({ turn }) => turn < most)
+    .filter(({ turn }) => turn < maxRunning)
     .sort((a, b) => a.turn - b.turn)
-    .map(({ row }) => row);
+    .map(({ job }) => job);
 }
 
-/** The most urgent first. */
+/** Comparator: highest priority first, then earliest due time, then oldest id. */
 export function byUrgency(a: Candidate, b: Candidate): number {
   return (
     b.priority - a.priority ||
@@ -96,38 +95,38 @@ export function byUrgency(a: Candidate, b: Candidate): number {
   );
 }
 
-/** No code holds a NUL, so no place of a code has the name of another code. */
+/** Job codes cannot contain NUL, so a slot name never collides with another code. */
 const SEPARATOR = '\0';
 
 export const groupOf = ({ group, code }: Pick<Candidate, 'group' | 'code'>): string => group ?? code;
 
 const OF_TARGET = `${SEPARATOR}key of `;
 
-/** Where a target counts its running rows by key. No code has such a name. */
+/** The concurrency group of a key, for targets with `running_per: 'key'`. It cannot collide with a job code. */
 export const groupOfKey = (target: string, key: string): string => `${key}${OF_TARGET}${target}`;
 
-/** What a target counts its running rows by. */
+/** Returns a job's concurrency group: its key if the target has `running_per: 'key'`, otherwise its code. */
 export const groupIn = (
   target: { readonly name: string; readonly running_per?: 'code' | 'key' | undefined } | undefined,
   { code, key = '' }: { readonly code: string; readonly key?: string | undefined },
 ): string => (target?.running_per === 'key' ? groupOfKey(target.name, key) : code);
 
-/** The keys of this target among these groups. */
+/** The inverse of `groupOfKey`: extracts the keys from the groups that belong to this target. */
 export function keysOf(target: string, groups: Iterable<string>): string[] {
   const end = `${OF_TARGET}${target}`;
   return [...groups].filter((group) => group.endsWith(end)).map((group) => group.slice(0, -end.length));
 }
 
-/** Whose place this is. */
-export const groupOfPlace = (place: string): string => {
-  const end = place.lastIndexOf(SEPARATOR);
-  return end >= 0 && /^\d+$/.test(place.slice(end + 1)) ? place.slice(0, end) : place;
+/** Returns the concurrency group of a slot name, by removing the slot number. */
+export const groupOfPlace = (slot: string): string => {
+  const end = slot.lastIndexOf(SEPARATOR);
+  return end >= 0 && /^\d+$/.test(slot.slice(end + 1)) ? slot.slice(0, end) : slot;
 };
 
-/** The name of one place of a code: `code` for the first, `code`, NUL and n for the n-th. */
-export const placeOf = (code: string, place: number): string => (place === 1 ? code : `${code}${SEPARATOR}${place}`);
+/** Names a concurrency slot: `<code>` for the first slot and `<code>\0<n>` for slot n. */
+export const placeOf = (code: string, slot: number): string => (slot === 1 ? code : `${code}${SEPARATOR}${slot}`);
 
-/** The places of a code that nobody holds, lowest first. */
-export function freePlaces(code: string, most: number, taken: ReadonlySet<string>): string[] {
-  return Array.from({ length: most }, (_, index) => placeOf(code, index + 1)).filter((place) => !taken.has(place));
+/** Returns the names of a code's free concurrency slots, lowest first. */
+export function freePlaces(code: string, maxRunning: number, taken: ReadonlySet<string>): string[] {
+  return Array.from({ length: maxRunning }, (_, index) => placeOf(code, index + 1)).filter((slot) => !taken.has(slot));
 }

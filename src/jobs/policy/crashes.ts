@@ -1,4 +1,4 @@
-/** What becomes of a row whose pod died, or stalled, while it ran. Pure. */
+/** Decides what happens to a job whose pod crashed or stalled while running it. */
 import { DeliveryMode } from '../jobs.types.js';
 
 export type TakeoverVerdict =
@@ -6,26 +6,26 @@ export type TakeoverVerdict =
   | { readonly do: 'count'; readonly crashes: number };
 
 /**
- * Crashes that make a row a suspect. Suspects run one at a time: a harmless row that always runs beside the one that
- * kills pods would be counted with it until both are DEAD.
+ * After this many crashes a job is a suspected poison job. Such jobs run one at a time. Otherwise a harmless job that
+ * always runs together with the poison job would collect the same crashes and also become DEAD.
  */
 export const SUSPECT_CRASHES = 2;
 
-/** A row goes DEAD without `on_end` when so many pods have died in it: the hook is what kills them. */
+/** After this many pods crashed in a job's `on_end` hook, the job is finalized without calling the hook. */
 export const MOST_ON_END_TRIES = 3;
 
 export const TAKEN_OVER = 'in flight when its partition was taken over';
 
-/** Fast lane: a takeover found the row in a mark of the last owner. */
+/** Fast lane: decides on a job that a takeover found in an in-flight marker of the partition's previous owner. */
 export function judgeTakeover(mode: DeliveryMode, crashes: number, maxCrashes: number): TakeoverVerdict {
   const counted = crashes + 1;
-  // The row may have been sent before the pod died: at most once, it must not be sent again (invariant 3).
+  // The job may have been sent before the crash, so an at-most-once job must not be sent again.
   if (mode === DeliveryMode.atMostOnce) return { do: 'dead', crashes: counted, reason: TAKEN_OVER };
   if (counted < maxCrashes) return { do: 'count', crashes: counted };
   return {
     do: 'dead',
     crashes: counted,
-    reason: `${TAKEN_OVER} for the ${counted}. time: it may be what kills its pods`,
+    reason: `${TAKEN_OVER} (crash ${counted}); the job may be crashing its pods`,
   };
 }
 
@@ -41,21 +41,22 @@ interface LastRun {
   readonly interrupted_at?: Date;
 }
 
-/** Its pod has said that it stops, and let the claim end with its process: nobody is charged. */
+/** Returns a verdict if the claim expired because its pod shut down during this run. That does not count as a crash. */
 export function judgeStopped({ crashes, started_at, interrupted_at }: LastRun): ReclaimVerdict | undefined {
-  if (!started_at || !interrupted_at || interrupted_at <= started_at) return undefined; // it was interrupted before this run
+  // An `interrupted_at` before `started_at` belongs to an earlier run.
+  if (!started_at || !interrupted_at || interrupted_at <= started_at) return undefined;
   return { do: 'count', crashes, reason: 'its pod stopped while it ran' };
 }
 
-/** Long lane: the row's claim expired. */
+/** Long lane: decides on a job whose claim expired. */
 export function judgeExpired(mode: DeliveryMode, crashes: number, maxCrashes: number): ReclaimVerdict {
   const counted = crashes + 1;
-  // The handler may have done its work before its pod died: at most once, it must not run again (invariant 3).
+  // The handler may have done its work before the crash, so an at-most-once job must not run again.
   if (mode === DeliveryMode.atMostOnce) return { do: 'dead', crashes: counted, reason: LEASE_EXPIRED };
   if (counted < maxCrashes) return { do: 'count', crashes: counted, reason: LEASE_EXPIRED };
   return {
     do: 'dead',
     crashes: counted,
-    reason: `${LEASE_EXPIRED} for the ${counted}. time: it may be what kills its pods`,
+    reason: `${LEASE_EXPIRED} (crash ${counted}); the job may be crashing its pods`,
   };
 }

@@ -1,6 +1,6 @@
 /**
- * How many partitions a pod should own. The first pods by name take one more where the total cannot be divided evenly,
- * so pods that see the same list get shares that add up to the total. Pure.
+ * Returns how many partitions a pod should own. If the total does not divide evenly, the first pods by name get one
+ * more, so the shares add up to the total when all pods see the same list.
  */
 export function fairShare(total: number, livePods: readonly string[], pod: string): number {
   const pods = [...new Set([...livePods, pod])].sort();

@@ -1,6 +1,6 @@
-/** What happened to a target's jobs in one minute, in numbers that add up over pods, minutes and targets. Pure. */
+/** Per-minute job statistics of a target. They can be summed across pods, minutes and targets. */
 
-/** Bounds of the histograms, in ms; what took longer is in one more bucket. */
+/** Upper bounds of the histogram buckets. An extra bucket holds longer durations. */
 export const HISTORY_BOUNDS_MS = [
   10, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000, 1_800_000, 3_600_000,
 ];
@@ -8,23 +8,23 @@ export const HISTORY_BOUNDS_MS = [
 export interface Happened {
   enqueued: number;
   succeeded: number;
-  /** Runs by how they ended. */
+  /** Number of failed runs per kind of outcome. */
   failed: Record<string, number>;
   dead: number;
-  /** How long runs took, and how long jobs had been due before: how many in each bucket. */
+  /** Histograms of run duration (`run_ms`) and of the delay between due time and start (`wait_ms`). */
   run_ms: number[];
   wait_ms: number[];
 }
 
-const buckets = (): number[] => Array.from({ length: HISTORY_BOUNDS_MS.length + 1 }, () => 0);
+const emptyBuckets = (): number[] => Array.from({ length: HISTORY_BOUNDS_MS.length + 1 }, () => 0);
 
 export const nothing = (): Happened => ({
   enqueued: 0,
   succeeded: 0,
   failed: {},
   dead: 0,
-  run_ms: buckets(),
-  wait_ms: buckets(),
+  run_ms: emptyBuckets(),
+  wait_ms: emptyBuckets(),
 });
 
 export function bucketOf(ms: number): number {

@@ -1,4 +1,4 @@
-/** How the end of a job is told to the host's code, which shall understand it without our words. Pure. */
+/** Builds the `JobEnd` argument of the `on_end` hook, mapping internal causes to the public `why` values. */
 import type { JobEnd, WhyEnded } from '../jobs.types.js';
 import type { DeathClass } from './deaths.js';
 
@@ -11,7 +11,7 @@ const WHY_DEAD: Readonly<Record<DeathClass, WhyEnded>> = {
   lease_expired: 'pod_died',
 };
 
-interface EndedRow {
+interface EndedJob {
   readonly attempts: number;
   readonly crashes: number;
   readonly last_error?: string;
@@ -24,14 +24,14 @@ export const TOO_LATE: Ended = { state: 'removed', why: 'too_late' };
 export const SKIPPED: Ended = { state: 'removed', why: 'skipped' };
 export const RETRIED: Ended = { state: 'waiting', why: 'retried' };
 
-/** `row`: as it went DEAD. */
+/** Pass the job as it is stored after it became DEAD. */
 export const deathOf = ({ death }: { readonly death?: { readonly class: string } }): Ended => ({
   state: 'dead',
   why: WHY_DEAD[death?.class as DeathClass],
 });
 
-/** `row`: with what it had spent when it ended. */
-export const toJobEnd = (ended: Ended, { attempts, crashes, last_error }: EndedRow): JobEnd => ({
+/** Pass the job with the attempts, crashes and last error that it had when it ended. */
+export const toJobEnd = (ended: Ended, { attempts, crashes, last_error }: EndedJob): JobEnd => ({
   ...ended,
   ...(last_error !== undefined && { error: last_error }),
   attempts,

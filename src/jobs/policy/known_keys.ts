@@ -1,25 +1,25 @@
 /**
- * Decides whether an enqueue of several rows in a transaction first reads which of their `dedupe_key`s exist. The read
- * costs a round trip. Without it, a key that exists costs the transaction's whole attempt. So a target's rows go
- * without the read once no key has existed for a while, and get it back as soon as one does. Pure.
+ * Decides whether a bulk enqueue in a transaction first checks for existing `dedupe_key`s. The check costs a round
+ * trip, but without it a duplicate key forces a retry of the whole transaction. So the check is skipped for a target
+ * that has had no recent duplicates, and enabled again at the next duplicate.
  */
 
-/** Enqueues without an existing key before the read is left out: at most one attempt in so many is wasted. */
-const NONE_MET = 50;
+/** The check is skipped after this many enqueues without a duplicate, so at most one transaction in 50 is retried. */
+const SKIP_CHECK_AFTER = 50;
 
 export class KnownKeys {
-  private readonly without = new Map<string, number>();
+  private readonly cleanStreaks = new Map<string, number>();
 
   expected(targets: ReadonlySet<string>): boolean {
-    for (const target of targets) if ((this.without.get(target) ?? 0) < NONE_MET) return true;
+    for (const target of targets) if ((this.cleanStreaks.get(target) ?? 0) < SKIP_CHECK_AFTER) return true;
     return false;
   }
 
   met(targets: ReadonlySet<string>): void {
-    for (const target of targets) this.without.set(target, 0);
+    for (const target of targets) this.cleanStreaks.set(target, 0);
   }
 
   metNone(targets: ReadonlySet<string>): void {
-    for (const target of targets) this.without.set(target, (this.without.get(target) ?? 0) + 1);
+    for (const target of targets) this.cleanStreaks.set(target, (this.cleanStreaks.get(target) ?? 0) + 1);
   }
 }

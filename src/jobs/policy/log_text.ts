@@ -1,6 +1,6 @@
-/** The text of an error for log lines and spans: short, because handlers put parts of payloads into their errors. Pure. */
+/** Truncates error messages for logs and spans, because handlers may put payload data in their errors. */
 import { cutText, errorText } from '../../common/errors.js';
 
-const CHARS = 200;
+const MAX_CHARS = 200;
 
-export const logText = (error: unknown): string => cutText(errorText(error), CHARS);
+export const logText = (error: unknown): string => cutText(errorText(error), MAX_CHARS);

@@ -1,6 +1,6 @@
 /**
- * What there is to know about the engine, and which of it needs a person. The console, `npx sidelane doctor` and the alert
- * rules judge alike. Pure.
+ * Defines the operational issues that the engine reports, and which of them need attention. The console, `npx sidelane
+ * doctor` and the Prometheus alerts apply the same thresholds.
  */
 interface Count {
   readonly count: number;
@@ -8,7 +8,7 @@ interface Count {
 }
 
 export type Matter =
-  /** Nothing runs these again but a person. `error`: the most frequent one. */
+  /** Dead jobs, which are not retried automatically. `error` is their most frequent error. */
   | {
       kind: 'dead_jobs';
       target: string;
@@ -18,13 +18,13 @@ export type Matter =
       error: string;
       error_count: Count;
     }
-  /** Its last slot has used up its runs. */
+  /** The schedule's latest slot failed on all its attempts. */
   | { kind: 'schedule_failed'; code: string; slot: Date; since: Date; runs: number; error?: string; next_run_at?: Date }
-  /** Switched on, and no live pod declares it. */
+  /** The schedule is enabled, but no live pod declares it. */
   | { kind: 'schedule_orphaned'; code: string }
-  /** By an admin: only a person resumes it. */
+  /** An admin paused the target. It does not resume automatically. */
   | { kind: 'target_paused'; target: string; since: Date; reason: string; waiting: Count; actor?: string }
-  /** Nothing reaches it. The engine asks it again and again. */
+  /** The target is unreachable and its circuit breaker is open. The engine probes it periodically. */
   | {
       kind: 'target_down';
       target: string;
@@ -35,66 +35,67 @@ export type Matter =
       resumed_at?: Date;
       next_probe_at?: Date;
     }
-  /** Due jobs in partitions that no pod takes. */
+  /** These partitions have due jobs, but no pod is taking ownership of them. */
   | { kind: 'unserved'; partitions: readonly number[] }
-  /** Jobs wait for it, and no live pod knows it. */
+  /** The target has waiting jobs, but no live pod has registered it. */
   | { kind: 'unknown_target'; target: string; waiting: Count }
   | { kind: 'no_pods' }
-  /** Due jobs of an open target. `since`: nothing has kept the oldest from running. */
+  /** A target that is not paused has due jobs. `since` is the earliest time when the oldest one could have run. */
   | { kind: 'backlog'; target: string; since: Date; oldest_due_at: Date; waiting: Count }
   | { kind: 'pod_lost'; pod: string; since: Date }
-  /** Jobs that failed and are tried again. */
+  /** Failed jobs are waiting for a retry. */
   | { kind: 'retries'; waiting: Count }
   | { kind: 'rate_limited'; target: string; waiting: Count };
 
 const MINUTE_MS = 60_000;
-/** A target that is down for longer will not come back by itself: somebody has to look after that system. */
+/** A target that is down for this long is unlikely to recover on its own and needs attention. */
 export const DOWN_MS = 30 * MINUTE_MS;
-/** Whoever pauses a target for longer has forgotten it. */
+/** An admin pause that lasts this long was probably forgotten. */
 export const PAUSED_MS = 8 * 60 * MINUTE_MS;
-/** Due jobs of an open target run within seconds. */
+/** Due jobs normally start within seconds, so a backlog this old needs attention. */
 export const BACKLOG_MS = 5 * MINUTE_MS;
 
-/** Longer than others need to take the partitions of a pod that is gone. */
-const TAKEN_MS = 60_000;
+/** Live pods normally take over an expired partition well within this time. */
+const MAX_TAKEOVER_MS = 60_000;
 
-interface Around {
+interface ClusterState {
   readonly partitions: readonly { readonly partition: number; readonly lease_until: Date | null }[];
   readonly live: readonly { readonly quiet?: object }[];
   readonly now: Date;
 }
 
-/** `ownerless`: partitions with due jobs and without an owner. Answers those that no live pod takes by itself. */
-export function leftAlone(ownerless: readonly number[], { partitions, live, now }: Around): number[] {
-  const nobodyTakes = live.every(({ quiet }) => quiet);
-  const isLeft = (lease_until: Date | null): boolean =>
-    nobodyTakes || (lease_until !== null && now.getTime() - lease_until.getTime() > TAKEN_MS);
+/**
+ * Returns the partitions that no live pod is going to take over. `ownerless` lists those with due jobs and no owner.
+ */
+export function leftAlone(ownerless: readonly number[], { partitions, live, now }: ClusterState): number[] {
+  const allDraining = live.every(({ quiet }) => quiet);
+  const isUnserved = (lease_until: Date | null): boolean =>
+    allDraining || (lease_until !== null && now.getTime() - lease_until.getTime() > MAX_TAKEOVER_MS);
   return partitions
-    .filter(({ partition, lease_until }) => ownerless.includes(partition) && isLeft(lease_until))
+    .filter(({ partition, lease_until }) => ownerless.includes(partition) && isUnserved(lease_until))
     .map(({ partition }) => partition);
 }
 
 /**
- * Since when jobs that wait are judged, whether their target is open or down. What an admin's pause has held up is late the
- * moment the target is `resumed`, and takes a while to run. The engine's pauses excuse nothing: a target that comes and goes
- * would be excused for ever.
+ * Returns the time from which a backlog's age is measured. Resuming after an admin pause resets it, because the
+ * accumulated jobs need time to run. Automatic pauses do not reset it, or a flapping target would never raise an alert.
  */
 export const couldRunSince = (oldest_due_at: Date, resumed: Date = oldest_due_at): Date =>
   resumed > oldest_due_at ? resumed : oldest_due_at;
 
-export function needsPerson(matter: Matter, now: Date): boolean {
+export function needsPerson(issue: Matter, now: Date): boolean {
   const lastsFor = (ms: number, since: Date): boolean => now.getTime() - since.getTime() >= ms;
-  switch (matter.kind) {
+  switch (issue.kind) {
     case 'target_down': {
-      // One that comes and goes is down anew each time: its jobs tell for how long they have not got through.
-      const { since, oldest_due_at = since, resumed_at, waiting } = matter;
+      // A flapping target resets `since` with each outage, so also check how long its oldest job has been waiting.
+      const { since, oldest_due_at = since, resumed_at, waiting } = issue;
       const stuck_since = couldRunSince(oldest_due_at, resumed_at);
       return waiting.count > 0 && (lastsFor(DOWN_MS, since) || lastsFor(DOWN_MS, stuck_since));
     }
     case 'target_paused':
-      return matter.waiting.count > 0 && lastsFor(PAUSED_MS, matter.since);
+      return issue.waiting.count > 0 && lastsFor(PAUSED_MS, issue.since);
     case 'backlog':
-      return lastsFor(BACKLOG_MS, matter.since);
+      return lastsFor(BACKLOG_MS, issue.since);
     case 'pod_lost':
     case 'retries':
     case 'rate_limited':
@@ -104,7 +105,7 @@ export function needsPerson(matter: Matter, now: Date): boolean {
   }
 }
 
-/** By what is lost if nobody comes. */
+/** Issue kinds, ordered from most to least harmful if ignored. */
 const URGENCY: readonly Matter['kind'][] = [
   'no_pods',
   'unserved',
@@ -120,11 +121,11 @@ const URGENCY: readonly Matter['kind'][] = [
   'rate_limited',
 ];
 
-/** The most urgent first. */
-export function sortOut(matters: readonly Matter[], now: Date): { needs: Matter[]; handled: Matter[] } {
-  const sorted = [...matters].sort((a, b) => URGENCY.indexOf(a.kind) - URGENCY.indexOf(b.kind));
+/** Splits issues into those that need attention and those that the engine handles, each with the most urgent first. */
+export function sortOut(issues: readonly Matter[], now: Date): { needs: Matter[]; handled: Matter[] } {
+  const sorted = [...issues].sort((a, b) => URGENCY.indexOf(a.kind) - URGENCY.indexOf(b.kind));
   return {
-    needs: sorted.filter((matter) => needsPerson(matter, now)),
-    handled: sorted.filter((matter) => !needsPerson(matter, now)),
+    needs: sorted.filter((issue) => needsPerson(issue, now)),
+    handled: sorted.filter((issue) => !needsPerson(issue, now)),
   };
 }

@@ -1,8 +1,9 @@
 /**
- * Which rows of an ordered page may run, and in what batches. Pure.
+ * Decides which fast-lane jobs of a page may run, and splits them into batches.
  *
- * A page is sorted by (order_key, version, _id) and holds each key from its head on, without gaps. So order (invariant
- * 4) needs no further check: a key's rows run up to the first one that is not due, which holds the rest.
+ * A page is sorted by (order_key, version, _id) and contains each key's jobs from the first one on, without gaps. So
+ * one rule guarantees per-key order: run a key's jobs up to the first one that is not due. That job (the head) blocks
+ * the later ones (its followers).
  */
 export interface OrderedRow {
   readonly order_key: string;
@@ -11,105 +12,105 @@ export interface OrderedRow {
   readonly bytes: number;
 }
 
-export interface HeldKey<Row> {
-  readonly head: Row;
-  /** There are due followers behind the head, or there may be some beyond the end of the page. */
+export interface HeldKey<T> {
+  readonly head: T;
+  /** True if a later job of this key is due, or if the key may continue on the next page. */
   readonly may_have_due_followers: boolean;
 }
 
-export interface PagePlan<Row> {
-  /** The rows that may run now: a list per key, in order. */
-  readonly sequences: readonly (readonly Row[])[];
-  readonly held: readonly HeldKey<Row>[];
+export interface PagePlan<T> {
+  /** The jobs that may run now, as one ordered list per key. */
+  readonly sequences: readonly (readonly T[])[];
+  readonly held: readonly HeldKey<T>[];
 }
 
-export function planPage<Row extends OrderedRow>(page: readonly Row[], now: Date, full: boolean): PagePlan<Row> {
-  const sequences: Row[][] = [];
-  const held: HeldKey<Row>[] = [];
+export function planPage<T extends OrderedRow>(page: readonly T[], now: Date, full: boolean): PagePlan<T> {
+  const sequences: T[][] = [];
+  const held: HeldKey<T>[] = [];
   for (let start = 0; start < page.length;) {
     let end = start + 1;
     while (end < page.length && page[end]!.order_key === page[start]!.order_key) end++;
-    const rows = page.slice(start, end);
-    const cut = full && end === page.length;
-    const firstWaiting = rows.findIndex((row) => row.next_run_at > now);
-    const runnable = firstWaiting < 0 ? rows : rows.slice(0, firstWaiting);
+    const jobs = page.slice(start, end);
+    const mayContinue = full && end === page.length;
+    const firstWaiting = jobs.findIndex((job) => job.next_run_at > now);
+    const runnable = firstWaiting < 0 ? jobs : jobs.slice(0, firstWaiting);
     if (runnable.length > 0) sequences.push(runnable);
     if (firstWaiting >= 0) {
-      const followers = rows.slice(firstWaiting + 1);
-      const due = followers.some((row) => row.next_run_at <= now);
-      held.push({ head: rows[firstWaiting]!, may_have_due_followers: due || cut });
+      const followers = jobs.slice(firstWaiting + 1);
+      const due = followers.some((job) => job.next_run_at <= now);
+      held.push({ head: jobs[firstWaiting]!, may_have_due_followers: due || mayContinue });
     }
     start = end;
   }
   return { sequences, held };
 }
 
-interface Placed extends OrderedRow {
+interface SortableJob extends OrderedRow {
   readonly _id: { toHexString(): string };
   readonly version: number;
 }
 
-/** Puts rows that hold their keys where they stand in the order of the page. */
-export function withHolders<Row extends Placed>(page: readonly Row[], holders: readonly Row[]): Row[] {
-  const rows = [...page];
-  for (const holder of holders) {
-    const first = rows.findIndex(({ order_key }) => order_key === holder.order_key);
+/** Inserts jobs that block their key into the page, at their position in the sort order. */
+export function withHolders<T extends SortableJob>(page: readonly T[], blockers: readonly T[]): T[] {
+  const jobs = [...page];
+  for (const blocker of blockers) {
+    const first = jobs.findIndex(({ order_key }) => order_key === blocker.order_key);
     if (first < 0) continue;
     let at = first;
-    while (at < rows.length && rows[at]!.order_key === holder.order_key && isBefore(rows[at]!, holder)) at++;
-    rows.splice(at, 0, holder);
+    while (at < jobs.length && jobs[at]!.order_key === blocker.order_key && isBefore(jobs[at]!, blocker)) at++;
+    jobs.splice(at, 0, blocker);
   }
-  return rows;
+  return jobs;
 }
 
-const isBefore = (a: Placed, b: Placed): boolean =>
+const isBefore = (a: SortableJob, b: SortableJob): boolean =>
   a.version < b.version || (a.version === b.version && a._id.toHexString() < b._id.toHexString());
 
 const HOUR_MS = 3_600_000;
 
 /**
- * When the rows behind a DEAD one that holds its key are looked at next: once an hour, at the minute of its birth. So whoever
- * has it retried or skipped knows the time that they wait for, and releases them. The look is for what nobody tells: a target
- * that has left `after_dead: 'block'`.
+ * Returns when to recheck the jobs that a dead job blocks: every full hour after the dead job's creation. The time is
+ * deterministic, so a retry or skip can compute it to find and release the blocked jobs. The recheck is needed because
+ * no event reports that a target no longer has `after_dead: 'block'`.
  */
 export function nextLook({ _id }: { readonly _id: { getTimestamp(): Date } }, now: Date): Date {
-  const born = _id.getTimestamp().getTime();
-  return new Date(born + (Math.floor((now.getTime() - born) / HOUR_MS) + 1) * HOUR_MS);
+  const createdAt = _id.getTimestamp().getTime();
+  return new Date(createdAt + (Math.floor((now.getTime() - createdAt) / HOUR_MS) + 1) * HOUR_MS);
 }
 
 export interface BatchLimits {
   readonly max_rows: number;
   readonly max_bytes: number;
-  /** Default: no bound. */
+  /** Maximum number of jobs with the same key in one batch. Default: unlimited. */
   readonly max_per_key?: number;
 }
 
 /**
- * Cuts the next batch off the sequences; `rest` is what remains. A row for which `suspect` answers true runs alone: if
- * it fails or kills its pod, no other row is charged with that.
+ * Takes the next batch from the sequences and returns the remainder as `rest`. A job for which `isSuspect` is true runs
+ * alone, so that its failure or crash is not counted against other jobs.
  */
-export function takeBatch<Row extends OrderedRow>(
-  sequences: readonly (readonly Row[])[],
+export function takeBatch<T extends OrderedRow>(
+  sequences: readonly (readonly T[])[],
   limits: BatchLimits,
-  suspect: (row: Row) => boolean,
-): { batch: Row[][]; rest: (readonly Row[])[] } {
-  const batch: Row[][] = [];
-  const rest: (readonly Row[])[] = [];
-  let rows = 0;
+  isSuspect: (job: T) => boolean,
+): { batch: T[][]; rest: (readonly T[])[] } {
+  const batch: T[][] = [];
+  const rest: (readonly T[])[] = [];
+  let count = 0;
   let bytes = 0;
   let closed = false;
   for (const sequence of sequences) {
     let taken = 0;
     while (!closed && taken < Math.min(sequence.length, limits.max_per_key ?? Infinity)) {
-      const row = sequence[taken]!;
-      const alone = suspect(row);
-      const fits = rows < limits.max_rows && bytes + row.bytes <= limits.max_bytes;
-      if (rows > 0 && (alone || !fits)) {
+      const job = sequence[taken]!;
+      const alone = isSuspect(job);
+      const fits = count < limits.max_rows && bytes + job.bytes <= limits.max_bytes;
+      if (count > 0 && (alone || !fits)) {
         closed = true;
         break;
       }
-      rows++;
-      bytes += row.bytes;
+      count++;
+      bytes += job.bytes;
       taken++;
       if (alone) closed = true;
     }

@@ -1,6 +1,6 @@
 /**
- * Decides what the end of a run means for its row and for its target. Pure: `store/outcome_update.ts` translates the
- * decision, `runs/outcome.service.ts` applies it.
+ * Decides what a run's result means for the job and for its target. `store/outcome_update.ts` turns the decision into a
+ * database write, and `runs/outcome.service.ts` sends it.
  */
 import { isDatabaseFailure } from '../../common/error_origin.js';
 import { fieldOf } from '../../common/errors.js';
@@ -9,26 +9,30 @@ import { isDelay, retryAfter, retryDelayMs, type RetryPolicy } from './retry.js'
 
 export type RunResult =
   | { readonly kind: 'success' }
-  /** The target said no. `speaks_for_many`: to several rows at once, so nobody knows which of them it refused. */
+  /** A definite failure. `speaks_for_many` means that a whole batch failed and it is unknown which job caused it. */
   | { readonly kind: 'answered'; readonly error: unknown; readonly speaks_for_many?: boolean }
   | { readonly kind: 'rejected'; readonly error: unknown }
-  /** `until`: its target answers others, so this job waits alone. */
+  /** Nothing was sent. `until` is set if other jobs reach the target, so that only this job is delayed. */
   | { readonly kind: 'unreachable'; readonly error: unknown; readonly until?: Date }
-  /** `broken_off`: by whom, the job's own receiver or the target of them all, the next run will show. */
+  /**
+   * The request may have arrived. `broken_off` means that the connection was interrupted; the next run shows whether
+   * this affects only this job or the whole target.
+   */
   | { readonly kind: 'unknown'; readonly error: unknown; readonly target_up: boolean; readonly broken_off?: boolean }
-  /** Long lane: the handler did not come back within `timeout_ms`. This says nothing about its target. */
+  /** Long lane: the handler did not finish within `timeout_ms`. This does not pause the target. */
   | { readonly kind: 'timed_out'; readonly error: unknown }
-  /** The handler ended the row itself (`ctx.complete`): nothing is left to write. */
+  /** The handler finalized the job with `ctx.complete`, so there is nothing left to write. */
   | { readonly kind: 'completed' }
-  /** The row did not start, and must not: its caller's `start_before` is over. */
+  /** The job did not start because its `start_before` deadline has passed. */
   | { readonly kind: 'too_late' }
-  /** Of a schedule's slot: nobody needs its run any more. */
+  /** The job belongs to a schedule slot that no longer needs to run. */
   | { readonly kind: 'skipped' }
   /** The handler asked to be called again later, or a database failure (`error`) interrupted it. */
   | { readonly kind: 'postponed'; readonly delay_ms: number; readonly error?: unknown }
   /**
-   * The row did not start: a row before it failed, or there was no time left. `until`: when it comes due, because its rate
-   * limit is used up, or another suspect runs. `called`: its handler was called all the same, and that counts for nothing.
+   * The job did not start, for example because an earlier job failed or the lease was about to expire.
+   * - `until`: the new due time, if the job is rate-limited or another suspected poison job is running.
+   * - `called`: the handler was called, but the call does not count as an attempt.
    */
   | { readonly kind: 'not_started'; readonly until?: Date; readonly called?: true };
 
@@ -39,13 +43,17 @@ export type RowDecision =
   | { readonly do: 'complete' }
   | { readonly do: 'retry'; readonly attempts: number; readonly next_run_at: Date; readonly error: unknown }
   | { readonly do: 'dead'; readonly attempts: number; readonly error: unknown }
-  /** The row stays as it is: the fast lane stamps it, the long lane gives its claim back. */
+  /**
+   * The job keeps its attempts and due time. The fast lane records it as not sent; the long lane releases its claim.
+   */
   | { readonly do: 'stamp' }
-  /** The row comes due later and spends no attempt. The long lane gives its claim back. `error`: why, if a run failed. */
+  /**
+   * Delay the job without using an attempt. The long lane releases its claim. `error` is set if a failure caused this.
+   */
   | { readonly do: 'postpone'; readonly next_run_at: Date; readonly run_at?: Date; readonly error?: unknown }
-  /** The row goes unrun: nobody needs it any more. */
+  /** Delete the job without running it. */
   | { readonly do: 'remove' }
-  /** The row is gone already. */
+  /** The job is already finalized. */
   | { readonly do: 'nothing' };
 
 export type TargetVerdict = 'up' | 'down' | 'silent';
@@ -56,9 +64,14 @@ export interface OutcomeRules {
   readonly retry: RetryPolicy;
 }
 
-/** What differs from the target's rules for jobs of one code. */
+/** Overrides the target's retry settings for jobs with one `code`. */
 export interface CodeRules {
+  /**
+   * Number of failed attempts after which the job becomes DEAD. Default: the length of this code's `retry.delays_ms`
+   * plus one if that is set, otherwise the target's `max_attempts`.
+   */
   max_attempts?: number;
+  /** The backoff between attempts. Default: the target's `retry`. */
   retry?: RetryPolicy;
 }
 
@@ -66,24 +79,24 @@ interface TargetRules extends OutcomeRules {
   readonly codes: Readonly<Record<string, CodeRules>>;
 }
 
-/** The code's own rules, and the target's for the rest. */
+/** Returns the target's rules with the overrides for this job code applied. */
 export function rulesFor(target: TargetRules, code: string): OutcomeRules {
-  const own = Object.hasOwn(target.codes, code) ? target.codes[code] : undefined;
+  const overrides = Object.hasOwn(target.codes, code) ? target.codes[code] : undefined;
   return {
     delivery_mode: target.delivery_mode,
-    max_attempts: own?.max_attempts ?? attemptsOf(own?.retry) ?? target.max_attempts,
-    retry: own?.retry ?? target.retry,
+    max_attempts: overrides?.max_attempts ?? attemptsOf(overrides?.retry) ?? target.max_attempts,
+    retry: overrides?.retry ?? target.retry,
   };
 }
 
-/** A code's delays also set its number of attempts: otherwise a list of ten would end at the target's limit of six. */
+/** A code's `delays_ms` also sets its attempt limit. Otherwise the target's lower limit would cut the list short. */
 function attemptsOf(retry: RetryPolicy | undefined): number | undefined {
   return retry && 'delays_ms' in retry ? retry.delays_ms.length + 1 : undefined;
 }
 
 /**
- * What a handler's error means. Every error that is not named here is an answered failure. At most once, a connection that
- * broke while it was open is no answer: the request may have arrived.
+ * Converts a handler's error into a run result. Unrecognized errors are definite failures (`answered`). For an
+ * at-most-once job, an interrupted connection is an unknown outcome, because the request may have arrived.
  */
 export function classifyError(error: unknown, mode: DeliveryMode): RunResult {
   const name = fieldOf(error, 'name');
@@ -95,7 +108,7 @@ export function classifyError(error: unknown, mode: DeliveryMode): RunResult {
   const delay_ms = name === 'JobPostponed' ? fieldOf(error, 'delay_ms') : undefined;
   if (isDelay(delay_ms)) return { kind: 'postponed', delay_ms };
   if (isDatabaseFailure(error)) return afterDatabaseFailure(error, mode);
-  if (mode === DeliveryMode.atMostOnce && isBrokenOff(error))
+  if (mode === DeliveryMode.atMostOnce && isInterruptedRequest(error))
     return { kind: 'unknown', error, target_up: false, broken_off: true };
   return { kind: 'answered', error };
 }
@@ -103,8 +116,8 @@ export function classifyError(error: unknown, mode: DeliveryMode): RunResult {
 const DATABASE_RETRY_MS = 1_000;
 
 /**
- * A call of the handler to the engine failed, such as an enqueue. That uses no attempt and does not pause the target. The
- * handler may already have sent its request, so an at-most-once job must not run again.
+ * The handler failed on a database error inside an engine call, such as an enqueue. This uses no attempt and does not
+ * pause the target. The handler may already have sent its request, so an at-most-once job must not run again.
  */
 function afterDatabaseFailure(error: unknown, mode: DeliveryMode): RunResult {
   return mode === DeliveryMode.atMostOnce
@@ -112,8 +125,8 @@ function afterDatabaseFailure(error: unknown, mode: DeliveryMode): RunResult {
     : { kind: 'postponed', delay_ms: DATABASE_RETRY_MS, error };
 }
 
-/** Of sockets and of what stands on them: fetch (undici), axios, streams. */
-const BROKEN_OFF = new Set([
+/** Error codes for an interrupted connection, from sockets, fetch (undici), axios and streams. */
+const INTERRUPTION_CODES = new Set([
   'ECONNRESET',
   'ECONNABORTED',
   'EHOSTUNREACH',
@@ -128,53 +141,54 @@ const BROKEN_OFF = new Set([
   'UND_ERR_HEADERS_TIMEOUT',
   'UND_ERR_SOCKET',
 ]);
-/** What an `AbortSignal` makes calls end with. */
-const GIVEN_UP = new Set(['AbortError', 'TimeoutError']);
-const MOST_CAUSES = 5;
+/** Names of the errors that a call throws when its `AbortSignal` fires. */
+const ABORT_ERROR_NAMES = new Set(['AbortError', 'TimeoutError']);
+const MAX_CAUSE_DEPTH = 5;
 
 /**
- * Did the call to another service end without its answer, though it may have got the request? Not if it never connected, nor
- * if it was MongoDB's driver that failed: handlers read there before they send.
+ * Returns true if a request to another service may have been sent but got no complete response. Failures to connect do
+ * not count. Neither do MongoDB driver errors, because handlers typically read from MongoDB before they send.
  */
-function isBrokenOff(error: unknown): boolean {
+function isInterruptedRequest(error: unknown): boolean {
   const chain: unknown[] = [];
-  let at = error;
-  for (let depth = 0; depth <= MOST_CAUSES && typeof at === 'object' && at !== null; depth++) {
-    chain.push(at);
-    at = fieldOf(at, 'cause') ?? fieldOf(fieldOf(at, 'errors'), '0'); // a host of several addresses fails once for each
+  let current = error;
+  for (let depth = 0; depth <= MAX_CAUSE_DEPTH && typeof current === 'object' && current !== null; depth++) {
+    chain.push(current);
+    // A host with several addresses fails with an AggregateError that has one error per address.
+    current = fieldOf(current, 'cause') ?? fieldOf(fieldOf(current, 'errors'), '0');
   }
-  const isNone = (link: unknown): boolean => {
+  const isBeforeSend = (link: unknown): boolean => {
     const name = fieldOf(link, 'name');
     return fieldOf(link, 'syscall') === 'connect' || (typeof name === 'string' && name.startsWith('Mongo'));
   };
-  const isOne = (link: unknown): boolean =>
-    BROKEN_OFF.has(fieldOf(link, 'code') as string) || GIVEN_UP.has(fieldOf(link, 'name') as string);
-  return !chain.some(isNone) && chain.some(isOne);
+  const isInterruption = (link: unknown): boolean =>
+    INTERRUPTION_CODES.has(fieldOf(link, 'code') as string) || ABORT_ERROR_NAMES.has(fieldOf(link, 'name') as string);
+  return !chain.some(isBeforeSend) && chain.some(isInterruption);
 }
 
 /**
- * What an error in a batch handler's answer means for its row. The first row of a key cannot have been held back by
- * another: there `JobHeldBack` is an answered failure.
+ * Classifies an error that a batch handler returned for one job. `JobHeldBack` on the first job of a key is a normal
+ * failure, because no earlier job can have blocked it.
  */
 export function classifyInBatch(
   error: Error,
-  row: { alone: boolean; first_of_key: boolean; mode: DeliveryMode },
+  job: { alone: boolean; first_of_key: boolean; mode: DeliveryMode },
 ): RunResult {
   const name = fieldOf(error, 'name');
-  if (name === 'JobHeldBack' && !row.first_of_key) return { kind: 'not_started', called: true };
-  // A row that ran alone is charged: nobody else can be at fault, and without a charge it would run again for ever.
+  if (name === 'JobHeldBack' && !job.first_of_key) return { kind: 'not_started', called: true };
+  // If the job ran alone, it caused the failure and uses an attempt. Otherwise it would be retried forever.
   if (name === 'SharedFailure') {
-    return { kind: 'answered', error: fieldOf(error, 'cause'), speaks_for_many: !row.alone };
+    return { kind: 'answered', error: fieldOf(error, 'cause'), speaks_for_many: !job.alone };
   }
-  return classifyError(error, row.mode);
+  return classifyError(error, job.mode);
 }
 
 export function decideRow(
-  row: { readonly attempts: number },
+  job: { readonly attempts: number },
   result: RunResult,
   rules: OutcomeRules,
   now: Date,
-  /** A random number from 0 up to, not including, 1. */
+  /** Returns a random number in [0, 1). */
   random: () => number,
 ): RowDecision {
   switch (result.kind) {
@@ -186,20 +200,20 @@ export function decideRow(
     case 'too_late':
       return { do: 'remove' };
     case 'timed_out':
-      // The handler may still be running: at most once, the row must not start again.
+      // The handler may still be running, so an at-most-once job must not start again.
       if (rules.delivery_mode === DeliveryMode.atMostOnce) {
-        return { do: 'dead', attempts: row.attempts, error: result.error };
+        return { do: 'dead', attempts: job.attempts, error: result.error };
       }
-      return charge(row.attempts + 1, result.error, rules, now, random);
+      return retryOrMarkDead(job.attempts + 1, result.error, rules, now, random);
     case 'answered':
       if (result.speaks_for_many) return { do: 'stamp' };
-      return charge(row.attempts + 1, result.error, rules, now, random);
+      return retryOrMarkDead(job.attempts + 1, result.error, rules, now, random);
     case 'rejected':
-      return { do: 'dead', attempts: row.attempts + 1, error: result.error };
+      return { do: 'dead', attempts: job.attempts + 1, error: result.error };
     case 'unknown':
-      // The send may have arrived: at most once, the row must not be sent again.
+      // The request may have arrived, so an at-most-once job must not be sent again.
       if (rules.delivery_mode === DeliveryMode.atMostOnce) {
-        return { do: 'dead', attempts: row.attempts, error: result.error };
+        return { do: 'dead', attempts: job.attempts, error: result.error };
       }
       return { do: 'stamp' };
     case 'postponed':
@@ -214,17 +228,26 @@ export function decideRow(
   }
 }
 
-function charge(attempts: number, error: unknown, rules: OutcomeRules, now: Date, random: () => number): RowDecision {
+function retryOrMarkDead(
+  attempts: number,
+  error: unknown,
+  rules: OutcomeRules,
+  now: Date,
+  random: () => number,
+): RowDecision {
   if (attempts >= rules.max_attempts) return { do: 'dead', attempts, error };
   const policy = retryAfter(error) ?? rules.retry;
   const next_run_at = new Date(now.getTime() + retryDelayMs(attempts, policy, random()));
   return { do: 'retry', attempts, next_run_at, error };
 }
 
-/** As if its caller had asked for that time: nothing brings the row back earlier. */
+/** Also sets `run_at`, as if the job had been enqueued for that time, so that the engine never makes it due earlier. */
 const postponedTo = (run_at: Date): RowDecision => ({ do: 'postpone', next_run_at: run_at, run_at });
 
-/** What a run says about its target. `rejected` and `postponed` say nothing: the job may not even have been sent. */
+/**
+ * Returns whether a result shows that the target is up or down, or `silent` if it shows neither. For example, a
+ * rejected or postponed job may never have contacted the target.
+ */
 export function targetVerdict(result: RunResult, mode: DeliveryMode): TargetVerdict {
   switch (result.kind) {
     case 'success':

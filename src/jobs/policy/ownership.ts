@@ -1,13 +1,16 @@
-/** Whose targets rows name. Pure. */
+/** Finds targets that have stored jobs but that no live pod can run. */
 import type { JobLane } from '../jobs.types.js';
 
-/** A target's name, and the lane in which its rows wait. */
+/** A target's name, and the lane in which its jobs are waiting. */
 export interface NamedTarget {
   readonly name: string;
   readonly lane?: JobLane;
 }
 
-/** What rows name: waiting ones in their lane, abandoned ones in whichever their target is. */
+/**
+ * Lists the targets of stored jobs. Targets of abandoned jobs get no lane, because they can be recovered in either
+ * lane.
+ */
 export function namedTargets(names: {
   readonly fast: readonly string[];
   readonly long: readonly string[];
@@ -20,15 +23,18 @@ export function namedTargets(names: {
   ];
 }
 
-/** Those that no live pod knows, or not in the lane of their rows. `known`: the targets of live pods, with their lanes. */
+/**
+ * Returns the targets that no live pod has registered in the lane of their jobs. `known` maps the targets of live pods
+ * to their lanes.
+ */
 export function unknownTargets(
   named: readonly NamedTarget[],
   known: ReadonlyMap<string, ReadonlySet<JobLane>>,
 ): string[] {
-  const told = named.flatMap(({ name, lane }) => {
+  const labels = named.flatMap(({ name, lane }) => {
     const lanes = known.get(name);
     if (!lanes) return [name];
     return lane === undefined || lanes.has(lane) ? [] : [`${name} (in the ${lane} lane)`];
   });
-  return [...new Set(told)].sort();
+  return [...new Set(labels)].sort();
 }

@@ -1,50 +1,52 @@
-/** When a paused target may be probed, and how many of its rows may run once it is back. Pure; all times are in ms. */
+/** Circuit breaker rules: when to probe a paused target, and how to ramp up after it recovers. All times are in ms. */
 
 export type Gate = 'open' | 'closed' | 'probe';
 
 export interface Rest {
-  /** No probe before this time; `Infinity` for an admin's pause. */
+  /** The earliest time for the next probe. `Infinity` for an admin pause. */
   readonly probe_at: number;
-  /** A pod holds the permit until this time; 0: no pod does. */
+  /** When the current probe permit expires. 0 if no pod holds the permit. */
   readonly probe_until: number;
 }
 
-/** May a run of the target start? `probe`: one may, on the pod that gets the permit. */
-export function gateOf(rest: Rest | undefined, now: number): Gate {
-  if (!rest) return 'open';
-  return now >= nextProbeAt(rest) ? 'probe' : 'closed';
+/**
+ * Returns whether the target's jobs may start: all (`open`), none (`closed`), or one on the pod with the permit
+ * (`probe`).
+ */
+export function gateOf(pause: Rest | undefined, now: number): Gate {
+  if (!pause) return 'open';
+  return now >= nextProbeAt(pause) ? 'probe' : 'closed';
 }
 
 export function nextProbeAt({ probe_at, probe_until }: Rest): number {
   return Math.max(probe_at, probe_until);
 }
 
-/** A target may ask for a longer rest, but one wrong header must not silence it for days. */
+/** Caps the pause that a target can request, so that one bad Retry-After header cannot pause it for days. */
 const MAX_RETRY_AFTER_MS = 3_600_000;
 
 /**
- * How long a target rests once it was found down, in ms. `retry_after_ms` comes from a handler's error: it may be
- * anything.
+ * Returns how long to pause a target that is down. `retry_after_ms` comes from a handler's error and may be invalid.
  */
 export function restMs(probe_ms: number, retry_after_ms: unknown): number {
-  const wish = typeof retry_after_ms === 'number' && retry_after_ms > 0 ? retry_after_ms : 0;
-  return Math.max(probe_ms, Math.min(Math.ceil(wish), MAX_RETRY_AFTER_MS));
+  const requestedMs = typeof retry_after_ms === 'number' && retry_after_ms > 0 ? retry_after_ms : 0;
+  return Math.max(probe_ms, Math.min(Math.ceil(requestedMs), MAX_RETRY_AFTER_MS));
 }
 
 /**
- * How long a permit lasts, in ms: at least one probe interval, and as long as a send of the fast lane may take. A probe
- * of the long lane may take longer: the next probe then starts beside it, and the first to end decides.
+ * Returns how long a probe permit lasts: one probe interval or the longest fast-lane send, whichever is longer. A
+ * long-lane probe may outlast its permit. The next probe then runs concurrently, and the first result decides.
  */
 export function permitMs({ probe_ms, send_ms }: { probe_ms: number; send_ms: number }): number {
   return Math.max(probe_ms, send_ms);
 }
 
-/** How many rows of a target that is back may run at once: its whole backlog could bring it down again. */
+/** Limits the concurrency of a target that has just recovered, because its full backlog could overload it again. */
 export interface Ramp {
   readonly places: number;
-  /** Answers since `places` last grew. */
+  /** Number of responses since `slots` last grew. */
   readonly answers: number;
-  /** When `places` last grew. */
+  /** When `slots` last grew. */
   readonly since: number;
 }
 
@@ -52,31 +54,33 @@ export function startRamp(now: number): Ramp {
   return { places: 1, answers: 0, since: now };
 }
 
-/** Doubles the places after as many answers as there are places. */
+/** Doubles the slots after one response per slot. */
 export function rampAfterAnswer(ramp: Ramp, now: number): Ramp {
-  const answers = ramp.answers + 1;
-  return answers < ramp.places ? { ...ramp, answers } : { places: ramp.places * 2, answers: 0, since: now };
+  const responses = ramp.answers + 1;
+  return responses < ramp.places
+    ? { ...ramp, answers: responses }
+    : { places: ramp.places * 2, answers: 0, since: now };
 }
 
-/** Doubles the places after each period without a new pause, too: runs may take long, or there may be none. */
+/** Also doubles the slots after each period without a new pause, because jobs may be slow or there may be none. */
 export function rampAfterTime(ramp: Ramp, now: number, period_ms: number): Ramp {
   const periods = Math.floor((now - ramp.since) / period_ms);
   if (periods < 1) return ramp;
   return { places: ramp.places * 2 ** Math.min(periods, 30), answers: 0, since: ramp.since + periods * period_ms };
 }
 
-/** Rows of one batch, so that all cells of the target together stay within `places`. */
-export function rowsAtOnce(places: number, target: { concurrency: number; max_in_flight: number }): number {
-  return Math.min(target.max_in_flight, Math.max(1, Math.floor(places / target.concurrency)));
+/** Returns the batch size that keeps all concurrent batches of the target within `slots` jobs in total. */
+export function rowsAtOnce(slots: number, target: { concurrency: number; max_in_flight: number }): number {
+  return Math.min(target.max_in_flight, Math.max(1, Math.floor(slots / target.concurrency)));
 }
 
 /**
- * Who probes a paused target: a row that may be the trouble itself comes last, and the pause's token, which is new with
- * every finding, says which one is first. More rows may be the trouble: if the same two took turns, the target would stay
- * down for all others.
+ * Orders the candidates for probing a paused target. Jobs that may have caused the failure come last. The others are
+ * rotated by the pause token, which changes with each failed probe. Without rotation, two bad jobs could alternate as
+ * probes and keep the target paused for all other jobs.
  */
-export function inProbeOrder<Row>(rows: readonly Row[], mayBeTheTrouble: (row: Row) => boolean, token = ''): Row[] {
-  const others = rows.filter((row) => !mayBeTheTrouble(row));
+export function inProbeOrder<T>(jobs: readonly T[], isSuspect: (job: T) => boolean, token = ''): T[] {
+  const others = jobs.filter((job) => !isSuspect(job));
   const first = Number.parseInt(token.slice(0, 8), 16) % others.length || 0;
-  return [...others.slice(first), ...others.slice(0, first), ...rows.filter(mayBeTheTrouble)];
+  return [...others.slice(first), ...others.slice(0, first), ...jobs.filter(isSuspect)];
 }

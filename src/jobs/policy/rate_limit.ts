@@ -1,34 +1,35 @@
 /**
- * Rate limits: all pods together take at most `limit` tickets of one rate key within any `window_ms`. Pure.
- * `takeTickets` is the same rule as the update in store/rate_limit.store.ts, and a test compares the two.
+ * Sliding-window rate limits. A job needs a ticket to start, and all pods together take at most `limit` tickets per
+ * rate key in any `window_ms`. `takeTickets` mirrors the update in store/rate_limit.store.ts; a test compares them.
  *
- * A ticket is free again exactly `window_ms` after it was taken, or at once where its pod knows that the row did not start
- * (`n` is then less, down to 0). If nobody can tell, fewer rows run, never too many.
+ * A ticket becomes free exactly `window_ms` after it was taken. If the pod knows that the job did not start, it returns
+ * the ticket early by decrementing `n`. In case of doubt the ticket stays taken, so the limit is never exceeded.
  */
 import type { Job, JsonValue } from '../jobs.types.js';
 
-/** At most `limit` starts per rate key within any `window_ms`. */
+/** Allows at most `limit` job starts per rate key in any `window_ms`, across all pods. */
 export interface RateLimit<Payload = JsonValue> {
   /**
-   * What the limit counts by: a recipient, a tenant, or one text for the whole target; 1 to 500 characters. If the
-   * function throws or answers anything else, the job has failed (an answered failure).
+   * Returns the key to limit by (1 to 500 characters), such as a recipient, a tenant, or a constant for the whole
+   * target. If it throws or returns an invalid key, that counts as a failed attempt of the job.
    */
   key(job: Job<Payload>): string;
   /**
-   * Most tickets within any window. A row starts up to three round trips to the database and a second after it asked for its
-   * ticket: the target may see more starts than this in a window, but never in one that is shorter by that much.
+   * Maximum number of tickets (permits to start) per window, from 1 to 100,000. A job starts up to three database round
+   * trips plus one second after requesting its ticket. So the target may see more than `limit` starts in a full window,
+   * but never in a window shortened by that delay.
    */
   limit: number;
-  /** Length of the window, in ms. */
+  /** Length of the sliding window, in ms. At most 31 days. */
   window_ms: number;
   /**
-   * Targets that name the same scope share their tickets: an account at a provider, whatever is sent to it. They must have
-   * the same `limit` and `window_ms`. 1 to 100 characters.
+   * Targets with the same scope share one limit, for example because they use the same provider account. They must have
+   * the same `limit` and `window_ms`. 1 to 100 characters. Default: each target has its own limit.
    */
   scope?: string;
   /**
-   * `try` (the default): each start needs a ticket. `job`: its retries need none while the first one counts, so that a target
-   * which fails, or is away, does not take the tickets of jobs that have not run yet.
+   * What counts against the limit. `try` (default): every attempt. `job`: a retry needs no new ticket while the job's
+   * earlier ticket is within the window, so retries during an outage do not use up the tickets of new jobs.
    */
   per?: 'try' | 'job';
 }
@@ -41,20 +42,21 @@ export interface TakenTickets {
   readonly n: number;
 }
 
-/** How much longer than three round trips a start may come after its ticket, in ms. */
+/** A ticket must be used within three database round trips plus this margin. */
 const START_WITHIN_MS = 1_000;
 
 const MAX_LIMIT = 100_000;
 const MAX_WINDOW_MS = 31 * 24 * 3600 * 1000;
 const MAX_KEY_CHARS = 500;
 const MAX_SCOPE_CHARS = 100;
-/** Refused rows come due within this time, or within one window where that is longer. */
+/** Rate-limited jobs are delayed by at most this time or one window, whichever is longer. */
 const MIN_HORIZON_MS = 60_000;
 
 /**
- * Takes up to `want` tickets. `taken`: all that count now. The clocks of pods differ a little: a pod that is behind
- * counts from the latest ticket, because tickets that count by its own clock may have been dropped already.
- * So the latest stays, also if nobody has used it.
+ * Takes up to `want` tickets, and returns all tickets in the current window as `taken`.
+ *
+ * Pod clocks differ slightly. A pod whose clock is behind uses the time of the latest ticket, because older tickets in
+ * its own window may already have been dropped. So the latest entry is kept even if its count is 0.
  */
 export function takeTickets(
   taken: readonly TakenTickets[],
@@ -72,31 +74,31 @@ export function takeTickets(
 }
 
 /**
- * When refused rows come due: each with the next ticket that gets free, so that a backlog is not refused again for
- * every single ticket. Rows beyond the tickets of one window (or one minute) share the same times, because rows before
- * them may end without a ticket. `taken` must fill the limit.
+ * Returns a new due time for each rate-limited job. Each job gets the time at which the next ticket becomes free, so
+ * the whole backlog does not compete for every ticket. Beyond one window (at least a minute) the times repeat, because
+ * earlier jobs may end without using their ticket. Call this only if `taken` exhausts the limit.
  */
 export function ticketTimes(
   taken: readonly TakenTickets[],
   { limit, window_ms }: RateWindow,
   now: Date,
-  rows: number,
+  jobCount: number,
 ): Date[] {
   const queue = taken.map(({ at, n }) => ({ free: at.getTime() + window_ms, n })).sort((a, b) => a.free - b.free);
   const horizon = now.getTime() + Math.max(window_ms, MIN_HORIZON_MS);
   const times: Date[] = [];
-  let over = count(taken) - limit; // the limit was lowered: so many tickets must get free first
-  for (let at = 0; at < queue.length && times.length < rows; at++) {
+  let excess = count(taken) - limit; // positive if the limit was lowered; these tickets must expire first
+  for (let at = 0; at < queue.length && times.length < jobCount; at++) {
     const { free, n } = queue[at]!;
-    const used = Math.min(n, Math.max(0, over));
-    over -= used;
-    const usable = Math.min(n - used, rows - times.length);
+    const used = Math.min(n, Math.max(0, excess));
+    excess -= used;
+    const usable = Math.min(n - used, jobCount - times.length);
     if (usable <= 0) continue;
     if (free > horizon && times.length > 0) break;
     for (let ticket = 0; ticket < usable; ticket++) times.push(new Date(free));
     queue.push({ free: free + window_ms, n: usable });
   }
-  return Array.from({ length: rows }, (_, row) => times[row % times.length]!);
+  return Array.from({ length: jobCount }, (_, index) => times[index % times.length]!);
 }
 
 function count(tickets: readonly TakenTickets[]): number {
@@ -104,14 +106,15 @@ function count(tickets: readonly TakenTickets[]): number {
 }
 
 /**
- * Until when a row may start with a ticket that was asked for, and answered, at these times. One more write stands before
- * the start: it may take twice as long as the ticket did, or nothing would start while round trips, or the majority, are slow.
+ * Returns the deadline for starting a job, given when its ticket was requested and granted. One more write precedes the
+ * start, and it may take twice as long as the ticket request. A fixed deadline would let no job start while the network
+ * or replication is slow.
  */
-export function startBy(asked: number, answered: number): number {
-  return answered + 2 * (answered - asked) + START_WITHIN_MS;
+export function startBy(requestedAt: number, grantedAt: number): number {
+  return grantedAt + 2 * (grantedAt - requestedAt) + START_WITHIN_MS;
 }
 
-/** Throws an error that says what is wrong with the key. */
+/** Calls the application's `key` function. Throws if it returns an invalid key. */
 export function rateKeyOf({ key }: RateLimit, job: Job): string {
   const value: unknown = key(job);
   if (typeof value !== 'string' || value.length === 0 || value.length > MAX_KEY_CHARS) {
@@ -119,52 +122,56 @@ export function rateKeyOf({ key }: RateLimit, job: Job): string {
     throw new TypeError(`rate_limit.key: expected a string of 1 to ${MAX_KEY_CHARS} characters, got ${got}`);
   }
   if (value.includes('\0') || !value.isWellFormed()) {
-    throw new TypeError('rate_limit.key: expected a string without NUL or half a surrogate pair');
+    throw new TypeError('rate_limit.key: expected a string without NUL characters or unpaired surrogates');
   }
   return value;
 }
 
-/** Whose tickets a target takes. Names of targets hold no "$", so no scope has the name of a target. */
+/**
+ * Returns the name under which a target's tickets are stored. Scopes get a "$" prefix, which no target name can have.
+ */
 export function ticketsOf(target: { readonly name: string; readonly rate_limit?: RateLimit | undefined }): string {
   const scope = target.rate_limit?.scope;
   return scope === undefined ? target.name : `$${scope}`;
 }
 
-/** Whether a row starts without asking: it has run, and the ticket of that run still counts. */
+/** With `per: 'job'`, returns true if the ticket of an earlier attempt is still valid, so the job needs no new one. */
 export function hasTicket({ per, window_ms }: RateLimit, { ticket_at }: { ticket_at?: Date }, now: Date): boolean {
   return per === 'job' && ticket_at !== undefined && now.getTime() < ticket_at.getTime() + window_ms;
 }
 
-/** What is wrong with a target's limit, in words; `undefined` when it can be used. */
+/** Returns a validation error message, or `undefined` if the rate limit is valid. */
 export function rateLimitFault(raw: RateLimit): string | undefined {
   if (typeof raw !== 'object' || raw === null) return 'expected {key, limit, window_ms}';
   const { key, limit, window_ms, scope, per = 'try', ...rest } = raw;
   const unknown = Object.keys(rest)[0];
   if (unknown !== undefined) return `${unknown}: unknown option`;
   if (typeof key !== 'function') return `key: expected a function of the job, got ${typeof key}`;
-  const whole = (value: unknown, most: number): boolean =>
-    Number.isSafeInteger(value) && (value as number) >= 1 && (value as number) <= most;
-  if (!whole(limit, MAX_LIMIT)) return `limit: expected a whole number from 1 to ${MAX_LIMIT}, got ${limit}`;
-  if (!whole(window_ms, MAX_WINDOW_MS)) {
+  const isIntegerUpTo = (value: unknown, max: number): boolean =>
+    Number.isSafeInteger(value) && (value as number) >= 1 && (value as number) <= max;
+  if (!isIntegerUpTo(limit, MAX_LIMIT)) return `limit: expected a whole number from 1 to ${MAX_LIMIT}, got ${limit}`;
+  if (!isIntegerUpTo(window_ms, MAX_WINDOW_MS)) {
     return `window_ms: expected a whole number from 1 to ${MAX_WINDOW_MS}, got ${window_ms}`;
   }
   if (
     scope !== undefined &&
     !(typeof scope === 'string' && scope.length <= MAX_SCOPE_CHARS && /^[^\s\0]+$/.test(scope))
   ) {
-    return `scope: expected 1 to ${MAX_SCOPE_CHARS} characters without blanks`;
+    return `scope: expected 1 to ${MAX_SCOPE_CHARS} characters without whitespace`;
   }
   if (per !== 'try' && per !== 'job') return `per: expected try or job, got ${String(per)}`;
   return undefined;
 }
 
-/** Cuts each key's rows off at the first refused one, which holds those behind it. `heads`: these refused rows. */
-export function cutAtRefused<Row>(
-  sequences: readonly (readonly Row[])[],
-  isRefused: (row: Row) => boolean,
-): { start: Row[][]; heads: Row[] } {
-  const start: Row[][] = [];
-  const heads: Row[] = [];
+/**
+ * Truncates each key's jobs at the first rate-limited one, which blocks the rest. Returns the blocking jobs as `heads`.
+ */
+export function cutAtRefused<T>(
+  sequences: readonly (readonly T[])[],
+  isRefused: (job: T) => boolean,
+): { start: T[][]; heads: T[] } {
+  const start: T[][] = [];
+  const heads: T[] = [];
   for (const sequence of sequences) {
     const first = sequence.findIndex(isRefused);
     const free = first < 0 ? [...sequence] : sequence.slice(0, first);

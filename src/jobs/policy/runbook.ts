@@ -1,7 +1,9 @@
-/** Which section of docs/operations.md says what to do: the console and `npx sidelane doctor` send people there. Pure. */
+/**
+ * Maps each problem to its section in docs/operations.md. The console and `npx sidelane doctor` link to these sections.
+ */
 import type { Matter } from './needs.js';
 
-/** What the overview tells, what a list of the console shows, and what only the doctor finds. */
+/** All problems that have a runbook section: those shown in the console and those that only `doctor` detects. */
 export type Trouble =
   | Matter['kind']
   | 'stuck_key'

@@ -1,4 +1,4 @@
-/** At most once, a call that broke off is no answer of its target: a second one might charge a card twice. */
+/** For an at-most-once job, an interrupted request is an unknown outcome: a retry could charge a card twice. */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -25,41 +25,49 @@ const kindsOf = (error: unknown): string[] =>
 const errorOf = (call: Promise<unknown>): Promise<unknown> =>
   call.then(() => undefined, (error: unknown) => error); // prettier-ignore
 
-describe('a handler throws what fetch threw:', () => {
+describe('errors from fetch', () => {
   it.each<[string, () => Promise<unknown>]>([
     ['the connection was reset', () => fetch(`${url}/resets`)],
-    ['the answer broke off', async () => (await fetch(`${url}/breaks_off`)).text()],
-    ['its own patience was over', () => fetch(`${url}/silent`, { signal: AbortSignal.timeout(50) })],
-    ['it was given up', () => fetch(`${url}/silent`, { signal: AbortSignal.abort() })],
-  ])('%s: unknown at most once, a failure at least once', async (_, call) => {
+    ['the response was truncated', async () => (await fetch(`${url}/breaks_off`)).text()],
+    ['the request timed out', () => fetch(`${url}/silent`, { signal: AbortSignal.timeout(50) })],
+    ['the request was aborted', () => fetch(`${url}/silent`, { signal: AbortSignal.abort() })],
+  ])('%s: unknown outcome for at-most-once, failure for at-least-once', async (_, call) => {
     expect(kindsOf(await errorOf(call()))).toEqual(['unknown', 'answered']);
   });
 
-  it('nobody listens: a failure that may be tried again', async () => {
+  it('treats a failure to connect as retryable', async () => {
     expect(kindsOf(await errorOf(fetch('http://127.0.0.1:9')))).toEqual(['answered', 'answered']);
   });
 });
 
-const broken = (fields: object, cause?: unknown): Error => Object.assign(new Error('x', { cause }), fields);
+const buildError = (fields: object, cause?: unknown): Error => Object.assign(new Error('x', { cause }), fields);
 
 it.each([
-  ['a connection that never opened', broken({ code: 'ETIMEDOUT', syscall: 'connect' }), 'answered'],
+  ['a connect timeout', buildError({ code: 'ETIMEDOUT', syscall: 'connect' }), 'answered'],
   [
-    'a host of several addresses, none of which opened',
-    broken(
+    'a connect timeout on every address of a host',
+    buildError(
       {},
-      Object.assign(new AggregateError([broken({ code: 'ETIMEDOUT', syscall: 'connect' })]), { code: 'ETIMEDOUT' }),
+      Object.assign(new AggregateError([buildError({ code: 'ETIMEDOUT', syscall: 'connect' })]), { code: 'ETIMEDOUT' }),
     ),
     'answered',
   ],
   [
-    'one that axios wrapped',
-    broken({ code: 'ETIMEDOUT' }, broken({ code: 'ETIMEDOUT', syscall: 'connect' })),
+    'a connect timeout wrapped by axios',
+    buildError({ code: 'ETIMEDOUT' }, buildError({ code: 'ETIMEDOUT', syscall: 'connect' })),
     'answered',
   ],
-  ['a network that went away', broken({ code: 'ENETUNREACH', syscall: 'read' }), 'unknown'],
-  ['a timeout of axios', broken({ name: 'AxiosError', code: 'ECONNABORTED' }), 'unknown'],
-  ['one that the handler wrapped', broken({}, broken({ code: 'ECONNRESET', syscall: 'read' })), 'unknown'],
-  ["the handler's own database", broken({ name: 'MongoNetworkError' }, broken({ code: 'ECONNRESET' })), 'answered'],
-  ['an answer', broken({ status: 500 }), 'answered'],
-])('%s', (_, error, kind) => expect(kindsOf(error)).toEqual([kind, 'answered']));
+  ['a network failure during a read', buildError({ code: 'ENETUNREACH', syscall: 'read' }), 'unknown'],
+  ['an axios timeout', buildError({ name: 'AxiosError', code: 'ECONNABORTED' }), 'unknown'],
+  [
+    'a connection reset wrapped by the handler',
+    buildError({}, buildError({ code: 'ECONNRESET', syscall: 'read' })),
+    'unknown',
+  ],
+  [
+    'a MongoDB network error in the handler',
+    buildError({ name: 'MongoNetworkError' }, buildError({ code: 'ECONNRESET' })),
+    'answered',
+  ],
+  ['an HTTP 500 response', buildError({ status: 500 }), 'answered'],
+])('classifies %s', (_, error, kind) => expect(kindsOf(error)).toEqual([kind, 'answered']));

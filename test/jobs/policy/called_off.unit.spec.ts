@@ -1,44 +1,41 @@
-/** What a run says of its row when it was told to give up because its pod stops. */
+/** Tests how the result of a run changes when the engine has aborted it. */
 import { describe, expect, it } from '@jest/globals';
 import { afterCallOff, afterTimeout } from '../../../src/jobs/policy/called_off.js';
 import type { RunResult } from '../../../src/jobs/policy/outcome.js';
 
-const error = new Error('called off');
+const error = new Error('aborted');
 
-describe('a run that was called off', () => {
+describe('an aborted run', () => {
   it.each<RunResult>([
     { kind: 'answered', error },
     { kind: 'timed_out', error },
     { kind: 'unknown', error, target_up: false },
-  ])('at least once: $kind charges nobody and blames no target, the row is due again', (result) => {
+  ])('treats $kind as not started for an at-least-once job', (result) => {
     expect(afterCallOff(result, 'at_least_once')).toEqual({ kind: 'not_started', called: true });
   });
 
-  it('at most once: a failure is no answer of the target, so the end is unknown and it never starts again', () => {
+  it('treats a failure as an unknown outcome for an at-most-once job', () => {
     const unknown = { kind: 'unknown', error, target_up: true };
     expect(afterCallOff({ kind: 'answered', error }, 'at_most_once')).toEqual(unknown);
   });
 
-  it.each(['at_most_once', 'at_least_once'] as const)(
-    '%s: what the handler knows stands: a success, a record that was never sent or cannot be',
-    (mode) => {
-      const known: RunResult[] = [
-        { kind: 'success' },
-        { kind: 'completed' },
-        { kind: 'unreachable', error },
-        { kind: 'rejected', error },
-        { kind: 'not_started' },
-      ];
-      for (const result of known) expect(afterCallOff(result, mode)).toBe(result);
-    },
-  );
+  it.each(['at_most_once', 'at_least_once'] as const)('%s: keeps results that the abort cannot have caused', (mode) => {
+    const known: RunResult[] = [
+      { kind: 'success' },
+      { kind: 'completed' },
+      { kind: 'unreachable', error },
+      { kind: 'rejected', error },
+      { kind: 'not_started' },
+    ];
+    for (const result of known) expect(afterCallOff(result, mode)).toBe(result);
+  });
 });
 
-describe('a run that was over its time and was waited for', () => {
+describe('a run that finishes after its timeout', () => {
   const timedOut: RunResult = { kind: 'timed_out', error };
 
   it.each<RunResult>([{ kind: 'success' }, { kind: 'skipped' }, { kind: 'rejected', error }])(
-    '$kind stands',
+    'keeps the result $kind',
     (result) => {
       expect(afterTimeout(result, timedOut)).toBe(result);
     },
@@ -48,7 +45,7 @@ describe('a run that was over its time and was waited for', () => {
     { kind: 'answered', error },
     { kind: 'unreachable', error },
     { kind: 'unknown', error, target_up: true },
-  ])('$kind may come of the signal: it took too long', (result) => {
+  ])('treats $kind as a timeout', (result) => {
     expect(afterTimeout(result, timedOut)).toBe(timedOut);
   });
 });

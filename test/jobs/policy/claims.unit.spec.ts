@@ -1,4 +1,4 @@
-/** Which rows a pod claims, and what becomes of them when it dies: rules that hold for every input. */
+/** Property tests for choosing the jobs to claim, for crash recovery and for exponential backoff. */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import {
@@ -12,6 +12,7 @@ import {
   placeOf,
   planClaims,
   type Candidate,
+  type ClaimLimits,
 } from '../../../src/jobs/policy/claim_plan.js';
 import { judgeExpired } from '../../../src/jobs/policy/crashes.js';
 import { retryDelayMs, retryPolicyFault } from '../../../src/jobs/policy/retry.js';
@@ -26,95 +27,95 @@ const candidates = fc
     }),
     { maxLength: 40 },
   )
-  .map((rows): Candidate[] =>
-    rows.map((row, index) => ({ ...row, _id: { toHexString: () => String(index).padStart(4, '0') } })),
+  .map((jobs): Candidate[] =>
+    jobs.map((job, index) => ({ ...job, _id: { toHexString: () => String(index).padStart(4, '0') } })),
   );
 
-const limits = fc.record({
+const limits = fc.record<ClaimLimits>({
   places: fc.integer({ min: 0, max: 20 }),
-  perTarget: fc.record({ a: fc.nat(10), b: fc.nat(10) }).map((places) => new Map(Object.entries(places))),
+  perTarget: fc.record({ a: fc.nat(10), b: fc.nat(10) }).map((slots) => new Map(Object.entries(slots))),
   maxRunning: fc.constantFrom(new Map<string, number>(), new Map([['a', 1]]), new Map([['a', 2]])),
   running: fc.record({ x: fc.nat(2), y: fc.nat(2) }).map((taken) => new Map(Object.entries(taken))),
 });
 
-describe('rows in turn', () => {
-  it('are those that may run, the fewest running first, and within a group the most urgent', () => {
+describe('fair ordering', () => {
+  it('puts the group with the fewest running jobs first, and orders each group by urgency', () => {
     const running = fc.record({ x: fc.nat(3), y: fc.nat(3) }).map((taken) => new Map(Object.entries(taken)));
     fc.assert(
-      fc.property(candidates, running, fc.integer({ min: 1, max: 4 }), (rows, taken, most) => {
-        const chosen = inTurn(rows, taken, most);
+      fc.property(candidates, running, fc.integer({ min: 1, max: 4 }), (jobs, taken, max) => {
+        const chosen = inTurn(jobs, taken, max);
         const counts = new Map(taken);
-        for (const [index, row] of chosen.entries()) {
-          const count = counts.get(row.code) ?? 0;
-          counts.set(row.code, count + 1);
-          expect(count).toBeLessThan(most);
-          // Nobody behind it has fewer running.
+        for (const [index, job] of chosen.entries()) {
+          const count = counts.get(job.code) ?? 0;
+          counts.set(job.code, count + 1);
+          expect(count).toBeLessThan(max);
+          // No later job belongs to a group with fewer running jobs.
           for (const later of chosen.slice(index + 1))
             expect(counts.get(later.code) ?? 0).toBeGreaterThanOrEqual(count);
         }
         for (const code of ['x', 'y', 'z']) {
-          const all = rows.filter((row) => row.code === code).sort(byUrgency);
-          const free = Math.max(0, most - (taken.get(code) ?? 0));
-          expect(chosen.filter((row) => row.code === code)).toEqual(all.slice(0, free));
+          const all = jobs.filter((job) => job.code === code).sort(byUrgency);
+          const free = Math.max(0, max - (taken.get(code) ?? 0));
+          expect(chosen.filter((job) => job.code === code)).toEqual(all.slice(0, free));
         }
       }),
     );
   });
 
-  it('are counted by the group whose place they hold, whatever keys, codes and targets are called', () => {
+  it('maps a slot name back to its group for any key, code and target name', () => {
     const names = fc.constantFrom('a', '2', 'a 2', 'key of t', 't', 'key of 2');
     fc.assert(
-      fc.property(names, names, fc.integer({ min: 1, max: 12 }), (key, target, place) => {
+      fc.property(names, names, fc.integer({ min: 1, max: 12 }), (key, target, slot) => {
         const group = groupOfKey(target, key);
-        expect(groupOfPlace(placeOf(group, place))).toBe(group);
-        expect(groupOfPlace(placeOf(key, place))).toBe(key);
+        expect(groupOfPlace(placeOf(group, slot))).toBe(group);
+        expect(groupOfPlace(placeOf(key, slot))).toBe(key);
         expect(keysOf(target, [group, key, groupOfKey(`${target}x`, key)])).toEqual([key]);
       }),
     );
   });
 });
 
-describe('a plan of claims', () => {
-  it('keeps within its places, places per target and places per code', () => {
+describe('planClaims', () => {
+  it('respects the concurrency limits of the pod, each target and each code', () => {
     fc.assert(
-      fc.property(candidates, limits, (rows, limit) => {
-        const chosen = planClaims(rows, limit);
+      fc.property(candidates, limits, (jobs, limit) => {
+        const chosen = planClaims(jobs, limit);
         expect(chosen.length).toBeLessThanOrEqual(limit.places);
         for (const target of ['a', 'b', 'c']) {
-          const count = chosen.filter((row) => row.target === target).length;
+          const count = chosen.filter((job) => job.target === target).length;
           expect(count).toBeLessThanOrEqual(limit.perTarget.get(target) ?? 0);
         }
-        for (const [target, most] of limit.maxRunning) {
+        for (const [target, max] of limit.maxRunning) {
           for (const code of ['x', 'y', 'z']) {
-            const count = chosen.filter((row) => row.target === target && row.code === code).length;
-            expect(count).toBeLessThanOrEqual(Math.max(0, most - (limit.running.get(code) ?? 0)));
+            const count = chosen.filter((job) => job.target === target && job.code === code).length;
+            expect(count).toBeLessThanOrEqual(Math.max(0, max - (limit.running.get(code) ?? 0)));
           }
         }
       }),
     );
   });
 
-  it('never leaves out a row that is more urgent than one it chose, unless a limit of its target or code says so', () => {
+  it('chooses the highest-priority jobs when no target or code limit applies', () => {
     fc.assert(
-      fc.property(candidates, fc.integer({ min: 0, max: 20 }), (rows, places) => {
-        const open = {
-          places,
+      fc.property(candidates, fc.integer({ min: 0, max: 20 }), (jobs, slots) => {
+        const open: ClaimLimits = {
+          places: slots,
           perTarget: new Map(['a', 'b', 'c'].map((name) => [name, 100])),
           maxRunning: new Map(),
           running: new Map(),
         };
-        const chosen = planClaims(rows, open);
-        expect(chosen).toHaveLength(Math.min(places, rows.length));
+        const chosen = planClaims(jobs, open);
+        expect(chosen).toHaveLength(Math.min(slots, jobs.length));
         const least = chosen.at(-1);
-        const passedOver = rows.filter((row) => !chosen.includes(row));
-        if (least) expect(passedOver.every((row) => row.priority <= least.priority)).toBe(true);
+        const passedOver = jobs.filter((job) => !chosen.includes(job));
+        if (least) expect(passedOver.every((job) => job.priority <= least.priority)).toBe(true);
       }),
     );
   });
 });
 
-describe('the share of a pod', () => {
-  const rows = (count: number): Candidate[] =>
+describe('selectOwnShare', () => {
+  const buildJobs = (count: number): Candidate[] =>
     Array.from({ length: count }, (_, index) => ({
       _id: { toHexString: () => index.toString(16).padStart(24, '0') },
       target: 'a',
@@ -123,41 +124,41 @@ describe('the share of a pod', () => {
       next_run_at: new Date(0),
     }));
 
-  it('shares of all pods are apart and add up to what they read, while it is enough for all', () => {
+  it('splits a large backlog into disjoint shares that cover all jobs', () => {
     fc.assert(
-      fc.property(fc.integer({ min: 1, max: 8 }), fc.integer({ min: 1, max: 50 }), (count, places) => {
-        const read = rows(places * count);
-        const shares = Array.from({ length: count }, (_, rank) => ownShare(read, places, { rank, count }));
+      fc.property(fc.integer({ min: 1, max: 8 }), fc.integer({ min: 1, max: 50 }), (count, slots) => {
+        const read = buildJobs(slots * count);
+        const shares = Array.from({ length: count }, (_, rank) => ownShare(read, slots, { rank, count }));
         expect(new Set(shares.flat()).size).toBe(read.length);
         expect(shares.flat()).toHaveLength(read.length);
       }),
     );
   });
 
-  it('a pod whose share is too small for half of its places takes whatever there is', () => {
-    const read = rows(6);
+  it('returns all jobs if the share fills less than half of the free slots', () => {
+    const read = buildJobs(6);
     expect(ownShare(read, 10, { rank: 0, count: 2 })).toEqual(read);
     expect(ownShare(read, 6, { rank: 0, count: 2 })).toHaveLength(3);
   });
 
-  it('leaves no row to another pod that is more urgent than those which this one claims', () => {
+  it('includes higher-priority jobs from the shares of other pods', () => {
     const chosen = (...priorities: number[]): number[] => {
-      const read = rows(priorities.length).map((row, index) => ({ ...row, priority: priorities[index]! }));
-      return ownShare(read, 2, { rank: 1, count: 2 }).map((row) => read.indexOf(row));
+      const read = buildJobs(priorities.length).map((job, index) => ({ ...job, priority: priorities[index]! }));
+      return ownShare(read, 2, { rank: 1, count: 2 }).map((job) => read.indexOf(job));
     };
     expect(chosen(3, 2, 2, 2, 2, 2)).toEqual([0, 1, 3, 5]);
     expect(chosen(3, 3, 3, 3, 2, 1)).toEqual([1, 3, 5]);
   });
 });
 
-describe('places of a code', () => {
-  it('are the code itself, then numbered, without those that are taken', () => {
-    expect([1, 2, 3].map((place) => placeOf('code', place))).toEqual(['code', 'code\0' + '2', 'code\0' + '3']);
+describe('concurrency slot names', () => {
+  it('numbers the slots from the second on, and lists only free ones', () => {
+    expect([1, 2, 3].map((slot) => placeOf('code', slot))).toEqual(['code', 'code\0' + '2', 'code\0' + '3']);
     expect(freePlaces('code', 3, new Set([placeOf('code', 2)]))).toEqual(['code', placeOf('code', 3)]);
     expect(freePlaces('code', 1, new Set(['code']))).toEqual([]);
   });
 
-  it('of two codes never bear one name, whatever the codes are called', () => {
+  it('never gives slots of different codes the same name', () => {
     const codes = fc.constantFrom('a', 'a#2', 'a#2#2', '#', '#2');
     fc.assert(
       fc.property(codes, codes, fc.integer({ min: 1, max: 99 }), fc.integer({ min: 1, max: 99 }), (a, b, m, n) => {
@@ -168,12 +169,12 @@ describe('places of a code', () => {
 });
 
 describe('an expired lease', () => {
-  it('ends an at-most-once row, and an at-least-once row at max_crashes only', () => {
+  it('marks an at-most-once job DEAD immediately, and an at-least-once job at max_crashes', () => {
     fc.assert(
-      fc.property(fc.nat(10), fc.integer({ min: 1, max: 10 }), (crashes, most) => {
-        expect(judgeExpired('at_most_once', crashes, most).do).toBe('dead');
-        expect(judgeExpired('at_least_once', crashes, most)).toMatchObject({
-          do: crashes + 1 >= most ? 'dead' : 'count',
+      fc.property(fc.nat(10), fc.integer({ min: 1, max: 10 }), (crashes, max) => {
+        expect(judgeExpired('at_most_once', crashes, max).do).toBe('dead');
+        expect(judgeExpired('at_least_once', crashes, max)).toMatchObject({
+          do: crashes + 1 >= max ? 'dead' : 'count',
           crashes: crashes + 1,
         });
       }),
@@ -181,13 +182,13 @@ describe('an expired lease', () => {
   });
 });
 
-describe('exponential retries', () => {
+describe('exponential backoff', () => {
   const policies = fc
     .record({ base_ms: fc.integer({ min: 1, max: 10 ** 7 }), more: fc.nat(10 ** 9) })
     .map(({ base_ms, more }) => ({ base_ms, cap_ms: base_ms + more }));
   const chance = fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true });
 
-  it('wait at least half and at most all of the doubled delay, within the cap', () => {
+  it('waits 50% to 100% of the capped exponential delay', () => {
     fc.assert(
       fc.property(policies, fc.integer({ min: 1, max: 1000 }), chance, (policy, attempts, random) => {
         const whole = Math.min(policy.cap_ms, policy.base_ms * 2 ** Math.min(attempts - 1, 60));
@@ -206,7 +207,7 @@ describe('exponential retries', () => {
     [{ delays_ms: [], jitter: 0 }, 'delays_ms'],
     [{ delays_ms: [-1], jitter: 0 }, 'delays_ms'],
     [{ delays_ms: [1], jitter: 2 }, 'jitter'],
-  ])('%j is refused with the name of its fault', (policy, field) => {
+  ])('rejects %j and names the invalid field', (policy, field) => {
     expect(retryPolicyFault(policy)).toMatch(new RegExp(`^${field}:`));
   });
 });

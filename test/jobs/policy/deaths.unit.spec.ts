@@ -8,11 +8,11 @@ it.each([
   ['no 1b9d6bcd-bbfd-4b2d-9b5d-ab8dfbbd4bed, no DO-0001', 'no #, no DO-#'],
   ['connect ECONNREFUSED 10.0.0.7:9092', 'connect ECONNREFUSED #.#.#.#:#'],
   ['mongodb://me:hunter2@db is gone', 'mongodb://***@db is gone'],
-])('of "%s" numbers and ids are left out', (text, kind) => {
+])('masks numbers and ids in "%s"', (text, kind) => {
   expect(errorKind(new Error(text))).toBe(kind);
 });
 
-it('of its own answer makes the same, whatever the error: both can be searched by', () => {
+it('normalizes error text idempotently', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'grapheme', maxLength: 1_200 }), (text) => {
       const kind = errorKind(text);

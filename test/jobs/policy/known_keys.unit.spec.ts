@@ -5,23 +5,23 @@ const A = new Set(['a:a']);
 const B = new Set(['b:b']);
 const BOTH = new Set(['a:a', 'b:b']);
 
-describe('known keys are expected', () => {
-  it('until a target met none fifty times in a row, and again from the next one on', () => {
-    const keys = new KnownKeys();
+describe('DedupePrecheck', () => {
+  it('skips the check after 50 enqueues without a duplicate, until the next duplicate', () => {
+    const precheck = new KnownKeys();
     for (let batch = 0; batch < 50; batch++) {
-      expect(keys.expected(A)).toBe(true);
-      keys.metNone(A);
+      expect(precheck.expected(A)).toBe(true);
+      precheck.metNone(A);
     }
-    expect(keys.expected(A)).toBe(false);
-    keys.met(A);
-    expect(keys.expected(A)).toBe(true);
-    for (let batch = 0; batch < 49; batch++) keys.metNone(A);
-    expect(keys.expected(A)).toBe(true);
+    expect(precheck.expected(A)).toBe(false);
+    precheck.met(A);
+    expect(precheck.expected(A)).toBe(true);
+    for (let batch = 0; batch < 49; batch++) precheck.metNone(A);
+    expect(precheck.expected(A)).toBe(true);
   });
 
-  it('of every target for itself, and of a batch where one of its targets expects them', () => {
-    const keys = new KnownKeys();
-    for (let batch = 0; batch < 50; batch++) keys.metNone(A);
-    expect([keys.expected(A), keys.expected(B), keys.expected(BOTH)]).toEqual([false, true, true]);
+  it('tracks each target separately, and checks a batch if any of its targets needs it', () => {
+    const precheck = new KnownKeys();
+    for (let batch = 0; batch < 50; batch++) precheck.metNone(A);
+    expect([precheck.expected(A), precheck.expected(B), precheck.expected(BOTH)]).toEqual([false, true, true]);
   });
 });

@@ -1,4 +1,4 @@
-/** What needs a person, and what the engine deals with: the same for the console, the doctor and the alert rules. */
+/** Tests which issues need attention, and that the Prometheus alerts fire for exactly those issues. */
 import { describe, expect, it } from '@jest/globals';
 import {
   BACKLOG_MS,
@@ -30,9 +30,9 @@ const late = (due_ms: number, open_ms = due_ms): Matter => {
   };
 };
 
-const CASES: [needs: boolean, what: string, matter: Matter][] = [
+const CASES: [needs: boolean, label: string, issue: Matter][] = [
   [true, 'no pods', { kind: 'no_pods' }],
-  [true, 'partitions that nobody takes', { kind: 'unserved', partitions: [1] }],
+  [true, 'partitions without an owner', { kind: 'unserved', partitions: [1] }],
   [
     true,
     'DEAD jobs',
@@ -46,39 +46,47 @@ const CASES: [needs: boolean, what: string, matter: Matter][] = [
       error_count: some,
     },
   ],
-  [true, 'a slot that failed', { kind: 'schedule_failed', code: 'c', slot: now, since: now, runs: 3 }],
-  [true, 'a schedule that nobody declares', { kind: 'schedule_orphaned', code: 'c' }],
-  [true, 'a target that nobody knows', { kind: 'unknown_target', target: 'a:a', waiting: some }],
-  [false, 'a target that has just gone', { kind: 'target_down', since: ago(DOWN_MS - 1), ...pause }],
-  [true, 'a target that stays away', { kind: 'target_down', since: ago(DOWN_MS), ...pause }],
-  [false, 'one that comes and goes', { kind: 'target_down', ...flaps(DOWN_MS - 1) }],
-  [true, 'one that comes and goes, and lets nothing through', { kind: 'target_down', ...flaps(DOWN_MS) }],
-  [false, 'one that goes soon after an admin has resumed it', { kind: 'target_down', ...resumed(DOWN_MS - 1) }],
-  [true, 'one that has let nothing through since an admin resumed it', { kind: 'target_down', ...resumed(DOWN_MS) }],
-  [false, 'a target that nothing is sent to', { kind: 'target_down', since: ago(DOWN_MS), ...pause, waiting: none }],
-  [false, 'a pause of this hour', { kind: 'target_paused', since: ago(PAUSED_MS - 1), ...pause }],
-  [true, 'a pause that somebody forgot', { kind: 'target_paused', since: ago(PAUSED_MS), ...pause }],
-  [false, 'a pause that holds up nothing', { kind: 'target_paused', since: ago(PAUSED_MS), ...pause, waiting: none }],
-  [false, 'a job that is due', late(BACKLOG_MS - 1)],
-  [true, 'one that has been due for long', late(BACKLOG_MS)],
-  [false, 'one that a pause held up until just now', late(PAUSED_MS, BACKLOG_MS - 1)],
-  [true, 'one that a pause held up until a while ago', late(PAUSED_MS, BACKLOG_MS)],
+  [true, 'a failed schedule slot', { kind: 'schedule_failed', code: 'c', slot: now, since: now, runs: 3 }],
+  [true, 'a schedule that no pod declares', { kind: 'schedule_orphaned', code: 'c' }],
+  [true, 'a target that no pod has registered', { kind: 'unknown_target', target: 'a:a', waiting: some }],
+  [false, 'a target that went down recently', { kind: 'target_down', since: ago(DOWN_MS - 1), ...pause }],
+  [true, 'a target that stays down', { kind: 'target_down', since: ago(DOWN_MS), ...pause }],
+  [false, 'a flapping target', { kind: 'target_down', ...flaps(DOWN_MS - 1) }],
+  [true, 'a flapping target whose jobs are stuck', { kind: 'target_down', ...flaps(DOWN_MS) }],
+  [false, 'a target that is down soon after an admin resumed it', { kind: 'target_down', ...resumed(DOWN_MS - 1) }],
+  [true, 'a target whose jobs are stuck long after an admin resumed it', { kind: 'target_down', ...resumed(DOWN_MS) }],
+  [
+    false,
+    'a target that is down but has no waiting jobs',
+    { kind: 'target_down', since: ago(DOWN_MS), ...pause, waiting: none },
+  ],
+  [false, 'a recent admin pause', { kind: 'target_paused', since: ago(PAUSED_MS - 1), ...pause }],
+  [true, 'a forgotten admin pause', { kind: 'target_paused', since: ago(PAUSED_MS), ...pause }],
+  [
+    false,
+    'an admin pause without waiting jobs',
+    { kind: 'target_paused', since: ago(PAUSED_MS), ...pause, waiting: none },
+  ],
+  [false, 'a recent backlog', late(BACKLOG_MS - 1)],
+  [true, 'an old backlog', late(BACKLOG_MS)],
+  [false, 'a backlog soon after a pause ended', late(PAUSED_MS, BACKLOG_MS - 1)],
+  [true, 'a backlog long after a pause ended', late(PAUSED_MS, BACKLOG_MS)],
   [false, 'a lost pod', { kind: 'pod_lost', pod: 'p', since: now }],
-  [false, 'jobs that are tried again', { kind: 'retries', waiting: some }],
+  [false, 'jobs waiting for a retry', { kind: 'retries', waiting: some }],
   [false, 'a rate limit', { kind: 'rate_limited', target: 'a:a', waiting: some }],
 ];
 
-describe('a person is needed', () => {
-  it.each(CASES)('%s: %s', (needs, _, matter) => expect(needsPerson(matter, now)).toBe(needs));
+describe('needsAttention', () => {
+  it.each(CASES)('returns %s for %s', (needs, _, issue) => expect(needsPerson(issue, now)).toBe(needs));
 
-  it('first for what is lost if nobody comes', () => {
-    const { needs, handled } = sortOut(CASES.map(([, , matter]) => matter).reverse(), now);
+  it('sorts the most harmful issues first', () => {
+    const { needs, handled } = sortOut(CASES.map(([, , issue]) => issue).reverse(), now);
     expect(needs.map(({ kind }) => kind).slice(0, 3)).toEqual(['no_pods', 'unserved', 'dead_jobs']);
     expect([...needs, ...handled]).toHaveLength(CASES.length);
   });
 });
 
-type Of<Kind extends Matter['kind']> = Extract<Matter, { kind: Kind }>;
+type IssueOf<Kind extends Matter['kind']> = Extract<Matter, { kind: Kind }>;
 const gauge = (name: string, labels: Series['labels'], at: Series['at']): Series => ({
   name: `sidelane_${name}`,
   labels,
@@ -91,13 +99,14 @@ const problem = (name: string): Series[] => [gauge('health_problems', { problem:
 const counter = (name: string, labels: Series['labels']): Series[] => [
   gauge(`${name}_total`, labels, (ms) => Math.max(0, ms - ago(60_000).getTime()) / 1_000),
 ];
-type Pause = Pick<Of<'target_down'>, 'target' | 'since' | 'waiting' | 'oldest_due_at'>;
+type Pause = Pick<IssueOf<'target_down'>, 'target' | 'since' | 'waiting' | 'oldest_due_at'>;
 const paused = (by: string, { target, since, waiting, oldest_due_at = since }: Pause): Series[] => [
   gauge('target_paused_seconds', { target, by }, oldest_due_at < since ? everyOtherMinute : secondsSince(since)),
   gauge('oldest_due_age_seconds', { target }, waiting.count > 0 ? secondsSince(oldest_due_at) : () => 0),
-  gauge('slots_skipped_total', { target, at: 'tick' }, (ms) => ms / 300_000), // a schedule's, every five minutes
+  // A paused schedule skips one slot every five minutes.
+  gauge('slots_skipped_total', { target, at: 'tick' }, (ms) => ms / 300_000),
 ];
-/** By an admin, since the oldest job was due. */
+/** The metric series of an admin pause that lasted from the oldest job's due time until `end`. */
 const pausedUntil = (end: Date | undefined, { target, oldest_due_at }: Omit<Pause, 'since' | 'waiting'>): Series[] =>
   end && oldest_due_at
     ? [
@@ -107,30 +116,30 @@ const pausedUntil = (end: Date | undefined, { target, oldest_due_at }: Omit<Paus
       ]
     : [];
 
-/** What pods show of each. */
-const SHOWN: { [Kind in Matter['kind']]: (matter: Of<Kind>) => Series[] } = {
-  no_pods: () => problem('no_owner'), // by a pod whose workers are off
+/** The metric series that pods export for each kind of issue. */
+const SERIES_BY_KIND: { [Kind in Matter['kind']]: (issue: IssueOf<Kind>) => Series[] } = {
+  no_pods: () => problem('no_owner'), // reported by a process that runs with `workers: 'off'`
   unserved: () => problem('no_owner'),
   dead_jobs: () => [gauge('backlog', { state: 'DEAD' }, () => 3)],
   schedule_failed: () => [gauge('backlog', { state: 'DEAD' }, () => 1)],
   schedule_orphaned: () => problem('unknown_target'),
   unknown_target: () => problem('unknown_target'),
-  target_down: (matter) => [...paused('engine', matter), ...pausedUntil(matter.resumed_at, matter)],
-  target_paused: (matter) => paused('admin', matter),
-  backlog: (matter) => [
-    gauge('oldest_due_age_seconds', { target: matter.target }, secondsSince(matter.oldest_due_at)),
-    ...pausedUntil(matter.since, matter),
+  target_down: (issue) => [...paused('engine', issue), ...pausedUntil(issue.resumed_at, issue)],
+  target_paused: (issue) => paused('admin', issue),
+  backlog: (issue) => [
+    gauge('oldest_due_age_seconds', { target: issue.target }, secondsSince(issue.oldest_due_at)),
+    ...pausedUntil(issue.since, issue),
   ],
   pod_lost: () => [...counter('partitions_taken', {}), ...counter('takeovers', { target: 'a:a', verdict: 'again' })],
   retries: () => counter('runs_ended', { target: 'a:a', lane: 'fast', outcome: 'answered' }),
   rate_limited: ({ target }) => counter('rate_limited', { target }),
 };
 
-describe('an alert fires', () => {
-  /** One reading alone wakes nobody. */
-  const SURE_MS = 2 * 60_000;
-  it.each(CASES)('%s: %s', (needs, _, matter) => {
-    const series = SHOWN[matter.kind](matter as never);
-    expect(firing(series, now.getTime() + (needs ? SURE_MS : 0)).length > 0).toBe(needs);
+describe('Prometheus alerts', () => {
+  /** An alert fires only after its condition has held for a while, not on a single sample. */
+  const ALERT_DELAY_MS = 2 * 60_000;
+  it.each(CASES)('firing is %s for %s', (needs, _, issue) => {
+    const series = SERIES_BY_KIND[issue.kind](issue as never);
+    expect(firing(series, now.getTime() + (needs ? ALERT_DELAY_MS : 0)).length > 0).toBe(needs);
   });
 });

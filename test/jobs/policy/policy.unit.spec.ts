@@ -1,4 +1,4 @@
-/** Rules that must hold for every input, not only for those a table names. */
+/** Property tests for partitioning, retry delays, per-key ordering and payload conversion. */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { planPage, takeBatch, type OrderedRow } from '../../../src/jobs/policy/ordering.js';
@@ -9,11 +9,11 @@ import { retryDelayMs } from '../../../src/jobs/policy/retry.js';
 
 const NOW = new Date(1_000);
 
-interface Row extends OrderedRow {
+interface VersionedJob extends OrderedRow {
   version: number;
 }
 
-/** A page as the ordered read gives it: sorted by key and version. */
+/** Generates pages sorted by key and version, as the fast lane reads them. */
 const pages = fc
   .array(
     fc.record({
@@ -25,10 +25,10 @@ const pages = fc
     }),
     { maxLength: 40 },
   )
-  .map((rows): Row[] => rows.sort((x, y) => x.order_key.localeCompare(y.order_key) || x.version - y.version));
+  .map((jobs): VersionedJob[] => jobs.sort((x, y) => x.order_key.localeCompare(y.order_key) || x.version - y.version));
 
 describe('partitions', () => {
-  it('a key keeps its partition: pinned vectors', () => {
+  it('maps known keys to fixed partitions', () => {
     expect(['order-1', 'order-2', 'żółw', ''].map((key) => partitionOf(key, 64))).toEqual([4, 14, 1, 62]);
   });
 
@@ -54,7 +54,7 @@ describe('partitions', () => {
 });
 
 describe('retry delays', () => {
-  it('are never shorter than promised, nor longer than the jitter allows', () => {
+  it('stay between the configured delay and that delay plus jitter', () => {
     const policies = fc.record({
       delays_ms: fc.array(fc.nat(10 ** 9), { minLength: 1, maxLength: 8 }),
       jitter: fc.double({ min: 0, max: 1, noNaN: true }),
@@ -76,46 +76,46 @@ describe('retry delays', () => {
 });
 
 describe('order', () => {
-  it('a page runs each key from its head up to the first row that waits, and nothing behind it', () => {
+  it('runs the jobs of each key up to the first one that is not due', () => {
     fc.assert(
       fc.property(pages, fc.boolean(), (page, full) => {
         const { sequences, held } = planPage(page, NOW, full);
         for (const key of ['a', 'b', 'c', 'd']) {
-          const rows = page.filter((row) => row.order_key === key);
-          const waits = rows.findIndex((row) => row.next_run_at > NOW);
-          const expected = waits < 0 ? rows : rows.slice(0, waits);
+          const jobs = page.filter((job) => job.order_key === key);
+          const waits = jobs.findIndex((job) => job.next_run_at > NOW);
+          const expected = waits < 0 ? jobs : jobs.slice(0, waits);
           expect(sequences.filter((sequence) => sequence[0]!.order_key === key).flat()).toEqual(expected);
-          expect(held.some(({ head }) => head === rows[waits])).toBe(waits >= 0);
+          expect(held.some(({ head }) => head === jobs[waits])).toBe(waits >= 0);
         }
       }),
     );
   });
 
-  it('batches lose no row, keep the order of each key, respect their limits, and run suspects alone', () => {
+  it('batches every job in key order within the limits, and runs suspected poison jobs alone', () => {
     fc.assert(
       fc.property(
         pages,
         fc.integer({ min: 1, max: 10 }),
         fc.integer({ min: 1, max: 100 }),
         (page, max_rows, max_bytes) => {
-          let rest: readonly (readonly Row[])[] = planPage(page, NOW, false).sequences;
+          let rest: readonly (readonly VersionedJob[])[] = planPage(page, NOW, false).sequences;
           const all = rest.flat();
-          const ran: Row[] = [];
+          const ran: VersionedJob[] = [];
           while (rest.length > 0) {
-            const next = takeBatch(rest, { max_rows, max_bytes }, (row) => row.crashes > 0);
+            const next = takeBatch(rest, { max_rows, max_bytes }, (job) => job.crashes > 0);
             const batch = next.batch.flat();
             expect(batch.length).toBeGreaterThan(0);
             expect(batch.length).toBeLessThanOrEqual(max_rows);
             if (batch.length > 1) {
-              expect(batch.reduce((sum, row) => sum + row.bytes, 0)).toBeLessThanOrEqual(max_bytes);
-              expect(batch.every((row) => row.crashes === 0)).toBe(true);
+              expect(batch.reduce((sum, job) => sum + job.bytes, 0)).toBeLessThanOrEqual(max_bytes);
+              expect(batch.every((job) => job.crashes === 0)).toBe(true);
             }
             ran.push(...batch);
             rest = next.rest;
           }
           expect(ran).toHaveLength(all.length);
           for (const key of ['a', 'b', 'c', 'd']) {
-            expect(ran.filter((row) => row.order_key === key)).toEqual(all.filter((row) => row.order_key === key));
+            expect(ran.filter((job) => job.order_key === key)).toEqual(all.filter((job) => job.order_key === key));
           }
         },
       ),
@@ -137,7 +137,7 @@ describe('payloads', () => {
 
 it.each([
   [
-    'an amount with private cents',
+    'an object with only private fields',
     new (class Money {
       #cents = 5;
       get text() {
@@ -146,8 +146,8 @@ it.each([
     })(),
     'an object of class Money',
   ],
-  ['a promise', Promise.resolve(5), 'a promise: was an await forgotten?'],
-])('a payload that holds %s is refused: it would arrive as {}', (_, price, why) => {
+  ['a promise', Promise.resolve(5), 'a promise (missing await?)'],
+])('rejects a payload that contains %s, which would be serialized as {}', (_, price, why) => {
   expect(() => toJsonValue({ price }, 'payload')).toThrow(`payload.price: ${why} would be sent as {}`);
   expect(toJsonValue({ price: {} }, 'payload')).toEqual({ price: {} });
 });

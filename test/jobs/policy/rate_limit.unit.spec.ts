@@ -1,4 +1,4 @@
-/** Rate limits for every input: never one start too many in any window, and no refused row forgotten. */
+/** Property tests for rate limits: no window exceeds the limit, and every rate-limited job gets a new due time. */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { resolveJobsOptions } from '../../../src/jobs/jobs.options.js';
@@ -17,14 +17,14 @@ import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.regist
 
 const at = (ms: number): Date => new Date(ms);
 const windows = fc.record({ limit: fc.integer({ min: 1, max: 7 }), window_ms: fc.integer({ min: 1, max: 60 }) });
-/** Asks of several pods whose clocks are up to 5 ms off: the times need not grow. */
-const asks = fc.array(
+/** Ticket requests from pods with up to 5 ms of clock skew, so timestamps can go backwards. */
+const requests = fc.array(
   fc.record({ after: fc.nat(40), off: fc.integer({ min: -5, max: 5 }), want: fc.integer({ min: 1, max: 9 }) }),
   { maxLength: 60 },
 );
 
-/** Most tickets that any window of this length holds. A fullest window begins at one of them. */
-function fullest(taken: readonly TakenTickets[], window_ms: number): number {
+/** Returns the highest ticket count in any window. It is enough to check the windows that start at a ticket. */
+function peakTickets(taken: readonly TakenTickets[], window_ms: number): number {
   const within = (from: number): number =>
     taken
       .filter((tickets) => tickets.at.getTime() >= from && tickets.at.getTime() < from + window_ms)
@@ -33,22 +33,22 @@ function fullest(taken: readonly TakenTickets[], window_ms: number): number {
 }
 
 describe('tickets', () => {
-  it('no window of any position holds more than the limit, and a ticket that is free is given', () => {
+  it('never exceeds the limit in any window, and always grants free tickets', () => {
     fc.assert(
-      fc.property(windows, asks, (window, steps) => {
+      fc.property(windows, requests, (window, steps) => {
         let now = 1_000;
         let taken: readonly TakenTickets[] = [];
         const given: TakenTickets[] = [];
         for (const { after, off, want } of steps) {
           now += after;
-          const answer = takeTickets(taken, window, at(now + off), want);
-          if (answer.granted > 0) given.push({ at: answer.taken.at(-1)!.at, n: answer.granted });
-          const used = answer.taken.reduce((sum, { n }) => sum + n, 0);
-          expect(answer.granted === want || used === window.limit).toBe(true);
-          expect(answer.taken.length).toBeLessThanOrEqual(window.limit);
-          taken = answer.taken;
+          const result = takeTickets(taken, window, at(now + off), want);
+          if (result.granted > 0) given.push({ at: result.taken.at(-1)!.at, n: result.granted });
+          const used = result.taken.reduce((sum, { n }) => sum + n, 0);
+          expect(result.granted === want || used === window.limit).toBe(true);
+          expect(result.taken.length).toBeLessThanOrEqual(window.limit);
+          taken = result.taken;
         }
-        expect(fullest(given, window.window_ms)).toBeLessThanOrEqual(window.limit);
+        expect(peakTickets(given, window.window_ms)).toBeLessThanOrEqual(window.limit);
       }),
       { numRuns: 1_000 },
     );
@@ -56,13 +56,13 @@ describe('tickets', () => {
 
   it.each([
     ['is free again when the window is over', 1_000, 1],
-    ['is taken until right before', 999, 0],
+    ['stays taken until the window ends', 999, 0],
   ])('a ticket %s', (_, later, granted) => {
     const taken = [{ at: at(0), n: 1 }];
     expect(takeTickets(taken, { limit: 1, window_ms: 1_000 }, at(later), 1).granted).toBe(granted);
   });
 
-  it('a clock that is behind takes nothing back: what was forgotten at a later time stays counted with it', () => {
+  it('uses the time of the latest ticket if the clock is behind', () => {
     const window = { limit: 1, window_ms: 100 };
     const ahead = takeTickets([{ at: at(0), n: 1 }], window, at(100), 1);
     expect(ahead).toEqual({ granted: 1, taken: [{ at: at(100), n: 1 }] });
@@ -71,12 +71,12 @@ describe('tickets', () => {
     expect(early.taken).toEqual([{ at: at(50), n: 1 }, { at: at(50), n: 1 }]); // prettier-ignore
   });
 
-  it('many that were taken one by one are counted, however high the limit', () => {
+  it('counts a very large number of single tickets', () => {
     const taken = Array.from({ length: 200_000 }, (_, n) => ({ at: at(n), n: 1 }));
     expect(takeTickets(taken, { limit: 100_000, window_ms: 1_000_000 }, at(200_000), 1).granted).toBe(0);
   });
 
-  it('a limit that was lowered grants nothing until enough of them are free', () => {
+  it('grants nothing after the limit is lowered until enough tickets expire', () => {
     const taken = [{ at: at(0), n: 3 }, { at: at(10), n: 2 }]; // prettier-ignore
     expect(takeTickets(taken, { limit: 2, window_ms: 100 }, at(50), 4).granted).toBe(0);
     expect(takeTickets(taken, { limit: 2, window_ms: 100 }, at(105), 4).granted).toBe(0);
@@ -85,27 +85,27 @@ describe('tickets', () => {
   });
 });
 
-describe('the times of refused rows', () => {
-  it('each row that comes at its time gets a ticket, in order, as long as nobody else asks', () => {
+describe('due times of rate-limited jobs', () => {
+  it('grants each job a ticket at its due time if there are no other requests', () => {
     fc.assert(
-      fc.property(windows, asks, fc.integer({ min: 1, max: 30 }), (window, steps, rows) => {
+      fc.property(windows, requests, fc.integer({ min: 1, max: 30 }), (window, steps, jobCount) => {
         let now = 1_000;
         let taken: readonly TakenTickets[] = [];
         for (const { after, want } of steps) taken = takeTickets(taken, window, at((now += after)), want).taken;
-        taken = takeTickets(taken, window, at(now), window.limit).taken; // full
-        const times = ticketTimes(taken, window, at(now), rows);
-        expect(times).toHaveLength(rows);
+        taken = takeTickets(taken, window, at(now), window.limit).taken; // use up the limit
+        const times = ticketTimes(taken, window, at(now), jobCount);
+        expect(times).toHaveLength(jobCount);
         for (const time of times.slice(0, 5_000)) {
           expect(time.getTime()).toBeGreaterThan(now);
-          const answer = takeTickets(taken, window, time, 1);
-          expect(answer.granted).toBe(1);
-          taken = answer.taken;
+          const result = takeTickets(taken, window, time, 1);
+          expect(result.granted).toBe(1);
+          taken = result.taken;
         }
       }),
     );
   });
 
-  it('the first is when the first ticket frees', () => {
+  it('starts at the time when the first ticket becomes free', () => {
     const taken = [{ at: at(30), n: 1 }, { at: at(10), n: 2 }]; // prettier-ignore
     const times = ticketTimes(taken, { limit: 3, window_ms: 100 }, at(50), 5);
     expect(times.map((time) => time.getTime())).toEqual([110, 110, 130, 210, 210]);
@@ -113,10 +113,10 @@ describe('the times of refused rows', () => {
 
   it.each([
     ['a minute', { limit: 1, window_ms: 1_000 }, 500, 60_000],
-    ['a window that is longer', { limit: 2, window_ms: 3_600_000 }, 100, 3_600_000],
-  ])('none is later than %s, and a backlog is spread evenly', (_, window, rows, horizon) => {
+    ['one window, if that is longer', { limit: 2, window_ms: 3_600_000 }, 100, 3_600_000],
+  ])('delays by at most %s, and spreads a backlog evenly', (_, window, jobCount, horizon) => {
     const taken = [{ at: at(0), n: window.limit }];
-    const times = ticketTimes(taken, window, at(0), rows).map((time) => time.getTime());
+    const times = ticketTimes(taken, window, at(0), jobCount).map((time) => time.getTime());
     expect(Math.max(...times)).toBeLessThanOrEqual(horizon);
     const counts = [...new Set(times)].map((time) => times.filter((other) => other === time).length);
     expect(Math.max(...counts) - Math.min(...counts)).toBeLessThanOrEqual(window.limit);
@@ -124,31 +124,31 @@ describe('the times of refused rows', () => {
 });
 
 describe('a batch', () => {
-  it('is cut per key at the first refused row, whatever stands behind it', () => {
+  it('is truncated at the first rate-limited job of each key', () => {
     const refused = new Set(['a2', 'b1', 'b3']);
-    expect(cutAtRefused([['a1', 'a2', 'a3'], ['b1', 'b2', 'b3'], ['c1']], (row) => refused.has(row))).toEqual({
+    expect(cutAtRefused([['a1', 'a2', 'a3'], ['b1', 'b2', 'b3'], ['c1']], (job) => refused.has(job))).toEqual({
       start: [['a1'], ['c1']],
       heads: ['a2', 'b1'],
     });
   });
 
-  it('takes one row of each key where they would run one after the other', () => {
-    const row = (order_key: string) => ({ order_key, next_run_at: at(0), crashes: 0, bytes: 1 });
-    const [a, b, c, d] = [row('x'), row('x'), row('y'), row('y')] as const;
+  it('takes one job per key with max_per_key: 1', () => {
+    const job = (order_key: string) => ({ order_key, next_run_at: at(0), crashes: 0, bytes: 1 });
+    const [a, b, c, d] = [job('x'), job('x'), job('y'), job('y')] as const;
     const limits = { max_rows: 10, max_bytes: 100, max_per_key: 1 };
     expect(takeBatch([[a, b], [c, d]], limits, () => false)).toEqual({ batch: [[a], [c]], rest: [[b], [d]] }); // prettier-ignore
   });
 });
 
 describe('a rate key', () => {
-  const of = (key: unknown): string => rateKeyOf({ key: (() => key) as RateLimit['key'], limit: 1, window_ms: 1 }, {} as Job); // prettier-ignore
-  it('is a text', () => expect(of('tenant 7')).toBe('tenant 7'));
-  it.each([undefined, null, 7, '', 'x'.repeat(501), 'a\0b', '\ud800', {}, Promise.resolve('x')])('is never %p', (key) =>
-    expect(() => of(key)).toThrow(/^rate_limit\.key: expected a string/),
+  const validateKey = (key: unknown): string => rateKeyOf({ key: (() => key) as RateLimit['key'], limit: 1, window_ms: 1 }, {} as Job); // prettier-ignore
+  it('accepts a string', () => expect(validateKey('tenant 7')).toBe('tenant 7'));
+  it.each([undefined, null, 7, '', 'x'.repeat(501), 'a\0b', '\ud800', {}, Promise.resolve('x')])('rejects %p', (key) =>
+    expect(() => validateKey(key)).toThrow(/^rate_limit\.key: expected a string/),
   );
 });
 
-describe('the declaration of a rate limit', () => {
+describe('rate limit validation', () => {
   const key = (): string => 'k';
   const register = (rate_limit: unknown): void =>
     new JobTargetsRegistry(resolveJobsOptions({}, {})).register({
@@ -158,25 +158,25 @@ describe('the declaration of a rate limit', () => {
       handler: () => Promise.resolve(),
     });
 
-  it('is taken', () => expect(() => register({ key, limit: 1, window_ms: 1 })).not.toThrow());
+  it('accepts a valid limit', () => expect(() => register({ key, limit: 1, window_ms: 1 })).not.toThrow());
 
   it.each<[string, unknown, RegExp]>([
     ['null', null, /expected \{key, limit, window_ms\}/],
     ['a number', 5, /expected \{key, limit, window_ms\}/],
     ['no key', { limit: 1, window_ms: 1 }, /key: expected a function/],
-    ['a text as key', { key: 'k', limit: 1, window_ms: 1 }, /key: expected a function/],
+    ['a string as the key', { key: 'k', limit: 1, window_ms: 1 }, /key: expected a function/],
     ['limit 0', { key, limit: 0, window_ms: 1 }, /limit: expected a whole number from 1/],
-    ['half a limit', { key, limit: 1.5, window_ms: 1 }, /limit: expected a whole number from 1/],
+    ['a fractional limit', { key, limit: 1.5, window_ms: 1 }, /limit: expected a whole number from 1/],
     [
-      'limit beyond its bound',
+      'a limit above the maximum',
       { key, limit: 100_001, window_ms: 1 },
       /limit: expected a whole number from 1 to 100000/,
     ],
     ['no window', { key, limit: 1 }, /window_ms: expected a whole number/],
     ['window 0', { key, limit: 1, window_ms: 0 }, /window_ms: expected a whole number/],
-    ['an endless window', { key, limit: 1, window_ms: Infinity }, /window_ms: expected a whole number/],
-    ['an option nobody knows', { key, limit: 1, window_ms: 1, burst: 2 }, /burst: unknown option/],
-  ])('is refused: %s', (_, rate_limit, message) => {
+    ['an infinite window', { key, limit: 1, window_ms: Infinity }, /window_ms: expected a whole number/],
+    ['an unknown option', { key, limit: 1, window_ms: 1, burst: 2 }, /burst: unknown option/],
+  ])('rejects %s', (_, rate_limit, message) => {
     expect(() => register(rate_limit)).toThrow(
       expect.objectContaining({ code: 'invalid_target', field: 'rate_limit', message: expect.stringMatching(message) }),
     );
@@ -186,11 +186,11 @@ describe('the declaration of a rate limit', () => {
 describe('the ticket of a job', () => {
   const limit = { key: () => 'k', limit: 1, window_ms: 100, per: 'job' } as const;
   it.each([
-    ['none: it has not run', {}, 0, false],
-    ['counts until right before its window is over', { ticket_at: at(20) }, 119, true],
-    ['is over', { ticket_at: at(20) }, 120, false],
-  ])('%s', (_, row, now, has) => {
-    expect(hasTicket(limit, row, at(now))).toBe(has);
-    expect(hasTicket({ ...limit, per: 'try' }, row, at(now))).toBe(false);
+    ['does not exist before the first run', {}, 0, false],
+    ['is valid until the window ends', { ticket_at: at(20) }, 119, true],
+    ['expires when the window ends', { ticket_at: at(20) }, 120, false],
+  ])('%s', (_, job, now, has) => {
+    expect(hasTicket(limit, job, at(now))).toBe(has);
+    expect(hasTicket({ ...limit, per: 'try' }, job, at(now))).toBe(false);
   });
 });
