@@ -1,74 +1,74 @@
 /**
- * Tells a target that is down from a job that alone does not get through, so that one such job cannot keep its target
- * paused. This pod's memory only: losing it costs one more pause.
+ * Decides whether a delivery failed because the target is down or because of the job itself, so that one bad job cannot
+ * keep its target paused. The state is in memory only. Losing it causes one extra pause.
  */
 
-/** Most jobs of a target that are remembered; the oldest are forgotten first. */
-const MAX_REMEMBERED = 1000;
+/** Maximum number of failed jobs tracked per target. The oldest entry is evicted first. */
+const MAX_TRACKED_JOBS = 1000;
 
-/** `one of them`: of a batch, in which nobody can tell. */
-export type AtFault = 'target' | 'job' | 'one of them';
+/** `batch`: some job of the batch caused the failure, but it is not known which. */
+export type AtFault = 'target' | 'job' | 'batch';
 
 interface Failure {
-  /** How often the target had answered by then. */
-  readonly answers: number;
-  readonly at_fault: AtFault;
+  /** The target's response count at the time of the failure. */
+  readonly responses: number;
+  readonly cause: AtFault;
 }
 
-/** Of one target. */
+/** Tracks the delivery failures of one target. */
 export class Blame {
-  private answers = 0;
-  /** By job, the last time that it did not get through. */
+  private responses = 0;
+  /** The most recent delivery failure, by job id. */
   private readonly failures = new Map<string, Failure>();
-  /** How often the target had answered when a job was last found at fault. */
-  private found = -1;
-  /** How often the target had answered when a call last broke off. */
-  private brokenOff = -1;
+  /** The response count when a failure was last attributed to a job. */
+  private responsesAtLastJobFault = -1;
+  /** The response count when a connection was last dropped during a call. */
+  private responsesAtLastDisconnect = -1;
 
   answered(): void {
-    this.answers++;
+    this.responses++;
   }
 
   /**
-   * Who is at fault when this job did not get through? The job, if it had failed before and its target has answered others
-   * since. But if two in a row are found at fault, their target is down. `charged`: it costs the job an attempt, so what
-   * was found out earlier does not count.
+   * Records a delivery failure and returns its cause. The job is the cause if it failed before and the target has
+   * responded to other jobs since. If that applies to two jobs in a row, the target is down. `usesAttempt` means that
+   * the job would lose an attempt, so an earlier attribution is not reused.
    */
-  of(job: string, { alone, charged }: { alone: boolean; charged: boolean }): AtFault {
-    const { answers } = this;
-    const before = this.failures.get(job);
-    const known = this.isAtFault(job) && !charged;
-    const proven = before !== undefined && answers > before.answers;
-    const found = known || (proven && !(alone && this.found === answers));
-    const at_fault = !found ? 'target' : alone ? 'job' : 'one of them';
-    if (!known && at_fault === 'job') this.found = answers;
-    this.remember(job, { answers, at_fault });
-    return at_fault;
+  of(jobId: string, { alone, usesAttempt }: { alone: boolean; usesAttempt: boolean }): AtFault {
+    const { responses } = this;
+    const previous = this.failures.get(jobId);
+    const wasAtFault = this.isAtFault(jobId) && !usesAttempt;
+    const hasRespondedSince = previous !== undefined && responses > previous.responses;
+    const isJobFault = wasAtFault || (hasRespondedSince && !(alone && this.responsesAtLastJobFault === responses));
+    const cause = !isJobFault ? 'target' : alone ? 'job' : 'batch';
+    if (!wasAtFault && cause === 'job') this.responsesAtLastJobFault = responses;
+    this.remember(jobId, { responses, cause });
+    return cause;
   }
 
-  /** A run broke off without an answer. True: none came since the last one that did. */
+  /** Records a dropped connection. Returns true if the target has not responded since the previous one. */
   brokenOffAgain(): boolean {
-    const again = this.brokenOff === this.answers;
-    this.brokenOff = this.answers;
+    const again = this.responsesAtLastDisconnect === this.responses;
+    this.responsesAtLastDisconnect = this.responses;
     return again;
   }
 
-  /** It was, the last time that it did not get through. */
-  isAtFault(job: string): boolean {
-    return this.failures.get(job)?.at_fault === 'job';
+  /** Whether the job's most recent delivery failure was attributed to the job itself. */
+  isAtFault(jobId: string): boolean {
+    return this.failures.get(jobId)?.cause === 'job';
   }
 
   get empty(): boolean {
     return this.failures.size === 0;
   }
 
-  forget(job: string): void {
-    this.failures.delete(job);
+  forget(jobId: string): void {
+    this.failures.delete(jobId);
   }
 
-  private remember(job: string, failure: Failure): void {
-    this.failures.delete(job);
-    this.failures.set(job, failure);
-    if (this.failures.size > MAX_REMEMBERED) this.failures.delete(this.failures.keys().next().value!);
+  private remember(jobId: string, failure: Failure): void {
+    this.failures.delete(jobId);
+    this.failures.set(jobId, failure);
+    if (this.failures.size > MAX_TRACKED_JOBS) this.failures.delete(this.failures.keys().next().value!);
   }
 }

@@ -1,21 +1,21 @@
 /**
- * One target's pause as this pod knows it: a copy that every round reads, and the writes that bring this pod's findings
- * to the shared row in `job_targets`, one after the other. A write that fails is tried again.
+ * This pod's cache of one target's pause state. Local changes are queued and written to `job_targets` in order. A
+ * failed write is retried.
  */
 import type { Ramp, Rest } from '../policy/pause_rules.js';
 import type { TargetDoc } from '../store/jobs.schema.js';
 
 export interface KnownPause extends Rest {
   readonly by: TargetDoc['by'];
-  /** In ms. */
+  /** Start of the pause, in epoch milliseconds. */
   readonly since: number;
   readonly reason: string;
-  /** Names the finding that the target is down; an admin's pause has none. */
+  /** Fencing token of the failure that caused an automatic pause. An admin pause has none. */
   readonly token?: string;
   readonly cause?: string;
 }
 
-/** The permit of one probe. */
+/** A permit to send one probe job to a paused target. */
 export interface Probe {
   readonly token: string;
   readonly until: Date;
@@ -25,14 +25,14 @@ type Write = () => Promise<void>;
 
 export class PauseCopy {
   pause: KnownPause | undefined;
-  /** The last permit that this pod got, unless a newer finding or the end of the pause has made it void. */
+  /** This pod's latest probe permit. Cleared when a newer failure is recorded or the pause ends. */
   held: Probe | undefined;
   ramp: Ramp | undefined;
-  /** When the last pause ended, in ms; 0: this pod knows of none. */
+  /** When the last pause ended, in epoch milliseconds. 0 if this pod knows of no pause. */
   openSince = 0;
-  /** This pod is asking for the permit: its other cells must not ask as well. */
+  /** True while a request for the probe permit is in progress, to prevent concurrent requests. */
   asking = false;
-  /** Counts the changes of this copy: an answer to a question from before the last change is out of date. */
+  /** Incremented on every change. The result of a query that was sent before the last change is stale. */
   changes = 0;
   private readonly unwritten: Write[] = [];
   private writing: Promise<void> | undefined;
@@ -54,12 +54,12 @@ export class PauseCopy {
     void this.flush();
   }
 
-  /** No finding waits to be written. */
+  /** True if no write is queued. */
   get written(): boolean {
     return this.unwritten.length === 0;
   }
 
-  /** No other write waits behind the running one, so what the database answers to it is up to date. */
+  /** True if the running write is the only one queued, so its result reflects all local changes. */
   get lastWrite(): boolean {
     return this.unwritten.length === 1;
   }
@@ -84,19 +84,19 @@ export class PauseCopy {
   }
 }
 
-export function fromRow(row: TargetDoc | undefined): KnownPause | undefined {
-  if (row?.state !== 'paused') return undefined;
-  const { by, reason } = row;
-  const since = row.since.getTime();
+export function fromRow(doc: TargetDoc | undefined): KnownPause | undefined {
+  if (doc?.state !== 'paused') return undefined;
+  const { by, reason } = doc;
+  const since = doc.since.getTime();
   if (by === 'admin') return { by, since, reason, probe_at: Infinity, probe_until: 0 };
   return {
     by,
     since,
     reason,
-    ...(row.token !== undefined && { token: row.token }),
-    ...(row.cause !== undefined && { cause: row.cause }),
-    probe_at: row.probe_at?.getTime() ?? 0,
-    probe_until: row.probe_until?.getTime() ?? 0,
+    ...(doc.token !== undefined && { token: doc.token }),
+    ...(doc.cause !== undefined && { cause: doc.cause }),
+    probe_at: doc.probe_at?.getTime() ?? 0,
+    probe_until: doc.probe_until?.getTime() ?? 0,
   };
 }
 

@@ -1,11 +1,11 @@
 /**
- * The lane is the target's, not the row's: when a deploy moves a target into the other lane, its waiting rows follow.
+ * Moves a target's waiting jobs to the other lane after a deploy has changed the target's `lane`.
  *
- * They follow once no live pod runs the target in their lane any more. During a rolling deploy the old pods still do, and
- * an old pod that boots late finds the new ones alive: it moves nothing back. A rollback is a change like any other.
+ * The jobs move when no live pod runs the target in the old lane. During a rolling deploy the old pods still do. An old
+ * pod that boots late sees the new pods and moves nothing back. A rollback works like any other lane change.
  *
- * The target starts nothing on this pod until its rows are there, so that newer ones do not overtake them. It does not wait
- * for those that somebody else's transaction holds. If the pod dies half way, the next one finds what is left.
+ * This pod starts no job of the target until the move is done, so that newer jobs cannot overtake older ones. It does
+ * not wait for jobs that another transaction has locked. If the pod crashes, the next pod moves the rest.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -32,19 +32,19 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { RowChanges } from './row_changes.js';
 import { TargetPause } from './target_pause.js';
 
-/** The health check sees every minute what waits in which lane, and calls `look`: an idle pod sends nothing for it. */
-const LOOK_MS = 3_600_000;
-const ERROR_MS = 1_000;
-/** Rows of one command or transaction. */
-const SLICE_ROWS = 500;
-/** How long such a transaction tries again against others that write the same rows. */
-const CONFLICTS = { conflicts_ms: 1_000 } as const;
-/** Each stands on its partition's row for as long as it is held. Where there are more, their target waits. */
-const MOST_HELD = 100;
-/** How long a boot waits for the rows. After that only their targets wait. */
-const BOOT_MS = 5_000;
+/** Only a fallback. The health check detects jobs in the wrong lane every minute and calls `wake`. */
+const POLL_INTERVAL_MS = 3_600_000;
+const ERROR_DELAY_MS = 1_000;
+/** Number of jobs moved per command or transaction. */
+const SLICE_SIZE = 500;
+/** How long a move transaction is retried after write conflicts. */
+const CONFLICT_RETRY = { conflicts_ms: 1_000 } as const;
+/** Each locked job needs an entry on its partition document. Above this limit the whole target waits instead. */
+const MAX_LOCKED_JOBS = 100;
+/** How long the boot waits for the moves. After that, only the affected targets wait. */
+const BOOT_WAIT_MS = 5_000;
 
-/** The target's rows have to leave this lane. */
+/** A target, and the lane that its jobs must leave. */
 interface Move {
   readonly target: string;
   readonly lane: JobLane;
@@ -53,7 +53,7 @@ interface Move {
 @Injectable()
 export class LaneChange {
   private readonly loop: RunLoop;
-  private following: Promise<void> | undefined;
+  private moving: Promise<void> | undefined;
   private stopping = false;
 
   constructor(
@@ -68,25 +68,25 @@ export class LaneChange {
     @Inject(RowChanges) private readonly changes: RowChanges,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
-    this.loop = loops.open('lane_change', ERROR_MS, async () => {
+    this.loop = loops.open('lane_change', ERROR_DELAY_MS, async () => {
       await this.follow();
-      return LOOK_MS;
+      return POLL_INTERVAL_MS;
     });
   }
 
-  /** Call it before the lanes start. */
+  /** Must be called before the lane workers start. */
   async atBoot(): Promise<void> {
     const first = this.follow().catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'lane_change', error }),
     );
-    await settlesWithin(this.clock, BOOT_MS, first);
+    await settlesWithin(this.clock, BOOT_WAIT_MS, first);
   }
 
   start(): void {
     this.loop.start();
   }
 
-  /** Rows were seen in a lane that their target has left. */
+  /** Triggers a check. Called when jobs were found in a lane that their target no longer uses. */
   look(): void {
     this.loop.wake();
   }
@@ -96,15 +96,15 @@ export class LaneChange {
     await this.loop.stop();
   }
 
-  /** One look, and the moves that it finds to be due. Two queries while no row waits in the wrong lane. */
+  /** Finds the jobs that are in the wrong lane and moves them. Costs two queries if there are none. */
   follow(): Promise<void> {
-    this.following ??= this.moveAll().finally(() => (this.following = undefined));
-    return this.following;
+    this.moving ??= this.moveAll().finally(() => (this.moving = undefined));
+    return this.moving;
   }
 
   private async moveAll(): Promise<void> {
-    const moves = await this.due();
-    // All at once, before the first move: a large backlog of one target must not let another one start too early.
+    const moves = await this.findMoves();
+    // Block all affected targets before the first move, so that none starts early while another's backlog is moving.
     this.pause.closeHere(moves.map(({ target }) => target));
     let locked: unknown;
     for (const move of moves) {
@@ -112,7 +112,7 @@ export class LaneChange {
         await this.move(move);
       } catch (error) {
         if (!isLocked(error)) throw error;
-        locked = error; // this target stays closed, and is tried again after the others had their turn
+        locked = error; // this target stays blocked and is retried after the others
         continue;
       }
       if (this.stopping) return;
@@ -121,86 +121,87 @@ export class LaneChange {
     if (locked) throw locked;
   }
 
-  private async due(): Promise<Move[]> {
-    const left = [...(await this.leftIn(JobLane.fast)), ...(await this.leftIn(JobLane.long))];
-    if (left.length === 0) return [];
+  private async findMoves(): Promise<Move[]> {
+    const misplaced = [...(await this.findMisplacedIn(JobLane.fast)), ...(await this.findMisplacedIn(JobLane.long))];
+    if (misplaced.length === 0) return [];
     const now = this.clock.now();
     await this.presence.tell(this.targets.all(), now);
     const known = await knownTargets(this.collections, new Date(now.getTime() - this.config.lease.worker_ttl_ms));
-    return known ? left.filter(({ target, lane }) => !known.get(target)?.has(lane)) : [];
+    return known ? misplaced.filter(({ target, lane }) => !known.get(target)?.has(lane)) : [];
   }
 
-  /** Targets with rows in this lane that are in the other one now. */
-  private async leftIn(lane: JobLane): Promise<Move[]> {
-    const now = lane === JobLane.fast ? JobLane.long : JobLane.fast;
-    const names = this.targets.inLane(now).map(({ name }) => name);
+  /** Returns the targets that have waiting jobs in `lane` but are now registered in the other lane. */
+  private async findMisplacedIn(lane: JobLane): Promise<Move[]> {
+    const otherLane = lane === JobLane.fast ? JobLane.long : JobLane.fast;
+    const names = this.targets.inLane(otherLane).map(({ name }) => name);
     return (await store.findWaitingIn(this.collections, lane, names)).map((target) => ({ target, lane }));
   }
 
   private async move({ target, lane }: Move): Promise<void> {
-    const rows = lane === JobLane.long ? await this.outOfLongLane(target) : await this.outOfFastLane(target);
-    if (rows > 0) this.events.emit({ type: 'lane_changed', target, left: lane, rows });
+    const count = lane === JobLane.long ? await this.moveToFastLane(target) : await this.moveToLongLane(target);
+    if (count > 0) this.events.emit({ type: 'lane_changed', target, left: lane, rows: count });
   }
 
-  /** A row that is held comes later, and its key waits for it. */
-  private async outOfLongLane(target: string): Promise<number> {
-    let rows = 0;
-    let found = SLICE_ROWS;
-    const held: Types.ObjectId[] = [];
-    while (found === SLICE_ROWS && !this.stopping) {
-      const slice = await store.toFastLane(this.collections, target, { limit: SLICE_ROWS, except: held });
+  /** A locked job is moved later. Until then, the other jobs of its key wait. */
+  private async moveToFastLane(target: string): Promise<number> {
+    let count = 0;
+    let found = SLICE_SIZE;
+    const lockedIds: Types.ObjectId[] = [];
+    while (found === SLICE_SIZE && !this.stopping) {
+      const slice = await store.toFastLane(this.collections, target, { limit: SLICE_SIZE, except: lockedIds });
       found = slice.found;
-      rows += found - slice.locked.length;
-      held.push(...slice.locked);
-      if (held.length > MOST_HELD) throw new RowLockedError(`${held.length} jobs of ${target}`);
+      count += found - slice.locked.length;
+      lockedIds.push(...slice.locked);
+      if (lockedIds.length > MAX_LOCKED_JOBS) throw new RowLockedError(`${lockedIds.length} jobs of ${target}`);
     }
-    if (held.length > 0) await this.changes.announceComing(await store.readPlaces(this.collections, held));
-    return rows;
+    if (lockedIds.length > 0) await this.changes.announceComing(await store.readPlaces(this.collections, lockedIds));
+    return count;
   }
 
-  /** A row that is held follows when the health check has seen it: the long lane promises no order. */
-  private async outOfFastLane(target: string): Promise<number> {
-    let rows = 0;
+  /** A locked job is moved after the next health check. Nothing waits for it, because the long lane is unordered. */
+  private async moveToLongLane(target: string): Promise<number> {
+    let count = 0;
     let from = 0;
-    const held: Types.ObjectId[] = [];
+    const lockedIds: Types.ObjectId[] = [];
     while (!this.stopping) {
       const partition = await store.findPartitionToLeave(this.host, target, from);
       if (partition === undefined) break;
       const cell = { target, partition };
-      const slice = { ...cell, limit: SLICE_ROWS, except: [...held, ...(await this.marked(cell))] };
+      const slice = { ...cell, limit: SLICE_SIZE, except: [...lockedIds, ...(await this.readInflightIds(cell))] };
       try {
-        const { found, moved } = await this.takeOut(slice);
-        rows += moved;
-        from = found < SLICE_ROWS ? partition + 1 : partition;
+        const { found, moved } = await this.moveSlice(slice);
+        count += moved;
+        from = found < SLICE_SIZE ? partition + 1 : partition;
       } catch (error) {
         const locked = isLocked(error) ? await store.findLocked(this.collections, slice) : [];
         if (locked.length === 0) throw error;
-        held.push(...locked); // the next slice goes without them
+        lockedIds.push(...locked); // exclude them from the next slice
       }
     }
-    return rows;
+    return count;
   }
 
   /**
-   * A pod that stalled may wake up as the partition's owner, and go on with a page that it has read. So the rows leave as an
-   * admin's change does (row_changes.ts): nothing but they is locked. Those in a mark may be on their way: they stay until
-   * their outcome or a takeover has ended the mark.
+   * A stalled partition owner may resume with jobs that it read earlier. So the move uses the same protocol as an
+   * admin's change (job_changes.ts), which locks only the moved jobs. Jobs in an in-flight marker may be running, so
+   * they stay until their outcome or a takeover ends the marker.
    */
-  private takeOut(slice: store.Slice): Promise<{ found: number; moved: number }> {
+  private moveSlice(slice: store.Slice): Promise<{ found: number; moved: number }> {
     return this.host.inTransaction(async (tx) => {
-      const rows = await store.toLongLane(tx.session, this.host, slice);
-      if (rows.length === 0) return { found: 0, moved: 0 };
-      await this.changes.announceLeaving(tx, { partition: slice.partition, ...rows[0]! });
-      // Marked after the first look: from the announcement on, none can be.
-      const marked = await this.marked(slice);
-      const late = rows.filter(({ _id }) => marked.some((id) => id.equals(_id)));
+      const jobs = await store.toLongLane(tx.session, this.host, slice);
+      if (jobs.length === 0) return { found: 0, moved: 0 };
+      await this.changes.announceLeaving(tx, { partition: slice.partition, ...jobs[0]! });
+      // Move back any job that was marked in flight since the first read. After the announcement, no more can be
+      // marked.
+      const marked = await this.readInflightIds(slice);
+      const late = jobs.filter(({ _id }) => marked.some((id) => id.equals(_id)));
       if (late.length > 0) await store.backToFastLane(tx.session, this.host, late);
-      return { found: rows.length, moved: rows.length - late.length };
-    }, CONFLICTS);
+      return { found: jobs.length, moved: jobs.length - late.length };
+    }, CONFLICT_RETRY);
   }
 
-  private async marked({ target, partition }: CellId): Promise<Types.ObjectId[]> {
-    const marks = await readMarks(this.collections, [partition]);
-    return marks.filter((mark) => mark.target === target).flatMap(({ ids }) => ids);
+  private async readInflightIds({ target, partition }: CellId): Promise<Types.ObjectId[]> {
+    const markers = await readMarks(this.collections, [partition]);
+    return markers.filter((marker) => marker.target === target).flatMap(({ ids }) => ids);
   }
 }

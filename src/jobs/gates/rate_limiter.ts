@@ -1,8 +1,8 @@
 /**
- * Takes tickets for rows that are about to start, with one command per rate key of a batch. Tells which rows must not
- * start, and when they come due.
+ * Takes rate-limit tickets for jobs that are about to start, with one command per rate key in a batch. Returns which
+ * jobs must wait, and until when.
  *
- * The limit counts tickets, not starts: a row must start soon after it got its ticket, by `start_by` at the latest.
+ * The limit counts tickets, not starts. So a job must start soon after it gets its ticket, by `start_by` at the latest.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -16,41 +16,41 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { toJob, type RunResults } from '../runs/job_runner.js';
 import { wasCalled, type RunResult } from '../policy/outcome.js';
 
-/** The rate keys of rows, as their target told them; undefined for rows that need no ticket. */
+/** The rate-limit key of each job. Undefined for a job that needs no ticket. */
 export type RateKeys = Map<JobDoc, string | undefined>;
 
 export interface Admission {
   readonly batch: JobDoc[][];
   readonly rest: (readonly JobDoc[])[];
-  /** Rows that must wait, each with its result. `rest` has no rows of their keys. */
+  /** The rate-limited jobs and their results. Jobs with the same ordering keys are removed from `rest`. */
   readonly refused: RunResults;
-  /** Monotonic time after which nothing of the batch may start any more. */
+  /** Monotonic time after which the tickets are stale and no job of the batch may start. */
   readonly start_by: number;
 }
 
-/** A batch, and what remains of its page. */
+/** The next batch and the remaining jobs of the page, both grouped by ordering key. */
 export interface Cut {
   readonly batch: JobDoc[][];
   readonly rest: (readonly JobDoc[])[];
 }
 
-/** A claimed row that needs a ticket. */
+/** A claimed long-lane job that needs a rate-limit ticket. */
 export interface Claimed {
   readonly row: JobDoc;
   readonly target: RegisteredTarget;
-  /** Why the row is given back without a run. */
+  /** If set, the job is released with this result instead of being run. */
   refusal: RunResult | undefined;
-  /** Monotonic time after which its ticket is stale. */
+  /** Monotonic time after which the job's ticket is stale. */
   startBy: number;
-  /** There is no place for it: it was claimed to learn whether its rate key is used up (`isCrowded`). */
+  /** The job has no concurrency slot. It was claimed only to postpone it if it is rate-limited (see `isThrottled`). */
   readonly beyond: boolean;
 }
 
 @Injectable()
 export class RateLimiter {
-  /** Targets of the long lane that had rows refused at their last claim. */
-  private readonly crowded = new Set<string>();
-  /** Whose ticket a row has got here. Those of one grant share the object. */
+  /** Long-lane targets whose last claim included rate-limited jobs. */
+  private readonly throttled = new Set<string>();
+  /** The ticket that each job received. Jobs that were granted together share one object. */
   private readonly tickets = new WeakMap<JobDoc, Ticket>();
 
   constructor(
@@ -60,75 +60,77 @@ export class RateLimiter {
   ) {}
 
   /**
-   * Asks the target for the rate keys of rows, and adds them to `keys`. Call it only under a mark or a claim of the rows:
-   * the function is the host's, and may end the process. Returns the rows whose key cannot be used: they are charged, or
-   * they would come back for ever.
+   * Calls the target's `key` function for each job and adds the results to `keys`. The jobs must be claimed or marked
+   * in flight, because application code may crash the process. Returns a failure for each job without a valid key. That
+   * failure uses an attempt; otherwise the job would be retried forever.
    */
-  askKeys(target: RegisteredTarget, rows: readonly JobDoc[], keys: RateKeys): RunResults {
-    const faults: RunResults = new Map();
-    for (const row of rows) {
+  askKeys(target: RegisteredTarget, jobs: readonly JobDoc[], keys: RateKeys): RunResults {
+    const failures: RunResults = new Map();
+    for (const job of jobs) {
       try {
         const limit = target.rate_limit!;
-        keys.set(row, hasTicket(limit, row, this.clock.now()) ? undefined : rateKeyOf(limit, toJob(row)));
+        keys.set(job, hasTicket(limit, job, this.clock.now()) ? undefined : rateKeyOf(limit, toJob(job)));
       } catch (error) {
-        faults.set(row, { kind: 'answered', error });
+        failures.set(job, { kind: 'answered', error });
       }
     }
-    return faults;
+    return failures;
   }
 
   /**
-   * Fast lane: cuts a batch down to the rows that may start. If a rate key has no tickets left, its rows at the head of
-   * `rest` are refused as well: a page full of one rate key then asks once.
+   * Fast lane: reduces a batch to the jobs that may start. If a rate key has no tickets left, its jobs at the front of
+   * `rest` are also refused, so a page with a single rate key needs only one request.
    */
-  async admit(target: RegisteredTarget, cut: Cut, keys: RateKeys): Promise<Admission> {
-    const running = new Set(cut.batch.map(([head]) => head!.order_key));
-    const waiting = cut.rest.flatMap(([head]) => (running.has(head!.order_key) ? [] : [head!]));
-    const { results, start_by } = await this.takeTickets(target, cut.batch.flat(), waiting, keys);
-    const { start, heads } = cutAtRefused(cut.batch, (row) => results.has(row));
+  async admit(target: RegisteredTarget, split: Cut, keys: RateKeys): Promise<Admission> {
+    const running = new Set(split.batch.map(([head]) => head!.order_key));
+    const waiting = split.rest.flatMap(([head]) => (running.has(head!.order_key) ? [] : [head!]));
+    const { results, start_by } = await this.takeTickets(target, split.batch.flat(), waiting, keys);
+    const { start, heads } = cutAtRefused(split.batch, (job) => results.has(job));
     const starting = new Set(start.flat());
-    void this.free(unstarted(cut.batch.flat().filter((row) => !starting.has(row)))); // they wait behind a refused one
-    const refused = [...heads, ...waiting.filter((row) => results.has(row))];
-    const held = new Set(refused.map((row) => row.order_key));
+    // Release the tickets of jobs that must wait for an earlier, refused job of their key.
+    void this.free(unstarted(split.batch.flat().filter((job) => !starting.has(job))));
+    const refused = [...heads, ...waiting.filter((job) => results.has(job))];
+    const blockedKeys = new Set(refused.map((job) => job.order_key));
     return {
       batch: start,
-      rest: cut.rest.filter(([head]) => !held.has(head!.order_key)),
-      refused: new Map(refused.map((row) => [row, results.get(row)!])),
+      rest: split.rest.filter(([head]) => !blockedKeys.has(head!.order_key)),
+      refused: new Map(refused.map((job) => [job, results.get(job)!])),
       start_by,
     };
   }
 
   /**
-   * Were rows of this target refused at its last claim? Then the front of its backlog may be all of one rate key. More
-   * rows than can start are to be claimed, so that those of that key make way for the others soon.
+   * Whether the target's last claim included rate-limited jobs. If so, one rate key may fill the front of the backlog.
+   * The lane then claims extra jobs, to postpone that key's jobs quickly and reach the others.
    */
   isCrowded(target: string): boolean {
-    return this.crowded.has(target);
+    return this.throttled.has(target);
   }
 
-  /** Long lane: sets `refusal` on rows that got no ticket. */
-  async judgeClaimed(rows: readonly Claimed[]): Promise<void> {
+  /** Long lane: takes tickets, and sets `refusal` on the jobs that got none. */
+  async judgeClaimed(jobs: readonly Claimed[]): Promise<void> {
     const byTarget = new Map<RegisteredTarget, Claimed[]>();
-    for (const running of rows) byTarget.set(running.target, [...(byTarget.get(running.target) ?? []), running]);
-    await allEnded(
+    for (const running of jobs) byTarget.set(running.target, [...(byTarget.get(running.target) ?? []), running]);
+    await awaitAll(
       [...byTarget].map(async ([target, unsorted]) => {
         const claimed = unsorted.sort((a, b) => byUrgency(a.row, b.row));
-        // One of them may be what kills its pods. Next time fewer rows are claimed, and charged with it.
-        if (claimed.some(({ row, beyond }) => beyond && row.crashes > 0)) {
-          this.crowded.delete(target.name);
+        // An extra job may be a poison job. Release all and claim fewer next time, so that a crash counts for fewer
+        // jobs.
+        if (claimed.some(({ row: job, beyond }) => beyond && job.crashes > 0)) {
+          this.throttled.delete(target.name);
           for (const running of claimed) running.refusal = { kind: 'not_started' };
           return;
         }
-        const rowsOf = (beyond: boolean): JobDoc[] =>
-          claimed.flatMap((one) => (one.beyond === beyond ? [one.row] : []));
+        const selectJobs = (beyond: boolean): JobDoc[] =>
+          claimed.flatMap((candidate) => (candidate.beyond === beyond ? [candidate.row] : []));
         const keys: RateKeys = new Map();
-        const faults = this.askKeys(target, [...rowsOf(false), ...rowsOf(true)], keys);
-        const { results, start_by } = await this.takeTickets(target, rowsOf(false), rowsOf(true), keys);
-        if (results.size > 0) this.crowded.add(target.name);
-        else this.crowded.delete(target.name);
+        const failures = this.askKeys(target, [...selectJobs(false), ...selectJobs(true)], keys);
+        const { results, start_by } = await this.takeTickets(target, selectJobs(false), selectJobs(true), keys);
+        if (results.size > 0) this.throttled.add(target.name);
+        else this.throttled.delete(target.name);
         for (const running of claimed) {
-          const { row, beyond } = running;
-          running.refusal = faults.get(row) ?? results.get(row) ?? (beyond ? { kind: 'not_started' } : undefined);
+          const { row: job, beyond } = running;
+          running.refusal = failures.get(job) ?? results.get(job) ?? (beyond ? { kind: 'not_started' } : undefined);
           running.startBy = start_by;
         }
       }),
@@ -136,86 +138,87 @@ export class RateLimiter {
   }
 
   /**
-   * Frees the tickets of rows whose handler was not called: the pod stops, the claim or the ticket is too old, an admin has
-   * changed rows. Otherwise a job with one ticket a day would come a day late. Call it before others may start these rows.
+   * Releases the tickets of jobs whose handler was not called, for example after a shutdown, a stale claim or ticket,
+   * or an admin's change. Otherwise a job limited to one run per day would be a day late. Call this before another pod
+   * can start the jobs.
    */
   async free(results: RunResults): Promise<void> {
     const unused = new Map<Ticket, number>();
-    for (const [row, result] of results) {
-      const ticket = wasCalled(result) ? undefined : this.tickets.get(row);
+    for (const [job, result] of results) {
+      const ticket = wasCalled(result) ? undefined : this.tickets.get(job);
       if (!ticket) continue;
-      this.tickets.delete(row);
-      delete row.ticket_at;
+      this.tickets.delete(job);
+      delete job.ticket_at;
       unused.set(ticket, (unused.get(ticket) ?? 0) + 1);
     }
-    // What cannot be freed is spent, as if its rows had started.
+    // If the release fails, the tickets stay used, as if the jobs had started.
     await Promise.all(
       [...unused].map(([ticket, n]) => freeRateTickets(this.collections, { ...ticket, n }).catch(() => undefined)),
     );
   }
 
   /**
-   * `results`: of the rows that must not start. `waiting` rows take no tickets, but are refused when the tickets of their
-   * rate key are used up.
+   * The returned `results` list the jobs that must not start. The `waiting` jobs take no tickets, but are refused if
+   * their rate key has none left.
    */
   private async takeTickets(
     target: RegisteredTarget,
-    rows: readonly JobDoc[],
+    jobs: readonly JobDoc[],
     waiting: readonly JobDoc[],
     keys: RateKeys,
   ): Promise<{ results: RunResults; start_by: number }> {
     const results: RunResults = new Map();
-    const asking = byKey(rows, keys);
-    const behind = byKey(waiting, keys);
+    const startingByKey = groupByRateKey(jobs, keys);
+    const waitingByKey = groupByRateKey(waiting, keys);
     const now = this.clock.now();
-    const asked = this.clock.monotonic();
-    const refusals = [...asking].map(async ([key, wanted]) => {
+    const sentAt = this.clock.monotonic();
+    const refusals = [...startingByKey].map(async ([key, wanted]) => {
       const window = target.rate_limit!;
       const tickets = { target: ticketsOf(target), key, window, now, want: wanted.length };
       const { granted, taken } = await takeRateTickets(this.collections, tickets);
       const ticket = { target: tickets.target, key, at: taken.at(-1)?.at ?? now };
-      for (const row of wanted.slice(0, granted)) {
-        row.ticket_at = now;
-        this.tickets.set(row, ticket);
+      for (const job of wanted.slice(0, granted)) {
+        job.ticket_at = now;
+        this.tickets.set(job, ticket);
       }
       if (granted === wanted.length) return 0;
-      const refused = [...wanted.slice(granted), ...(behind.get(key) ?? [])];
+      const refused = [...wanted.slice(granted), ...(waitingByKey.get(key) ?? [])];
       const times = ticketTimes(taken, window, now, refused.length);
-      refused.forEach((row, index) => results.set(row, { kind: 'not_started', until: times[index]! }));
+      refused.forEach((job, index) => results.set(job, { kind: 'not_started', until: times[index]! }));
       return refused.length;
     });
-    const counts = await allEnded(refusals).catch(async (error: unknown) => {
-      await this.free(unstarted(rows)); // other keys have theirs
+    const counts = await awaitAll(refusals).catch(async (error: unknown) => {
+      await this.free(unstarted(jobs)); // the requests for other rate keys may have succeeded
       throw error;
     });
     const count = counts.reduce((sum, refused) => sum + refused, 0);
     if (count > 0) this.events.emit({ type: 'rate_limited', target: target.name, rows: count });
-    return { results, start_by: asking.size === 0 ? Infinity : startBy(asked, this.clock.monotonic()) };
+    return { results, start_by: startingByKey.size === 0 ? Infinity : startBy(sentAt, this.clock.monotonic()) };
   }
 }
 
 interface Ticket {
   readonly target: string;
   readonly key: string;
-  /** As the database has it. */
+  /** The ticket's timestamp as stored in the database. */
   readonly at: Date;
 }
 
-/** Like `Promise.all`, but waits for the others when one fails: their tickets are taken all the same. */
-async function allEnded<T>(work: readonly Promise<T>[]): Promise<T[]> {
+/** Like `Promise.all`, but waits for every promise before it rejects, so that all granted tickets can be released. */
+async function awaitAll<T>(work: readonly Promise<T>[]): Promise<T[]> {
   await Promise.allSettled(work);
   return Promise.all(work);
 }
 
-export const unstarted = (rows: readonly JobDoc[]): RunResults =>
-  new Map(rows.map((row) => [row, { kind: 'not_started' }]));
+export const unstarted = (jobs: readonly JobDoc[]): RunResults =>
+  new Map(jobs.map((job) => [job, { kind: 'not_started' }]));
 
-/** Leaves out rows that need no ticket, or whose key was not asked for yet. */
-function byKey(rows: readonly JobDoc[], keys: RateKeys): Map<string, JobDoc[]> {
+/** Omits jobs that need no ticket, or whose rate key has not been computed yet. */
+function groupByRateKey(jobs: readonly JobDoc[], keys: RateKeys): Map<string, JobDoc[]> {
   const groups = new Map<string, JobDoc[]>();
-  for (const row of rows) {
-    const key = keys.get(row);
-    if (key !== undefined) groups.set(key, [...(groups.get(key) ?? []), row]);
+  for (const job of jobs) {
+    const key = keys.get(job);
+    if (key !== undefined) groups.set(key, [...(groups.get(key) ?? []), job]);
   }
   return groups;
 }

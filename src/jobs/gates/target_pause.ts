@@ -1,17 +1,17 @@
 /**
- * Pauses targets that cannot be reached, and follows the pauses of admins (invariant 6). A pause costs no row an
- * attempt. The permit for the probe stands on the target's shared row in `job_targets`. An admin's pause is never
- * probed and never changed here.
+ * The circuit breaker: pauses unreachable targets and applies admin pauses (invariant 6). A pause uses no attempts. In
+ * this file `open` means that jobs may run, and `closed` that they may not.
  *
- * The database decides, and this pod works from a copy. What the pod finds out changes its copy at once and is written
- * in the background, so that no run fails because the database is away. With every heartbeat, `refresh` reads what
- * other pods and admins have written.
+ * The state is stored in `job_targets` and cached per pod. A local change updates the cache at once and is written in
+ * the background, so no run fails because the database is unavailable. On every heartbeat, `refresh` reads the changes
+ * of other pods and admins.
  *
- * The engine ends its own pause when the probe is answered, unless somebody has found the target down since the probe
- * began (fences: store/target_pause.store.ts). After the pause, more and more rows may run at once.
+ * One pod at a time holds the permit to send a probe job. An automatic pause ends when the target responds to the
+ * probe, unless a newer failure was recorded since the probe began (see store/target_pause.store.ts). Concurrency then
+ * ramps up. An admin pause is never probed or changed here.
  *
- * How a run ended counts for the state it began in. A run of an hour may begin before a pause and end in it, or after it:
- * its answer does not prove that the target is back, nor its failure that the target is down again.
+ * A run's result applies only to the state in which the run began. A long run may begin before a pause and end during
+ * or after it. Its success does not prove that the target is back, and its failure does not prove a new outage.
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -38,22 +38,22 @@ import { POD, type Pod } from '../pod/pod.js';
 export type Gate = rules.Gate;
 export type { Probe } from './known_pause.js';
 
-/** How a run got past the pause: as the target's probe, or because the target was open at that time. */
+/** Why a run was allowed to start: its probe permit, or the time at which the target was seen unpaused. */
 export type Passed = Probe | Date;
 
 @Injectable()
 export class TargetPause implements OnModuleInit {
-  /** Sent when this target is open again: its rows are to be looked for. */
+  /** Fires when a target resumes, so that the lanes poll for its jobs. */
   readonly resumed = new Signal<string>((error) => this.report(error));
-  /** Sent when more rows of this target may run at once. */
+  /** Fires when the ramp-up after a pause raises a target's concurrency. */
   readonly widened = new Signal<string>((error) => this.report(error));
-  private readonly copies = new Map<string, PauseCopy>();
-  /** By target, from the first job on that does not get through: that is rare. */
-  private readonly blames = new Map<string, Blame>();
-  /** Targets that start nothing on this pod, whatever the shared rows say. */
-  private readonly closedHere = new Set<string>();
-  /** The shared rows were read at least once; until then nothing may run. */
-  private known = false;
+  private readonly caches = new Map<string, PauseCopy>();
+  /** Keyed by target. An entry is created on the target's first delivery failure. */
+  private readonly attributions = new Map<string, Blame>();
+  /** Targets that are blocked on this pod only, regardless of the stored pause state. */
+  private readonly blockedLocally = new Set<string>();
+  /** True after the pause state has been read once. No job may run before that. */
+  private isLoaded = false;
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -65,263 +65,278 @@ export class TargetPause implements OnModuleInit {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** Pauses outlive restarts: reads them before the first round. If the database is away now, `pass` asks again. */
+  /** Loads the stored pauses before any job runs. If the database is unavailable, `pass` retries. */
   async onModuleInit(): Promise<void> {
     if (this.config.workers !== 'off') await this.refresh().catch(this.report);
   }
 
-  /** Reads the shared rows, with one query per heartbeat. After an error the copies stay as they are. */
+  /** Reloads the pause state of all targets with one query. On error, the caches stay unchanged. */
   async refresh(): Promise<void> {
-    // Not awaited: a row that a transaction has locked must not hold up the heartbeat and its renewals.
-    for (const copy of this.copies.values()) void copy.flush();
-    const asked = new Map([...this.copies].map(([target, { changes }]) => [target, changes]));
-    const rows = new Map((await store.listTargets(this.collections)).map((row) => [row._id, row]));
-    this.known = true;
-    for (const target of new Set([...rows.keys(), ...this.copies.keys()])) {
-      const copy = this.copyOf(target);
-      // This copy has changed since the query was sent, or is about to: it is newer than the answer.
-      if (copy.asking || !copy.written || copy.changes !== (asked.get(target) ?? 0)) continue;
-      this.follow(copy, rows.get(target));
+    // Not awaited: a document locked by a transaction must not delay the heartbeat's lease renewals.
+    for (const cache of this.caches.values()) void cache.flush();
+    const revisionsBefore = new Map([...this.caches].map(([target, { changes: revision }]) => [target, revision]));
+    const docs = new Map((await store.listTargets(this.collections)).map((doc) => [doc._id, doc]));
+    this.isLoaded = true;
+    for (const target of new Set([...docs.keys(), ...this.caches.keys()])) {
+      const cache = this.cacheOf(target);
+      // Skip a cache that changed after the query was sent, or is about to change. It is newer than the result.
+      if (cache.asking || !cache.written || cache.changes !== (revisionsBefore.get(target) ?? 0)) continue;
+      this.applyStored(cache, docs.get(target));
     }
   }
 
   /**
-   * May a run of this target start now? After `probe` this pod holds the permit: end it by `up`, `down` or `unused`.
-   * Sends no command while the target is open. Never rejects: when the database is away, the answer is `closed`.
+   * Decides whether a job of this target may start now. On `probe`, this pod holds the permit and must call `reportUp`,
+   * `reportDown` or `releaseProbe`. Sends no command if the target is not paused. Never rejects: a database error
+   * returns `closed`.
    */
   async pass(target: string): Promise<Gate> {
-    if (!this.known) await this.refresh().catch(this.report);
-    if (!this.known) return 'closed';
+    if (!this.isLoaded) await this.refresh().catch(this.report);
+    if (!this.isLoaded) return 'closed';
     const gate = this.look(target);
     if (gate !== 'probe') return gate;
-    const copy = this.copyOf(target);
-    copy.asking = true;
+    const cache = this.cacheOf(target);
+    cache.asking = true;
     try {
-      return await this.askForPermit(copy);
+      return await this.requestPermit(cache);
     } catch (error) {
       this.report(error);
       return 'closed';
     } finally {
-      copy.asking = false;
+      cache.asking = false;
     }
   }
 
-  /** Like `pass`, but reads only the copy and takes no permit. */
+  /** Like `pass`, but reads only the cache and takes no probe permit. */
   look(target: string): Gate {
-    const copy = this.copies.get(target);
-    if (copy?.asking || this.closedHere.has(target)) return 'closed';
-    return copy?.pause ? rules.gateOf(copy.pause, this.nowMs()) : 'open';
+    const cache = this.caches.get(target);
+    if (cache?.asking || this.blockedLocally.has(target)) return 'closed';
+    return cache?.pause ? rules.gateOf(cache.pause, this.nowMs()) : 'open';
   }
 
-  /** These targets, and no others, start nothing on this pod until `openHere` or the next call. */
+  /** Replaces the set of targets that are blocked on this pod only. */
   closeHere(targets: readonly string[]): void {
-    for (const target of this.closedHere) if (!targets.includes(target)) this.openHere(target);
-    for (const target of targets) this.closedHere.add(target);
+    for (const target of this.blockedLocally) if (!targets.includes(target)) this.openHere(target);
+    for (const target of targets) this.blockedLocally.add(target);
   }
 
   openHere(target: string): void {
-    if (this.closedHere.delete(target)) this.resumed.send(target);
+    if (this.blockedLocally.delete(target)) this.resumed.send(target);
   }
 
-  /** The permit that this pod got last. Call it right after `pass` has returned `probe`. */
+  /** Returns this pod's latest probe permit. Call it right after `pass` has returned `probe`. */
   heldProbe(target: string): Probe | undefined {
-    return this.copies.get(target)?.held;
+    return this.caches.get(target)?.held;
   }
 
-  /** The first of these is to probe the target. */
-  inProbeOrder<Row>(target: string, rows: readonly Row[], idOf: (row: Row) => Types.ObjectId): Row[] {
-    const { cause, token } = this.copies.get(target)?.pause ?? {};
-    const blame = this.blames.get(target);
-    const mayBeTheTrouble = (id: string): boolean => id === cause || blame?.isAtFault(id) === true;
-    return rules.inProbeOrder(rows, (row) => mayBeTheTrouble(idOf(row).toHexString()), token);
+  /** Orders the candidates for a probe. Jobs that may have caused the failure themselves come last. */
+  inProbeOrder<Item>(target: string, docs: readonly Item[], idOf: (item: Item) => Types.ObjectId): Item[] {
+    const { cause, token } = this.caches.get(target)?.pause ?? {};
+    const attribution = this.attributions.get(target);
+    const mayBeCause = (id: string): boolean => id === cause || attribution?.isAtFault(id) === true;
+    return rules.inProbeOrder(docs, (item) => mayBeCause(idOf(item).toHexString()), token);
   }
 
-  /** How many rows may run at once: one while the target is paused, a few after it came back, else `Infinity`. */
+  /** Returns the allowed concurrency: 1 during a pause, a growing number during the ramp-up, otherwise `Infinity`. */
   allowance(target: string): number {
-    const copy = this.copies.get(target);
-    if (!copy || (!copy.pause && !copy.ramp)) return Infinity;
-    if (copy.pause || !copy.ramp) return 1;
-    this.setRamp(copy, rules.rampAfterTime(copy.ramp, this.nowMs(), this.config.pause.probe_ms));
-    return this.placesOf(copy);
+    const cache = this.caches.get(target);
+    if (!cache || (!cache.pause && !cache.ramp)) return Infinity;
+    if (cache.pause || !cache.ramp) return 1;
+    this.setRamp(cache, rules.rampAfterTime(cache.ramp, this.nowMs(), this.config.pause.probe_ms));
+    return this.slotsOf(cache);
   }
 
   /**
-   * How many rows of an open target may start beside these. After a pause only those count that began since: the others
-   * are no burden that came back with the target, and may run for hours.
+   * Returns how many jobs of an unpaused target may start in addition to `running`. Runs that began before the last
+   * pause ended do not count: they add no new load and may last for hours.
    */
   allowanceBeside(target: string, running: readonly Passed[]): number {
-    const copy = this.copies.get(target);
-    return this.allowance(target) - running.filter((passed) => !copy || isOfNow(copy, passed)).length;
+    const cache = this.caches.get(target);
+    return this.allowance(target) - running.filter((gatePass) => !cache || beganInCurrentState(cache, gatePass)).length;
   }
 
-  /** Rows of one batch of the fast lane, so that all cells of the target together stay within its allowance. */
+  /** Returns a fast-lane batch size that keeps the target within its allowed concurrency across all partitions. */
   rowsAtOnce(target: RegisteredTarget): number {
     const places = this.allowance(target.name);
     return places === Infinity ? target.max_in_flight : rules.rowsAtOnce(places, target);
   }
 
   /**
-   * Learns from the results of runs whether their target can be reached. `down`: it cannot.
+   * Updates the circuit breaker from run results. Returns `down: true` if the target is unreachable.
    *
-   * A job that is at fault itself (`Blame`) says nothing about its target, and must not pause it again and again. Where it
-   * may be one of several, these are returned in `alone`, and run alone next time.
+   * A failure caused by the job itself (see `FailureAttribution`) must not keep pausing the target. If any job of a
+   * batch could be the cause, the jobs are returned in `alone` and run individually next time.
    */
-  learn(target: RegisteredTarget, results: RunResults, passed: Passed): { down: boolean; alone: JobDoc[] } {
+  learn(target: RegisteredTarget, results: RunResults, gatePass: Passed): { down: boolean; alone: JobDoc[] } {
     const { name, delivery_mode } = target;
     const alone: JobDoc[] = [];
     let down = false;
     let up = false;
-    const excused = passed instanceof Date && this.excusesBrokenOff(target, results); // a probe has to find out
-    for (const [row, result] of results) {
-      const id = row._id.toHexString();
+    // A dropped connection is never tolerated for a probe, which must decide whether the target is back.
+    const isTolerated = gatePass instanceof Date && this.toleratesDisconnect(target, results);
+    for (const [job, result] of results) {
+      const id = job._id.toHexString();
       const verdict = targetVerdict(result, delivery_mode);
-      const final = result.kind === 'unknown' && delivery_mode === DeliveryMode.atMostOnce; // it has no next time
-      if (verdict === 'down' && !final) {
-        const at_fault = this.blameOf(name).of(id, { alone: results.size === 1, charged: result.kind === 'unknown' });
-        if (at_fault === 'one of them') alone.push(row);
-        if (at_fault === 'job') results.set(row, this.ownTrouble(result));
-        if (at_fault !== 'target') continue;
+      // An at-most-once job with an unknown outcome is never retried.
+      const isFinal = result.kind === 'unknown' && delivery_mode === DeliveryMode.atMostOnce;
+      if (verdict === 'down' && !isFinal) {
+        const cause = this.attributionOf(name).of(id, {
+          alone: results.size === 1,
+          usesAttempt: result.kind === 'unknown',
+        });
+        if (cause === 'batch') alone.push(job);
+        if (cause === 'job') results.set(job, this.toJobFailure(result));
+        if (cause !== 'target') continue;
       }
-      if (excused && isBrokenOff(result)) continue;
+      if (isTolerated && isDisconnect(result)) continue;
       if (verdict === 'up' && !down) {
         up = true;
-        this.up(name, passed);
+        this.up(name, gatePass);
       }
       if (verdict === 'down' && !down) {
         down = true;
-        this.down(name, id, 'error' in result ? result.error : undefined, passed);
+        this.down(name, id, 'error' in result ? result.error : undefined, gatePass);
       }
-      if (result.kind === 'success') this.blames.get(name)?.forget(id);
+      if (result.kind === 'success') this.attributions.get(name)?.forget(id);
     }
-    if (!up && !down && !(passed instanceof Date)) this.unused(name, passed);
+    if (!up && !down && !(gatePass instanceof Date)) this.unused(name, gatePass);
     return { down, alone };
   }
 
   /**
-   * At most once, a job whose call broke off has no next time that could tell whose fault it was. Where many receivers stand
-   * behind one target, one of them must not pause it: only a second run in a row without an answer does.
+   * An at-most-once job is not retried after a dropped connection, so the cause cannot be attributed. A target may have
+   * many receivers, and one bad receiver must not pause it. Only a second consecutive run without a response does.
    */
-  private excusesBrokenOff({ name, delivery_mode }: RegisteredTarget, results: RunResults): boolean {
+  private toleratesDisconnect({ name, delivery_mode }: RegisteredTarget, results: RunResults): boolean {
     if (delivery_mode !== DeliveryMode.atMostOnce) return false;
-    const ends = [...results.values()];
-    if (!ends.some(isBrokenOff)) return false;
-    return ends.some((end) => targetVerdict(end, delivery_mode) === 'up') || !this.blameOf(name).brokenOffAgain();
+    const runResults = [...results.values()];
+    if (!runResults.some(isDisconnect)) return false;
+    return (
+      runResults.some((result) => targetVerdict(result, delivery_mode) === 'up') ||
+      !this.attributionOf(name).brokenOffAgain()
+    );
   }
 
   /**
-   * How a job ends that is at fault itself. If nothing was sent, it waits as long as its target would have rested. If nobody
-   * knows, the job may be what silences the target: it spends an attempt.
+   * Converts the result of a failure that the job itself caused. If nothing was sent, the job is delayed for as long as
+   * the pause would have lasted. If the outcome is unknown, the job may be making the target hang, so it uses an
+   * attempt.
    */
-  private ownTrouble(result: RunResult): RunResult {
+  private toJobFailure(result: RunResult): RunResult {
     if (result.kind === 'unknown') return { kind: 'answered', error: result.error };
     if (result.kind !== 'unreachable') return result;
-    const rest_ms = rules.restMs(this.config.pause.probe_ms, fieldOf(result.error, 'retry_after_ms'));
-    return { ...result, until: new Date(this.nowMs() + rest_ms) };
+    const pause_ms = rules.restMs(this.config.pause.probe_ms, fieldOf(result.error, 'retry_after_ms'));
+    return { ...result, until: new Date(this.nowMs() + pause_ms) };
   }
 
-  /** Targets that are paused, as far as this pod knows: by whom, and for how long. */
+  /** Lists the paused targets in this pod's cache, with who paused them and how many milliseconds ago. */
   paused(): { target: string; by: TargetDoc['by']; ms: number }[] {
     const now = this.nowMs();
-    return [...this.copies.values()].flatMap(({ target, pause }) =>
+    return [...this.caches.values()].flatMap(({ target, pause }) =>
       pause ? [{ target, by: pause.by, ms: Math.max(0, now - pause.since) }] : [],
     );
   }
 
-  /** Milliseconds until the next probe comes due; undefined when there is none to wait for. */
+  /** Returns the milliseconds until the next probe is due, or undefined if none is scheduled. */
   nextProbeMs(lane?: JobLane): number | undefined {
     const now = this.nowMs();
-    const waits = [...this.copies.values()]
+    const waits = [...this.caches.values()]
       .filter(({ pause, target }) => pause && (!lane || this.targets.get(target)?.lane === lane))
       .map(({ pause }) => rules.nextProbeAt(pause!) - now)
       .filter((wait) => wait > 0 && wait < Infinity);
     return waits.length === 0 ? undefined : Math.min(...waits);
   }
 
-  /** The target could not be reached. `passed` defaults to the permit, if this pod holds it. */
-  down(target: string, row: string, error: unknown, passed: Passed = this.heldProbe(target) ?? this.clock.now()): void {
-    const copy = this.copyOf(target);
-    if (!isOfNow(copy, passed)) return;
+  /** Pauses an unreachable target or extends its pause. `gatePass` defaults to this pod's probe permit, if any. */
+  down(
+    target: string,
+    jobId: string,
+    error: unknown,
+    gatePass: Passed = this.heldProbe(target) ?? this.clock.now(),
+  ): void {
+    const cache = this.cacheOf(target);
+    if (!beganInCurrentState(cache, gatePass)) return;
     const ms = rules.restMs(this.config.pause.probe_ms, fieldOf(error, 'retry_after_ms'));
     const now = this.clock.now();
     const reason = historyErrorText(error);
     const probe_at = new Date(now.getTime() + ms);
-    const finding = { token: this.ids.token(), reason, cause: row, now, probe_at };
-    const since = copy.pause?.since ?? now.getTime();
-    const rest = { probe_at: probe_at.getTime(), probe_until: 0 };
-    copy.set({ by: 'engine', since, reason, token: finding.token, cause: row, ...rest });
+    const failure = { token: this.ids.token(), reason, cause: jobId, now, probe_at };
+    const since = cache.pause?.since ?? now.getTime();
+    const probeTimes = { probe_at: probe_at.getTime(), probe_until: 0 };
+    cache.set({ by: 'engine', since, reason, token: failure.token, cause: jobId, ...probeTimes });
     this.events.emit({ type: 'target_paused', target, by: 'engine', reason, ms });
-    this.write(copy, () =>
-      passed instanceof Date
-        ? store.pauseByEngine(this.collections, target, passed, finding)
-        : store.extendPause(this.collections, target, passed.token, finding),
+    this.write(cache, () =>
+      gatePass instanceof Date
+        ? store.pauseByEngine(this.collections, target, gatePass, failure)
+        : store.extendPause(this.collections, target, gatePass.token, failure),
     );
   }
 
-  /** The target answered. Writes nothing, unless this run was the probe of a paused target. */
-  up(target: string, passed: Passed = this.heldProbe(target) ?? this.clock.now()): void {
-    this.blames.get(target)?.answered();
-    const copy = this.copies.get(target);
-    if (!copy || !isOfNow(copy, passed)) return;
-    if (passed instanceof Date) return this.widen(copy);
-    const opened = { reason: 'a probe was answered', now: this.clock.now() };
-    this.open(copy, opened.now);
-    this.write(copy, () => store.openAfterProbe(this.collections, target, passed.token, opened));
+  /** Records that the target responded. Writes to the database only if the run was a probe. */
+  up(target: string, gatePass: Passed = this.heldProbe(target) ?? this.clock.now()): void {
+    this.attributions.get(target)?.answered();
+    const cache = this.caches.get(target);
+    if (!cache || !beganInCurrentState(cache, gatePass)) return;
+    if (gatePass instanceof Date) return this.rampUp(cache);
+    const opened = { reason: 'the target responded to a probe', now: this.clock.now() };
+    this.open(cache, opened.now);
+    this.write(cache, () => store.openAfterProbe(this.collections, target, gatePass.token, opened));
   }
 
-  /** Gives back a permit without a result: another cell or pod may probe. Does nothing after `up` or `down`. */
+  /** Releases an unused permit, so that another worker may probe. Does nothing after `reportUp` or `reportDown`. */
   unused(target: string, probe: Probe | undefined = this.heldProbe(target)): void {
-    const copy = this.copies.get(target);
-    if (!probe || !copy?.pause || copy.held !== probe) return;
-    copy.held = undefined;
-    copy.set({ ...copy.pause, probe_until: 0 });
-    this.write(copy, () => store.giveBackProbe(this.collections, target, { ...probe, pod: this.pod.id }));
+    const cache = this.caches.get(target);
+    if (!probe || !cache?.pause || cache.held !== probe) return;
+    cache.held = undefined;
+    cache.set({ ...cache.pause, probe_until: 0 });
+    this.write(cache, () => store.giveBackProbe(this.collections, target, { ...probe, pod: this.pod.id }));
   }
 
-  /** Resolves when this pod's findings are written, or a write has failed. Never rejects. */
+  /** Resolves when this pod's queued pause changes are written, or a write has failed. Never rejects. */
   async written(target?: string): Promise<void> {
-    if (target !== undefined) await this.copies.get(target)?.flush();
-    else await Promise.all([...this.copies.values()].map((copy) => copy.flush()));
+    if (target !== undefined) await this.caches.get(target)?.flush();
+    else await Promise.all([...this.caches.values()].map((cache) => cache.flush()));
   }
 
-  private async askForPermit(copy: PauseCopy): Promise<Gate> {
-    if (!copy.written) {
-      void copy.flush();
-      return 'closed'; // the shared row, which holds the permit, is not written yet
+  private async requestPermit(cache: PauseCopy): Promise<Gate> {
+    if (!cache.written) {
+      void cache.flush();
+      return 'closed'; // the pause must be stored before a permit can be taken
     }
     const { probe_ms } = this.config.pause;
     const send_ms = this.config.fast_lane.timeout_ms + this.config.lease.margin_ms;
     const now = this.clock.now();
     const until = new Date(now.getTime() + rules.permitMs({ probe_ms, send_ms }));
-    const row = await store.takeProbe(this.collections, copy.target, { pod: this.pod.id, now, until });
-    if (row) {
-      copy.set(fromRow(row));
-      copy.held = { token: row.token!, until };
-      this.events.emit({ type: 'target_probed', target: copy.target });
+    const doc = await store.takeProbe(this.collections, cache.target, { pod: this.pod.id, now, until });
+    if (doc) {
+      cache.set(fromRow(doc));
+      cache.held = { token: doc.token!, until };
+      this.events.emit({ type: 'target_probed', target: cache.target });
       return 'probe';
     }
-    this.follow(copy, await store.readTarget(this.collections, copy.target));
-    return copy.pause ? 'closed' : 'open';
+    this.applyStored(cache, await store.readTarget(this.collections, cache.target));
+    return cache.pause ? 'closed' : 'open';
   }
 
-  /** Writes a finding in the background. If the shared row has changed meanwhile, the copy follows the row. */
-  private write(copy: PauseCopy, send: () => Promise<store.Change>): void {
-    copy.write(async () => {
+  /** Writes a pause change in the background. If another writer was first, the cache adopts the stored state. */
+  private write(cache: PauseCopy, send: () => Promise<store.Change>): void {
+    cache.write(async () => {
       if ((await send()) === 'changed') return;
-      const row = await store.readTarget(this.collections, copy.target);
-      if (copy.lastWrite) this.follow(copy, row);
+      const doc = await store.readTarget(this.collections, cache.target);
+      if (cache.lastWrite) this.applyStored(cache, doc);
     });
   }
 
-  private follow(copy: PauseCopy, row: TargetDoc | undefined): void {
-    const { target, pause: before } = copy;
-    const after = fromRow(row);
-    if (row?.state === 'open') copy.openSince = row.since.getTime();
+  private applyStored(cache: PauseCopy, doc: TargetDoc | undefined): void {
+    const { target, pause: before } = cache;
+    const after = fromRow(doc);
+    if (doc?.state === 'open') cache.openSince = doc.since.getTime();
     if (samePause(before, after)) return;
     if (!after) {
-      if (row?.by === 'engine') this.blames.get(target)?.answered(); // the probe, on another pod
-      return this.open(copy, row?.since ?? this.clock.now());
+      if (doc?.by === 'engine') this.attributions.get(target)?.answered(); // another pod's probe succeeded
+      return this.open(cache, doc?.since ?? this.clock.now());
     }
-    copy.set(after);
+    cache.set(after);
     if (before?.by === after.by) return;
     const ms = after.by === 'engine' ? Math.max(0, after.probe_at - this.nowMs()) : undefined;
     this.events.emit({
@@ -333,50 +348,50 @@ export class TargetPause implements OnModuleInit {
     });
   }
 
-  private open(copy: PauseCopy, since: Date): void {
-    copy.set(undefined);
-    copy.openSince = since.getTime();
-    this.setRamp(copy, rules.startRamp(this.nowMs()));
-    this.events.emit({ type: 'target_resumed', target: copy.target });
-    this.resumed.send(copy.target);
+  private open(cache: PauseCopy, since: Date): void {
+    cache.set(undefined);
+    cache.openSince = since.getTime();
+    this.setRamp(cache, rules.startRamp(this.nowMs()));
+    this.events.emit({ type: 'target_resumed', target: cache.target });
+    this.resumed.send(cache.target);
   }
 
-  /** A target that came back has answered once more: tells the lanes when more of its rows may run. */
-  private widen(copy: PauseCopy): void {
-    if (!copy.ramp) return;
-    const before = copy.ramp.places;
-    this.setRamp(copy, rules.rampAfterAnswer(copy.ramp, this.nowMs()));
-    const places = this.placesOf(copy);
+  /** Advances the ramp-up after a response, and notifies the lanes if the allowed concurrency grew. */
+  private rampUp(cache: PauseCopy): void {
+    if (!cache.ramp) return;
+    const before = cache.ramp.places;
+    this.setRamp(cache, rules.rampAfterAnswer(cache.ramp, this.nowMs()));
+    const places = this.slotsOf(cache);
     if (places <= before) return;
-    this.events.emit({ type: 'target_ramping', target: copy.target, places });
-    this.widened.send(copy.target);
+    this.events.emit({ type: 'target_ramping', target: cache.target, places });
+    this.widened.send(cache.target);
   }
 
-  private setRamp(copy: PauseCopy, ramp: rules.Ramp): void {
-    copy.ramp = ramp.places >= this.fullPlaces(copy.target) ? undefined : ramp;
+  private setRamp(cache: PauseCopy, ramp: rules.Ramp): void {
+    cache.ramp = ramp.places >= this.fullConcurrency(cache.target) ? undefined : ramp;
   }
 
-  private placesOf(copy: PauseCopy): number {
-    return copy.ramp?.places ?? Infinity;
+  private slotsOf(cache: PauseCopy): number {
+    return cache.ramp?.places ?? Infinity;
   }
 
-  /** Rows of the target that this pod runs at once when nothing holds them back. */
-  private fullPlaces(name: string): number {
+  /** Returns the target's normal concurrency on this pod, counted in jobs. */
+  private fullConcurrency(name: string): number {
     const target = this.targets.get(name);
     if (!target) return 1;
     return target.lane === JobLane.fast ? target.concurrency * target.max_in_flight : target.concurrency;
   }
 
-  private copyOf(target: string): PauseCopy {
-    const copy = this.copies.get(target) ?? new PauseCopy(target, this.report);
-    this.copies.set(target, copy);
-    return copy;
+  private cacheOf(target: string): PauseCopy {
+    const cache = this.caches.get(target) ?? new PauseCopy(target, this.report);
+    this.caches.set(target, cache);
+    return cache;
   }
 
-  private blameOf(target: string): Blame {
-    const blame = this.blames.get(target) ?? new Blame();
-    this.blames.set(target, blame);
-    return blame;
+  private attributionOf(target: string): Blame {
+    const attribution = this.attributions.get(target) ?? new Blame();
+    this.attributions.set(target, attribution);
+    return attribution;
   }
 
   private nowMs(): number {
@@ -387,10 +402,10 @@ export class TargetPause implements OnModuleInit {
     this.events.emit({ type: 'loop_failed', loop: 'target_pause', error });
 }
 
-const isBrokenOff = (result: RunResult): boolean => result.kind === 'unknown' && result.broken_off === true;
+const isDisconnect = (result: RunResult): boolean => result.kind === 'unknown' && result.broken_off === true;
 
-/** Did the run begin in the state that the target is in now: open since then, or paused with nobody's later finding? */
-function isOfNow({ pause, openSince }: PauseCopy, passed: Passed): boolean {
-  if (passed instanceof Date) return !pause && passed.getTime() >= openSince;
-  return pause !== undefined && passed.token === pause.token;
+/** Whether the target's pause state is unchanged since the run began. */
+function beganInCurrentState({ pause, openSince }: PauseCopy, gatePass: Passed): boolean {
+  if (gatePass instanceof Date) return !pause && gatePass.getTime() >= openSince;
+  return pause !== undefined && gatePass.token === pause.token;
 }

@@ -1,4 +1,4 @@
-/** A deploy moves a target into the other lane: its waiting rows follow, in order, and none of them runs in both. */
+/** When a deploy changes a target's lane, its waiting jobs move too, stay in order, and never run in both lanes. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import type { Job, JobLane } from '../../../src/jobs/jobs.types.js';
 import { LaneChange } from '../../../src/jobs/gates/lane_change.js';
@@ -12,18 +12,18 @@ import { waitFor } from '../../support/wait_for.js';
 const T = 'mail:send';
 const db = new TestDatabase();
 let clock: FakeClock;
-/** Payloads, in the order in which their runs began. */
+/** The payloads of the jobs that ran, in start order. */
 let ran: unknown[];
 
-const target = (lane: JobLane, more: Partial<JobTargetOptions> = {}): JobTargetOptions => ({
+const target = (lane: JobLane, options: Partial<JobTargetOptions> = {}): JobTargetOptions => ({
   name: T,
   lane,
   handler: async ({ payload }) => void ran.push(payload),
-  ...more,
+  ...options,
 });
-const podOf = (lane: JobLane, more: Partial<JobTargetOptions> = {}, at = clock): Promise<TestPod> =>
-  db.pod({ partitions: 2 }, [target(lane, more)], at);
-const follow = (pod: TestPod): Promise<void> => pod.module.get(LaneChange).follow();
+const startPod = (lane: JobLane, options: Partial<JobTargetOptions> = {}, at = clock): Promise<TestPod> =>
+  db.pod({ partitions: 2 }, [target(lane, options)], at);
+const moveJobs = (pod: TestPod): Promise<void> => pod.module.get(LaneChange).follow();
 const enqueue = async (pod: TestPod, ...payloads: number[]): Promise<void> => {
   for (const payload of payloads) await pod.sideEffect.enqueue(T, payload, { key: 'k', version: payload });
 };
@@ -37,7 +37,7 @@ beforeEach(() => {
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-/** A handler that the test lets end, or fail. */
+/** A handler that blocks until the test resolves or rejects it. */
 class Gate {
   readonly ends: { resolve(): void; reject(error: unknown): void }[] = [];
   private arrived = (): void => undefined;
@@ -54,11 +54,11 @@ describe.each([
   ['long', 'fast'],
   ['fast', 'long'],
 ] as const)('a target that moves from the %s to the %s lane', (from, to) => {
-  it('takes its waiting rows along at the boot, in order', async () => {
-    const before = await podOf(from);
+  it('moves its waiting jobs at boot and keeps their order', async () => {
+    const before = await startPod(from);
     await enqueue(before, 1, 2, 3);
     await before.close();
-    const pod = await podOf(to);
+    const pod = await startPod(to);
     expect(await lanesOf(pod)).toEqual(Array.from({ length: 3 }, () => `${to} PENDING`));
     await enqueue(pod, 4);
     await pod.leases.heartbeat();
@@ -66,19 +66,19 @@ describe.each([
     expect(ran).toEqual([1, 2, 3, 4]);
   });
 
-  it('leaves them to old pods while these live; one that boots late moves nothing back', async () => {
-    const old = await podOf(from);
+  it('moves no jobs while old pods are alive, and an old pod that boots late moves none back', async () => {
+    const old = await startPod(from);
     await old.leases.heartbeat();
     await enqueue(old, 1);
-    const pod = await podOf(to);
+    const pod = await startPod(to);
     await pod.leases.heartbeat();
     await enqueue(pod, 2);
-    const late = await podOf(from);
-    for (const each of [old, pod, late]) await follow(each);
+    const late = await startPod(from);
+    for (const each of [old, pod, late]) await moveJobs(each);
     expect(await lanesOf(pod)).toEqual([`${from} PENDING`, `${to} PENDING`]);
     await late.close();
     await old.close();
-    await follow(pod);
+    await moveJobs(pod);
     expect(pod.eventsOf('lane_changed')).toEqual([{ type: 'lane_changed', target: T, left: from, rows: 1 }]);
     expect(await lanesOf(pod)).toEqual([`${to} PENDING`, `${to} PENDING`]);
     await pod.leases.heartbeat();
@@ -86,27 +86,28 @@ describe.each([
     expect(ran).toEqual([1, 2]);
   });
 
-  it('starts nothing until all of them are there, also after an error half way', async () => {
-    const pod = await podOf(to, { delivery_mode: 'at_least_once' }); // in batches: there are many rows
+  it('starts no job until all have moved, even after an error midway', async () => {
+    const pod = await startPod(to, { delivery_mode: 'at_least_once' }); // at-least-once runs the 601 jobs in batches
     await pod.leases.heartbeat();
-    const other = await podOf(from);
+    const other = await startPod(from);
     const payloads = Array.from({ length: 600 }, (_, at) => at);
     await other.sideEffect.enqueueMany(payloads.map((payload) => ({ target: T, payload, key: 'k', version: payload })));
     await other.close();
     await enqueue(pod, 600);
-    const { jobs } = to === 'long' ? pod.host : pod; // rows leave the fast lane in a transaction
+    // A move to the long lane uses a transaction, and therefore the application's client.
+    const { jobs } = to === 'long' ? pod.host : pod;
     const updateMany = jobs.updateMany.bind(jobs);
     let slices = 0;
     jobs.updateMany = async (...args) => {
       if (++slices === 2) throw new Error('half way');
       return updateMany(...args);
     };
-    await expect(follow(pod)).rejects.toThrow('half way');
+    await expect(moveJobs(pod)).rejects.toThrow('half way');
     expect(await pod.jobs.countDocuments({ lane: from })).toBe(100);
     await pod.drain();
     expect(ran).toEqual([]);
     jobs.updateMany = updateMany;
-    await follow(pod);
+    await moveJobs(pod);
     expect(await pod.jobs.countDocuments({ lane: from })).toBe(0);
     await pod.drain(200);
     expect(ran).toHaveLength(601);
@@ -114,74 +115,74 @@ describe.each([
   });
 });
 
-it('rows that turn up later follow when the health check has seen them', async () => {
-  const pod = await podOf('fast');
+it('moves jobs that appear in the old lane later, after the health check finds them', async () => {
+  const pod = await startPod('fast');
   const lane = pod.module.get(LaneChange);
   lane.start();
   await enqueue(pod, 1);
-  await pod.jobs.updateOne({}, { $set: { lane: 'long' } }); // as a pod of the old version enqueues it, which runs nothing
+  await pod.jobs.updateOne({}, { $set: { lane: 'long' } }); // simulates an enqueue by an old pod without workers
   await pod.module.get(OwnershipCheck).look();
-  await waitFor('the row has followed', async () => (await lanesOf(pod))[0] === 'fast PENDING');
+  await waitFor('the job to move', async () => (await lanesOf(pod))[0] === 'fast PENDING');
   await lane.stop();
 });
 
-it('a RUNNING row stays in the long lane until it ends; if it is to run again, it follows', async () => {
+it('keeps a running job in the long lane, and moves it when it needs a retry', async () => {
   const gate = new Gate();
-  const old = await podOf('long', { handler: gate.handler });
+  const old = await startPod('long', { handler: gate.handler });
   await enqueue(old, 1);
   await old.longLane.startOnce();
   await gate.inside;
   await enqueue(old, 2);
-  const pod = await podOf('fast');
+  const pod = await startPod('fast');
   expect(await lanesOf(pod)).toEqual(['long RUNNING', 'fast PENDING']);
   gate.ends[0]!.reject(new Error('no'));
   await old.longLane.idle();
-  await follow(pod);
+  await moveJobs(pod);
   expect(await lanesOf(pod)).toEqual(['fast PENDING', 'fast PENDING']);
   expect(await pod.jobs.findOne({ version: 1 })).toMatchObject({ attempts: 1 });
 });
 
-it('a RUNNING row of a dead pod is swept although its target has left the long lane', async () => {
+it('recovers the running job of a dead pod after its target has left the long lane', async () => {
   const gate = new Gate();
-  const old = await podOf('long', { handler: gate.handler, exclusive: true });
+  const old = await startPod('long', { handler: gate.handler, exclusive: true });
   await enqueue(old, 1);
   await old.longLane.startOnce();
   await old.die();
-  const pod = await podOf('fast', { delivery_mode: 'at_least_once' });
+  const pod = await startPod('fast', { delivery_mode: 'at_least_once' });
   clock.advance(5 * 60_000);
   expect(await pod.sweeper.sweep()).toBe(1);
-  await follow(pod);
+  await moveJobs(pod);
   expect(await lanesOf(pod)).toEqual(['fast PENDING']);
 });
 
-it('a row that is being sent stays in the fast lane, and its pod, which only stalled, sends no other', async () => {
+it('keeps an in-flight job in the fast lane, and its stalled pod sends no moved job', async () => {
   const gate = new Gate();
-  const stalled = await podOf('fast', { handler: gate.handler });
+  const stalled = await startPod('fast', { handler: gate.handler });
   await stalled.leases.heartbeat();
   await enqueue(stalled, 1, 2, 3);
   const round = stalled.lane.runOnce();
   await gate.inside;
   const later = new FakeClock();
-  later.advance(31_000); // for everybody else the old pod is dead
-  const pod = await podOf('long', {}, later);
+  later.advance(31_000); // to other pods, the stalled pod now looks dead
+  const pod = await startPod('long', {}, later);
   expect(await lanesOf(pod)).toEqual(['fast PENDING', 'long PENDING', 'long PENDING']);
-  gate.ends[0]!.resolve(); // it wakes up, and has read the next rows already
+  gate.ends[0]!.resolve(); // the stalled pod resumes with the next jobs already in memory
   await round;
   await pod.drain();
   expect(ran).toEqual([1, 2, 3]);
   expect(await pod.jobs.countDocuments()).toBe(0);
 });
 
-describe('rows leave the fast lane while a pod that only stalled owns their partition:', () => {
+describe('moving jobs to the long lane while a stalled pod owns their partition', () => {
   async function stalled(handler?: Gate['handler']) {
-    const owner = await podOf('fast', handler && { handler });
+    const owner = await startPod('fast', handler && { handler });
     await owner.leases.heartbeat();
     const later = new FakeClock();
     later.advance(31_000);
-    return { owner, pod: await podOf('long', {}, later) };
+    return { owner, pod: await startPod('long', {}, later) };
   }
 
-  it('one that it begins to send in that moment stays', async () => {
+  it('leaves a job that the owner starts during the move', async () => {
     const gate = new Gate();
     const { owner, pod } = await stalled(gate.handler);
     await enqueue(owner, 1, 2, 3);
@@ -193,7 +194,7 @@ describe('rows leave the fast lane while a pod that only stalled owns their part
       await gate.inside;
       return updateMany(...args);
     };
-    await follow(pod);
+    await moveJobs(pod);
     expect(await lanesOf(pod)).toEqual(['fast PENDING', 'long PENDING', 'long PENDING']);
     gate.ends[0]!.resolve();
     await round;
@@ -202,18 +203,18 @@ describe('rows leave the fast lane while a pod that only stalled owns their part
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('it starts none of them, of whatever key, until they have gone', async () => {
+  it('keeps the owner from starting jobs of any key during the move', async () => {
     const { owner, pod } = await stalled();
     for (const key of ['a', 'b', 'c']) await owner.sideEffect.enqueue(T, key, { key });
     const held = holdCommit(pod);
-    const following = follow(pod);
+    const moving = moveJobs(pod);
     await held.written;
     await owner.lane.runOnce();
     await owner.leases.heartbeat();
     await owner.lane.runOnce();
     expect(ran).toEqual([]);
     held.commit();
-    await following;
+    await moving;
     await owner.drain();
     expect(ran).toEqual([]);
     await pod.drain();
@@ -221,33 +222,33 @@ describe('rows leave the fast lane while a pod that only stalled owns their part
     expect(ran).toHaveLength(3);
   });
 
-  it('it goes on with them once the pod that was moving them has died', async () => {
+  it('lets the owner continue if the moving pod crashes', async () => {
     const { owner, pod } = await stalled();
     await enqueue(owner, 1);
     const held = holdCommit(pod);
-    void follow(pod).catch(() => undefined);
+    void moveJobs(pod).catch(() => undefined);
     await held.written;
     await pod.die();
     await owner.leases.heartbeat();
-    await db.abortLeft(); // as the server does after a minute
-    await waitFor('the row', async () => (await owner.lane.runOnce(), ran.length > 0));
+    await db.abortLeft(); // MongoDB would abort the abandoned transaction after a minute
+    await waitFor('the job to run', async () => (await owner.lane.runOnce(), ran.length > 0));
     expect((await owner.collections.partitions.findOne({ changes: { $ne: [] } }))?.changes).toBeUndefined();
   });
 });
 
-it('a row that was being sent when its pod died is judged before it follows', async () => {
+it('recovers the in-flight job of a dead pod before moving it', async () => {
   const gate = new Gate();
-  const dying = await podOf('fast', { handler: gate.handler, delivery_mode: 'at_least_once', max_in_flight: 1 });
+  const dying = await startPod('fast', { handler: gate.handler, delivery_mode: 'at_least_once', max_in_flight: 1 });
   await dying.leases.heartbeat();
   await enqueue(dying, 1, 2);
   void dying.lane.runOnce();
   await gate.inside;
   await dying.die();
   clock.advance(31_000);
-  const pod = await podOf('long');
+  const pod = await startPod('long');
   expect(await lanesOf(pod)).toEqual(['fast PENDING', 'long PENDING']);
   await pod.leases.heartbeat();
-  await follow(pod);
+  await moveJobs(pod);
   expect(await lanesOf(pod)).toEqual(['long PENDING', 'long PENDING']);
   expect(await pod.jobs.findOne({ version: 1 })).toMatchObject({ crashes: 1 });
 });

@@ -1,4 +1,4 @@
-/** Rate limits on a real database: one pipeline, both lanes, several pods. */
+/** Tests rate limits against a real database, in both lanes and with several pods. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -14,7 +14,7 @@ const T = 'test:send';
 const MINUTE = 60_000;
 const SECOND = 1_000;
 
-/** Starts with their time. The rate key is the payload. */
+/** A fake target that records each job's start time. It uses the payload as the rate-limit key. */
 class Recorder {
   readonly starts: { at: number; key: string; payload: string }[] = [];
   fail: (job: Job) => unknown = () => undefined;
@@ -42,14 +42,14 @@ describe('rate limits', () => {
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  async function owner(target: JobTargetOptions, clock: FakeClock): Promise<TestPod> {
+  async function startOwner(target: JobTargetOptions, clock: FakeClock): Promise<TestPod> {
     const pod = await db.pod({ partitions: 1 }, [target], clock);
     await pod.leases.heartbeat();
     return pod;
   }
 
-  /** Time goes on, a heartbeat at least every 10 s, and everything due runs. */
-  async function pass(ms: number, clock: FakeClock, ...pods: TestPod[]): Promise<void> {
+  /** Advances the clock with a heartbeat at least every 10 s, then runs all due jobs. */
+  async function advanceAndDrain(ms: number, clock: FakeClock, ...pods: TestPod[]): Promise<void> {
     for (let left = ms; left > 0; left -= 10 * SECOND) {
       clock.advance(Math.min(left, 10 * SECOND));
       await Promise.all(pods.map((pod) => pod.leases.heartbeat()));
@@ -60,71 +60,72 @@ describe('rate limits', () => {
   const enqueue = (pod: TestPod, key: string, payload: string, version = 0): Promise<unknown> =>
     pod.sideEffect.enqueue(T, payload, { key, version });
 
-  /** Both lanes begin a round. Resolves once one of them waits for a ticket, which never comes. */
-  function untilAsking(pod: TestPod): Promise<void> {
-    return new Promise((asked) => {
+  /** Makes ticket requests hang and starts both lanes. Resolves when one lane has requested a ticket. */
+  function hangOnTicketRequest(pod: TestPod): Promise<void> {
+    return new Promise((onRequest) => {
       const hang = (): Promise<never> => {
-        asked();
+        onRequest();
         return new Promise(() => undefined);
       };
       Object.assign(pod.collections.rateLimits, { findOneAndUpdate: hang });
-      for (const lane of [pod.lane, pod.longLane]) lane.runOnce().catch(() => undefined); // gives up after a minute
+      // Ignore the timeout error that follows after a minute.
+      for (const lane of [pod.lane, pod.longLane]) lane.runOnce().catch(() => undefined);
     });
   }
 
-  describe('the tickets', () => {
-    it('the pipeline and the rule agree, whatever is asked', async () => {
+  describe('the ticket store', () => {
+    it('grants the same tickets as the in-memory rule', async () => {
       const clock = new FakeClock();
-      const { collections } = await owner(new Recorder(clock).target(1, 1), clock);
+      const { collections } = await startOwner(new Recorder(clock).target(1, 1), clock);
       const window = { limit: 5, window_ms: 100 };
       let taken: readonly TakenTickets[] = [];
-      for (let ask = 0; ask < 60; ask++) {
-        clock.advance((ask * 7) % 40);
-        const now = new Date(clock.now().getTime() - ((ask * 13) % 30)); // clocks that are behind
-        const want = 1 + (ask % 4);
-        const answer = await takeRateTickets(collections, { target: T, key: 'k', window, now, want });
-        expect(answer).toEqual(takeTickets(taken, window, now, want));
-        expect((await collections.rateLimits.findOne({}))?.tickets).toEqual(answer.taken);
-        taken = answer.taken;
+      for (let request = 0; request < 60; request++) {
+        clock.advance((request * 7) % 40);
+        const now = new Date(clock.now().getTime() - ((request * 13) % 30)); // simulates pods with slow clocks
+        const want = 1 + (request % 4);
+        const result = await takeRateTickets(collections, { target: T, key: 'k', window, now, want });
+        expect(result).toEqual(takeTickets(taken, window, now, want));
+        expect((await collections.rateLimits.findOne({}))?.tickets).toEqual(result.taken);
+        taken = result.taken;
         const last = taken.at(-1)!;
-        if (ask % 3 > 0 || answer.granted === 0) continue;
-        await freeRateTickets(collections, { target: T, key: 'k', at: last.at, n: answer.granted });
-        taken = [...taken.slice(0, -1), { at: last.at, n: last.n - answer.granted }];
+        if (request % 3 > 0 || result.granted === 0) continue;
+        await freeRateTickets(collections, { target: T, key: 'k', at: last.at, n: result.granted });
+        taken = [...taken.slice(0, -1), { at: last.at, n: last.n - result.granted }];
       }
     });
 
-    it('of 60 asks at once, on a key nobody had, exactly the limit is granted', async () => {
+    it('grants exactly the limit to 60 concurrent requests for a new key', async () => {
       const clock = new FakeClock();
-      const { collections } = await owner(new Recorder(clock).target(1, 1), clock);
+      const { collections } = await startOwner(new Recorder(clock).target(1, 1), clock);
       const other = await db.pod({ partitions: 1 }, [], clock);
       const window: RateWindow = { limit: 25, window_ms: SECOND };
-      const ask = { target: T, key: 'new', window, now: clock.now(), want: 1 };
-      const answers = await Promise.all(
-        Array.from({ length: 60 }, (_, n) => takeRateTickets(n % 2 ? collections : other.collections, ask)),
+      const request = { target: T, key: 'new', window, now: clock.now(), want: 1 };
+      const results = await Promise.all(
+        Array.from({ length: 60 }, (_, n) => takeRateTickets(n % 2 ? collections : other.collections, request)),
       );
-      expect(answers.reduce((sum, { granted }) => sum + granted, 0)).toBe(25);
+      expect(results.reduce((sum, { granted }) => sum + granted, 0)).toBe(25);
     });
 
-    it('whoever comes second to a new key counts on from the first', async () => {
+    it('retries after losing the race to create a key, and counts the ticket of the winner', async () => {
       const clock = new FakeClock();
-      const { collections } = await owner(new Recorder(clock).target(1, 1), clock);
+      const { collections } = await startOwner(new Recorder(clock).target(1, 1), clock);
       const { rateLimits } = collections;
-      const ask = { target: T, key: 'k', window: { limit: 2, window_ms: SECOND }, now: clock.now(), want: 1 };
+      const request = { target: T, key: 'k', window: { limit: 2, window_ms: SECOND }, now: clock.now(), want: 1 };
       const findOneAndUpdate = rateLimits.findOneAndUpdate.bind(rateLimits);
       Object.assign(rateLimits, {
         findOneAndUpdate: async () => {
           Object.assign(rateLimits, { findOneAndUpdate });
-          expect(await takeRateTickets(collections, ask)).toMatchObject({ granted: 1 }); // the other one, quicker
+          expect(await takeRateTickets(collections, request)).toMatchObject({ granted: 1 }); // a competing pod wins
           throw new mongoose.mongo.MongoServerError({ message: 'E11000 duplicate key', code: 11000 });
         },
       });
-      expect(await takeRateTickets(collections, ask)).toMatchObject({ granted: 1 });
-      expect(await takeRateTickets(collections, ask)).toMatchObject({ granted: 0 });
+      expect(await takeRateTickets(collections, request)).toMatchObject({ granted: 1 });
+      expect(await takeRateTickets(collections, request)).toMatchObject({ granted: 0 });
     });
 
-    it('keys and targets count apart, and idle documents are left to the TTL index', async () => {
+    it('counts each key and target separately, and expires idle documents by TTL', async () => {
       const clock = new FakeClock();
-      const { collections } = await owner(new Recorder(clock).target(1, 1), clock);
+      const { collections } = await startOwner(new Recorder(clock).target(1, 1), clock);
       const window = { limit: 1, window_ms: SECOND };
       const common = { window, now: clock.now(), want: 1 };
       for (const [target, key] of [
@@ -146,10 +147,10 @@ describe('rate limits', () => {
   });
 
   describe('the fast lane', () => {
-    it('a refused row keeps its attempts, comes due when a ticket frees, and runs then', async () => {
+    it('delays a rate-limited job until a ticket is free, without using an attempt', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(2, 20 * SECOND), clock);
+      const pod = await startOwner(recorder.target(2, 20 * SECOND), clock);
       for (const key of ['a', 'b', 'c']) await enqueue(pod, key, 'tenant');
       const start = clock.now().getTime();
       await pod.drain();
@@ -158,19 +159,19 @@ describe('rate limits', () => {
         { key: 'c', status: 'PENDING', attempts: 0, crashes: 0, next_run_at: new Date(start + 20 * SECOND) },
       ]);
       expect((await pod.jobs.findOne({}))?.history).toBeUndefined();
-      await pass(20 * SECOND - 1, clock, pod);
+      await advanceAndDrain(20 * SECOND - 1, clock, pod);
       expect(recorder.starts).toHaveLength(2);
-      await pass(1, clock, pod);
+      await advanceAndDrain(1, clock, pod);
       expect(recorder.keys).toEqual(['a', 'b', 'c']);
       expect(await pod.jobs.countDocuments()).toBe(0);
       expect(pod.eventsOf('target_paused')).toEqual([]);
       expect(pod.eventsOf('rate_limited')).toEqual([{ type: 'rate_limited', target: T, rows: 1 }]);
     });
 
-    it('a refused row holds its key: followers wait behind it, whatever their own rate key; other keys go on', async () => {
+    it('blocks later jobs of the same ordering key, whatever their rate key, while other keys continue', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, { delivery_mode: 'at_least_once' }), clock);
+      const pod = await startOwner(recorder.target(1, MINUTE, { delivery_mode: 'at_least_once' }), clock);
       await enqueue(pod, 'a', 'full', 1);
       await enqueue(pod, 'a', 'full', 2);
       await enqueue(pod, 'a', 'free', 3);
@@ -178,12 +179,12 @@ describe('rate limits', () => {
       await pod.drain();
       expect(recorder.starts.map(({ key, payload }) => `${key}:${payload}`).sort()).toEqual(['a:full', 'b:other']);
       const due = new Date(clock.now().getTime() + MINUTE);
-      expect((await pod.jobs.find({}).toArray()).map((row) => row.next_run_at)).toEqual([due, due]);
-      await pass(MINUTE, clock, pod);
+      expect((await pod.jobs.find({}).toArray()).map((job) => job.next_run_at)).toEqual([due, due]);
+      await advanceAndDrain(MINUTE, clock, pod);
       expect(recorder.starts.map(({ payload }) => payload).slice(2)).toEqual(['full', 'free']);
     });
 
-    it('rows of one key, which run one after the other, take their tickets one after the other', async () => {
+    it('takes tickets one at a time for the sequential jobs of a key', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const handler = async (job: Job): Promise<void> => {
@@ -192,24 +193,24 @@ describe('rate limits', () => {
         if (job.key === 'a') clock.advance(5 * SECOND);
       };
       const window = 12 * SECOND;
-      const pod = await owner(recorder.target(3, window, { delivery_mode: 'at_least_once', handler }), clock);
+      const pod = await startOwner(recorder.target(3, window, { delivery_mode: 'at_least_once', handler }), clock);
       for (const version of [1, 2, 3]) await enqueue(pod, 'a', 'tenant', version);
       for (const key of ['b', 'c', 'd']) await enqueue(pod, key, 'tenant');
       await pod.drain();
-      for (let step = 0; step < 10; step++) await pass(5 * SECOND, clock, pod);
+      for (let step = 0; step < 10; step++) await advanceAndDrain(5 * SECOND, clock, pod);
       const starts = recorder.starts.map(({ at }) => at);
       expect(starts).toHaveLength(6);
-      expect(recorder.keys.slice(0, 3)).toEqual(['a', 'b', 'c']); // no ticket was taken for a row that could not start yet
+      expect(recorder.keys.slice(0, 3)).toEqual(['a', 'b', 'c']); // the later jobs of key `a` took no tickets
       for (const from of starts) {
         expect(starts.filter((at) => at >= from && at < from + window).length).toBeLessThanOrEqual(3);
       }
     });
 
-    it('a start that others of its batch held up too long waits for a new ticket', async () => {
+    it('takes a new ticket if other jobs of the batch delayed the start for too long', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      recorder.fail = () => clock.advance(1_001); // the loop is blocked while the first starts
-      const pod = await owner(recorder.target(2, 10 * SECOND, { delivery_mode: 'at_least_once' }), clock);
+      recorder.fail = () => clock.advance(1_001); // simulates a handler that blocks the event loop
+      const pod = await startOwner(recorder.target(2, 10 * SECOND, { delivery_mode: 'at_least_once' }), clock);
       for (const key of ['a', 'b']) await enqueue(pod, key, 'tenant');
       await pod.drain();
       expect(recorder.keys).toEqual(['a', 'b']);
@@ -219,58 +220,58 @@ describe('rate limits', () => {
       );
     });
 
-    it('a batch is cut down to its tickets, each rate key by itself', async () => {
+    it('limits a batch separately for each rate key', async () => {
       const clock = new FakeClock();
       const batches: string[][] = [];
       const batch_handler = (jobs: readonly Job[]): Promise<void> =>
         Promise.resolve(void batches.push(jobs.map((job) => `${job.payload as string}${job.version}`)));
       const { handler: _, ...target } = new Recorder(clock).target(2, MINUTE, { delivery_mode: 'at_least_once' });
-      const pod = await owner({ ...target, batch_handler }, clock);
+      const pod = await startOwner({ ...target, batch_handler }, clock);
       for (const version of [1, 2, 3]) await enqueue(pod, 'a', 'x', version);
       for (const version of [1, 2, 3]) await enqueue(pod, 'b', 'y', version);
       await enqueue(pod, 'c', 'z', 1);
       await pod.drain();
       expect(batches).toEqual([['x1', 'x2', 'y1', 'y2', 'z1']]);
-      await pass(MINUTE, clock, pod);
+      await advanceAndDrain(MINUTE, clock, pod);
       expect(batches.slice(1)).toEqual([['x3', 'y3']]);
     });
 
-    it('a page of one full key asks once and waits with one write', async () => {
+    it('needs one ticket request and one write for a page of rate-limited jobs with one rate key', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE), clock);
+      const pod = await startOwner(recorder.target(1, MINUTE), clock);
       await enqueue(pod, 'first', 'tenant');
       await pod.drain();
-      const rows = Array.from({ length: 90 }, (_, row) => ({ target: T, payload: 'tenant', key: `k${row}` }));
-      await pod.sideEffect.enqueueMany(rows);
+      const items = Array.from({ length: 90 }, (_, index) => ({ target: T, payload: 'tenant', key: `k${index}` }));
+      await pod.sideEffect.enqueueMany(items);
       const commands = await pod.commandsOf(() => pod.lane.runOnce());
       expect(commands.filter((name) => name === 'findAndModify')).toHaveLength(1);
       expect(commands.length).toBeLessThanOrEqual(6);
       expect(await pod.jobs.countDocuments({ next_run_at: { $lte: clock.now() } })).toBe(0);
     });
 
-    it('a refused backlog is spread over the tickets: each minute brings few of its rows back', async () => {
+    it('spreads the due times of a rate-limited backlog over future tickets', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, SECOND), clock);
+      const pod = await startOwner(recorder.target(1, SECOND), clock);
       await pod.sideEffect.enqueueMany(
-        Array.from({ length: 90 }, (_, row) => ({ target: T, payload: 'tenant', key: `k${row}` })),
+        Array.from({ length: 90 }, (_, index) => ({ target: T, payload: 'tenant', key: `k${index}` })),
       );
       await pod.drain();
       expect(recorder.starts).toHaveLength(1);
       expect(await pod.jobs.countDocuments({ next_run_at: { $lte: new Date(clock.now().getTime() + SECOND) } })).toBe(
         2,
       );
-      for (let second = 0; second < 89; second++) await pass(SECOND, clock, pod);
+      for (let second = 0; second < 89; second++) await advanceAndDrain(SECOND, clock, pod);
       expect(recorder.starts).toHaveLength(90);
     });
 
-    it('a rate key that cannot be used is an answered failure of its row alone', async () => {
+    it('fails only the job whose rate key is invalid', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const key = (job: Job): string => (job.payload === 'bad' ? (undefined as unknown as string) : 'k');
       const target = recorder.target(5, MINUTE, { rate_limit: { key, limit: 5, window_ms: MINUTE }, max_attempts: 2 });
-      const pod = await owner(target, clock);
+      const pod = await startOwner(target, clock);
       await enqueue(pod, 'a', 'bad', 1);
       await enqueue(pod, 'a', 'good', 2);
       await enqueue(pod, 'b', 'good');
@@ -278,74 +279,79 @@ describe('rate limits', () => {
       expect(recorder.keys).toEqual(['b']);
       const last_error = 'rate_limit.key: expected a string of 1 to 500 characters, got undefined';
       expect(await pod.jobs.findOne({ version: 1 })).toMatchObject({ status: 'PENDING', attempts: 1, last_error });
-      await pass(2 * MINUTE, clock, pod);
+      await advanceAndDrain(2 * MINUTE, clock, pod);
       expect(await pod.jobs.findOne({ version: 1 })).toMatchObject({ status: 'DEAD', attempts: 2 });
-      expect(recorder.keys).toEqual(['b', 'a']); // DEAD holds nothing
+      expect(recorder.keys).toEqual(['b', 'a']); // the dead job no longer blocks its key
       expect(pod.eventsOf('dead')).toHaveLength(1);
     });
 
-    it('a rate key that broke after a run: a takeover does not mistake the row for sent', async () => {
+    it('does not treat a job as sent on takeover if its rate key became invalid on a retry', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       let broken = false;
       const key = (): string => (broken ? '' : 'k');
       const target = recorder.target(5, MINUTE, { rate_limit: { key, limit: 5, window_ms: SECOND } });
-      const pod = await owner(target, clock);
+      const pod = await startOwner(target, clock);
       recorder.fail = () => new Error('no');
       await enqueue(pod, 'a', 'tenant');
       await pod.drain();
       broken = true;
-      await pass(MINUTE, clock, pod);
+      await advanceAndDrain(MINUTE, clock, pod);
       expect(await pod.jobs.findOne({})).toMatchObject({ status: 'PENDING', attempts: 2 });
       await pod.die();
       clock.advance(31 * SECOND);
-      const heir = await owner(target, clock);
-      expect(heir.leases.readable()).toHaveLength(1);
-      await heir.drain();
-      expect(await heir.jobs.findOne({})).toMatchObject({ status: 'PENDING', attempts: 2, crashes: 0 });
+      const nextOwner = await startOwner(target, clock);
+      expect(nextOwner.leases.readable()).toHaveLength(1);
+      await nextOwner.drain();
+      expect(await nextOwner.jobs.findOne({})).toMatchObject({ status: 'PENDING', attempts: 2, crashes: 0 });
     });
 
-    it('a paused target takes tickets for its probes only', async () => {
+    it('takes tickets only for probes while the target is paused', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(10, 10 * MINUTE), clock);
+      const pod = await startOwner(recorder.target(10, 10 * MINUTE), clock);
       recorder.fail = () => new TargetUnreachable('down');
       for (const key of ['a', 'b', 'c']) await enqueue(pod, key, 'tenant');
       await pod.drain();
-      await pass(31 * SECOND, clock, pod);
+      await advanceAndDrain(31 * SECOND, clock, pod);
       const taken = (await pod.collections.rateLimits.findOne({}))!.tickets.reduce((sum, { n }) => sum + n, 0);
       expect(taken).toBe(recorder.starts.length);
       expect(taken).toBeLessThanOrEqual(2);
     });
 
-    it('a probe that is refused its ticket neither resumes the target nor keeps the permit', async () => {
+    it('releases the permit and keeps the pause if the probe is rate-limited', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, 2 * MINUTE), clock);
+      const pod = await startOwner(recorder.target(1, 2 * MINUTE), clock);
       recorder.fail = () => new TargetUnreachable('down');
       await enqueue(pod, 'a', 'tenant');
       await pod.drain();
       recorder.fail = () => undefined;
-      await pass(MINUTE, clock, pod);
+      await advanceAndDrain(MINUTE, clock, pod);
       expect(recorder.starts).toHaveLength(1);
       expect(pod.eventsOf('target_resumed')).toEqual([]);
-      await pass(MINUTE, clock, pod);
+      await advanceAndDrain(MINUTE, clock, pod);
       expect(recorder.starts).toHaveLength(2);
       expect(pod.eventsOf('target_resumed')).toHaveLength(1);
     });
   });
 
-  it('three pods and 90 rows of three keys: no window holds more than the limit, and no ticket stays empty', async () => {
+  it('never exceeds the limit and uses it fully, with three pods and three rate keys', async () => {
     const clock = new FakeClock();
     const recorder = new Recorder(clock);
     const target = recorder.target(5, 10 * SECOND, { delivery_mode: 'at_least_once' });
     const pods = await Promise.all([1, 2, 3].map(() => db.pod({ partitions: 12 }, [target], clock)));
     for (let beat = 0; beat < 4; beat++) for (const pod of pods) await pod.leases.heartbeat();
-    const rows = Array.from({ length: 90 }, (_, row) => ({ target: T, payload: `tenant ${row % 3}`, key: `k${row}` }));
-    await pods[0]!.sideEffect.enqueueMany(rows);
+    const items = Array.from({ length: 90 }, (_, index) => ({
+      target: T,
+      payload: `tenant ${index % 3}`,
+      key: `k${index}`,
+    }));
+    await pods[0]!.sideEffect.enqueueMany(items);
     await Promise.all(pods.map((pod) => pod.drain()));
     let steps = 0;
-    for (; recorder.starts.length < 90 && steps < 200; steps++) await pass(700 + ((steps * 331) % 900), clock, ...pods);
+    for (; recorder.starts.length < 90 && steps < 200; steps++)
+      await advanceAndDrain(700 + ((steps * 331) % 900), clock, ...pods);
     expect(recorder.starts).toHaveLength(90);
     expect(new Set(recorder.keys).size).toBe(90);
     for (const tenant of ['tenant 0', 'tenant 1', 'tenant 2']) {
@@ -353,7 +359,7 @@ describe('rate limits', () => {
       for (const from of starts) {
         expect(starts.filter((at) => at >= from && at < from + 10 * SECOND).length).toBeLessThanOrEqual(5);
       }
-      // 30 rows at 5 per 10 s need 50 s at least; each ticket may wait for the next step of this test, no longer.
+      // 30 jobs at 5 per 10 s need at least 50 s. The 30% margin allows for the size of this test's clock steps.
       expect(Math.max(...starts) - Math.min(...starts)).toBeLessThanOrEqual(50 * SECOND * 1.3);
     }
     const ran = pods.map((pod) => pod.eventsOf('run_ended').length);
@@ -361,10 +367,10 @@ describe('rate limits', () => {
     expect(await pods[0]!.jobs.countDocuments()).toBe(0);
   });
 
-  it.each(['fast', 'long'] as const)('%s: slow round trips stop no target', async (lane) => {
+  it.each(['fast', 'long'] as const)('%s: still runs jobs when database round trips are slow', async (lane) => {
     const clock = new FakeClock();
     const recorder = new Recorder(clock);
-    const pod = await owner(recorder.target(1, MINUTE, { lane }), clock);
+    const pod = await startOwner(recorder.target(1, MINUTE, { lane }), clock);
     await enqueue(pod, 'a', 'tenant');
     pod.connection.getClient().on('commandStarted', ({ commandName }) => {
       if (['findAndModify', 'update'].includes(commandName)) clock.advance(2 * SECOND);
@@ -373,15 +379,15 @@ describe('rate limits', () => {
     expect(recorder.keys).toEqual(['a']);
   });
 
-  it.each(['fast', 'long'] as const)('%s: targets of one scope share their tickets', async (lane) => {
+  it.each(['fast', 'long'] as const)('%s: shares tickets between the targets of one scope', async (lane) => {
     const clock = new FakeClock();
     const recorder = new Recorder(clock);
     const rate_limit = { key: () => 'account', limit: 3, window_ms: MINUTE, scope: 'provider' };
     const names = ['sms:send', 'voice:call'];
     const targets = names.map((name) => recorder.target(1, 1, { name, lane, rate_limit }));
-    const apart = recorder.target(3, MINUTE, { name: 'provider', lane });
+    const unscoped = recorder.target(3, MINUTE, { name: 'provider', lane });
     const pods = [
-      await db.pod({ partitions: 1 }, [...targets, apart], clock),
+      await db.pod({ partitions: 1 }, [...targets, unscoped], clock),
       await db.pod({ partitions: 1 }, targets, clock),
     ];
     await pods[0]!.leases.heartbeat();
@@ -391,15 +397,15 @@ describe('rate limits', () => {
     for (let minute = 0; minute < 3; minute++) {
       await Promise.all(pods.map((pod) => pod.drain()));
       expect(recorder.starts).toHaveLength(Math.min(8, 3 * (minute + 1)));
-      await pass(MINUTE, clock, pods[0]!);
+      await advanceAndDrain(MINUTE, clock, pods[0]!);
     }
     expect(new Set(recorder.starts.map(({ payload }) => payload))).toEqual(new Set(names));
     await pods[0]!.sideEffect.enqueue('provider', 'account');
     await pods[0]!.drain();
-    expect(recorder.starts).toHaveLength(9); // no target has the name of a scope
+    expect(recorder.starts).toHaveLength(9); // a target with the same name as a scope has its own tickets
   });
 
-  it('targets of one scope with other limits are refused', async () => {
+  it('rejects targets that share a scope but have different limits', async () => {
     const target = (name: string, limit: number): JobTargetOptions => {
       const rate_limit = { key: () => 'k', limit, window_ms: MINUTE, scope: 'provider' };
       return { name, handler: async () => undefined, rate_limit };
@@ -412,7 +418,7 @@ describe('rate limits', () => {
   });
 
   it.each(['fast', 'long'] as const)(
-    '%s: one ticket per job: its retries need none, those of another target do',
+    '%s: retries need a new ticket with per: try, but not with per: job',
     async (lane) => {
       const clock = new FakeClock();
       const runs = async (per: 'job' | 'try'): Promise<string[]> => {
@@ -421,12 +427,12 @@ describe('rate limits', () => {
         const rate_limit = { key: () => 'k', limit: 2, window_ms: 60 * MINUTE, per };
         const retry = { delays_ms: [SECOND], jitter: 0 };
         const target = recorder.target(1, 1, { lane, rate_limit, retry, max_attempts: 9 });
-        const pod = await owner(target, clock);
+        const pod = await startOwner(target, clock);
         for (const payload of ['a', 'b', 'c']) {
           await enqueue(pod, payload, payload);
           await pod.drain();
         }
-        for (let second = 0; second < 4; second++) await pass(SECOND, clock, pod);
+        for (let second = 0; second < 4; second++) await advanceAndDrain(SECOND, clock, pod);
         await db.reset();
         return recorder.keys;
       };
@@ -435,26 +441,26 @@ describe('rate limits', () => {
     },
   );
 
-  describe.each(['fast', 'long'] as const)('a ticket whose job does not start is free again, %s lane:', (lane) => {
+  describe.each(['fast', 'long'] as const)('%s lane: releases an unused ticket', (lane) => {
     const daily = 24 * 60 * MINUTE;
 
-    /** Calls `then` when the first ticket is granted, before the pod hears of it. */
+    /** Calls `then` after the first ticket is granted, before the pod receives the response. */
     function onTicket(pod: TestPod, then: () => void): void {
       const { rateLimits } = pod.collections;
-      const ask = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<unknown>;
-      const asked = async (...args: unknown[]): Promise<unknown> => {
-        const answer = await ask(...args);
-        Object.assign(rateLimits, { findOneAndUpdate: ask });
+      const request = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<unknown>;
+      const onRequest = async (...args: unknown[]): Promise<unknown> => {
+        const result = await request(...args);
+        Object.assign(rateLimits, { findOneAndUpdate: request });
         then();
-        return answer;
+        return result;
       };
-      Object.assign(rateLimits, { findOneAndUpdate: asked });
+      Object.assign(rateLimits, { findOneAndUpdate: onRequest });
     }
 
-    it('it has grown too old for the start', async () => {
+    it('if it becomes stale before the job starts', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, daily, { lane }), clock);
+      const pod = await startOwner(recorder.target(1, daily, { lane }), clock);
       await enqueue(pod, 'a', 'tenant');
       const client = pod.connection.getClient();
       onTicket(pod, () => client.once('commandStarted', () => clock.advance(1_001)));
@@ -465,10 +471,10 @@ describe('rate limits', () => {
       expect(recorder.keys).toEqual(['a']);
     });
 
-    it('the write before the start fails', async () => {
+    it('if the write before the start fails', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, daily, { lane }), clock);
+      const pod = await startOwner(recorder.target(1, daily, { lane }), clock);
       await enqueue(pod, 'a', 'tenant');
       const written = lane === 'fast' ? pod.collections.partitions : pod.jobs;
       const { updateOne, updateMany } = written;
@@ -486,18 +492,18 @@ describe('rate limits', () => {
       expect(recorder.keys).toEqual(['a']);
     });
 
-    it('that of another rate key cannot be asked for', async () => {
+    it('if the ticket request for another rate key fails', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, daily, { lane, max_in_flight: 2 } as object), clock);
+      const pod = await startOwner(recorder.target(1, daily, { lane, max_in_flight: 2 } as object), clock);
       for (const tenant of ['x', 'y']) await enqueue(pod, tenant, tenant);
       const { rateLimits } = pod.collections;
-      const ask = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<unknown>;
+      const request = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<unknown>;
       const failing = async (...args: unknown[]): Promise<unknown> => {
         if (JSON.stringify(args[0]).includes('x')) throw new Error('lost');
-        const answer = await ask(...args);
-        Object.assign(rateLimits, { findOneAndUpdate: ask });
-        return answer;
+        const result = await request(...args);
+        Object.assign(rateLimits, { findOneAndUpdate: request });
+        return result;
       };
       Object.assign(rateLimits, { findOneAndUpdate: failing });
       await pod.drain().catch(() => undefined);
@@ -506,17 +512,17 @@ describe('rate limits', () => {
       expect(recorder.keys.sort()).toEqual(['x', 'y']);
     });
 
-    it('its pod stops', async () => {
+    it('if the pod shuts down', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const target = recorder.target(1, daily, { lane });
-      const pod = await owner(target, clock);
+      const pod = await startOwner(target, clock);
       await enqueue(pod, 'a', 'tenant');
       const stopped = new Promise<void>((resolve) => onTicket(pod, () => resolve(pod.close())));
       for (const each of [pod.lane, pod.longLane]) each.start();
       await stopped;
       expect(recorder.keys).toEqual([]);
-      await (await owner(target, clock)).drain();
+      await (await startOwner(target, clock)).drain();
       expect(recorder.keys).toEqual(['a']);
     });
   });
@@ -525,34 +531,34 @@ describe('rate limits', () => {
     const hourly = { key: () => 'k', limit: 2, window_ms: 60 * MINUTE, per: 'job' } as const;
     const retry = { delays_ms: [SECOND], jitter: 0 };
 
-    it('one whose target was away has had it, also when that takes many tries', async () => {
+    it('reuses the ticket for all tries while the target is unreachable', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      let away = true;
-      recorder.fail = () => (away ? new TargetUnreachable('nobody answers') : undefined);
-      const pod = await owner(recorder.target(1, 1, { lane, rate_limit: hourly }), clock);
+      let isDown = true;
+      recorder.fail = () => (isDown ? new TargetUnreachable('nobody answers') : undefined);
+      const pod = await startOwner(recorder.target(1, 1, { lane, rate_limit: hourly }), clock);
       await enqueue(pod, 'a', 'a');
-      for (let minute = 0; minute < 5; minute++) await pass(MINUTE, clock, pod);
+      for (let minute = 0; minute < 5; minute++) await advanceAndDrain(MINUTE, clock, pod);
       expect(recorder.keys.length).toBeGreaterThan(2);
-      away = false;
-      await pass(MINUTE, clock, pod);
+      isDown = false;
+      await advanceAndDrain(MINUTE, clock, pod);
       expect(await pod.jobs.countDocuments({})).toBe(0);
     });
 
-    it('one whose rate key could not be told has had none', async () => {
+    it('requires a ticket for a retry after an invalid rate key', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       let rateKey = '';
       const rate_limit = { ...hourly, key: () => rateKey };
-      const pod = await owner(recorder.target(1, 1, { lane, rate_limit, retry }), clock);
+      const pod = await startOwner(recorder.target(1, 1, { lane, rate_limit, retry }), clock);
       for (const key of ['a', 'b', 'c', 'd']) await enqueue(pod, key, key);
       await pod.drain();
       rateKey = 'k';
-      await pass(SECOND, clock, pod);
+      await advanceAndDrain(SECOND, clock, pod);
       expect(recorder.starts).toHaveLength(2);
     });
 
-    it('it counts for one window, also where its job was postponed since', async () => {
+    it('expires the ticket after one window, even if the job was postponed', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const rate_limit = { ...hourly, window_ms: MINUTE };
@@ -562,33 +568,33 @@ describe('rate limits', () => {
         if (attempts === 0) return new Error('no');
         return delay_ms > 0 ? new JobPostponed({ delay_ms }) : undefined;
       };
-      const pod = await owner(recorder.target(1, 1, { lane, rate_limit, retry }), clock);
+      const pod = await startOwner(recorder.target(1, 1, { lane, rate_limit, retry }), clock);
       for (const keys of [
         ['a', 'b'],
         ['c', 'd'],
       ]) {
         for (const key of keys) await enqueue(pod, key, key);
         await pod.drain();
-        await pass(SECOND, clock, pod);
-        await pass(MINUTE, clock, pod);
+        await advanceAndDrain(SECOND, clock, pod);
+        await advanceAndDrain(MINUTE, clock, pod);
       }
       expect(recorder.starts).toHaveLength(8);
-      await pass(opens - clock.now().getTime(), clock, pod);
+      await advanceAndDrain(opens - clock.now().getTime(), clock, pod);
       expect(recorder.starts).toHaveLength(10);
     });
 
-    it('one whose pod died before it got its ticket has had none', async () => {
+    it('requires a ticket if the pod crashed before getting one', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const target = recorder.target(1, 1, { lane, rate_limit: hourly });
-      const pod = await owner(target, clock);
+      const pod = await startOwner(target, clock);
       for (const key of ['a', 'b', 'c', 'd']) await enqueue(pod, key, key);
-      await untilAsking(pod);
+      await hangOnTicketRequest(pod);
       await pod.die();
       clock.advance(6 * MINUTE);
-      const heir = await owner(target, clock);
-      await heir.sweeper.sweep();
-      await heir.drain();
+      const nextOwner = await startOwner(target, clock);
+      await nextOwner.sweeper.sweep();
+      await nextOwner.drain();
       expect(recorder.starts).toHaveLength(2);
     });
   });
@@ -596,55 +602,55 @@ describe('rate limits', () => {
   describe('the long lane', () => {
     const long = { lane: 'long' } as const;
 
-    it('a claimed row without a ticket goes back unrun, and comes due when a ticket frees', async () => {
+    it('releases a claimed job that gets no ticket, and makes it due when one is free', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(2, MINUTE, long), clock);
+      const pod = await startOwner(recorder.target(2, MINUTE, long), clock);
       const due = new Date(clock.now().getTime() + MINUTE);
       for (const key of ['a', 'b', 'c']) await enqueue(pod, key, 'tenant');
       await enqueue(pod, 'd', 'other');
       await pod.drain();
       expect(recorder.keys).toEqual(['a', 'b', 'd']);
-      const row = (await pod.jobs.findOne({}))!;
-      expect(row).toMatchObject({ key: 'c', status: 'PENDING', attempts: 0, crashes: 0, next_run_at: due });
+      const job = (await pod.jobs.findOne({}))!;
+      expect(job).toMatchObject({ key: 'c', status: 'PENDING', attempts: 0, crashes: 0, next_run_at: due });
       for (const field of ['claim_token', 'claimed_by', 'lease_until', 'started_at', 'interrupted_at', 'history']) {
-        expect(row).not.toHaveProperty(field);
+        expect(job).not.toHaveProperty(field);
       }
-      await pass(MINUTE, clock, pod);
+      await advanceAndDrain(MINUTE, clock, pod);
       expect(recorder.keys).toEqual(['a', 'b', 'd', 'c']);
       expect(await pod.jobs.countDocuments()).toBe(0);
       expect(pod.eventsOf('claim_lost')).toEqual([]);
     });
 
-    it('of one rate key the most urgent rows start first, also those that came later', async () => {
+    it('starts the jobs of a rate key by priority, including jobs enqueued later', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, long), clock);
-      const rows = (['low 1', 'low 2', 'normal 1', 'normal 2', 'high'] as const).map((key) => ({
+      const pod = await startOwner(recorder.target(1, MINUTE, long), clock);
+      const items = (['low 1', 'low 2', 'normal 1', 'normal 2', 'high'] as const).map((key) => ({
         target: T,
         payload: 'tenant',
         key,
         priority: key.startsWith('low') ? (1 as const) : key === 'high' ? (3 as const) : (2 as const),
       }));
-      await pod.sideEffect.enqueueMany(rows);
+      await pod.sideEffect.enqueueMany(items);
       await pod.drain();
       await pod.sideEffect.enqueue(T, 'tenant', { key: 'high, later', priority: 3 });
       await pod.drain();
-      for (let minute = 0; minute < 5; minute++) await pass(MINUTE, clock, pod);
+      for (let minute = 0; minute < 5; minute++) await advanceAndDrain(MINUTE, clock, pod);
       expect(recorder.keys).toEqual(['high', 'high, later', 'normal 1', 'normal 2', 'low 1', 'low 2']);
     });
 
-    it('each ticket is for the most urgent row, whichever of two pods has it in its share', async () => {
+    it('gives each ticket to the most urgent job when two pods share the work', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const target = recorder.target(1, MINUTE, { ...long, concurrency: 2 });
-      const pods = [await owner(target, clock), await owner(target, clock)];
+      const pods = [await startOwner(target, clock), await startOwner(target, clock)];
       await enqueue(pods[0]!, 'first', 'tenant');
       await pods[0]!.drain();
-      const rows = Array.from({ length: 20 }, (_, n) => ({ target: T, payload: 'tenant', key: `normal ${n}` }));
+      const items = Array.from({ length: 20 }, (_, n) => ({ target: T, payload: 'tenant', key: `normal ${n}` }));
       const high = { target: T, payload: 'tenant', priority: 3 } as const;
       await pods[0]!.sideEffect.enqueueMany([
-        ...rows,
+        ...items,
         { ...high, key: 'high' },
         { ...high, key: 'high, later', delay_ms: 2 * MINUTE },
       ]);
@@ -656,29 +662,29 @@ describe('rate limits', () => {
       expect(recorder.keys).toEqual(['first', 'high', 'high, later', 'normal 0', 'normal 1']);
     });
 
-    it('a pod that dies while it learns the rate keys of rows that could not start leaves them to run', async () => {
+    it('requeues unstarted at-most-once jobs if the pod crashes while requesting tickets', async () => {
       const clock = new FakeClock();
       const target = new Recorder(clock).target(1, MINUTE, { ...long, delivery_mode: 'at_most_once', concurrency: 1 });
-      const pod = await owner(target, clock);
+      const pod = await startOwner(target, clock);
       await pod.sideEffect.enqueueMany(Array.from({ length: 30 }, () => ({ target: T, payload: 'hot' })));
       await pod.longLane.runOnce();
-      await pod.longLane.runOnce(); // refused
-      await untilAsking(pod);
+      await pod.longLane.runOnce(); // the job is rate-limited, so the next round claims extra jobs
+      await hangOnTicketRequest(pod);
       expect(await pod.jobs.countDocuments({ status: 'RUNNING' })).toBe(28);
       await pod.die();
       clock.advance(5 * MINUTE);
-      const heir = await owner(target, clock);
-      await heir.sweeper.sweep();
-      expect(await heir.jobs.countDocuments({ status: 'PENDING', crashes: 1 })).toBe(28);
+      const nextOwner = await startOwner(target, clock);
+      await nextOwner.sweeper.sweep();
+      expect(await nextOwner.jobs.countDocuments({ status: 'PENDING', crashes: 1 })).toBe(28);
     });
 
-    it('rows of other targets wait for no ticket, and those that wait have not started', async () => {
+    it('runs other targets during a ticket request, and sets no started_at on the waiting job', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const { rate_limit: _, ...free } = recorder.target(1, 1, { ...long, name: 'test:free' });
       const pod = await db.pod({}, [recorder.target(1, MINUTE, long), free], clock);
       await pod.sideEffect.enqueueMany([T, free.name].map((target) => ({ target, payload: 'x' })));
-      await untilAsking(pod);
+      await hangOnTicketRequest(pod);
       expect(recorder.starts).toHaveLength(1);
       const waiting = await pod.jobs.findOne({ target: T });
       expect(waiting).toMatchObject({ status: 'RUNNING' });
@@ -686,22 +692,22 @@ describe('rate limits', () => {
       await pod.die();
     });
 
-    it('a row whose claim is given up while it waits for its ticket does not start, also if the claim was renewed late', async () => {
+    it('does not start a job whose claim was abandoned during the ticket request, despite a late renewal', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, { ...long, delivery_mode: 'at_most_once' }), clock);
+      const pod = await startOwner(recorder.target(1, MINUTE, { ...long, delivery_mode: 'at_most_once' }), clock);
       await enqueue(pod, 'a', 'tenant');
       const { rateLimits } = pod.collections;
-      const ask = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<never>;
+      const request = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<never>;
       const slow = async (...args: unknown[]): Promise<never> => {
-        Object.assign(rateLimits, { findOneAndUpdate: ask });
+        Object.assign(rateLimits, { findOneAndUpdate: request });
         const { updateMany } = pod.jobs;
         Object.assign(pod.jobs, { updateMany: () => Promise.reject(new Error('away')) });
         clock.advance(5 * MINUTE);
         await expect(pod.keeper.look()).rejects.toThrow('away');
         Object.assign(pod.jobs, { updateMany });
         await pod.keeper.look();
-        return ask(...args);
+        return request(...args);
       };
       Object.assign(rateLimits, { findOneAndUpdate: slow });
       await pod.longLane.runOnce();
@@ -710,39 +716,39 @@ describe('rate limits', () => {
       expect(recorder.keys).toEqual(['a']);
     });
 
-    it('a row that waits for its ticket for longer than a lease stays claimed, and starts', async () => {
+    it('keeps the claim and starts the job if the ticket request takes longer than a lease', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, long), clock);
+      const pod = await startOwner(recorder.target(1, MINUTE, long), clock);
       await enqueue(pod, 'a', 'tenant');
       const { rateLimits } = pod.collections;
-      const ask = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<never>;
+      const request = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<never>;
       const slow = async (...args: unknown[]): Promise<never> => {
         for (let minute = 0; minute < 6; minute++) {
           clock.advance(MINUTE);
           await pod.keeper.look();
         }
         expect(await pod.sweeper.sweep()).toBe(0);
-        return ask(...args);
+        return request(...args);
       };
       Object.assign(rateLimits, { findOneAndUpdate: slow });
       await pod.longLane.runOnce();
-      Object.assign(rateLimits, { findOneAndUpdate: ask });
+      Object.assign(rateLimits, { findOneAndUpdate: request });
       await pod.drain();
       expect(recorder.keys).toEqual(['a']);
     });
 
-    it('a row whose claim is lost while it waits for its ticket does not start', async () => {
+    it('does not start a job whose claim is lost during the ticket request', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(2, MINUTE, long), clock);
+      const pod = await startOwner(recorder.target(2, MINUTE, long), clock);
       for (const key of ['a', 'b']) await enqueue(pod, key, 'tenant');
       const { rateLimits } = pod.collections;
-      const ask = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<never>;
+      const request = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<never>;
       Object.assign(rateLimits, {
         findOneAndUpdate: async (...args: unknown[]) => {
           await pod.jobs.updateOne({ key: 'a' }, { $set: { claim_token: 'of another pod' } });
-          return ask(...args);
+          return request(...args);
         },
       });
       await pod.longLane.runOnce();
@@ -750,21 +756,21 @@ describe('rate limits', () => {
       expect(await pod.jobs.find().toArray()).toMatchObject([{ key: 'a', claim_token: 'of another pod' }]);
     });
 
-    it.each(['fails', 'loses its reply'])('a claim for rate keys that %s leaves no row behind', async (fault) => {
+    it.each(['fails', 'loses its response'])('leaves no job RUNNING if the claim of extra jobs %s', async (fault) => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, { ...long, concurrency: 1 }), clock);
+      const pod = await startOwner(recorder.target(1, MINUTE, { ...long, concurrency: 1 }), clock);
       await pod.sideEffect.enqueueMany(Array.from({ length: 30 }, () => ({ target: T, payload: 'hot' })));
       await pod.longLane.runOnce();
-      await pod.longLane.runOnce(); // refused: the next round claims more than can start
+      await pod.longLane.runOnce(); // the job is rate-limited, so the next round claims extra jobs
       const updateMany = pod.jobs.updateMany.bind(pod.jobs) as (...args: unknown[]) => Promise<never>;
       let commands = 0;
       Object.assign(pod.jobs, {
         updateMany: async (...args: unknown[]) => {
           if (++commands === 2 && fault === 'fails') throw new Error('lost');
-          const answer = await updateMany(...args);
+          const result = await updateMany(...args);
           if (commands === 2) throw new Error('lost');
-          return answer;
+          return result;
         },
       });
       await expect(pod.longLane.runOnce()).rejects.toThrow('lost');
@@ -775,24 +781,27 @@ describe('rate limits', () => {
 
     it.each([
       ['', {}, 12],
-      [', also of an exclusive code', { exclusive: true }, 16],
-    ])('1,000 refused rows of one rate key hold up the others for a few rounds only%s', async (_, limits, most) => {
-      const clock = new FakeClock();
-      const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, { ...long, ...limits }), clock);
-      const hot = Array.from({ length: 1_000 }, (_, row) => ({ target: T, payload: 'hot', key: `h${row}` }));
-      await pod.sideEffect.enqueueMany([...hot, { target: T, payload: 'other', key: 'other' }]);
-      let rounds = 0;
-      for (; !recorder.keys.includes('other') && rounds < 101; rounds++) await pod.longLane.runOnce();
-      expect(rounds).toBeLessThanOrEqual(most);
-      expect(recorder.starts).toHaveLength(2);
-      expect(await pod.jobs.countDocuments({ status: 'PENDING', attempts: 0, crashes: 0 })).toBe(999);
-    });
+      [', with exclusive: true', { exclusive: true }, 16],
+    ])(
+      'reaches other rate keys within a few rounds despite 1,000 rate-limited jobs%s',
+      async (_, limits, maxRounds) => {
+        const clock = new FakeClock();
+        const recorder = new Recorder(clock);
+        const pod = await startOwner(recorder.target(1, MINUTE, { ...long, ...limits }), clock);
+        const hot = Array.from({ length: 1_000 }, (_, index) => ({ target: T, payload: 'hot', key: `h${index}` }));
+        await pod.sideEffect.enqueueMany([...hot, { target: T, payload: 'other', key: 'other' }]);
+        let rounds = 0;
+        for (; !recorder.keys.includes('other') && rounds < 101; rounds++) await pod.longLane.runOnce();
+        expect(rounds).toBeLessThanOrEqual(maxRounds);
+        expect(recorder.starts).toHaveLength(2);
+        expect(await pod.jobs.countDocuments({ status: 'PENDING', attempts: 0, crashes: 0 })).toBe(999);
+      },
+    );
 
-    it('a refused row of an exclusive code gives its place back', async () => {
+    it('releases the concurrency slot of a rate-limited exclusive job', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, { ...long, exclusive: true }), clock);
+      const pod = await startOwner(recorder.target(1, MINUTE, { ...long, exclusive: true }), clock);
       await enqueue(pod, 'a', 'tenant');
       await enqueue(pod, 'b', 'tenant');
       await enqueue(pod, 'c', 'other');
@@ -801,13 +810,13 @@ describe('rate limits', () => {
       expect(await pod.jobs.findOne({ key: 'b' })).not.toHaveProperty('running_code');
     });
 
-    it('a rate key that cannot be used is an answered failure', async () => {
+    it('uses an attempt if the key function throws', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
       const key = (): string => {
         throw new Error('no tenant');
       };
-      const pod = await owner(
+      const pod = await startOwner(
         recorder.target(1, MINUTE, { ...long, rate_limit: { key, limit: 1, window_ms: 1 } }),
         clock,
       );
@@ -817,18 +826,19 @@ describe('rate limits', () => {
       expect(recorder.starts).toEqual([]);
     });
 
-    it('tickets that cannot be asked for: the rows are given back unrun, none is left behind', async () => {
+    it('releases the claimed jobs if the ticket request fails', async () => {
       const clock = new FakeClock();
       const recorder = new Recorder(clock);
-      const pod = await owner(recorder.target(1, MINUTE, long), clock);
+      const pod = await startOwner(recorder.target(1, MINUTE, long), clock);
       await enqueue(pod, 'a', 'tenant');
       const { rateLimits } = pod.collections;
-      const ask = rateLimits.findOneAndUpdate;
-      rateLimits.findOneAndUpdate = (() => Promise.reject(new Error('the database is away'))) as unknown as typeof ask;
+      const request = rateLimits.findOneAndUpdate;
+      rateLimits.findOneAndUpdate = (() =>
+        Promise.reject(new Error('the database is away'))) as unknown as typeof request;
       await expect(pod.longLane.runOnce()).rejects.toThrow('away');
       await pod.longLane.idle();
       expect(await pod.jobs.findOne({})).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
-      rateLimits.findOneAndUpdate = ask;
+      rateLimits.findOneAndUpdate = request;
       await pod.drain();
       expect(recorder.keys).toEqual(['a']);
     });

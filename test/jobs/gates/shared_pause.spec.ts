@@ -1,4 +1,4 @@
-/** Pauses over several pods on one database and one clock: who probes, who follows, and what a late answer may change. */
+/** Tests pauses across several pods: which pod probes, how the others learn of a pause, and how late results count. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { ID_SOURCE } from '../../../src/common/ports/ids.js';
@@ -18,17 +18,17 @@ import { TestDatabase, type TestPod } from '../../support/pod.js';
 const T = 'test:send';
 const BEAT = 10_000;
 
-/** What every pod of a test sends to. */
+/** A fake downstream service that all pods of a test send to. */
 class Destination {
   starts: string[] = [];
-  answer: (job: Job) => unknown = () => undefined;
+  respond: (job: Job) => unknown = () => undefined;
 
   readonly down = (): Error => new TargetUnreachable('connection refused');
 
   target(options: Partial<JobTargetOptions> = {}): JobTargetOptions {
     const handler = async (job: Job): Promise<void> => {
       this.starts.push(job.id);
-      const error = await this.answer(job);
+      const error = await this.respond(job);
       if (error) throw error;
     };
     return { name: T, lane: 'fast', delivery_mode: 'at_least_once', max_in_flight: 1, handler, ...options };
@@ -40,15 +40,15 @@ class Destination {
   }
 }
 
-/** A send that answers when told. */
-function held(): { inside: Promise<void>; answer: () => Promise<unknown>; end(value?: unknown): void } {
+/** Creates a send that blocks until the test calls `end`. */
+function blockedSend(): { inside: Promise<void>; respond: () => Promise<unknown>; end(value?: unknown): void } {
   let enter = (): void => undefined;
   let end = (_value?: unknown): void => undefined;
   const inside = new Promise<void>((resolve) => void (enter = resolve));
   const ended = new Promise<unknown>((resolve) => void (end = resolve));
   return {
     inside,
-    answer: () => {
+    respond: () => {
       enter();
       return ended;
     },
@@ -56,16 +56,16 @@ function held(): { inside: Promise<void>; answer: () => Promise<unknown>; end(va
   };
 }
 
-/** Names of the commands on the shared pauses that `work` sent. */
+/** Returns the names of the commands that `work` sent to `job_targets`. */
 async function targetCommandsOf(pod: TestPod, work: () => Promise<unknown>): Promise<string[]> {
   const names: string[] = [];
-  const look = ({ commandName, command }: { commandName: string; command: Record<string, unknown> }): void => {
+  const onCommand = ({ commandName, command }: { commandName: string; command: Record<string, unknown> }): void => {
     if (command[commandName] === 'job_targets') names.push(commandName);
   };
   const client = pod.connection.getClient();
-  client.on('commandStarted', look);
+  client.on('commandStarted', onCommand);
   await work();
-  client.off('commandStarted', look);
+  client.off('commandStarted', onCommand);
   return names;
 }
 
@@ -93,7 +93,7 @@ describe('a pause shared by several pods', () => {
 
   const newPod = (target: JobTargetOptions): Promise<TestPod> => db.pod({ partitions: 8 }, [target], clock.current);
 
-  /** Time goes by in steps that keep the leases. */
+  /** Advances the clock with regular heartbeats, so that the pods keep their leases. */
   async function wait(ms: number, pods: readonly TestPod[]): Promise<void> {
     for (let passed = 0; passed < ms; passed += BEAT) {
       clock.current.advance(Math.min(BEAT, ms - passed));
@@ -104,16 +104,16 @@ describe('a pause shared by several pods', () => {
   const enqueue = (pod: TestPod, count: number): Promise<unknown> =>
     pod.sideEffect.enqueueMany(Array.from({ length: count }, (_, index) => ({ target: T, payload: index })));
 
-  const admin = (pod: TestPod, what: typeof pauseByAdmin, reason = 'maintenance'): Promise<Change> =>
+  const admin = (pod: TestPod, action: typeof pauseByAdmin, reason = 'maintenance'): Promise<Change> =>
     inTransaction(pod.connection, ({ session }) =>
-      what(session, pod.host, { target: T, actor: 'ann', reason, now: pod.now() }),
+      action(session, pod.host, { target: T, actor: 'ann', reason, now: pod.now() }),
     );
 
   it.each(['fast', 'long'] as const)(
-    '%s lane: jobs that alone cannot be sent hold up no others for ever',
+    '%s lane: does not let undeliverable jobs block the others forever',
     async (lane) => {
       const destination = new Destination();
-      destination.answer = ({ payload }) => (payload === 'bad' ? destination.down() : undefined);
+      destination.respond = ({ payload }) => (payload === 'bad' ? destination.down() : undefined);
       const [pod] = await start(1, lane === 'fast' ? destination.target() : destination.long(1));
       const payloads = ['bad', 'bad', 1, 2, 3, 4];
       await pod!.sideEffect.enqueueMany(payloads.map((payload, index) => ({ target: T, payload, key: `k${index}` })));
@@ -127,10 +127,10 @@ describe('a pause shared by several pods', () => {
   );
 
   it.each(['fast', 'long'] as const)(
-    '%s lane: a job that alone cannot be sent waits by itself, at no charge, once its target has answered others',
+    '%s lane: delays only the undeliverable job, without using attempts, once other jobs succeed',
     async (lane) => {
       const destination = new Destination();
-      destination.answer = ({ payload }) => (payload === 'bad' ? destination.down() : undefined);
+      destination.respond = ({ payload }) => (payload === 'bad' ? destination.down() : undefined);
       const [pod] = await start(1, lane === 'fast' ? destination.target() : destination.long(1));
       await pod!.sideEffect.enqueue(T, 'bad', { key: 'bad' });
       for (let turn = 0; turn < 10; turn++) {
@@ -148,18 +148,18 @@ describe('a pause shared by several pods', () => {
   );
 
   it.each(['fast', 'long'] as const)(
-    '%s lane: two jobs in a row that cannot be sent speak for their target, whatever it answered before them',
+    '%s lane: pauses after two consecutive undeliverable jobs, despite an earlier success',
     async (lane) => {
       const destination = new Destination();
-      destination.answer = destination.down;
+      destination.respond = destination.down;
       const [pod] = await start(1, lane === 'fast' ? destination.target() : destination.long(1));
       await enqueue(pod!, 6);
       for (let probe = 0; new Set(destination.starts).size < 6 && probe < 200; probe++) {
         await pod!.drain();
         await wait(30_000, [pod!]);
       }
-      let answers = 1;
-      destination.answer = () => (answers-- > 0 ? undefined : destination.down());
+      let responses = 1;
+      destination.respond = () => (responses-- > 0 ? undefined : destination.down());
       destination.starts = [];
       await pod!.drain();
       expect(destination.starts).toHaveLength(3);
@@ -167,9 +167,9 @@ describe('a pause shared by several pods', () => {
     },
   );
 
-  it('a job that alone cannot be sent pauses nobody either where only another pod gets answers', async () => {
+  it('stops pausing for one undeliverable job even if only another pod has successes', async () => {
     const destination = new Destination();
-    destination.answer = ({ payload }) => (payload === 'bad' ? destination.down() : undefined);
+    destination.respond = ({ payload }) => (payload === 'bad' ? destination.down() : undefined);
     const [a, b] = (await start(2, destination.target())) as [TestPod, TestPod];
     const partitionOf = new Map((await a.jobs.find().toArray()).map(({ key, partition }) => [key, partition]));
     const keys = Array.from({ length: 30 }, (_, key) => `k${key}`);
@@ -190,14 +190,14 @@ describe('a pause shared by several pods', () => {
     expect(await b.jobs.find().toArray()).toMatchObject([{ payload: 'bad', attempts: 0, status: 'PENDING' }]);
   });
 
-  it('at most once, a target that falls silent after an outage is paused with the first batch that it swallows', async () => {
+  it('pauses an at-most-once target on the first unknown outcome after an outage', async () => {
     const batch_handler = async (jobs: readonly Job[]) => {
       sent.push(...jobs.map(({ id }) => id));
-      throw answers-- > 0 ? new JobRejected('read') : fall;
+      throw responses-- > 0 ? new JobRejected('read') : failure;
     };
     const sent: string[] = [];
-    let answers = 0;
-    let fall: Error = new TargetUnreachable('connection refused');
+    let responses = 0;
+    let failure: Error = new TargetUnreachable('connection refused');
     const { handler: _, ...rules } = new Destination().target({ delivery_mode: 'at_most_once', max_in_flight: 10 });
     const [pod] = await start(1, { ...rules, batch_handler } as JobTargetOptions);
     await pod!.sideEffect.enqueueMany(Array.from({ length: 40 }, (_, n) => ({ target: T, payload: n, key: `k${n}` })));
@@ -205,40 +205,40 @@ describe('a pause shared by several pods', () => {
       await pod!.drain();
       await wait(30_000, [pod!]);
     }
-    fall = new TargetOutcomeUnknown('no answer');
-    answers = 1;
+    failure = new TargetOutcomeUnknown('no answer');
+    responses = 1;
     await pod!.drain();
     await wait(30_000, [pod!]);
     await pod!.drain();
     expect(await pod!.jobs.countDocuments({ 'death.class': 'unknown' })).toBeLessThanOrEqual(2);
   });
 
-  const row = async (pod: TestPod): Promise<TargetDoc | null> => pod.collections.targets.findOne({ _id: T });
-  const all = (pods: readonly TestPod[]): Promise<number[]> => Promise.all(pods.map((pod) => pod.lane.runOnce()));
+  const readPause = async (pod: TestPod): Promise<TargetDoc | null> => pod.collections.targets.findOne({ _id: T });
+  const runAll = (pods: readonly TestPod[]): Promise<number[]> => Promise.all(pods.map((pod) => pod.lane.runOnce()));
 
-  it('three pods with due rows probe once per interval between them, and spend no attempt', async () => {
+  it('probes once per interval across three pods, and uses no attempts', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const pods = await start(3, send.target());
     await enqueue(pods[0]!, 60);
-    await all(pods);
+    await runAll(pods);
     await beat(pods);
     const found = send.starts.length;
-    expect(found).toBeLessThanOrEqual(3); // each may find it down by itself before the first heartbeat
+    expect(found).toBeLessThanOrEqual(3); // each pod may fail once before its heartbeat reads the pause
     for (let interval = 1; interval <= 4; interval++) {
       for (let step = 0; step < 3; step++) {
         await wait(BEAT, pods);
-        await all(pods);
-        await all(pods);
+        await runAll(pods);
+        await runAll(pods);
       }
       expect(send.starts).toHaveLength(found + interval);
     }
     expect(await pods[0]!.jobs.countDocuments({ status: 'PENDING', attempts: 0 })).toBe(60);
   });
 
-  it('a pause that one pod found stops the others after their heartbeat', async () => {
+  it('stops the other pods on their next heartbeat', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
@@ -249,11 +249,11 @@ describe('a pause shared by several pods', () => {
     expect(b.eventsOf('target_paused')).toMatchObject([{ by: 'engine', reason: 'connection refused', ms: 30_000 }]);
   });
 
-  it('a page under way ends when its pod learns of a pause', async () => {
+  it('stops a page in progress when the pod learns of the pause', async () => {
     const send = new Destination();
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
-    const first = held();
-    send.answer = first.answer;
+    const first = blockedSend();
+    send.respond = first.respond;
     await enqueue(a, 40);
     const round = a.lane.runOnce();
     await first.inside;
@@ -264,9 +264,9 @@ describe('a pause shared by several pods', () => {
     expect(send.starts).toHaveLength(1);
   });
 
-  it('when the holder of the permit dies, another pod probes after its time, not before', async () => {
+  it('lets another pod probe only after the permit of a dead pod expires', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
@@ -277,14 +277,14 @@ describe('a pause shared by several pods', () => {
     await wait(20_000, [b]);
     expect(await b.pause.pass(T)).toBe('closed');
     await wait(10_000, [b]);
-    send.answer = () => undefined;
+    send.respond = () => undefined;
     await b.lane.runOnce();
-    expect(await row(b)).toMatchObject({ state: 'open', by: 'engine' });
+    expect(await readPause(b)).toMatchObject({ state: 'open', by: 'engine' });
   });
 
-  it('a pod that has nothing to probe with leaves the permit to one that has', async () => {
+  it('passes an unused probe permit to another pod', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
@@ -296,37 +296,37 @@ describe('a pause shared by several pods', () => {
     expect(await a.pause.pass(T)).toBe('closed');
   });
 
-  it('a resume by a probe is followed by the other pods within one heartbeat', async () => {
+  it('resumes the other pods within one heartbeat after a successful probe', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
     await wait(30_000, [a, b]);
     expect(b.pause.look(T)).toBe('probe');
-    send.answer = () => undefined;
+    send.respond = () => undefined;
     await a.lane.runOnce();
     await b.pause.refresh();
     expect(b.pause.look(T)).toBe('open');
     expect(b.eventsOf('target_resumed')).toHaveLength(1);
-    for (let round = 0; round < 20; round++) await all([a, b]);
+    for (let round = 0; round < 20; round++) await runAll([a, b]);
     expect(await a.jobs.countDocuments()).toBe(0);
   });
 
-  it('an admin pause stops all pods, is never probed and survives a restart', async () => {
+  it('applies an admin pause to all pods, never probes it, and keeps it across restarts', async () => {
     const send = new Destination();
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     expect(await admin(a, pauseByAdmin)).toBe('changed');
     await beat([a, b]);
     await enqueue(a, 20);
     await wait(120_000, [a, b]);
-    await all([a, b]);
+    await runAll([a, b]);
     expect([a.pause.look(T), b.pause.look(T), a.pause.nextProbeMs()]).toEqual(['closed', 'closed', undefined]);
     await a.close();
     await b.close();
     const c = await newPod(send.target());
     await c.leases.heartbeat();
-    await c.lane.runOnce(); // before its first look at the pauses in a heartbeat
+    await c.lane.runOnce(); // the new pod has read the pauses only at boot so far
     await wait(120_000, [c]);
     await c.lane.runOnce();
     expect(send.starts).toEqual([]);
@@ -336,93 +336,93 @@ describe('a pause shared by several pods', () => {
     expect(send.starts).toHaveLength(20);
   });
 
-  it('an admin resumes a pause of the engine without waiting for a probe', async () => {
+  it('lets an admin end an automatic pause without a probe', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
     await beat([a, b]);
-    send.answer = () => undefined;
+    send.respond = () => undefined;
     await admin(b, resumeByAdmin, 'it is back');
     await beat([a, b]);
-    for (let round = 0; round < 20; round++) await all([a, b]);
+    for (let round = 0; round < 20; round++) await runAll([a, b]);
     expect(await a.jobs.countDocuments()).toBe(0);
   });
 
-  it('a run that finds the target down does not touch the pause of an admin, even one its pod had not heard of', async () => {
+  it('keeps an admin pause when a pod that has not seen it yet finds the target down', async () => {
     const send = new Destination();
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
-    const send1 = held();
-    send.answer = send1.answer;
+    const send1 = blockedSend();
+    send.respond = send1.respond;
     await enqueue(a, 1);
-    const rounds = all([a, b]);
+    const rounds = runAll([a, b]);
     await send1.inside;
     await admin(b, pauseByAdmin);
-    const before = await row(a);
+    const before = await readPause(a);
     send1.end(send.down());
     await rounds;
-    expect(await row(a)).toEqual(before);
+    expect(await readPause(a)).toEqual(before);
     await wait(60_000, [a, b]);
     expect([a.pause.look(T), b.pause.look(T)]).toEqual(['closed', 'closed']);
   });
 
-  it('a probe that goes through does not open what an admin paused meanwhile', async () => {
+  it('keeps an admin pause that began during a successful probe', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
     await wait(30_000, [a, b]);
-    const probe = held();
-    send.answer = probe.answer;
+    const probe = blockedSend();
+    send.respond = probe.respond;
     const round = a.lane.runOnce();
     await probe.inside;
     await admin(b, pauseByAdmin);
     probe.end();
     await round;
-    expect(await row(a)).toMatchObject({ state: 'paused', by: 'admin' });
+    expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'admin' });
     expect(a.pause.look(T)).toBe('closed');
   });
 
-  it('a success of a run that began before the pause does not end it', async () => {
+  it('ignores the success of a run that began before the pause', async () => {
     const send = new Destination();
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
-    const late = held();
-    send.answer = late.answer;
+    const late = blockedSend();
+    send.respond = late.respond;
     await enqueue(a, 40);
     const round = a.lane.runOnce();
     await late.inside;
-    send.answer = send.down;
+    send.respond = send.down;
     await b.lane.runOnce();
     await a.pause.refresh();
     late.end();
     await round;
-    expect(await row(a)).toMatchObject({ state: 'paused', by: 'engine' });
+    expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'engine' });
     expect([a.pause.look(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
   });
 
-  it('a pod that stalls ten minutes with the success of its probe does not end a pause found since', async () => {
+  it('ignores the probe success of a stalled pod if a newer probe has failed', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
     await wait(30_000, [a, b]);
     expect(await a.pause.pass(T)).toBe('probe');
     const permit = a.pause.heldProbe(T)!;
-    await wait(600_000, [b]); // a sleeps
-    await b.lane.runOnce(); // b's probe finds it down still
-    const before = await row(b);
+    await wait(600_000, [b]); // pod `a` is stalled
+    await b.lane.runOnce(); // the probe of pod `b` fails
+    const before = await readPause(b);
     a.pause.up(T, permit);
     await a.pause.written();
-    expect(await row(b)).toEqual(before);
+    expect(await readPause(b)).toEqual(before);
     expect(a.pause.look(T)).toBe('closed');
   });
 
-  it('a pod that heard of a later finding takes neither a success nor a failure of its old probe for news', async () => {
+  it('ignores every result of an old probe after the pod has read a newer failure', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
@@ -432,62 +432,62 @@ describe('a pause shared by several pods', () => {
     await wait(60_000, [a, b]);
     await b.lane.runOnce();
     await beat([a]);
-    const before = await row(b);
+    const before = await readPause(b);
     expect(a.pause.heldProbe(T)).toBeUndefined();
-    const told = a.events.length;
+    const eventCount = a.events.length;
     a.pause.up(T, permit);
     a.pause.down(T, 'old', send.down(), permit);
     a.pause.unused(T, permit);
     await a.pause.written();
-    expect(await row(b)).toEqual(before);
-    expect(a.events.slice(told)).toEqual([]);
+    expect(await readPause(b)).toEqual(before);
+    expect(a.events.slice(eventCount)).toEqual([]);
   });
 
-  it('a failure of a run that began before the pause does not move the probe', async () => {
+  it('does not delay the probe when a run that began before the pause fails', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
     const began = a.now();
     a.pause.down(T, 'first', send.down(), began);
     await wait(BEAT, [a]);
     await a.pause.written();
-    const before = await row(a);
+    const before = await readPause(a);
     a.pause.down(T, 'late', send.down(), began);
     await a.pause.written();
-    expect(await row(a)).toEqual(before);
+    expect(await readPause(a)).toEqual(before);
     expect(a.eventsOf('target_paused')).toHaveLength(1);
   });
 
-  it('a run that fails after a pause that it began before does not close the target again', async () => {
+  it('does not pause again when a run that began before the last pause fails', async () => {
     const send = new Destination();
     const [a, b] = (await start(2, send.long())) as [TestPod, TestPod];
-    const runs = [held(), held()] as const;
+    const runs = [blockedSend(), blockedSend()] as const;
     for (const [index, pod] of [a, b].entries()) {
-      send.answer = runs[index]!.answer;
+      send.respond = runs[index]!.respond;
       await enqueue(pod, 1);
       await pod.longLane.startOnce();
       await runs[index]!.inside;
     }
-    send.answer = send.down;
+    send.respond = send.down;
     await enqueue(a, 1);
     await a.longLane.runOnce();
     await wait(30_000, [a]);
-    send.answer = () => undefined;
+    send.respond = () => undefined;
     await a.longLane.runOnce();
-    const before = await row(a);
+    const before = await readPause(a);
     expect(before).toMatchObject({ state: 'open' });
-    for (const run of runs) run.end(send.down()); // b has not even heard of the pause
+    for (const run of runs) run.end(send.down()); // pod `b` never saw the pause
     await Promise.all([a.longLane.idle(), b.longLane.idle()]);
     await Promise.all([a.pause.written(), b.pause.written()]);
-    expect(await row(a)).toEqual(before);
+    expect(await readPause(a)).toEqual(before);
     expect([a.pause.look(T), b.pause.look(T)]).toEqual(['open', 'open']);
     expect(a.eventsOf('target_paused')).toHaveLength(1);
     expect(await a.jobs.countDocuments({ status: 'PENDING', attempts: 0 })).toBe(2);
   });
 
-  it('neither end of a late probe counts once somebody else has opened the target', async () => {
+  it('ignores the result of a probe after an admin has resumed the target', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
-    a.pause.down(T, 'row', send.down());
+    a.pause.down(T, 'job-id', send.down());
     await a.pause.written();
     await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('probe');
@@ -496,16 +496,16 @@ describe('a pause shared by several pods', () => {
     await beat([a]);
     a.pause.up(T, permit);
     expect(a.pause.allowance(T)).toBe(1);
-    a.pause.down(T, 'row', send.down(), permit);
+    a.pause.down(T, 'job-id', send.down(), permit);
     await a.pause.written();
-    expect([a.pause.look(T), (await row(a))?.state]).toEqual(['open', 'open']);
+    expect([a.pause.look(T), (await readPause(a))?.state]).toEqual(['open', 'open']);
   });
 
-  it('runs from before a pause take no place of the few that may start after it', async () => {
+  it('does not count runs from before the pause against the ramp-up', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.long(5))) as [TestPod];
-    const old = held();
-    send.answer = old.answer;
+    const old = blockedSend();
+    send.respond = old.respond;
     await enqueue(a, 3);
     await a.longLane.startOnce();
     await old.inside;
@@ -513,19 +513,19 @@ describe('a pause shared by several pods', () => {
     await wait(BEAT, [a]);
     await admin(a, resumeByAdmin);
     await beat([a]);
-    const fresh = held();
-    send.answer = fresh.answer;
+    const fresh = blockedSend();
+    send.respond = fresh.respond;
     await enqueue(a, 5);
     expect(await a.longLane.startOnce()).toBe(1);
-    expect(await a.longLane.startOnce()).toBe(0); // the first one has not answered
+    expect(await a.longLane.startOnce()).toBe(0); // the first job after the pause is still running
     clock.current.advance(60_000);
-    expect(await a.longLane.startOnce()).toBe(1); // all five places are taken
+    expect(await a.longLane.startOnce()).toBe(1); // this job takes the last of the five concurrency slots
     old.end();
     fresh.end();
     await a.longLane.idle();
   });
 
-  it('rows that were read before this pod found a target down do not undo what it found', async () => {
+  it('does not let a stale refresh undo a pause that this pod just recorded', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
     const { targets } = a.collections;
@@ -534,10 +534,10 @@ describe('a pause shared by several pods', () => {
       const cursor = find(...args);
       const toArray = cursor.toArray.bind(cursor);
       cursor.toArray = async () => {
-        const rows = await toArray();
-        a.pause.down(T, 'row', send.down(), a.now());
+        const docs = await toArray();
+        a.pause.down(T, 'job-id', send.down(), a.now());
         await a.pause.written();
-        return rows;
+        return docs;
       };
       return cursor;
     }) as typeof targets.find;
@@ -546,38 +546,38 @@ describe('a pause shared by several pods', () => {
     expect([a.pause.look(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
   });
 
-  it('a finding right after an answered probe stands, though an admin had opened the target before both', async () => {
+  it('records a failure right after a successful probe, even if an admin had already resumed', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
-    a.pause.down(T, 'row', send.down(), a.now());
+    a.pause.down(T, 'job-id', send.down(), a.now());
     await a.pause.written();
     await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('probe');
     await admin(a, resumeByAdmin);
     a.pause.up(T);
-    a.pause.down(T, 'row', send.down(), a.now());
+    a.pause.down(T, 'job-id', send.down(), a.now());
     await a.pause.written();
-    expect([a.pause.look(T), (await row(a))?.state]).toEqual(['closed', 'paused']);
+    expect([a.pause.look(T), (await readPause(a))?.state]).toEqual(['closed', 'paused']);
   });
 
-  it('cells of one pod that ask for the permit at once cost one command, and a probe two', async () => {
+  it('needs one command for concurrent permit requests, and two per probe', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a] = (await start(1, send.target())) as [TestPod];
     await enqueue(a, 20);
     await a.lane.runOnce();
     await wait(30_000, [a]);
-    const asked = targetCommandsOf(a, () => Promise.all([1, 2, 3].map(() => a.pause.pass(T))));
-    expect(await asked).toEqual(['findAndModify']);
+    const commands = targetCommandsOf(a, () => Promise.all([1, 2, 3].map(() => a.pause.pass(T))));
+    expect(await commands).toEqual(['findAndModify']);
     a.pause.unused(T);
     await a.pause.written();
     expect(await targetCommandsOf(a, () => a.lane.runOnce())).toEqual(['findAndModify', 'update']);
     await wait(30_000, [a]);
-    send.answer = () => undefined;
+    send.respond = () => undefined;
     expect(await targetCommandsOf(a, () => a.lane.runOnce())).toEqual(['findAndModify', 'update']);
   });
 
-  it('a pod that could not read the pauses at its start runs nothing until it could', async () => {
+  it('runs nothing after boot until the pauses can be read', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
     await admin(a, pauseByAdmin);
@@ -603,14 +603,14 @@ describe('a pause shared by several pods', () => {
     expect(await fresh.pass('another')).toBe('open');
   });
 
-  it('the heartbeat of a running pod follows what an admin did, and its lanes go on by themselves', async () => {
+  it('resumes the background workers on the heartbeat after an admin resume', async () => {
     const send = new Destination();
     let started = (): void => undefined;
-    send.answer = () => started();
+    send.respond = () => started();
     const [a] = (await start(1, send.target())) as [TestPod];
     await admin(a, pauseByAdmin);
     const b = await db.pod({ partitions: 8, workers: 'on' }, [send.target()], clock.current);
-    const heard = new Promise<void>((resolve) => {
+    const resumed = new Promise<void>((resolve) => {
       b.module.get(JobsEvents).on(({ type }) => type === 'target_resumed' && resolve());
     });
     expect(b.pause.look(T)).toBe('closed');
@@ -618,78 +618,78 @@ describe('a pause shared by several pods', () => {
     await admin(b, resumeByAdmin);
     const run = new Promise<void>((resolve) => void (started = resolve));
     await enqueue(b, 1);
-    // The loops wait on the test's clock: move it until they have had their turn.
+    // The background loops wait on the fake clock, so keep advancing it until the job has run.
     const moved = setInterval(() => clock.current.advance(1_000), 5);
-    await Promise.all([heard, run]);
+    await Promise.all([resumed, run]);
     clearInterval(moved);
   });
 
-  it('a clean stop waits for what was found out to be written', async () => {
+  it('writes a pending pause before a graceful shutdown ends', async () => {
     const send = new Destination();
     const [a, b] = (await start(2, send.target())) as [TestPod, TestPod];
     const { targets } = a.collections;
     const updateOne = targets.updateOne.bind(targets) as (...args: unknown[]) => Promise<never>;
     targets.updateOne = (async (...args: unknown[]) => {
-      for (let ping = 0; ping < 100; ping++) await row(b);
+      for (let ping = 0; ping < 100; ping++) await readPause(b);
       return updateOne(...args);
     }) as typeof targets.updateOne;
-    a.pause.down(T, 'row', send.down(), a.now());
+    a.pause.down(T, 'job-id', send.down(), a.now());
     await a.close();
-    expect(await row(b)).toMatchObject({ state: 'paused', by: 'engine' });
+    expect(await readPause(b)).toMatchObject({ state: 'paused', by: 'engine' });
   });
 
-  it('two pods that find it down at once leave one pause, and both know it', async () => {
+  it('stores one pause and grants one probe when two pods fail concurrently', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const pods = (await start(2, send.target())) as [TestPod, TestPod];
     await enqueue(pods[0], 20);
-    await all(pods);
-    const { token } = (await row(pods[0]))!;
+    await runAll(pods);
+    const { token } = (await readPause(pods[0]))!;
     await wait(30_000, pods);
     const gates = await Promise.all(pods.map((pod) => pod.pause.pass(T)));
     expect([...gates].sort()).toEqual(['closed', 'probe']);
-    expect((await row(pods[0]))!.token).toBe(token);
+    expect((await readPause(pods[0]))!.token).toBe(token);
   });
 
-  it('a target that asks for a longer rest gets it from every pod', async () => {
+  it('honours retry_after_ms on every pod', async () => {
     const send = new Destination();
-    send.answer = () => new TargetUnreachable('maintenance', { retry_after_ms: 90_000 });
+    send.respond = () => new TargetUnreachable('maintenance', { retry_after_ms: 90_000 });
     const pods = await start(2, send.target());
     await enqueue(pods[0]!, 20);
     await pods[0]!.lane.runOnce();
     for (let passed = 0; passed < 80_000; passed += BEAT) {
       await wait(BEAT, pods);
-      await all(pods);
+      await runAll(pods);
     }
     expect(send.starts).toHaveLength(1);
     await wait(BEAT, pods);
-    await all(pods);
+    await runAll(pods);
     expect(send.starts).toHaveLength(2);
   });
 
-  it('a finding that could not be written ends no run, is written later, and no probe goes before that', async () => {
+  it('retries a failed pause write without failing the run, and probes only afterwards', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a] = (await start(1, send.target())) as [TestPod];
     await enqueue(a, 5);
     const { targets } = a.collections;
     const updateOne = targets.updateOne.bind(targets);
     targets.updateOne = () => Promise.reject(new Error('the database is gone'));
     await a.lane.runOnce();
-    expect([a.pause.look(T), await row(a)]).toEqual(['closed', null]);
-    await wait(30_000, [a]); // the heartbeat's own read works: it must not take the missing row for "open"
+    expect([a.pause.look(T), await readPause(a)]).toEqual(['closed', null]);
+    await wait(30_000, [a]); // the refresh finds no document, which must not end the cached pause
     expect(await a.pause.pass(T)).toBe('closed');
     targets.updateOne = updateOne;
     await a.pause.refresh();
     await a.pause.written();
-    expect(await row(a)).toMatchObject({ state: 'paused', by: 'engine' });
+    expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'engine' });
     expect(await a.pause.pass(T)).toBe('probe');
     expect(a.eventsOf('outcome_kept')).toEqual([]);
   });
 
-  it('a database that is away when the permit is asked for means "not now", and nothing else', async () => {
+  it('only skips the probe if the database is unavailable for the permit request', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a] = (await start(1, send.target())) as [TestPod];
     await enqueue(a, 5);
     await a.lane.runOnce();
@@ -706,60 +706,60 @@ describe('a pause shared by several pods', () => {
     expect(send.starts).toHaveLength(2);
   });
 
-  it('50 rows that are due when a target comes back start a few at a time, twice as many with every answer of all', async () => {
+  it('ramps up gradually when a target resumes with 50 due jobs', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target({ max_in_flight: 100 }))) as [TestPod];
     await admin(a, pauseByAdmin);
     await beat([a]);
     await enqueue(a, 50);
-    let answers = 0;
+    let responses = 0;
     let running = 0;
     const excess: number[] = [];
-    let most = 0;
+    let maxRunning = 0;
     let finish = (): void => undefined;
     const finished = new Promise<void>((resolve) => void (finish = resolve));
-    send.answer = async () => {
+    send.respond = async () => {
       running++;
-      most = Math.max(most, running);
-      if (running > answers + 1) excess.push(running);
+      maxRunning = Math.max(maxRunning, running);
+      if (running > responses + 1) excess.push(running);
       await new Promise((resolve) => setImmediate(resolve));
       running--;
-      if (++answers === 50) finish();
+      if (++responses === 50) finish();
     };
     a.lane.start();
     await admin(a, resumeByAdmin);
     await beat([a]);
     await finished;
     expect(excess).toEqual([]);
-    expect(most).toBeGreaterThan(1);
-    expect(most).toBeLessThanOrEqual(32);
+    expect(maxRunning).toBeGreaterThan(1);
+    expect(maxRunning).toBeLessThanOrEqual(32);
   });
 
-  it('while the first row of a ramp is under way no other starts; after its answer two run side by side', async () => {
+  it('runs one job after a resume, then two concurrently', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target({ max_in_flight: 1 }))) as [TestPod];
     await admin(a, pauseByAdmin);
     await beat([a]);
     await enqueue(a, 50);
-    const sends = [held(), held(), held()] as const;
+    const sends = [blockedSend(), blockedSend(), blockedSend()] as const;
     let next = 0;
-    send.answer = () => sends[next++]?.answer();
+    send.respond = () => sends[next++]?.respond();
     a.lane.start();
     await admin(a, resumeByAdmin);
     await beat([a]);
     await sends[0].inside;
-    for (let ping = 0; ping < 50; ping++) await row(a); // time enough for others to start, if they would
+    for (let ping = 0; ping < 50; ping++) await readPause(a); // give other jobs time to start by mistake
     expect(send.starts).toHaveLength(1);
     sends[0].end();
     await Promise.all([sends[1].inside, sends[2].inside]);
     for (const each of sends) each.end();
   });
 
-  it('the allowance of the long lane: one while it rests, then doubling with answers or time, then all', async () => {
+  it('allows one long-lane job during a pause, then doubles with responses or time up to the limit', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.long())) as [TestPod];
     expect(a.pause.allowance(T)).toBe(Infinity);
-    a.pause.down(T, 'row', send.down());
+    a.pause.down(T, 'job-id', send.down());
     expect(a.pause.allowance(T)).toBe(1);
     await a.pause.written();
     await wait(30_000, [a]);
@@ -770,28 +770,28 @@ describe('a pause shared by several pods', () => {
     expect(a.pause.allowance(T)).toBe(2);
     clock.current.advance(30_000);
     expect(a.pause.allowance(T)).toBe(4);
-    for (let answer = 0; answer < 4; answer++) a.pause.up(T);
+    for (let count = 0; count < 4; count++) a.pause.up(T);
     expect(a.pause.allowance(T)).toBe(Infinity);
     expect(a.eventsOf('target_ramping').map(({ places }) => places)).toEqual([2, Infinity]);
   });
 
-  it('a target that went down again while it came back starts its next ramp at one', async () => {
+  it('restarts the ramp-up at one after another pause', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
     await admin(a, pauseByAdmin);
     await beat([a]);
     await admin(a, resumeByAdmin);
     await beat([a]);
-    for (let answer = 0; answer < 3; answer++) a.pause.up(T, a.now());
+    for (let count = 0; count < 3; count++) a.pause.up(T, a.now());
     expect(a.pause.allowance(T)).toBe(4);
-    a.pause.down(T, 'row', send.down(), a.now());
+    a.pause.down(T, 'job-id', send.down(), a.now());
     await a.pause.written();
     await admin(a, resumeByAdmin);
     await beat([a]);
     expect(a.pause.allowance(T)).toBe(1);
   });
 
-  it('costs one query per heartbeat, and nothing per row or batch of an open target', async () => {
+  it('needs one query per heartbeat, and none per job of an unpaused target', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target({ max_in_flight: 100 }))) as [TestPod];
     expect(await a.commandsOf(() => a.pause.refresh())).toEqual(['find']);
@@ -800,15 +800,15 @@ describe('a pause shared by several pods', () => {
     expect(send.starts).toHaveLength(8);
   });
 
-  it('a paused target whose probe is due and that has no row asks for no permit and does not spin', async () => {
+  it('neither requests permits nor busy-loops if a probe is due but no job is waiting', async () => {
     const send = new Destination();
-    send.answer = send.down;
+    send.respond = send.down;
     const [a] = (await start(1, send.target({ delivery_mode: 'at_most_once' }))) as [TestPod];
     await enqueue(a, 1);
     await a.lane.runOnce();
     await a.jobs.deleteMany({});
     await wait(30_000, [a]);
-    await a.lane.runOnce(); // finds the cell empty and gives the permit back
+    await a.lane.runOnce(); // finds no job and releases the probe permit
     expect(a.pause.look(T)).toBe('probe');
     expect(await a.commandsOf(() => a.lane.runOnce())).toEqual(['find']);
     expect(a.pause.nextProbeMs()).toBeUndefined();
