@@ -1,10 +1,11 @@
 /**
- * `ctx.complete`: ends the row in the transaction in which its handler writes its results. If a takeover, a reclaim or
- * an admin has ended the row before, the fence matches nothing and none of the results are kept.
+ * Implements `ctx.complete`, which finalizes a job in the same transaction as the handler's own writes. If a takeover,
+ * a reclaim or an admin changed the job first, the conditional write matches nothing and the transaction is rolled
+ * back.
  *
- * After a database failure (error_origin.ts) the transaction is retried until the run is over: the handler has done its work, and
- * only our write is missing. If a commit's reply was lost and the row is gone after that, the handler gets the error of
- * that commit: nobody knows who ended the row.
+ * After a database failure (error_origin.ts), the transaction is retried until the run times out or is aborted, because
+ * the handler has already done its work. If a commit's response was lost and the retry finds the job gone, the handler
+ * gets that commit's error: it is unknown whether the commit or another pod finalized the job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isDatabaseFailure } from '../../common/error_origin.js';
@@ -17,16 +18,21 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import { finishIn } from '../store/outcome.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
-const AGAIN_MS = 1_000;
+const RETRY_DELAY_MS = 1_000;
 
-/** Of errors out of `work`: they look the same when a connection to another service breaks. */
-const MOST_FAULTS_OF_WORK = 3;
+/**
+ * Limits retries after connection errors thrown by `work`, because they may come from a service other than the
+ * database.
+ */
+const MAX_WORK_FAILURES = 3;
 
 export interface CompletingRun {
-  /** The run's time is up, or it was called off. */
+  /** Returns true if the run has timed out or was aborted. */
   isOver(): boolean;
-  /** Whether the handler is at work now; if not, the run waits for the database. */
-  onWork(works: boolean): void;
+  /**
+   * Called with true when the handler's callback starts, and with false when the run starts waiting for the database.
+   */
+  onWork(isWorking: boolean): void;
 }
 
 @Injectable()
@@ -38,32 +44,34 @@ export class Completion {
 
   async complete(
     target: RegisteredTarget,
-    row: JobDoc,
+    job: JobDoc,
     work: (tx: Tx) => Promise<unknown>,
     run: CompletingRun,
   ): Promise<void> {
     if (ambientTx()?.open) {
       throw new SidelaneError(
         'transaction_open',
-        'ctx.complete opens its own transaction: call it outside of yours',
+        'ctx.complete opens its own transaction; call it outside any other transaction',
         'tx',
       );
     }
     const finish = async ({ session }: Tx): Promise<void> => {
       const now = this.clock.now();
       const keep = target.keep_done_ms === undefined ? undefined : { now, keep_done_ms: target.keep_done_ms };
-      if ((await finishIn(session, this.collections, row, keep)) === 'written') return;
-      throw new ClaimLostError(`job ${row._id.toHexString()} is no longer this run's: nothing was written`);
+      if ((await finishIn(session, this.collections, job, keep)) === 'written') return;
+      throw new ClaimLostError(
+        `ctx.complete failed: this run no longer owns job ${job._id.toHexString()}, so nothing was written`,
+      );
     };
-    await this.untilWritten(finish, work, run);
+    await this.commitWithRetry(finish, work, run);
   }
 
-  private async untilWritten(
+  private async commitWithRetry(
     finish: (tx: Tx) => Promise<void>,
     work: (tx: Tx) => Promise<unknown>,
     run: CompletingRun,
   ): Promise<void> {
-    const both = async (tx: Tx): Promise<void> => {
+    const finishAndWork = async (tx: Tx): Promise<void> => {
       run.onWork(false);
       await finish(tx);
       run.onWork(true);
@@ -71,18 +79,20 @@ export class Completion {
       run.onWork(false);
     };
     let unknownCommit: CommitUnknownError | undefined;
-    run.onWork(false); // there may not even be a free connection
-    for (let faultsOfWork = 0; ;) {
+    run.onWork(false); // waiting for a free connection also counts as waiting for the database
+    for (let workFailures = 0; ;) {
       try {
-        return await outsideTransaction(() => this.collections.inTransaction(both, { conflicts_ms: Infinity }));
+        return await outsideTransaction(() =>
+          this.collections.inTransaction(finishAndWork, { conflicts_ms: Infinity }),
+        );
       } catch (error) {
         if (error instanceof ClaimLostError && unknownCommit) throw unknownCommit;
         if (error instanceof CommitUnknownError) unknownCommit = error;
-        const retries =
-          isDatabaseFailure(error) || (comesOfDatabaseAway(error) && ++faultsOfWork < MOST_FAULTS_OF_WORK);
-        if (!retries) throw error;
+        const shouldRetry =
+          isDatabaseFailure(error) || (comesOfDatabaseAway(error) && ++workFailures < MAX_WORK_FAILURES);
+        if (!shouldRetry) throw error;
         run.onWork(false);
-        if (!run.isOver()) await new Promise<void>((resolve) => void this.clock.after(AGAIN_MS, resolve));
+        if (!run.isOver()) await new Promise<void>((resolve) => void this.clock.after(RETRY_DELAY_MS, resolve));
         if (run.isOver()) throw error;
       }
     }

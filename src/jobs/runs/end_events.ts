@@ -1,6 +1,6 @@
 /**
- * Finds out which rows went DEAD before events say so. A bulk write does not tell which rows matched, and a repeated one
- * no longer matches the rows that the first one wrote: then a read tells.
+ * Confirms that jobs became DEAD before their `dead` events are emitted. This can require a query: a bulk write does
+ * not report which jobs it matched, and a retried write no longer matches the jobs that the first attempt changed.
  */
 import type { JobsEvent } from '../jobs.events.js';
 import { JobStatus } from '../jobs.types.js';
@@ -8,26 +8,28 @@ import type { JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { findEnds } from '../store/outcome.store.js';
 
-/** A row that is to go DEAD, with `at` as its `closed_at`. */
+/** A job that is about to become DEAD, with `at` as its `closed_at`. */
 export interface Death {
   readonly row: JobDoc;
   readonly at: Date;
   readonly event: JobsEvent;
 }
 
-/** `sure`: every row matched, in the first write. */
+/**
+ * Returns the events of the jobs that became DEAD. Skips the query if the first write matched every job (`allMatched`).
+ */
 export async function deathsToTell(
   collections: JobsCollections,
   deaths: readonly Death[],
-  sure: boolean,
+  allMatched: boolean,
 ): Promise<JobsEvent[]> {
-  if (sure || deaths.length === 0) return deaths.map(({ event }) => event);
+  if (allMatched || deaths.length === 0) return deaths.map(({ event }) => event);
   const ends = await findEnds(
     collections,
-    deaths.map(({ row }) => row),
+    deaths.map(({ row: job }) => job),
   );
-  const isDead = ({ row, at }: Death): boolean => {
-    const end = ends.get(row._id.toHexString());
+  const isDead = ({ row: job, at }: Death): boolean => {
+    const end = ends.get(job._id.toHexString());
     return end?.status === JobStatus.dead && end.closed_at?.getTime() === at.getTime();
   };
   return deaths.filter(isDead).map(({ event }) => event);

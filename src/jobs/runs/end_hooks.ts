@@ -1,4 +1,4 @@
-/** Calls the `on_end` hooks of the rows that one piece of work ends, and finds out who is at fault when it fails. */
+/** Calls the `on_end` hooks within one transaction. If the transaction fails, decides whether a hook caused it. */
 import { isDatabaseFailure } from '../../common/error_origin.js';
 import { fieldOf, RowLockedError } from '../../common/errors.js';
 import type { Clock } from '../../common/ports/clock.js';
@@ -11,11 +11,17 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import type { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { toJob } from './job_runner.js';
 
-/** Enough to get through write conflicts with the hooks of other rows: the driver waits longer before each new try. */
-const MOST_CALLS = 20;
-const MOST_MS = 10_000;
-/** `mongos` hides the election of a shard, and holds a hook's query until it is over. */
-const MOST_MS_BEHIND_ROUTER = 30_000;
+/**
+ * Maximum calls of one job's hook. With the driver's backoff, this is enough to outlast write conflicts with other
+ * hooks.
+ */
+const MAX_HOOK_CALLS = 20;
+const HOOK_TIMEOUT_MS = 10_000;
+/**
+ * A longer timeout for sharded clusters: during a shard election, `mongos` blocks the hook's query instead of failing
+ * it.
+ */
+const SHARDED_HOOK_TIMEOUT_MS = 30_000;
 
 class OnEndFailed extends Error {
   constructor(
@@ -26,7 +32,7 @@ class OnEndFailed extends Error {
   }
 }
 
-/** What one row's hook has used, over all attempts of its transaction. */
+/** The calls and time that one job's hook has used, across all attempts of the transaction. */
 interface HookCall {
   readonly row: JobDoc;
   calls: number;
@@ -35,8 +41,8 @@ interface HookCall {
 }
 
 export class EndHooks {
-  private readonly ofRow = new Map<string, HookCall>();
-  /** Those of this attempt. */
+  private readonly callsByJob = new Map<string, HookCall>();
+  /** The hooks called in the current attempt of the transaction. */
   private called: HookCall[] = [];
   private readonly timeout_ms: number;
 
@@ -45,76 +51,79 @@ export class EndHooks {
     private readonly targets: Pick<JobTargetsRegistry, 'get'>,
     behindRouter: boolean,
   ) {
-    this.timeout_ms = behindRouter ? MOST_MS_BEHIND_ROUTER : MOST_MS;
+    this.timeout_ms = behindRouter ? SHARDED_HOOK_TIMEOUT_MS : HOOK_TIMEOUT_MS;
   }
 
-  /** A new attempt of the transaction begins. */
+  /** Call at the start of each attempt of the transaction. */
   begin(): void {
     this.called = [];
   }
 
-  failed(): { row: JobDoc; error: unknown }[] {
-    return [...this.ofRow.values()].flatMap(({ row, failed }) => (failed ? [{ row, error: failed.error }] : []));
+  failed(): { job: JobDoc; error: unknown }[] {
+    return [...this.callsByJob.values()].flatMap(({ row: job, failed }) =>
+      failed ? [{ job, error: failed.error }] : [],
+    );
   }
 
-  /** Throws `OnEndFailed`, or the error that makes the driver run the whole transaction again. */
-  async tell(rows: readonly JobDoc[], ended: Ended, tx: Tx): Promise<void> {
+  /** Calls each job's hook. Throws `OnEndFailed`, or a transient error that makes the driver retry the transaction. */
+  async tell(jobs: readonly JobDoc[], ended: Ended, tx: Tx): Promise<void> {
     const began = this.clock.monotonic();
-    for (const row of rows) {
-      if (!this.targets.get(row.target)?.on_end) continue;
-      const id = row._id.toHexString();
-      const call = this.ofRow.get(id) ?? { row, calls: 0, ms: 0 };
-      this.ofRow.set(id, call);
+    for (const job of jobs) {
+      if (!this.targets.get(job.target)?.on_end) continue;
+      const id = job._id.toHexString();
+      const call: HookCall = this.callsByJob.get(id) ?? { row: job, calls: 0, ms: 0 };
+      this.callsByJob.set(id, call);
       if (call.failed) continue;
-      // A bulk action then goes on with fewer rows at a time: the server aborts what takes a minute.
-      if (this.called.length > 0 && this.clock.monotonic() - began > MOST_MS)
+      // The server aborts a transaction after a minute. This error makes a bulk action retry with fewer jobs instead.
+      if (this.called.length > 0 && this.clock.monotonic() - began > HOOK_TIMEOUT_MS)
         throw new RowLockedError('too many hooks');
       await this.call(call, ended, tx);
     }
   }
 
   private async call(call: HookCall, ended: Ended, tx: Tx): Promise<void> {
-    const { row } = call;
-    if (call.calls >= MOST_CALLS) {
+    const { row: job } = call;
+    if (call.calls >= MAX_HOOK_CALLS) {
       throw new OnEndFailed(call, new Error(`the transaction of on_end was aborted ${call.calls} times`));
     }
     call.calls++;
     this.called.push(call);
     const began = this.clock.monotonic();
-    let cameBack: boolean;
+    let finished: boolean;
     try {
-      const hook = this.targets.get(row.target)!;
-      const work = (async () => hook.on_end!(toJob(row), toJobEnd(ended, row), tx))();
-      cameBack = await settlesWithin(this.clock, Math.max(0, this.timeout_ms - call.ms), work);
+      const hook = this.targets.get(job.target)!;
+      const work = (async () => hook.on_end!(toJob(job), toJobEnd(ended, job), tx))();
+      finished = await settlesWithin(this.clock, Math.max(0, this.timeout_ms - call.ms), work);
     } catch (error) {
-      // Write conflicts are thrown as they are: the driver then runs the whole transaction again.
+      // Rethrow write conflicts unchanged, so that the driver retries the whole transaction.
       throw isTransient(error) ? error : new OnEndFailed(call, error);
     } finally {
       call.ms += this.clock.monotonic() - began;
     }
-    if (!cameBack) throw new OnEndFailed(call, new Error(`on_end did not come back within ${this.timeout_ms} ms`));
-    // The hook caught an error that had aborted the transaction, so the hook is at fault. (If that error was a write
-    // conflict, `inTransaction` throws the conflict instead, and the driver tries again.)
+    if (!finished) throw new OnEndFailed(call, new Error(`on_end did not finish within ${this.timeout_ms} ms`));
+    // The hook swallowed an error that aborted the transaction, so it counts as failed. If that error was a write
+    // conflict, `inTransaction` throws the conflict instead and the driver retries.
     if (tx.doomedBy) throw new OnEndFailed(call, tx.doomedBy.error);
   }
 
   /**
-   * Whether to run the transaction again after this error: because a connection broke in a hook, or without the hook
-   * whose fault it was. Otherwise it is not the hooks' fault.
+   * Returns true if the transaction should be retried: with the same hook after a connection error in it, or without a
+   * hook that failed. Returns false if no hook caused the error.
    */
   mayGoOn(error: unknown): boolean {
     if (isDatabaseFailure(error)) return false;
     if (error instanceof OnEndFailed) {
       const { call, cause } = error;
-      // The connection may be that of our database, or of a service that the hook calls. Try again: if it is our
-      // database, the write before the hook fails next time, which is no `OnEndFailed`.
-      const again = comesOfDatabaseAway(cause) && call.calls < MOST_CALLS && call.ms < this.timeout_ms;
-      if (!again) call.failed = { error: cause };
+      // The broken connection may lead to our database or to a service that the hook calls. A retry shows which: if our
+      // database is down, the write before the hook fails, and that is not an `OnEndFailed`.
+      const canRetry = comesOfDatabaseAway(cause) && call.calls < MAX_HOOK_CALLS && call.ms < this.timeout_ms;
+      if (!canRetry) call.failed = { error: cause };
       return true;
     }
-    // A hook has 10 s: a transaction that was open for too long is that of a process that stood still.
-    const passing = [error, fieldOf(error, 'cause')].some(isTransient);
-    if (this.called.length === 0 || passing || error instanceof RowLockedError) return false;
+    // Do not blame the hooks for transient errors. Hooks have a timeout, so an expired transaction means that the
+    // process stalled.
+    const transient = [error, fieldOf(error, 'cause')].some(isTransient);
+    if (this.called.length === 0 || transient || error instanceof RowLockedError) return false;
     for (const call of this.called) call.failed = { error };
     return true;
   }

@@ -1,13 +1,13 @@
 /**
- * Ends rows, and tells the `on_end` hook of their target in the same transaction.
+ * Finalizes jobs and calls their target's `on_end` hook in the same transaction.
  *
- * For one row the hook gets `MOST_CALLS` calls and `MOST_MS` in all. After that the row ends without it: a hook that
- * never returns would block the row and its followers for ever, and one that aborts its transaction each time would be
- * called again for two minutes. Faults of the database do not count: the hook is then called again later.
+ * For each job, the hook gets `MAX_HOOK_CALLS` calls and `HOOK_TIMEOUT_MS` in total. After that the job is finalized
+ * without it. Otherwise a hanging hook would block the job and its key forever, and a hook that always aborts the
+ * transaction would be retried for two minutes. Database failures do not count: the hook is called again later.
  *
- * A hook may also end its process. While a run ends, the row's mark or claim tells the next pod of the crash. A judge
- * of dead pods' rows writes down each try before it calls the hook, and after `MOST_ON_END_TRIES` goes on without it:
- * otherwise one row would kill pod after pod.
+ * A hook can also crash the process. After a normal run, the job's in-flight marker or claim reveals that crash to the
+ * next pod. Crash recovery records each attempt before calling the hook, and skips the hook after `MAX_ON_END_TRIES`.
+ * Otherwise one job could crash every pod in turn.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -32,34 +32,39 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { EndHooks } from './end_hooks.js';
 import { toJob } from './job_runner.js';
 
-/** A takeover's or a reclaim's verdict on a row. */
+/** A job of a crashed pod, and what recovery decided to do with it. */
 export interface JudgedRow {
   readonly row: JobDoc;
   readonly verdict: TakeoverVerdict | ReclaimVerdict;
-  /** The update that carries out the verdict, for the row as it is now. */
-  operation(row: JobDoc): UpdateOne;
+  /** Builds the update that applies the verdict, from the job's current state. */
+  operation(job: JobDoc): UpdateOne;
 }
 
-/** A row that its pod has left behind, and that ends now. */
-interface LeftRow {
+/** A job of a crashed pod that is about to be finalized. */
+interface AbandonedJob {
   readonly row: JobDoc;
-  /** What the row says from now on, should `on_end` end this process. */
+  /** The crash count to store before calling `on_end`, in case the hook crashes this process. */
   readonly crashes: number;
-  operation(row: JobDoc): UpdateOne | DeleteOne;
-  /** For one that does not go DEAD. */
+  operation(job: JobDoc): UpdateOne | DeleteOne;
+  /** The reason passed to `on_end`. Omit it if the job becomes DEAD. */
   readonly ended?: Ended;
 }
 
-/** Names rows of whose end a transaction tells the hooks. */
+/** Lets the code in a transaction call `on_end` for the jobs that it changes. */
 export interface Hearing {
-  /** The rows as they are, before they are changed. Without a command, and empty, where no target of them has a hook. */
-  read(rows: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]>;
-  tell(rows: readonly JobDoc[], ended: Ended): Promise<void>;
+  /**
+   * Reads the full documents of the jobs that have a hook. Call it before changing them. Sends no query if none has
+   * one.
+   */
+  read(jobs: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]>;
+  tell(jobs: readonly JobDoc[], ended: Ended): Promise<void>;
 }
 
 @Injectable()
 export class EndedRows {
-  /** Judged rows whose hook this pod began to call: while it lives, its own tries prove nothing against the hook. */
+  /**
+   * Ids of jobs for which this pod has recorded an `on_end` attempt. The pod is alive, so that attempt was not a crash.
+   */
   private readonly tried = new Set<string>();
 
   constructor(
@@ -73,34 +78,36 @@ export class EndedRows {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** Whether this pod has a hook to tell of the row's end. */
   isHeard({ target }: Pick<JobDoc, 'target'>): boolean {
     return this.targets.get(target)?.on_end !== undefined;
   }
 
-  /** Writes all verdicts in one command, except for rows that go DEAD with a hook. Returns how many rows matched. */
-  async writeJudged(judged: readonly JudgedRow[]): Promise<number> {
-    const hooked = judged.filter(({ row, verdict }) => verdict.do === 'dead' && this.isHeard(row));
-    const rest = judged.filter((each) => !hooked.includes(each)).map(({ row, operation }) => operation(row));
+  /**
+   * Writes all verdicts in one command, except for jobs that become DEAD and have a hook. Returns how many jobs
+   * matched.
+   */
+  async writeJudged(recovered: readonly JudgedRow[]): Promise<number> {
+    const hooked = recovered.filter(({ row: job, verdict }) => verdict.do === 'dead' && this.isHeard(job));
+    const rest = recovered.filter((each) => !hooked.includes(each)).map(({ row: job, operation }) => operation(job));
     let matched = rest.length === 0 ? 0 : await writeOutcomes(this.collections, rest);
     for (const { verdict, ...each } of hooked) if (await this.endLeft({ ...each, crashes: verdict.crashes })) matched++;
     return matched;
   }
 
-  /** False when somebody else had ended the row. */
-  async endLeft({ row, crashes, operation, ended }: LeftRow): Promise<boolean> {
-    if (!this.isHeard(row)) return (await writeOutcomes(this.collections, [operation(row)])) === 1;
-    const id = row._id.toHexString();
-    const tries = row.on_end_tries ?? 0;
+  /** Finalizes a job of a crashed pod. Returns false if another writer changed the job first. */
+  async endLeft({ row: job, crashes, operation, ended }: AbandonedJob): Promise<boolean> {
+    if (!this.isHeard(job)) return (await writeOutcomes(this.collections, [operation(job)])) === 1;
+    const id = job._id.toHexString();
+    const tries = job.on_end_tries ?? 0;
     if (tries >= MOST_ON_END_TRIES && !this.tried.has(id)) {
-      const error = new Error(`${tries} pods died while they called on_end for this row`);
-      this.events.emit({ type: 'on_end_failed', row: rowRef(row), error });
-      return (await writeOutcomes(this.collections, [operation(row)])) === 1;
+      const error = new Error(`skipped on_end for this job because ${tries} pods crashed while calling it`);
+      this.events.emit({ type: 'on_end_failed', row: rowRef(job), error });
+      return (await writeOutcomes(this.collections, [operation(job)])) === 1;
     }
-    const counted = this.tried.has(id); // what stands on the row is this pod's own already
+    const counted = this.tried.has(id); // if true, `on_end_tries` already includes this pod's attempt
     const written = writeOneOutcome(
       this.collections,
-      onEndTryOperation(row, {
+      onEndTryOperation(job, {
         crashes,
         tries: counted ? tries : tries + 1,
         claim: {
@@ -111,7 +118,7 @@ export class EndedRows {
       }),
     );
     const found = await written.catch((error: unknown) => {
-      if (!isLocked(error)) this.tried.add(id); // it may stand there, though nobody has confirmed it
+      if (!isLocked(error)) this.tried.add(id); // the write may have been applied despite the error
       throw error;
     });
     if (!found) return false;
@@ -121,29 +128,32 @@ export class EndedRows {
       this.tried.delete(id);
       return isEnded;
     } catch (error) {
-      // The database's fault, and this pod lives: counted by several pods, it would look as if the hook had killed them.
-      const takenBack = await writeOutcomes(this.collections, [onEndTryTakenBack(found, tries)]).catch(() => 0);
-      if (takenBack === 1 && !counted) this.tried.delete(id);
+      // The database failed and this pod did not crash, so undo the recorded attempt. Otherwise such failures on
+      // several pods would look like a hook that crashes them.
+      const undone = await writeOutcomes(this.collections, [onEndTryTakenBack(found, tries)]).catch(() => 0);
+      if (undone === 1 && !counted) this.tried.delete(id);
       throw error;
     }
   }
 
   /**
-   * Ends one row, in a transaction with its hook if it has one. `ended`: for rows that do not go DEAD. False when somebody
-   * else had ended the row.
+   * Finalizes one job, in a transaction with its `on_end` hook if it has one. Omit `ended` if the job becomes DEAD.
+   * Returns false if another writer changed the job first.
    */
-  async end(row: JobDoc, operation: UpdateOne | DeleteOne, ended?: Ended): Promise<boolean> {
-    if (!this.isHeard(row)) return (await writeOutcomes(this.collections, [operation])) === 1;
-    return this.inTransaction(async (tx, { tell }) => {
+  async end(job: JobDoc, operation: UpdateOne | DeleteOne, ended?: Ended): Promise<boolean> {
+    if (!this.isHeard(job)) return (await writeOutcomes(this.collections, [operation])) === 1;
+    return this.inTransaction(async (tx, { tell: callHooks }) => {
       const found = await writeOutcomeIn({ session: tx.session }, this.host, operation);
-      if (found) await tell([found], ended ?? deathOf(found));
+      if (found) await callHooks([found], ended ?? deathOf(found));
       return found !== undefined;
     });
   }
 
-  /** Runs `work` in a transaction, once more without each hook that fails: no hook keeps a row from its end. */
+  /**
+   * Runs `work` in a transaction. If a hook fails, retries without that hook, so a broken hook cannot block its job.
+   */
   async inTransaction<T>(
-    work: (tx: Tx, hearing: Hearing) => Promise<T>,
+    work: (tx: Tx, onEnd: Hearing) => Promise<T>,
     options?: { readonly conflicts_ms: number },
   ): Promise<T> {
     const hooks = new EndHooks(this.clock, this.targets, this.host.isBehindRouter());
@@ -152,12 +162,12 @@ export class EndedRows {
         const result = await this.host.inTransaction((tx) => {
           hooks.begin();
           return work(tx, {
-            read: (rows) => this.read(tx, rows),
-            tell: (rows, ended) => hooks.tell(rows, ended, tx),
+            read: (jobs) => this.read(tx, jobs),
+            tell: (jobs, ended) => hooks.tell(jobs, ended, tx),
           });
         }, options);
-        for (const { row, error } of hooks.failed())
-          this.events.emit({ type: 'on_end_failed', row: rowRef(row), error });
+        for (const { job, error } of hooks.failed())
+          this.events.emit({ type: 'on_end_failed', row: rowRef(job), error });
         return result;
       } catch (error) {
         if (!hooks.mayGoOn(error)) throw error;
@@ -165,16 +175,18 @@ export class EndedRows {
     }
   }
 
-  /** For the caller's own transaction: it fails with the hook, because half of what belongs to this end would be missing. */
-  async tellWithin(caller: Tx | ForeignTx, rows: readonly JobDoc[], ended: Ended): Promise<void> {
-    for (const row of rows.filter((each) => this.isHeard(each))) {
-      const hook = this.targets.get(row.target)!;
-      await this.host.within(caller, async (tx) => hook.on_end!(toJob(row), toJobEnd(ended, row), tx));
+  /**
+   * Calls the hooks in the caller's transaction. A failing hook fails that transaction, so no partial change commits.
+   */
+  async tellWithin(caller: Tx | ForeignTx, jobs: readonly JobDoc[], ended: Ended): Promise<void> {
+    for (const job of jobs.filter((each) => this.isHeard(each))) {
+      const hook = this.targets.get(job.target)!;
+      await this.host.within(caller, async (tx) => hook.on_end!(toJob(job), toJobEnd(ended, job), tx));
     }
   }
 
-  private async read(tx: Tx, rows: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]> {
-    const heard = rows.filter((row) => this.isHeard(row));
-    return heard.length === 0 ? [] : readWhole(tx.session, this.host, heard.map(({ _id }) => _id)); // prettier-ignore
+  private async read(tx: Tx, jobs: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]> {
+    const withHook = jobs.filter((job) => this.isHeard(job));
+    return withHook.length === 0 ? [] : readWhole(tx.session, this.host, withHook.map(({ _id }) => _id)); // prettier-ignore
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Calls a target's handler and turns whatever happens into one result per row. Never throws. After the target's
- * `timeout_ms` the handler is no longer waited for, unless it holds one of its code's places.
+ * Calls a target's handler and produces one result per job. Never throws. It stops waiting for a handler after the
+ * target's `timeout_ms`, unless the job holds a `max_running` slot.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -18,21 +18,21 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { TargetOutcomeUnknown } from '../targets/target_errors.js';
 import { Completion, type CompletingRun } from './completion.js';
 
-/** What became of each row of a batch. */
+/** The result of each job in a batch. */
 export type RunResults = Map<JobDoc, RunResult>;
 
-/** What the long lane adds to a run: it can be called off, and can report its progress. */
+/** Callbacks that let the long lane abort a run and receive its progress. */
 export interface RunControls {
   readonly abort: LazyAbort;
   progress(percent: number, note?: string): void;
-  /** The handler ends its row itself. `written`: settles with that. */
+  /** Called when the handler calls `ctx.complete`. `written` settles when that transaction ends. */
   completing?(written: Promise<void>): void;
 }
 
 @Injectable()
 export class JobRunner {
-  /** Running handlers of the fast lane. The long lane calls off its own (`RunningRow`). */
-  private readonly short = new Set<LazyAbort>();
+  /** Abort controllers of the running fast-lane handlers. The long lane keeps its own in `RunningJob`. */
+  private readonly fastLaneAborts = new Set<LazyAbort>();
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -41,44 +41,47 @@ export class JobRunner {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** `mayStart` is asked right before each start: the lease may have ended since the rows were read. */
+  /**
+   * Runs a fast-lane batch. Checks `mayStart` right before each start, because the lease may have expired since the
+   * read.
+   */
   async run(target: RegisteredTarget, sequences: readonly JobDoc[][], mayStart: () => boolean): Promise<RunResults> {
-    const results: RunResults = new Map(sequences.flat().map((row) => [row, { kind: 'not_started' }]));
+    const results: RunResults = new Map(sequences.flat().map((doc) => [doc, { kind: 'not_started' }]));
     if (target.batch_handler)
-      await this.runBatch(target, this.leaveOutLate(sequences.flat(), results), results, mayStart);
+      await this.runBatch(target, this.filterOutLate(sequences.flat(), results), results, mayStart);
     else await this.runSequences(target, sequences, results, mayStart);
     return results;
   }
 
   /**
-   * Runs one row. A run that takes too long ends as `timed_out`: one slow job does not pause its target. Where a target
-   * limits its running rows, the run ends with its handler: what may still be at work must not run a second time.
+   * Runs one long-lane job. A timeout results in `timed_out` and does not pause the target. With `max_running`, the run
+   * lasts until the handler returns, even after the timeout, so that a retry cannot overlap with it.
    */
-  runLong(target: RegisteredTarget, row: JobDoc, run: RunControls): Promise<RunResult> {
-    if (this.isLate(row)) return Promise.resolve({ kind: 'too_late' });
-    return this.attempt(target, [row], {
+  runLong(target: RegisteredTarget, doc: JobDoc, run: RunControls): Promise<RunResult> {
+    if (this.isLate(doc)) return Promise.resolve({ kind: 'too_late' });
+    return this.attempt(target, [doc], {
       call: ([job], context) => target.handler!(job!, context),
       onValue: succeed,
       timedOut: (error) => ({ kind: 'timed_out', error }),
-      holdsPlace: target.max_running !== undefined,
+      holdsSlot: target.max_running !== undefined,
       ...run,
     });
   }
 
-  /** Asked right before a start, however long the row has waited behind others, a limit or a pause. */
+  /** Checked right before the start, because the job may have waited for other jobs, a rate limit or a pause. */
   private isLate({ start_before }: JobDoc): boolean {
     return start_before !== undefined && start_before <= this.clock.now();
   }
 
-  private leaveOutLate(rows: JobDoc[], results: RunResults): JobDoc[] {
-    const late = rows.filter((row) => this.isLate(row));
-    for (const row of late) results.set(row, { kind: 'too_late' });
-    return late.length === 0 ? rows : rows.filter((row) => !late.includes(row));
+  private filterOutLate(docs: JobDoc[], results: RunResults): JobDoc[] {
+    const late = docs.filter((doc) => this.isLate(doc));
+    for (const doc of late) results.set(doc, { kind: 'too_late' });
+    return late.length === 0 ? docs : docs.filter((doc) => !late.includes(doc));
   }
 
-  /** Tells the fast lane's handlers to give up. */
+  /** Aborts all running fast-lane handlers on shutdown. */
   callOffShort(message: string): void {
-    for (const abort of this.short) abort.abort(new RunCalledOff('shutdown', message));
+    for (const abort of this.fastLaneAborts) abort.abort(new RunCalledOff('shutdown', message));
   }
 
   private async runSequences(
@@ -89,14 +92,14 @@ export class JobRunner {
   ): Promise<void> {
     let halted = false;
     const runOne = async (sequence: JobDoc[]): Promise<void> => {
-      for (const row of sequence) {
+      for (const doc of sequence) {
         if (halted || !mayStart()) return;
-        if (this.leaveOutLate([row], results).length === 0) continue;
+        if (this.filterOutLate([doc], results).length === 0) continue;
         const call: Attempt['call'] = ([job], context) => target.handler!(job!, context);
-        const result = await this.attempt(target, [row], { call, onValue: succeed });
-        results.set(row, result);
+        const result = await this.attempt(target, [doc], { call, onValue: succeed });
+        results.set(doc, result);
         if (targetVerdict(result, target.delivery_mode) === 'down') halted = true;
-        if (result.kind !== 'success') return; // later rows of the key must wait
+        if (result.kind !== 'success') return; // later jobs of this key must wait
       }
     };
     await Promise.all(sequences.map(runOne));
@@ -104,112 +107,115 @@ export class JobRunner {
 
   private async runBatch(
     target: RegisteredTarget,
-    rows: JobDoc[],
+    docs: JobDoc[],
     results: RunResults,
     mayStart: () => boolean,
   ): Promise<void> {
-    if (rows.length === 0 || !mayStart()) return;
-    let answer: readonly (Error | undefined)[] = [];
+    if (docs.length === 0 || !mayStart()) return;
+    let errors: readonly (Error | undefined)[] = [];
     const abort = new LazyAbort();
-    this.short.add(abort);
-    const whole = await this.attempt(target, rows, {
+    this.fastLaneAborts.add(abort);
+    const batchResult = await this.attempt(target, docs, {
       abort,
       call: (jobs, context) => target.batch_handler!(jobs, withoutCompletion(context)),
       onValue: (value) => {
-        answer = Array.isArray(value) ? (value as readonly (Error | undefined)[]) : [];
+        errors = Array.isArray(value) ? (value as readonly (Error | undefined)[]) : [];
         return succeed();
       },
     });
-    rows.forEach((row, index) => {
-      const error = answer[index];
-      if (whole.kind === 'answered') results.set(row, { ...whole, speaks_for_many: rows.length > 1 });
-      // Thrown for one of them: alone, each shows whether it was the one.
-      else if (whole.kind === 'rejected' && rows.length > 1)
-        results.set(row, { kind: 'answered', error: whole.error, speaks_for_many: true });
-      else if (whole.kind === 'success' && error) {
-        const first_of_key = rows.findIndex(({ order_key }) => order_key === row.order_key) === index;
-        const result = classifyInBatch(error, { alone: rows.length === 1, first_of_key, mode: target.delivery_mode });
-        results.set(row, judgedBy(abort.reason, result, target.delivery_mode));
-      } else results.set(row, whole);
+    docs.forEach((doc, index) => {
+      const error = errors[index];
+      if (batchResult.kind === 'answered') results.set(doc, { ...batchResult, speaks_for_many: docs.length > 1 });
+      // It is unknown which job the handler rejected. Treat it as a shared failure, so that each job is retried alone.
+      else if (batchResult.kind === 'rejected' && docs.length > 1)
+        results.set(doc, { kind: 'answered', error: batchResult.error, speaks_for_many: true });
+      else if (batchResult.kind === 'success' && error) {
+        const first_of_key = docs.findIndex(({ order_key }) => order_key === doc.order_key) === index;
+        const result = classifyInBatch(error, { alone: docs.length === 1, first_of_key, mode: target.delivery_mode });
+        results.set(doc, adjustForAbort(abort.reason, result, target.delivery_mode));
+      } else results.set(doc, batchResult);
     });
   }
 
-  private attempt(target: RegisteredTarget, rows: readonly JobDoc[], run: Attempt): Promise<RunResult> {
-    this.events.emit({ type: 'run_started', target: target.name, rows: rows.length });
-    return inRunSpan(target.name, rows, (traceparent) => this.call(target, rows, { ...run, traceparent }));
+  private attempt(target: RegisteredTarget, docs: readonly JobDoc[], run: Attempt): Promise<RunResult> {
+    this.events.emit({ type: 'run_started', target: target.name, rows: docs.length });
+    return inRunSpan(target.name, docs, (traceparent) => this.call(target, docs, { ...run, traceparent }));
   }
 
   /**
-   * Calls the handler outside of any transaction. Its end or the deadline, whichever comes first, decides the result.
-   * Makes a single promise for all of this, because a busy pod makes thousands of calls a second.
+   * Calls the handler outside any transaction and races it against the timeout. Uses a single promise for the race,
+   * because a busy pod makes thousands of calls per second.
    */
-  private call(target: RegisteredTarget, rows: readonly JobDoc[], run: Traced<Attempt>): Promise<RunResult> {
-    const row = rows[0]!;
-    const { traceparent = row.traceparent, abort = new LazyAbort() } = run;
-    const jobs = rows.length === 1 ? [continued(toJob(row), traceparent)] : rows.map(toJob);
-    if (!run.abort) this.short.add(abort);
+  private call(target: RegisteredTarget, docs: readonly JobDoc[], run: Traced<Attempt>): Promise<RunResult> {
+    const doc = docs[0]!;
+    const { traceparent = doc.traceparent, abort = new LazyAbort() } = run;
+    const jobs = docs.length === 1 ? [withTraceparent(toJob(doc), traceparent)] : docs.map(toJob);
+    if (!run.abort) this.fastLaneAborts.add(abort);
     let completed = false;
-    let over = false;
-    /** `ctx.complete` waits for the database. */
-    let unwritten = false;
+    let hasEnded = false;
+    /** True while `ctx.complete` is waiting for the database. */
+    let isAwaitingDatabase = false;
     const context: JobContext = {
       get signal() {
         return abort.signal;
       },
-      attempt: row.attempts + 1,
-      ...(row.trace_id !== undefined && { trace_id: row.trace_id }),
+      attempt: doc.attempts + 1,
+      ...(doc.trace_id !== undefined && { trace_id: doc.trace_id }),
       ...(traceparent !== undefined && { traceparent }),
       progress: run.progress ?? noProgress,
       complete: async (work) => {
-        const isOver = (): boolean => over || abort.reason !== undefined;
-        const completing: CompletingRun = { isOver, onWork: (works) => void (unwritten = !works) };
-        const written = this.completion.complete(target, row, work, completing).finally(() => (unwritten = false));
+        const isOver = (): boolean => hasEnded || abort.reason !== undefined;
+        const completing: CompletingRun = { isOver, onWork: (isWorking) => void (isAwaitingDatabase = !isWorking) };
+        const written = this.completion
+          .complete(target, doc, work, completing)
+          .finally(() => (isAwaitingDatabase = false));
         run.completing?.(written);
         await written;
         completed = true;
       },
     };
     return new Promise((resolve) => {
-      let overTime: RunResult | undefined;
+      let timeoutResult: RunResult | undefined;
       const timer = this.clock.after(target.timeout_ms, () => {
         const error = new TargetOutcomeUnknown(`no answer within ${target.timeout_ms} ms`);
         abort.abort(error);
         const result = run.timedOut?.(error) ?? classifyError(error, target.delivery_mode);
-        if (!run.holdsPlace) return end(result);
-        overTime = result;
-        this.events.emit({ type: 'run_over_time', row: rowRef(row), ms: target.timeout_ms });
+        if (!run.holdsSlot) return end(result);
+        timeoutResult = result;
+        this.events.emit({ type: 'run_over_time', row: rowRef(doc), ms: target.timeout_ms });
       });
       const end = (result: RunResult): void => {
-        this.short.delete(abort);
+        this.fastLaneAborts.delete(abort);
         timer.cancel();
         crashPoint('after_answer');
-        over = true;
+        hasEnded = true;
         if (completed) resolve({ kind: 'completed' });
-        // Our write failed, not the handler: as if it had been called off, since it cannot end while we wait.
-        else if (unwritten) resolve(afterCallOff({ kind: 'answered', error: notWritten() }, target.delivery_mode));
-        else resolve(judgedBy(abort.reason, result, target.delivery_mode));
+        // The handler was blocked on the engine's own write, so treat this as an aborted run, not as a handler failure.
+        else if (isAwaitingDatabase)
+          resolve(afterCallOff({ kind: 'answered', error: completionTimeoutError() }, target.delivery_mode));
+        else resolve(adjustForAbort(abort.reason, result, target.delivery_mode));
       };
-      const answered = (result: () => RunResult): void => {
+      const onHandlerSettled = (result: () => RunResult): void => {
         crashPoint('before_answer');
-        end(overTime ? afterTimeout(result(), overTime) : result());
+        end(timeoutResult ? afterTimeout(result(), timeoutResult) : result());
       };
-      const follow = (work: Promise<unknown>): void =>
+      const awaitHandler = (work: Promise<unknown>): void =>
         void work.then(
-          (value) => answered(() => run.onValue(value)),
-          (error: unknown) => answered(() => classifyError(error, target.delivery_mode)),
+          (value) => onHandlerSettled(() => run.onValue(value)),
+          (error: unknown) => onHandlerSettled(() => classifyError(error, target.delivery_mode)),
         );
       let called: Promise<unknown> | undefined;
       const begin = (): Promise<unknown> => (called = (async () => run.call(jobs, context))());
-      const opened = { trace_id: row.trace_id, traceparent, actor: { ...row.actor, via: 'system' } };
+      const runContext = { trace_id: doc.trace_id, traceparent, actor: { ...doc.actor, via: 'system' } };
       crashPoint('before_send');
       try {
-        const work = outsideTransaction(() => this.config.context.run(opened, begin));
+        const work = outsideTransaction(() => this.config.context.run(runContext, begin));
         crashPoint('after_send');
-        follow(work);
+        awaitHandler(work);
       } catch (error) {
-        // The host's context store threw. If it had called the handler, the handler's end is the result; if not, the
-        // error counts as the handler's. Thrown on, it would cost the other running rows their outcomes.
-        follow(called ?? Promise.reject(error as Error));
+        // The application's context store threw. If it had already called the handler, use the handler's result.
+        // Otherwise treat the error as a handler failure. Rethrowing would lose the outcomes of the other running jobs.
+        awaitHandler(called ?? Promise.reject(error as Error));
       }
     });
   }
@@ -220,67 +226,72 @@ type Traced<T> = T & { traceparent: string | undefined };
 interface Attempt {
   call(jobs: readonly Job[], context: JobContext): Promise<unknown>;
   onValue(value: unknown): RunResult;
-  /** Default: an unknown end, which pauses the target. */
+  /** Builds the result for a timeout. Default: an unknown outcome, which pauses the target. */
   timedOut?(error: unknown): RunResult;
-  /** Its handler is waited for, however long it takes. */
-  holdsPlace?: boolean;
+  /** If true, the job holds a concurrency slot, so the run waits for the handler even after the timeout. */
+  holdsSlot?: boolean;
   abort?: LazyAbort;
   progress?(percent: number, note?: string): void;
   completing?(written: Promise<void>): void;
 }
 
-/** Gives the job the `traceparent` of its run: what the handler sends belongs to the run, not to the enqueue. */
-const continued = (job: Job, traceparent: string | undefined): Job =>
+/** Gives the job the `traceparent` of its run, so that the handler's requests are children of the run span. */
+const withTraceparent = (job: Job, traceparent: string | undefined): Job =>
   traceparent === undefined ? job : { ...job, traceparent };
 
 /**
- * The engine told the handler to give up, so its failure says nothing about the job. An admin's cancel does not count:
- * its row is removed however the run ends.
+ * Adjusts the result if the engine aborted the handler, so that the failure does not count against the job. After an
+ * admin's cancel only the target needs protecting, because the job is removed anyway.
  */
-function judgedBy(reason: unknown, result: RunResult, mode: DeliveryMode): RunResult {
+function adjustForAbort(reason: unknown, result: RunResult, mode: DeliveryMode): RunResult {
   if (!(reason instanceof RunCalledOff)) return result;
   return reason.why === 'cancelled' ? byOurselves(result) : afterCallOff(byOurselves(result), mode);
 }
 
 const succeed = (): RunResult => ({ kind: 'success' });
 
-const notWritten = (): Error =>
-  new Error('no answer from the database when ctx.complete wrote the results: the handler had come that far');
+const completionTimeoutError = (): Error =>
+  new Error('the handler reached ctx.complete, but the database did not confirm its writes in time');
 
 /** The fast lane reports no progress. */
 const noProgress = (): void => undefined;
 
 const noCompletion = (): Promise<never> =>
-  Promise.reject(new SidelaneError('not_supported', 'ctx.complete ends one row: a batch handler answers for many'));
+  Promise.reject(
+    new SidelaneError(
+      'not_supported',
+      'ctx.complete is not supported in a batch handler, because it completes a single job',
+    ),
+  );
 
-/** Inherits from the context: a copy would read, and so build, the lazy `signal`. */
+/** Uses the context as a prototype, because copying it would read the lazy `signal` and create its controller. */
 function withoutCompletion(context: JobContext): JobContext {
   return Object.create(context, { complete: { value: noCompletion, enumerable: true } }) as JobContext;
 }
 
-/** A row as its handler sees it. */
-export function toJob(row: JobDoc): Job {
+/** Converts a stored document to the `Job` that handlers receive. */
+export function toJob(doc: JobDoc): Job {
   return {
-    id: row._id.toHexString(),
-    target: row.target,
-    code: row.code,
-    ...(row.key !== undefined && { key: row.key }),
-    version: row.version,
-    payload: row.payload,
-    dedupe_key: row.dedupe_key,
-    headers: row.headers ?? {},
-    attempts: row.attempts,
-    crashes: row.crashes,
-    ...(row.retried_at !== undefined && { retried_at: row.retried_at }),
-    ...(row.interrupted_at !== undefined && { interrupted_at: row.interrupted_at }),
-    ...(row.trace_id !== undefined && { trace_id: row.trace_id }),
-    ...(row.traceparent !== undefined && { traceparent: row.traceparent }),
-    ...(row.actor !== undefined && { actor: row.actor }),
-    created_at: row.created_at,
+    id: doc._id.toHexString(),
+    target: doc.target,
+    code: doc.code,
+    ...(doc.key !== undefined && { key: doc.key }),
+    version: doc.version,
+    payload: doc.payload,
+    dedupe_key: doc.dedupe_key,
+    headers: doc.headers ?? {},
+    attempts: doc.attempts,
+    crashes: doc.crashes,
+    ...(doc.retried_at !== undefined && { retried_at: doc.retried_at }),
+    ...(doc.interrupted_at !== undefined && { interrupted_at: doc.interrupted_at }),
+    ...(doc.trace_id !== undefined && { trace_id: doc.trace_id }),
+    ...(doc.traceparent !== undefined && { traceparent: doc.traceparent }),
+    ...(doc.actor !== undefined && { actor: doc.actor }),
+    created_at: doc.created_at,
   };
 }
 
-/** Why a run was called off; `signal.reason` of the handler. */
+/** The `signal.reason` that a handler sees when the engine aborts its run. */
 export class RunCalledOff extends Error {
   constructor(
     readonly why: 'claim_lost' | 'cancelled' | 'shutdown',
@@ -292,8 +303,8 @@ export class RunCalledOff extends Error {
 }
 
 /**
- * An abort controller that is built when a handler looks at its signal: most never do, and building one costs more than
- * the rest of a short run's bookkeeping.
+ * Creates its `AbortController` only when a handler reads the signal. Most handlers never do, and creating one costs
+ * more than all other overhead of a short run.
  */
 export class LazyAbort {
   private controller: AbortController | undefined;
@@ -307,12 +318,12 @@ export class LazyAbort {
     return this.controller.signal;
   }
 
-  /** The reason of the first `abort`; undefined before. */
+  /** The reason passed to the first `abort` call, or undefined if there was none. */
   get reason(): unknown {
     return this.called?.reason;
   }
 
-  /** Only the first call counts. */
+  /** Calls after the first one are ignored. */
   abort(reason: unknown): void {
     if (this.called) return;
     this.called = { reason };

@@ -1,7 +1,7 @@
 /**
- * OpenTelemetry spans of enqueues and runs, and the W3C `traceparent` that carries a trace through the row. Without an
- * SDK the API does nothing and every `traceparent` stays as it came. No payload, key or header gets into a span, and no
- * error of the SDK into a run.
+ * Creates OpenTelemetry spans for enqueues and runs, connected by the W3C `traceparent` stored on the job. Without an
+ * SDK, no spans are created and `traceparent` passes through unchanged. Spans never contain payloads, keys or headers,
+ * and SDK errors never fail a run.
  */
 import {
   context,
@@ -19,7 +19,7 @@ import {
 } from '@opentelemetry/api';
 import { logText } from '../policy/log_text.js';
 
-/** What a row keeps of the trace it belongs to. */
+/** The trace context that is stored on a job. */
 export interface TraceIds {
   readonly trace_id?: string | undefined;
   readonly traceparent?: string | undefined;
@@ -33,8 +33,8 @@ export interface TracedRow extends TraceIds {
 const SYSTEM = { 'messaging.system': 'sidelane' };
 
 /**
- * A producer span around an enqueue: child of the active span, else of the request's `traceparent`. `work` gets the
- * trace ids that its rows are to store.
+ * Wraps an enqueue in a producer span. Its parent is the active span or, if there is none, the request's `traceparent`.
+ * `work` receives the trace ids to store on the jobs.
  */
 export function inEnqueueSpan<T>(
   targets: readonly string[],
@@ -52,16 +52,16 @@ async function tracedEnqueue<T>(
   const active = context.active();
   const parent = trace.getSpan(active) ? active : withRemote(active, fromTraceparent(request?.traceparent));
   const [target] = targets;
-  const one = targets.every((name) => name === target);
+  const hasSingleTarget = targets.every((name) => name === target);
   const span = startSpan(
-    one ? `enqueue ${target}` : 'enqueue',
+    hasSingleTarget ? `enqueue ${target}` : 'enqueue',
     {
       kind: SpanKind.PRODUCER,
       attributes: {
         ...SYSTEM,
         'messaging.operation.type': 'send',
         'messaging.batch.message_count': targets.length,
-        ...(one && { 'messaging.destination.name': target! }),
+        ...(hasSingleTarget && { 'messaging.destination.name': target! }),
       },
     },
     parent,
@@ -81,25 +81,26 @@ async function tracedEnqueue<T>(
 }
 
 /**
- * A consumer span around one call of a handler; `work` gets its `traceparent`. For one row the span is a child of the
- * enqueue. For a batch it begins a new trace, with a link to the trace of each row.
+ * Wraps a handler call in a consumer span and passes its `traceparent` to `work`. For a single job, the span is a child
+ * of the enqueue span. For a batch, it starts a new trace that links to each job's trace.
  */
 export function inRunSpan<T extends { readonly kind: string }>(
   target: string,
-  rows: readonly TracedRow[],
+  jobs: readonly TracedRow[],
   work: (traceparent: string | undefined) => Promise<T>,
 ): Promise<T> {
-  return isTracing() ? traced(target, rows, work) : work(undefined);
+  return isTracing() ? tracedRun(target, jobs, work) : work(undefined);
 }
 
-async function traced<T extends { readonly kind: string }>(
+async function tracedRun<T extends { readonly kind: string }>(
   target: string,
-  rows: readonly TracedRow[],
+  jobs: readonly TracedRow[],
   work: (traceparent: string | undefined) => Promise<T>,
 ): Promise<T> {
-  const origins = rows.flatMap((row) => fromTraceparent(row.traceparent) ?? []);
-  // From the root: a commit may have woken this run, which must not become part of the trace of that request.
-  const parent = rows.length === 1 ? withRemote(ROOT_CONTEXT, origins[0]) : ROOT_CONTEXT;
+  const origins = jobs.flatMap((job) => fromTraceparent(job.traceparent) ?? []);
+  // Start from the root context. An unrelated request's commit may have woken the lane, and this run must not join that
+  // request's trace.
+  const parent = jobs.length === 1 ? withRemote(ROOT_CONTEXT, origins[0]) : ROOT_CONTEXT;
   const span = startSpan(
     `run ${target}`,
     {
@@ -108,23 +109,23 @@ async function traced<T extends { readonly kind: string }>(
         ...SYSTEM,
         'messaging.operation.type': 'process',
         'messaging.destination.name': target,
-        'messaging.batch.message_count': rows.length,
-        ...(rows.length === 1 && { 'sidelane.code': rows[0]!.code, 'sidelane.attempts': rows[0]!.attempts }),
+        'messaging.batch.message_count': jobs.length,
+        ...(jobs.length === 1 && { 'sidelane.code': jobs[0]!.code, 'sidelane.attempts': jobs[0]!.attempts }),
       },
-      links: rows.length === 1 ? [] : origins.map((origin) => ({ context: origin })),
+      links: jobs.length === 1 ? [] : origins.map((origin) => ({ context: origin })),
     },
     parent,
   );
   try {
     const result = await context.with(trace.setSpan(parent, span), () => work(toTraceparent(span.spanContext())));
-    safely(() => tellOutcome(span, result));
+    safely(() => recordOutcome(span, result));
     return result;
   } finally {
     safely(() => span.end());
   }
 }
 
-function tellOutcome(span: Span, result: { readonly kind: string; readonly error?: unknown }): void {
+function recordOutcome(span: Span, result: { readonly kind: string; readonly error?: unknown }): void {
   span.setAttribute('sidelane.outcome', result.kind);
   if ('error' in result) span.setStatus({ code: SpanStatusCode.ERROR, message: logText(result.error) });
 }
@@ -133,7 +134,7 @@ function withRemote(base: Context, origin: SpanContext | undefined): Context {
   return origin ? trace.setSpanContext(base, origin) : base;
 }
 
-/** `00-<trace>-<span>-<flags>`; undefined for an invalid span. */
+/** Formats a span as `00-<trace>-<span>-<flags>`. Returns undefined if the span is invalid. */
 export function toTraceparent(span: SpanContext): string | undefined {
   if (!isSpanContextValid(span)) return undefined;
   return `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, '0')}`;
@@ -147,7 +148,7 @@ export function fromTraceparent(text: string | undefined): SpanContext | undefin
   return isSpanContextValid(span) ? span : undefined;
 }
 
-/** Whether a tracer provider is registered: without one, spans would cost every row time and reach nobody. */
+/** Returns true if a tracer provider is registered. Without one, creating spans would only slow down every job. */
 function isTracing(): boolean {
   return (
     safely(() => {
@@ -162,7 +163,9 @@ function startSpan(name: string, options: SpanOptions, parent: Context): Span {
   return span ?? trace.wrapSpanContext(INVALID_SPAN_CONTEXT);
 }
 
-/** Ignores errors: the SDK may run the host's own processors and samplers, and they must not fail a run. */
+/**
+ * Ignores errors, because the SDK may run the application's span processors and samplers, which must not fail a job.
+ */
 function safely<T>(call: () => T): T | undefined {
   try {
     return call();

@@ -1,11 +1,11 @@
 /**
- * The only place that ends a run, for both lanes: policy/outcome.ts decides what becomes of a row,
- * store/outcome_update.ts builds the write, and this service sends it.
+ * Stores the outcomes of runs for both lanes. policy/outcome.ts decides what happens to a job, store/outcome_update.ts
+ * builds the write, and this service sends it. A cell is one target in one partition.
  *
- * - The pod dies before the write: the next owner judges the marked rows of the fast lane; those of the long lane are
- *   reclaimed when their claim has run out.
- * - The reply is lost: the same outcome is written again. Every part is fenced, so none takes effect twice.
- * - The pod stalls and writes late: the fences match nothing, which is counted (`outcome_lost`, `claim_lost`).
+ * - If the pod crashes before the write, the partition's next owner recovers fast-lane jobs from their in-flight
+ *   markers. Long-lane jobs are reclaimed when their claim expires.
+ * - If the response is lost, the write is retried. Every write is conditional, so none is applied twice.
+ * - If the pod stalls and writes too late, the write matches nothing and `outcome_lost` or `claim_lost` is emitted.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { errorText, UnacknowledgedWriteError } from '../../common/errors.js';
@@ -43,34 +43,39 @@ import type { RunResults } from './job_runner.js';
 import { POD, type Pod } from '../pod/pod.js';
 import { deathsToTell, type Death } from './end_events.js';
 
-/** Where an outcome belongs: a cell, or a target of the long lane. */
+/** The target of an outcome and, in the fast lane, its partition. */
 export interface OutcomeScope {
   readonly target: string;
   readonly partition?: number;
 }
 
-/** A decided outcome. `write` empties each part that it has written: after an error, call it again for the rest. */
+/**
+ * The pending writes and events of a run. `write` clears each part once it is written, so a retry sends only the rest.
+ */
 export interface PreparedOutcome {
   readonly scope: OutcomeScope;
   completed: JobDoc[];
-  /** Successes. Left out where `on_end` may have told the host that the row is DEAD. */
+  /**
+   * Successful jobs to correct if crash recovery has marked them DEAD. Excludes targets with `on_end`, because the hook
+   * may already have reported the job as DEAD.
+   */
   delivered: Delivered[];
   operations: Operation[];
-  /** The rows that `operations` write. */
+  /** The jobs that `operations` update. */
   rows: JobDoc[];
-  /** Those of `rows` that go DEAD. Their events are sent only once it is known that they did. */
+  /** The jobs that `operations` mark DEAD. Their events are emitted only after that is confirmed. */
   deaths: Death[];
-  /** Rows that go DEAD in a transaction of their own, with their target's `on_end`. */
+  /** Jobs that become DEAD in a separate transaction, together with their target's `on_end` hook. */
   dead: (Death & { operation: UpdateOne })[];
-  /** Rows that go without a success: cancelled by an admin, or too late. Each is removed, and told, by itself. */
+  /** Jobs that were cancelled or missed their `start_before`. Each is deleted and reported separately. */
   removed: Removal[];
   release: KeyRef[];
   events: JobsEvent[];
-  /** A write was tried before, and may have succeeded: rows that do not match any more are not counted as lost. */
+  /** True if an earlier write attempt may have succeeded. Jobs that no longer match are then not counted as lost. */
   repeated: boolean;
 }
 
-/** `token`: of the mark or claim under which the row ran. */
+/** A successful job, with the token of the in-flight marker or claim under which it ran. */
 interface Delivered {
   readonly row: JobDoc;
   readonly token: string;
@@ -84,26 +89,29 @@ interface Removal {
   readonly event: JobsEvent;
 }
 
-const cancelled = (row: JobDoc): Removal => ({
-  row,
-  operation: cancelledRemoval(row),
+const cancelled = (job: JobDoc): Removal => ({
+  row: job,
+  operation: cancelledRemoval(job),
   ended: CANCELLED,
-  event: { type: 'cancelled', row: rowRef(row) },
+  event: { type: 'cancelled', row: rowRef(job) },
 });
 
-const tooLate = (row: JobDoc): Removal => ({
-  row,
-  operation: removal(row),
+const tooLate = (job: JobDoc): Removal => ({
+  row: job,
+  operation: removal(job),
   ended: TOO_LATE,
-  event: { type: 'too_late', row: rowRef(row) },
+  event: { type: 'too_late', row: rowRef(job) },
 });
 
-/** Most batches in one delete: about a thousand rows. */
-const MOST_DELETES = 16;
-const DELETE_PATIENCE_MS = 50;
+/** Maximum number of batches combined into one delete command (about 1,000 jobs). */
+const MAX_BATCHES_PER_DELETE = 16;
+const DELETE_MAX_WAIT_MS = 50;
 
-/** `lost`: rows that somebody else had ended. `shared`: they may be of any cell in the command; the `first` one reports. */
-interface Deleted {
+/**
+ * The result of a combined delete. `lost` counts the jobs that another writer had already finalized. If several batches
+ * `shared` the command, those jobs may belong to any of them, and only the `first` batch reports them.
+ */
+interface DeleteResult {
   readonly lost: number;
   readonly shared: boolean;
   readonly first: boolean;
@@ -111,8 +119,8 @@ interface Deleted {
 
 @Injectable()
 export class JobOutcome {
-  /** Per target: finished rows of cells that end at the same time are deleted by one command. */
-  private readonly deletes = new Map<string, GroupCommit<readonly JobDoc[], Deleted>>();
+  /** Combines concurrent deletes of finished jobs into one command per target. */
+  private readonly deletes = new Map<string, GroupCommit<readonly JobDoc[], DeleteResult>>();
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -125,8 +133,10 @@ export class JobOutcome {
   ) {}
 
   /**
-   * `token`: the mark under which fast-lane rows ran; a long-lane row carries its claim itself. `began`: a long-lane row
-   * whose handler was called, which its result alone does not tell. `now`: where the same end is prepared again.
+   * Turns run results into writes and events, without sending them.
+   * - `token`: the in-flight marker of fast-lane jobs. A long-lane job carries its own claim token.
+   * - `began`: the handler of a long-lane job was called, which the result alone does not show.
+   * - `now`: pass the original time when preparing the same outcome again.
    */
   prepare(
     scope: OutcomeScope,
@@ -140,121 +150,122 @@ export class JobOutcome {
     }: { token?: string; ms: number; began?: boolean; now?: Date },
   ): PreparedOutcome {
     const prepared = emptyOutcome(scope);
-    const stamped: JobDoc[] = [];
-    const decide = (row: JobDoc, result: RunResult, random: Random): void => {
-      const decision = decideRow(row, result, rulesFor(target, row.code), now, random);
-      const ended = endOf(row, result, decision, { now, ms });
-      if (decision.do === 'stamp') stamped.push(row);
-      else this.place(prepared, target, { row, result, decision }, { token, now, ms, class: result.kind, began });
-      if (releasesFollowers(row, decision)) prepared.release.push(row);
+    const unsent: JobDoc[] = [];
+    const decide = (job: JobDoc, result: RunResult, random: Random): void => {
+      const decision = decideRow(job, result, rulesFor(target, job.code), now, random);
+      const ended = buildRunEvents(job, result, decision, { now, ms });
+      if (decision.do === 'stamp') unsent.push(job);
+      else this.addWrite(prepared, target, { job, result, decision }, { token, now, ms, class: result.kind, began });
+      if (releasesFollowers(job, decision)) prepared.release.push(job);
       prepared.events.push(...ended);
     };
-    for (const [row, result] of results) {
+    for (const [job, result] of results) {
       try {
-        decide(row, result, this.random);
+        decide(job, result, this.random);
       } catch (error) {
-        // An error object of the host, or the random source, may throw here. Rows that were sent still need an outcome:
-        // decide again without either.
-        decide(row, 'error' in result ? { ...result, error } : result, () => 0);
+        // Reading the application's error object or calling the random source may throw. The job still needs an
+        // outcome, so decide again without using either.
+        decide(job, 'error' in result ? { ...result, error } : result, () => 0);
       }
     }
-    if (stamped.length > 0) {
-      prepared.operations.push(...stampOperations(stamped, token, began ? now : undefined));
-      prepared.rows.push(...stamped);
+    if (unsent.length > 0) {
+      prepared.operations.push(...stampOperations(unsent, token, began ? now : undefined));
+      prepared.rows.push(...unsent);
     }
     return prepared;
   }
 
-  /** Ends a cancelled row: it is removed even if its handler failed. `ms`: missing if the handler never started. */
-  prepareRemoval(scope: OutcomeScope, row: JobDoc, ms?: number): PreparedOutcome {
+  /** Prepares the deletion of a cancelled job, even if its handler failed. Omit `ms` if the handler never started. */
+  prepareRemoval(scope: OutcomeScope, job: JobDoc, ms?: number): PreparedOutcome {
     const events: JobsEvent[] =
-      ms === undefined ? [] : [{ type: 'run_ended', row: rowRef(row), result: 'cancelled', ms }];
-    return { ...emptyOutcome(scope), removed: [cancelled(row)], events };
+      ms === undefined ? [] : [{ type: 'run_ended', row: rowRef(job), result: 'cancelled', ms }];
+    return { ...emptyOutcome(scope), removed: [cancelled(job)], events };
   }
 
   /**
-   * One delete for rows that succeeded, one bulk write for the rest. After an error, call it again. Where somebody else's
-   * transaction holds a row for longer than `wait`, the error says so (`isLocked`).
+   * Sends one delete for successful jobs and one bulk write for the rest. Safe to call again after an error. If another
+   * transaction locks a job for longer than `wait`, it throws an error that `isLocked` recognizes.
    */
   async write(prepared: PreparedOutcome, wait?: LockWait): Promise<void> {
     try {
       await this.writeParts(prepared, wait);
     } catch (error) {
-      // The store cannot repeat these writes itself: their counts would make the rows look lost.
+      // Retry here and not in the store: a repeated write matches fewer jobs, which would be reported as lost.
       if (!(error instanceof UnacknowledgedWriteError)) throw error;
       await this.writeParts(prepared, wait);
     }
   }
 
   private async writeParts(prepared: PreparedOutcome, wait: LockWait | undefined): Promise<void> {
-    const again = prepared.repeated;
-    const waits = wait ?? (again ? 'background' : 'normal');
+    const isRetry = prepared.repeated;
+    const lockWait = wait ?? (isRetry ? 'background' : 'normal');
     prepared.repeated = true;
     crashPoint('before_outcome');
-    let all = !again;
+    let allMatched = !isRetry;
     if (prepared.completed.length > 0) {
-      if (!(await this.deleteCompleted(prepared, again, waits))) all = false;
+      if (!(await this.deleteCompleted(prepared, isRetry, lockWait))) allMatched = false;
       prepared.completed = [];
     }
     if (prepared.operations.length > 0) {
-      const matched = await writeOutcomes(this.collections, prepared.operations, waits);
-      if (matched < prepared.rows.length) all = false;
-      await this.learnEnds(prepared, prepared, { matched, again });
+      const matched = await writeOutcomes(this.collections, prepared.operations, lockWait);
+      if (matched < prepared.rows.length) allMatched = false;
+      await this.checkWriteResult(prepared, prepared.rows, prepared.deaths, { matched, isRetry });
       prepared.operations = [];
     }
-    if (!all) await this.correct(prepared, waits);
-    crashPoint('after_outcome'); // followers are not released yet
+    if (!allMatched) await this.correctFalseDeaths(prepared, lockWait);
+    crashPoint('after_outcome'); // later jobs of the same keys are not released yet
     while (prepared.dead.length > 0) {
-      const dying = prepared.dead[0]!;
-      const matched = (await this.ended.end(dying.row, dying.operation)) ? 1 : 0;
-      await this.learnEnds(prepared, { rows: [dying.row], deaths: [dying] }, { matched, again });
+      const death = prepared.dead[0]!;
+      const matched = (await this.ended.end(death.row, death.operation)) ? 1 : 0;
+      await this.checkWriteResult(prepared, [death.row], [death], { matched, isRetry });
       prepared.dead.shift();
     }
     while (prepared.removed.length > 0) {
-      const { row, operation, ended, event } = prepared.removed[0]!;
-      if (await this.ended.end(row, operation, ended)) prepared.events.push(event);
-      else if (!again) this.countLost(prepared.scope, [row], 0);
+      const { row: job, operation, ended, event } = prepared.removed[0]!;
+      if (await this.ended.end(job, operation, ended)) prepared.events.push(event);
+      else if (!isRetry) this.countLost(prepared.scope, [job], 0);
       prepared.removed.shift();
     }
     if (prepared.release.length > 0) {
-      await releaseFollowers(this.collections, prepared.release, this.clock.now(), waits);
+      await releaseFollowers(this.collections, prepared.release, this.clock.now(), lockWait);
       prepared.release = [];
     }
     for (const event of prepared.events.splice(0)) this.events.emit(event);
   }
 
-  /** What became of rows that a write has named: those that did not match were cancelled, or ended by somebody else. */
-  private async learnEnds(
+  /** Checks the result of a write. A job that did not match was cancelled, or finalized by another writer. */
+  private async checkWriteResult(
     prepared: PreparedOutcome,
-    { rows, deaths }: Pick<PreparedOutcome, 'rows' | 'deaths'>,
-    { matched, again }: { matched: number; again: boolean },
+    jobs: readonly JobDoc[],
+    deaths: readonly Death[],
+    { matched, isRetry }: { matched: number; isRetry: boolean },
   ): Promise<void> {
-    const sure = !again && matched === rows.length;
-    const called_off = sure ? [] : await this.findCancelled(rows);
-    prepared.events.push(...(await deathsToTell(this.collections, deaths, sure)));
-    prepared.removed.push(...called_off.map(cancelled));
-    if (!again) this.countLost(prepared.scope, rows, matched + called_off.length);
+    const allMatched = !isRetry && matched === jobs.length;
+    const cancelledJobs = allMatched ? [] : await this.findCancelled(jobs);
+    prepared.events.push(...(await deathsToTell(this.collections, deaths, allMatched)));
+    prepared.removed.push(...cancelledJobs.map(cancelled));
+    if (!isRetry) this.countLost(prepared.scope, jobs, matched + cancelledJobs.length);
   }
 
-  private async findCancelled(rows: readonly JobDoc[]): Promise<JobDoc[]> {
-    const claimed = rows.filter((row) => row.lane === JobLane.long && row.claim_token !== undefined);
+  private async findCancelled(jobs: readonly JobDoc[]): Promise<JobDoc[]> {
+    const claimed = jobs.filter((job) => job.lane === JobLane.long && job.claim_token !== undefined);
     if (claimed.length === 0) return [];
     const requests = await findCancelRequests(this.collections, claimed);
-    return claimed.filter((row) => requests.has(claimId(row)));
+    return claimed.filter((job) => requests.has(claimId(job)));
   }
 
-  /** Rows whose success found them no more: another pod may have judged them DEAD, because it did not know. */
-  private async correct({ delivered, release }: PreparedOutcome, wait: LockWait): Promise<void> {
+  /** Completes successful jobs that another pod's crash recovery marked DEAD because it did not know their outcome. */
+  private async correctFalseDeaths({ delivered, release }: PreparedOutcome, wait: LockWait): Promise<void> {
     if (delivered.length === 0) return;
-    const ends = await findEnds(this.collections, delivered.map(({ row }) => row)); // prettier-ignore
-    for (const { row, token, keep_done_ms } of delivered) {
-      if (ends.get(row._id.toHexString())?.status !== JobStatus.dead) continue;
-      // One by one: an admin may bring them back meanwhile, and the event must be true.
+    const ends = await findEnds(this.collections, delivered.map(({ row: job }) => job)); // prettier-ignore
+    for (const { row: job, token, keep_done_ms } of delivered) {
+      if (ends.get(job._id.toHexString())?.status !== JobStatus.dead) continue;
+      // Write one job at a time. An admin may retry a job concurrently, and only corrected jobs may emit the event.
       const keep = keep_done_ms === undefined ? undefined : { now: this.clock.now(), keep_done_ms };
-      const corrected = await writeOutcomes(this.collections, [correctionOperation(row, token, keep)], wait);
+      const corrected = await writeOutcomes(this.collections, [correctionOperation(job, token, keep)], wait);
       if (corrected === 0) continue;
-      if (row.lane === JobLane.fast) release.push(row); // it may have held its key
-      this.events.emit({ type: 'delivered_after_all', row: rowRef(row) });
+      if (job.lane === JobLane.fast) release.push(job); // the dead job may have blocked its key
+      this.events.emit({ type: 'delivered_after_all', row: rowRef(job) });
     }
   }
 
@@ -270,37 +281,37 @@ export class JobOutcome {
   }
 
   /** Adds the write for a decision to the prepared outcome. */
-  private place(
+  private addWrite(
     prepared: PreparedOutcome,
     target: RegisteredTarget,
-    { row, result, decision }: { row: JobDoc; result: RunResult; decision: Exclude<RowDecision, { do: 'stamp' }> },
+    { job, result, decision }: { job: JobDoc; result: RunResult; decision: Exclude<RowDecision, { do: 'stamp' }> },
     run: Parameters<JobOutcome['runRecord']>[1] & { began: boolean },
   ): void {
     const write = (operations: readonly Operation[]): void => {
       prepared.operations.push(...operations);
-      prepared.rows.push(row);
+      prepared.rows.push(job);
     };
     switch (decision.do) {
       case 'nothing':
         return;
       case 'remove':
-        prepared.removed.push(tooLate(row));
+        prepared.removed.push(tooLate(job));
         return;
       case 'postpone':
-        return write([postponeOperation(row, decision, this.runRecord(target, run), run.began ? run.now : undefined)]);
+        return write([postponeOperation(job, decision, this.runRecord(target, run), run.began ? run.now : undefined)]);
       case 'complete': {
         const { keep_done_ms, on_end } = target;
-        if (keep_done_ms === undefined) prepared.completed.push(row);
-        else write([doneOperation(row, run.now, keep_done_ms)]);
-        const token = row.lane === JobLane.long ? row.claim_token : run.token;
-        if (token && !on_end) prepared.delivered.push({ row, token, keep_done_ms });
+        if (keep_done_ms === undefined) prepared.completed.push(job);
+        else write([doneOperation(job, run.now, keep_done_ms)]);
+        const token = job.lane === JobLane.long ? job.claim_token : run.token;
+        if (token && !on_end) prepared.delivered.push({ row: job, token, keep_done_ms });
         return;
       }
       case 'retry':
-        return write([failureOperation(row, decision, this.runRecord(target, run))]);
+        return write([failureOperation(job, decision, this.runRecord(target, run))]);
       case 'dead': {
-        const operation = failureOperation(row, decision, this.runRecord(target, run));
-        const death = { row, at: run.now, event: deathOf(row, result, decision) };
+        const operation = failureOperation(job, decision, this.runRecord(target, run));
+        const death: Death = { row: job, at: run.now, event: buildDeadEvent(job, result, decision) };
         if (target.on_end) {
           prepared.dead.push({ ...death, operation });
           return;
@@ -311,21 +322,21 @@ export class JobOutcome {
     }
   }
 
-  /** False: rows were missing. */
+  /** Returns false if the delete did not match every job. */
   private async deleteCompleted(
     { scope, completed }: PreparedOutcome,
-    again: boolean,
+    isRetry: boolean,
     wait: LockWait,
   ): Promise<boolean> {
     const { target, partition } = scope;
-    // A repeated delete finds fewer rows than it names. In a shared command, other cells would seem to have lost them:
-    // send it alone. The outcomes of the long lane are batched already.
-    if (again || partition === undefined) {
+    // Send a retried delete separately. It may match fewer jobs, and in a combined command those would be reported as
+    // lost by other batches. Long-lane outcomes are already batched.
+    if (isRetry || partition === undefined) {
       const deleted = await deleteFinished(this.collections, completed, wait);
-      if (!again) this.countLost(scope, completed, deleted);
+      if (!isRetry) this.countLost(scope, completed, deleted);
       return deleted === completed.length;
     }
-    const group = this.deletes.get(target) ?? this.openDeletes();
+    const group = this.deletes.get(target) ?? this.createDeleteGroup();
     this.deletes.set(target, group);
     const { lost, shared, first } = await group.submit(completed);
     if (lost > 0 && first)
@@ -333,26 +344,26 @@ export class JobOutcome {
     return lost === 0;
   }
 
-  /** An error goes to every cell of the command: each keeps its outcome and tries again alone. */
-  private openDeletes(): GroupCommit<readonly JobDoc[], Deleted> {
+  /** If a combined delete fails, every batch in it gets the error and retries separately. */
+  private createDeleteGroup(): GroupCommit<readonly JobDoc[], DeleteResult> {
     return new GroupCommit({
-      most: MOST_DELETES,
-      patience: { clock: this.clock, ms: DELETE_PATIENCE_MS },
+      most: MAX_BATCHES_PER_DELETE,
+      patience: { clock: this.clock, ms: DELETE_MAX_WAIT_MS },
       write: async (batches) => {
-        const rows = batches.flat();
-        const lost = rows.length - (await deleteFinished(this.collections, rows));
+        const jobs = batches.flat();
+        const lost = jobs.length - (await deleteFinished(this.collections, jobs));
         const shared = batches.length > 1;
         return batches.map((_, index) => ({ lost, shared, first: index === 0 }));
       },
     });
   }
 
-  private countLost({ target, partition }: OutcomeScope, rows: readonly JobDoc[], matched: number): void {
-    const count = rows.length - matched;
+  private countLost({ target, partition }: OutcomeScope, jobs: readonly JobDoc[], matched: number): void {
+    const count = jobs.length - matched;
     if (count <= 0) return;
     if (partition !== undefined) return this.events.emit({ type: 'outcome_lost', target, partition, count });
-    // A bulk write does not tell which of several rows matched; a single one is known.
-    const lost = rows.length === 1 ? rows.map((row) => rowRef(row)) : [];
+    // A bulk write does not report which jobs matched, so the lost job is known only if there was just one.
+    const lost = jobs.length === 1 ? jobs.map((job) => rowRef(job)) : [];
     this.events.emit({ type: 'claim_lost', count, target, where: 'outcome', rows: lost });
   }
 }
@@ -373,29 +384,29 @@ export function emptyOutcome(scope: OutcomeScope): PreparedOutcome {
   };
 }
 
-/** Whether the row may have deferred followers, which come due now that it is gone. The long lane has none. */
-function releasesFollowers(row: JobDoc, decision: RowDecision): boolean {
-  if (row.lane !== JobLane.fast) return false;
-  return decision.do === 'dead' || (['complete', 'nothing', 'remove'].includes(decision.do) && row.attempts > 0);
+/** Returns true if this fast-lane job may have delayed later jobs of its key, which can now become due. */
+function releasesFollowers(job: JobDoc, decision: RowDecision): boolean {
+  if (job.lane !== JobLane.fast) return false;
+  return decision.do === 'dead' || (['complete', 'nothing', 'remove'].includes(decision.do) && job.attempts > 0);
 }
 
-function endOf(
-  row: JobDoc,
+function buildRunEvents(
+  job: JobDoc,
   result: RunResult,
   decision: RowDecision,
   { now, ms }: { now: Date; ms: number },
 ): JobsEvent[] {
   if (result.kind === 'not_started' || result.kind === 'too_late') return [];
   const failure = 'error' in result ? { error: result.error } : {};
-  const waited_ms = Math.max(0, now.getTime() - ms - row.next_run_at.getTime());
-  const ended = rowRef(row, attemptsAfter(row, decision));
+  const waited_ms = Math.max(0, now.getTime() - ms - job.next_run_at.getTime());
+  const ended = rowRef(job, attemptsAfter(job, decision));
   return [{ type: 'run_ended', row: ended, result: result.kind, ms, waited_ms, ...failure }];
 }
 
-function deathOf(row: JobDoc, result: RunResult, decision: RowDecision): JobsEvent {
+function buildDeadEvent(job: JobDoc, result: RunResult, decision: RowDecision): JobsEvent {
   const reason = 'error' in result ? errorText(result.error) : result.kind;
-  return { type: 'dead', row: rowRef(row, attemptsAfter(row, decision)), reason };
+  return { type: 'dead', row: rowRef(job, attemptsAfter(job, decision)), reason };
 }
 
-const attemptsAfter = (row: JobDoc, decision: RowDecision): number =>
-  'attempts' in decision ? decision.attempts : row.attempts;
+const attemptsAfter = (job: JobDoc, decision: RowDecision): number =>
+  'attempts' in decision ? decision.attempts : job.attempts;

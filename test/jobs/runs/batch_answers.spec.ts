@@ -6,17 +6,17 @@ import { TestDatabase, type TestPod } from '../../support/pod.js';
 
 const T = 'test:send';
 
-type Answer = (jobs: readonly Job[]) => BatchAnswer;
+type Responder = (jobs: readonly Job[]) => BatchAnswer;
 
-describe('the answer of a batch handler', () => {
+describe('batch handler results', () => {
   const db = new TestDatabase();
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  async function podWith(answer: Answer, runs: unknown[][] = []): Promise<TestPod> {
+  async function startPod(respond: Responder, runs: unknown[][] = []): Promise<TestPod> {
     const batch_handler = async (jobs: readonly Job[]): Promise<BatchAnswer> => {
       runs.push(jobs.map(({ payload }) => payload));
-      return answer(jobs);
+      return respond(jobs);
     };
     const target = { name: T, lane: 'fast', delivery_mode: 'at_most_once', max_in_flight: 20, batch_handler } as const;
     const pod = await db.pod({ partitions: 1 }, [target], new FakeClock());
@@ -27,73 +27,75 @@ describe('the answer of a batch handler', () => {
   const enqueue = (pod: TestPod, payload: string, key: string, version = 0): Promise<unknown> =>
     pod.sideEffect.enqueue(T, payload, { key, version });
 
-  const left = (pod: TestPod) =>
+  const remainingJobs = (pod: TestPod) =>
     pod.collections.jobs
       .find({}, { projection: { _id: 0, payload: 1, attempts: 1, status: 1 } })
       .sort({ payload: 1 })
       .toArray();
 
-  /** One answer to `a`, `b` and `c` together, meant for `b`; `d` and `e` are not concerned. */
-  const sharedOfThree: Answer = (jobs) => {
-    const meant = jobs.filter(({ payload }) => ['a', 'b', 'c'].includes(payload as string));
-    const refused = meant.some(({ payload }) => payload === 'b');
-    return jobs.map((job) => (refused && meant.includes(job) ? new SharedFailure(new Error('one is bad')) : undefined));
+  /** Job `b` is bad and makes `a`, `b` and `c` fail together. Jobs `d` and `e` succeed. */
+  const failThreeTogether: Responder = (jobs) => {
+    const affected = jobs.filter(({ payload }) => ['a', 'b', 'c'].includes(payload as string));
+    const refused = affected.some(({ payload }) => payload === 'b');
+    return jobs.map((job) =>
+      refused && affected.includes(job) ? new SharedFailure(new Error('one is bad')) : undefined,
+    );
   };
 
-  it('shared by some of its rows, charges the one it is meant for, alone, and loses no other', async () => {
+  it('retries jobs alone after a SharedFailure, and counts an attempt only for the bad one', async () => {
     const runs: unknown[][] = [];
-    const pod = await podWith(sharedOfThree, runs);
+    const pod = await startPod(failThreeTogether, runs);
     for (const payload of 'abcde') await enqueue(pod, payload, payload);
     await pod.drain();
-    expect(await left(pod)).toEqual([{ payload: 'b', attempts: 1, status: 'PENDING' }]);
+    expect(await remainingJobs(pod)).toEqual([{ payload: 'b', attempts: 1, status: 'PENDING' }]);
     expect(runs).toEqual([['a', 'b', 'c', 'd', 'e'], ['a'], ['b'], ['c']]);
-    const [row] = await pod.collections.jobs.find().toArray();
-    expect(row?.last_error).toBe('one is bad');
+    const [job] = await pod.collections.jobs.find().toArray();
+    expect(job?.last_error).toBe('one is bad');
   });
 
-  it('thrown as a rejection of one of them, ends that one alone', async () => {
-    const pod = await podWith((jobs) => {
+  it('marks only the bad job DEAD when the handler throws JobRejected', async () => {
+    const pod = await startPod((jobs) => {
       if (jobs.some(({ payload }) => payload === 'b')) throw new JobRejected('no such customer');
       return [];
     });
     for (const payload of 'abc') await enqueue(pod, payload, payload);
     await pod.drain();
-    expect(await left(pod)).toEqual([{ payload: 'b', attempts: 1, status: 'DEAD' }]);
+    expect(await remainingJobs(pod)).toEqual([{ payload: 'b', attempts: 1, status: 'DEAD' }]);
   });
 
-  it('shared, and the row alone: it is charged, or it would run for ever', async () => {
-    const pod = await podWith(() => [new SharedFailure(new Error('bad'))]);
+  it('counts an attempt for a SharedFailure if the job ran alone', async () => {
+    const pod = await startPod(() => [new SharedFailure(new Error('bad'))]);
     await enqueue(pod, 'a', 'a');
     await pod.drain();
-    expect(await left(pod)).toEqual([{ payload: 'a', attempts: 1, status: 'PENDING' }]);
+    expect(await remainingJobs(pod)).toEqual([{ payload: 'a', attempts: 1, status: 'PENDING' }]);
   });
 
-  it('held back, lets the row run after its predecessor, at no charge', async () => {
+  it('runs a JobHeldBack job after its predecessor without using an attempt', async () => {
     const runs: unknown[][] = [];
-    const pod = await podWith(
+    const pod = await startPod(
       (jobs) => jobs.map((_, index) => (index > 0 ? new JobHeldBack('wait') : undefined)),
       runs,
     );
     for (const version of [0, 1, 2]) await enqueue(pod, `a${version}`, 'a', version);
     await pod.drain();
-    expect(await left(pod)).toEqual([]);
+    expect(await remainingJobs(pod)).toEqual([]);
     expect(runs).toEqual([['a0', 'a1', 'a2'], ['a1', 'a2'], ['a2']]);
   });
 
-  it('held back behind a row that failed, lets it wait for that row, at no charge', async () => {
-    const pod = await podWith(() => [new Error('no'), new JobHeldBack('wait')]);
+  it('keeps a JobHeldBack job waiting behind a failed job without using an attempt', async () => {
+    const pod = await startPod(() => [new Error('no'), new JobHeldBack('wait')]);
     for (const version of [0, 1]) await enqueue(pod, `a${version}`, 'a', version);
     await pod.drain();
-    expect(await left(pod)).toEqual([
+    expect(await remainingJobs(pod)).toEqual([
       { payload: 'a0', attempts: 1, status: 'PENDING' },
       { payload: 'a1', attempts: 0, status: 'PENDING' },
     ]);
   });
 
-  it('held back, of the first row of its key, charges it: nobody is before it', async () => {
-    const pod = await podWith((jobs) => jobs.map(() => new JobHeldBack('wait')));
+  it('counts an attempt for JobHeldBack on the first job of a key', async () => {
+    const pod = await startPod((jobs) => jobs.map(() => new JobHeldBack('wait')));
     for (const key of 'ab') await enqueue(pod, key, key);
     await pod.drain();
-    expect(await left(pod)).toMatchObject([{ attempts: 1 }, { attempts: 1 }]);
+    expect(await remainingJobs(pod)).toMatchObject([{ attempts: 1 }, { attempts: 1 }]);
   });
 });

@@ -1,4 +1,6 @@
-/** Whatever a handler, the host or the engine itself throws around a run: the run has an outcome, and the pod lives. */
+/**
+ * Tests that a run gets an outcome and the pod survives, whatever the handler, the application or the engine throws.
+ */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setImmediate as turn } from 'node:timers/promises';
 import { requestContext, type ContextStore } from '../../../src/common/request_context.js';
@@ -10,14 +12,14 @@ import { TestDatabase, type TestPod } from '../../support/pod.js';
 const T = 'test:work';
 const LANES = ['fast', 'long'] as const;
 
-describe('odd errors', () => {
+describe('unusual errors', () => {
   const db = new TestDatabase();
   const unhandled: unknown[] = [];
-  const note = (error: unknown): void => void unhandled.push(error);
-  beforeEach(() => void process.on('unhandledRejection', note));
+  const recordUnhandled = (error: unknown): void => void unhandled.push(error);
+  beforeEach(() => void process.on('unhandledRejection', recordUnhandled));
   afterEach(async () => {
     await db.reset();
-    process.off('unhandledRejection', note);
+    process.off('unhandledRejection', recordUnhandled);
     expect(unhandled.splice(0)).toEqual([]);
   });
   afterAll(() => db.drop());
@@ -25,7 +27,10 @@ describe('odd errors', () => {
   let calls = 0;
   beforeEach(() => void (calls = 0));
 
-  async function podOf(options: Partial<JobTargetOptions>, context: ContextStore = requestContext): Promise<TestPod> {
+  async function startPod(
+    options: Partial<JobTargetOptions>,
+    context: ContextStore = requestContext,
+  ): Promise<TestPod> {
     const clock = new FakeClock();
     const handler: JobTargetOptions['handler'] = async () => void calls++;
     const pod = await db.pod({ partitions: 1, context }, [{ name: T, lane: 'fast', handler, ...options }], clock);
@@ -34,8 +39,8 @@ describe('odd errors', () => {
     return pod;
   }
 
-  /** A round of both lanes, as their loops would make it: what a round throws is the next one's business. */
-  async function round(pod: TestPod): Promise<void> {
+  /** Runs one round of each lane. Ignores errors, because the real loops also continue with the next round. */
+  async function runRound(pod: TestPod): Promise<void> {
     await pod.lane.runOnce().catch(() => undefined);
     await pod.longLane.runOnce().catch(() => undefined);
     await turn();
@@ -43,15 +48,15 @@ describe('odd errors', () => {
 
   describe.each(LANES)('on the %s lane', (lane) => {
     it.each(['at_most_once', 'at_least_once'] as const)(
-      '%s: an error whose message is a list is one attempt, and its row waits',
+      '%s: counts one attempt for an error whose message is an array',
       async (delivery_mode) => {
         const handler = async (): Promise<never> => {
           calls++;
           throw Object.assign(new Error(), { message: ['order not found'] });
         };
-        const pod = await podOf({ lane, delivery_mode, handler });
-        await round(pod);
-        await round(pod);
+        const pod = await startPod({ lane, delivery_mode, handler });
+        await runRound(pod);
+        await runRound(pod);
         expect(calls).toBe(1);
         expect(await pod.jobs.find().toArray()).toMatchObject([
           { status: 'PENDING', attempts: 1, last_error: 'order not found' },
@@ -59,38 +64,38 @@ describe('odd errors', () => {
       },
     );
 
-    it('a context of the host that fails before the handler is called is one attempt', async () => {
+    it('counts one attempt if the context store throws before calling the handler', async () => {
       const run = (): never => {
         throw new Error('no tenant');
       };
-      const pod = await podOf({ lane }, { ...requestContext, run });
-      await round(pod);
-      await round(pod);
+      const pod = await startPod({ lane }, { ...requestContext, run });
+      await runRound(pod);
+      await runRound(pod);
       expect(calls).toBe(0);
       expect(await pod.jobs.find().toArray()).toMatchObject([{ attempts: 1, last_error: 'no tenant' }]);
     });
 
-    it('a context of the host that fails after the handler was called does not call it again', async () => {
+    it('does not run the job again if the context store throws after calling the handler', async () => {
       const run = (context: object, work: () => unknown): never => {
         void requestContext.run(context, work);
         throw new Error('the context could not be left');
       };
-      const pod = await podOf({ lane }, { ...requestContext, run });
-      await round(pod);
-      await round(pod);
+      const pod = await startPod({ lane }, { ...requestContext, run });
+      await runRound(pod);
+      await runRound(pod);
       expect(calls).toBe(1);
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
     it.each(['at_most_once', 'at_least_once'] as const)(
-      '%s: a fault of the engine after the run loses neither its outcome nor the pod',
+      '%s: stores the outcome if the engine throws after the run',
       async (delivery_mode) => {
-        const pod = await podOf({ lane, delivery_mode });
+        const pod = await startPod({ lane, delivery_mode });
         pod.pause.up = () => {
           throw new Error('a fault of the engine');
         };
-        await round(pod);
-        await round(pod);
+        await runRound(pod);
+        await runRound(pod);
         expect(calls).toBe(1);
         expect(await pod.jobs.countDocuments()).toBe(0);
         expect(pod.eventsOf('run_ended')).toMatchObject([{ result: 'success' }]);
@@ -98,27 +103,27 @@ describe('odd errors', () => {
     );
 
     it.each(['at_most_once', 'at_least_once'] as const)(
-      '%s: a run whose delay cannot be drawn is one attempt, and its row waits',
+      '%s: counts one attempt if the random source for the backoff throws',
       async (delivery_mode) => {
         const handler = async (): Promise<never> => {
           calls++;
           throw new Error('no');
         };
-        const pod = await podOf({ lane, delivery_mode, handler });
+        const pod = await startPod({ lane, delivery_mode, handler });
         const random = (): never => {
           throw new Error('no chance');
         };
         Object.assign(pod.module.get(JobOutcome), { random });
-        await round(pod);
-        await round(pod);
+        await runRound(pod);
+        await runRound(pod);
         expect(calls).toBe(1);
         expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'PENDING', attempts: 1 }]);
       },
     );
   });
 
-  describe.each(LANES)('a row of the %s lane that failed more often than its history is long', (lane) => {
-    it('tells its first failure and its last ones, with their causes and without passwords', async () => {
+  describe.each(LANES)('a failing job in the %s lane', (lane) => {
+    it('keeps its first and latest failures, with their causes and without passwords', async () => {
       const clock = new FakeClock();
       const handler = (): Promise<never> => {
         const cause = new Error(`run ${++calls}: mongodb://me:hunter2@db/x refused`);
@@ -128,7 +133,7 @@ describe('odd errors', () => {
       const pod = await db.pod({ partitions: 1, history_size: 2 }, [{ name: T, lane, handler, retry }], clock);
       await pod.leases.heartbeat();
       await pod.sideEffect.enqueue(T, 1);
-      for (let run = 0; run < 5; run++, clock.advance(10)) await round(pod);
+      for (let run = 0; run < 5; run++, clock.advance(10)) await runRound(pod);
       const text = (run: number): string => `fetch failed; caused by: run ${run}: mongodb://***@db/x refused`;
       expect(await pod.jobs.find().toArray()).toMatchObject([
         {
@@ -143,30 +148,30 @@ describe('odd errors', () => {
       );
     });
 
-    it('goes DEAD although its hook throws what cannot be read', async () => {
+    it('becomes DEAD even if its hook throws an unreadable error', async () => {
       const unreadable = new Proxy(new Error('x'), {
         get: () => {
           throw new Error('no field for you');
         },
       });
       const on_end = (): Promise<never> => Promise.reject(unreadable);
-      const pod = await podOf({ lane, max_attempts: 1, on_end, handler: () => Promise.reject(unreadable) });
-      await round(pod);
+      const pod = await startPod({ lane, max_attempts: 1, on_end, handler: () => Promise.reject(unreadable) });
+      await runRound(pod);
       expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'DEAD' }]);
       expect(pod.eventsOf('on_end_failed')).toHaveLength(1);
     });
   });
 
-  it('of several rows run at once, one context that fails leaves the others their outcomes', async () => {
+  it('keeps the outcomes of concurrent jobs when the context store throws for one of them', async () => {
     let runs = 0;
     const run: ContextStore['run'] = (context, work) => {
       if (++runs === 1) throw new Error('no tenant');
       return requestContext.run(context, work);
     };
-    const pod = await podOf({ concurrency: 10, delivery_mode: 'at_most_once' }, { ...requestContext, run });
+    const pod = await startPod({ concurrency: 10, delivery_mode: 'at_most_once' }, { ...requestContext, run });
     await pod.sideEffect.enqueueMany([2, 3].map((payload) => ({ target: T, payload })));
-    await round(pod);
-    await round(pod);
+    await runRound(pod);
+    await runRound(pod);
     expect(calls).toBe(2);
     expect(await pod.jobs.find().toArray()).toMatchObject([{ attempts: 1, last_error: 'no tenant' }]);
   });

@@ -1,4 +1,4 @@
-/** The hook of a row that goes DEAD, when it fails because a connection broke under it. */
+/** Tests the `on_end` hook of a dead job when the hook throws, hangs or loses its connection. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { mongo } from 'mongoose';
 import { CLOCK } from '../../../src/common/ports/clock.js';
@@ -11,74 +11,76 @@ import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 import { waitFor } from '../../support/wait_for.js';
 
-/** What the driver says to whoever waits for a connection while another one breaks: without a transaction's label. */
+/**
+ * The driver's error for an operation that is waiting for a connection when another one breaks. It has no retry label.
+ */
 const poolCleared = (): Error =>
   Object.assign(new Error('Connection pool was cleared because another operation failed'), {
     name: 'MongoPoolClearedError',
   });
 
-/** To a judgement that is under way while its pod ends. */
+/** The driver's error for an operation that is still in progress when the pod shuts down. */
 const clientClosed = (): Error =>
   Object.assign(new Error('Operation interrupted because client was closed'), { name: 'MongoClientClosedError' });
 
-describe('on_end while connections break', () => {
+describe('on_end failures', () => {
   const db = new TestDatabase();
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  /** A pod whose rows go DEAD at once, with a hook that writes a line and fails while `failures` has something left. */
-  async function mourner(lane: JobLane, failures: Error[]): Promise<TestPod> {
+  /** Runs a job that becomes DEAD. Its hook inserts a document, then throws the next error from `failures`, if any. */
+  async function runDeadJob(lane: JobLane, failures: Error[]): Promise<TestPod> {
     const target: JobTargetOptions = {
       name: 'test:work',
       lane,
       handler: () => Promise.reject(new JobRejected('never')),
       on_end: async (job, _, tx) => {
         const { session } = tx;
-        await pod.connection.collection('mourned').insertOne({ job: job.id }, { session });
+        await pod.connection.collection('hook_calls').insertOne({ job: job.id }, { session });
         const failure = failures.shift();
         if (failure) throw failure;
       },
     };
     const pod: TestPod = await db.pod({ partitions: 1 }, [target]);
-    await pod.connection.createCollection('mourned').catch(() => undefined);
+    await pod.connection.createCollection('hook_calls').catch(() => undefined);
     await pod.leases.heartbeat();
     await pod.sideEffect.enqueue('test:work', 1);
     await pod.drain();
     return pod;
   }
 
-  const mourned = (pod: TestPod): Promise<number> => pod.connection.collection('mourned').countDocuments();
+  const countHookWrites = (pod: TestPod): Promise<number> => pod.connection.collection('hook_calls').countDocuments();
 
   it.each([
-    ['fast', 'says so', poolCleared()],
-    ['long', 'says so', poolCleared()],
-    ['fast', 'meets the end of its pod', clientClosed()],
-    ['long', 'names it as its cause', new Error('no obituary', { cause: poolCleared() })],
-  ] as const)(
-    'on the %s lane a hook that %s is called again, and its row goes DEAD with it',
-    async (lane, _, failure) => {
-      const pod = await mourner(lane, [failure, failure]);
-      expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'DEAD' }]);
-      expect(await mourned(pod)).toBe(1);
-      expect(pod.eventsOf('on_end_failed')).toEqual([]);
-    },
-  );
-
-  it('a hook whose own connection stays broken does not keep the row alive', async () => {
-    const pod = await mourner('long', Array.from({ length: 1_000 }, poolCleared));
+    ['fast', 'throws a pool-cleared error', poolCleared()],
+    ['long', 'throws a pool-cleared error', poolCleared()],
+    ['fast', 'throws a client-closed error', clientClosed()],
+    ['long', 'wraps a pool-cleared error', new Error('hook failed', { cause: poolCleared() })],
+  ] as const)('in the %s lane, retries a hook that %s and commits it with the dead job', async (lane, _, failure) => {
+    const pod = await runDeadJob(lane, [failure, failure]);
     expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'DEAD' }]);
-    expect(await mourned(pod)).toBe(0);
+    expect(await countHookWrites(pod)).toBe(1);
+    expect(pod.eventsOf('on_end_failed')).toEqual([]);
+  });
+
+  it('marks the job DEAD without the hook if its connection keeps failing', async () => {
+    const pod = await runDeadJob('long', Array.from({ length: 1_000 }, poolCleared));
+    expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'DEAD' }]);
+    expect(await countHookWrites(pod)).toBe(0);
     expect(pod.eventsOf('on_end_failed')).toHaveLength(1);
   });
 
-  describe('faults of the hook itself', () => {
+  describe('bugs in the hook', () => {
     const LANES = ['fast', 'long'] as const;
     const T = 'test:work';
 
     const clockOf = (pod: TestPod): FakeClock => pod.module.get<FakeClock>(CLOCK);
 
-    /** A pod with one row that goes DEAD under this hook; on the long lane a row that succeeds stands behind it. */
-    async function rowsUnder(lane: JobLane, on_end: (pod: TestPod) => JobTargetOptions['on_end']): Promise<TestPod> {
+    /** Starts a pod with this hook and enqueues two jobs: one that becomes DEAD, then one that succeeds. */
+    async function startWithHook(
+      lane: JobLane,
+      on_end: (pod: TestPod) => JobTargetOptions['on_end'],
+    ): Promise<TestPod> {
       const target: JobTargetOptions = {
         name: T,
         lane,
@@ -86,7 +88,7 @@ describe('on_end while connections break', () => {
         on_end: (job, end, tx) => on_end(pod)!(job, end, tx),
       };
       const pod: TestPod = await db.pod({ partitions: 1 }, [target]);
-      await pod.connection.createCollection('mourned').catch(() => undefined);
+      await pod.connection.createCollection('hook_calls').catch(() => undefined);
       await pod.leases.heartbeat();
       await pod.sideEffect.enqueueMany(['bad', 'good'].map((payload, i) => ({ target: T, payload, key: `${i}` })));
       return pod;
@@ -100,19 +102,21 @@ describe('on_end while connections break', () => {
     }
 
     it.each(LANES)(
-      'on the %s lane a duplicate key that it swallows is called off within seconds',
+      'in the %s lane, stops retrying a hook that swallows a duplicate key error',
       async (lane) => {
         let calls = 0;
-        const pod = await rowsUnder(lane, ({ connection }) => async ({ id }, _, { session }) => {
+        const pod = await startWithHook(lane, ({ connection }) => async ({ id }, _, { session }) => {
           calls++;
           const _id = id as unknown as mongo.ObjectId;
           await connection
-            .collection('mourned')
+            .collection('hook_calls')
             .insertOne({ _id }, { session })
             .catch(() => undefined);
         });
         for (const { _id } of await pod.jobs.find().toArray()) {
-          await pod.connection.collection('mourned').insertOne({ _id: _id.toHexString() as unknown as mongo.ObjectId });
+          await pod.connection
+            .collection('hook_calls')
+            .insertOne({ _id: _id.toHexString() as unknown as mongo.ObjectId });
         }
         await pod.drain();
         await expectDead(pod, { message: expect.stringContaining('was aborted') });
@@ -121,10 +125,10 @@ describe('on_end while connections break', () => {
       30_000,
     );
 
-    it.each(LANES)('on the %s lane one that never comes back holds its row up for 10 s at most', async (lane) => {
+    it.each(LANES)('in the %s lane, times out a hanging hook after 10 s', async (lane) => {
       let called!: () => void;
       const hanging = new Promise<void>((resolve) => (called = resolve));
-      const pod = await rowsUnder(lane, () => () => {
+      const pod = await startWithHook(lane, () => () => {
         called();
         return new Promise(() => undefined);
       });
@@ -135,24 +139,24 @@ describe('on_end while connections break', () => {
       await expectDead(pod, { message: expect.stringContaining('within 10000 ms') });
     });
 
-    it('one that hangs holds up no other outcome of its pod', async () => {
+    it('writes other outcomes while a hook hangs', async () => {
       let called!: () => void;
       const hanging = new Promise<void>((resolve) => (called = resolve));
-      const pod = await rowsUnder('long', () => () => {
+      const pod = await startWithHook('long', () => () => {
         called();
         return new Promise(() => undefined);
       });
       const drained = pod.drain();
       await hanging;
-      await waitFor('the row that succeeded is gone', async () => (await pod.jobs.countDocuments()) === 1);
+      await waitFor('the successful job is deleted', async () => (await pod.jobs.countDocuments()) === 1);
       clockOf(pod).advance(10_000);
       await drained;
     });
 
     it.each<[string, (pod: TestPod) => JobTargetOptions['on_end'], object]>([
-      ['throws nothing at all', () => () => Promise.reject(undefined as unknown as Error), {}],
+      ['rejects with undefined', () => () => Promise.reject(undefined as unknown as Error), {}],
       [
-        'swallows what dooms its transaction',
+        'swallows an error that aborted its transaction',
         ({ connection }) =>
           async () => {
             const work = (): Promise<never> => Promise.reject(new Error('doomed'));
@@ -167,8 +171,8 @@ describe('on_end while connections break', () => {
             session.abortTransaction(),
         { code: 'transaction_ended' },
       ],
-    ])('one that %s does not keep the row alive', async (_, on_end, error) => {
-      const pod = await rowsUnder('long', on_end);
+    ])('marks the job DEAD if the hook %s', async (_, on_end, error) => {
+      const pod = await startWithHook('long', on_end);
       await pod.drain();
       expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'DEAD' }]);
       const [failed] = pod.eventsOf('on_end_failed');
@@ -176,20 +180,22 @@ describe('on_end while connections break', () => {
       else expect(failed!.error).toBeUndefined();
     });
 
-    it('an expired row that cannot be written does not hide those behind it from the sweep', async () => {
+    it('continues a sweep after the write for one expired job fails', async () => {
       const clock = new FakeClock();
       const hang = (): Promise<void> => new Promise(() => undefined);
       const target: JobTargetOptions = { name: T, lane: 'long', handler: hang };
-      const dying = await db.pod({}, [target], clock);
-      await dying.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: T, payload })));
-      await dying.longLane.startOnce();
-      await dying.die();
+      const crashing = await db.pod({}, [target], clock);
+      await crashing.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: T, payload })));
+      await crashing.longLane.startOnce();
+      await crashing.die();
       const pod = await db.pod({}, [target], clock);
       const first = await pod.jobs.findOne({ payload: 1 });
-      const outcome = pod.module.get(EndedRows);
-      const writeJudged = outcome.writeJudged.bind(outcome);
-      outcome.writeJudged = (judged) =>
-        judged[0]!.row._id.equals(first!._id) ? Promise.reject(new Error('cannot be written')) : writeJudged(judged);
+      const finalizer = pod.module.get(EndedRows);
+      const writeVerdicts = finalizer.writeJudged.bind(finalizer);
+      finalizer.writeJudged = (recovered) =>
+        recovered[0]!.row._id.equals(first!._id)
+          ? Promise.reject(new Error('cannot be written'))
+          : writeVerdicts(recovered);
       clock.advance(5 * 60_000);
       expect(await pod.sweeper.sweep()).toBe(2);
       expect(await pod.jobs.countDocuments({ status: 'PENDING' })).toBe(2);

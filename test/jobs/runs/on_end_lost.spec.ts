@@ -1,4 +1,6 @@
-/** The hook of a row that goes DEAD, when the connection breaks in the very write of a command, and when it only looks so. */
+/**
+ * Tests `on_end` when the database connection breaks during a command, and when another service causes the same error.
+ */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { once } from 'node:events';
@@ -23,7 +25,7 @@ function conflict(): Error {
   return error;
 }
 
-describe('on_end when a write breaks', () => {
+describe('on_end with connection errors', () => {
   const db = new TestDatabase();
   let commands: LostCommands;
   let calls: number;
@@ -37,29 +39,32 @@ describe('on_end when a write breaks', () => {
   });
   afterAll(() => db.drop());
 
-  /** A pod with one row that goes DEAD at once; its hook writes a line and then does what the test wants. */
-  async function mourner(lane: JobLane, then: (pod: TestPod) => Promise<unknown> = async () => undefined) {
+  /** Starts a pod with one job that will become DEAD. Its hook inserts a document and then calls `afterInsert`. */
+  async function startWithHook(lane: JobLane, afterInsert: (pod: TestPod) => Promise<unknown> = async () => undefined) {
     const target: JobTargetOptions = {
       name: T,
       lane,
       handler: () => Promise.reject(new JobRejected('never')),
       on_end: async (job, _, { session }) => {
         calls++;
-        await pod.connection.collection('mourned').insertOne({ job: job.id }, { session });
-        await then(pod);
+        await pod.connection.collection('hook_calls').insertOne({ job: job.id }, { session });
+        await afterInsert(pod);
       },
     };
     const pod: TestPod = await db.pod({ partitions: 1, command_timeout_ms: 3_000 }, [target]);
-    await pod.connection.createCollection('mourned').catch(() => undefined);
+    await pod.connection.createCollection('hook_calls').catch(() => undefined);
     await pod.leases.heartbeat();
     await pod.sideEffect.enqueue(T, 1);
     return pod;
   }
 
-  const mourned = (pod: TestPod): Promise<number> => pod.connection.collection('mourned').countDocuments();
+  const countHookWrites = (pod: TestPod): Promise<number> => pod.connection.collection('hook_calls').countDocuments();
 
-  /** As the loops would: what a round throws is the next one's business, and what waits for the clock is not kept. */
-  async function rounds(pod: TestPod): Promise<void> {
+  /**
+   * Drains three times and ignores errors, as the real loops do. Advances the fake clock so that failed writes are
+   * retried.
+   */
+  async function runRounds(pod: TestPod): Promise<void> {
     const clock = pod.module.get<FakeClock>(CLOCK);
     for (let round = 0; round < 3; round++) {
       const run = { over: false };
@@ -67,7 +72,7 @@ describe('on_end when a write breaks', () => {
         .drain()
         .catch(() => undefined)
         .finally(() => (run.over = true));
-      await waitFor('the lanes ran dry', () => {
+      await waitFor('the lanes are drained', () => {
         if (pod.eventsOf('outcome_kept').length > 0) clock.advance(100);
         return run.over;
       });
@@ -75,46 +80,46 @@ describe('on_end when a write breaks', () => {
     }
   }
 
-  async function expectMourned(pod: TestPod): Promise<void> {
+  async function expectHookCommitted(pod: TestPod): Promise<void> {
     expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'DEAD' }]);
-    expect(await mourned(pod)).toBe(1);
+    expect(await countHookWrites(pod)).toBe(1);
     expect(pod.eventsOf('on_end_failed')).toEqual([]);
     expect(pod.eventsOf('dead')).toHaveLength(1);
   }
 
   it.each([
-    ['fast', 'whose write breaks', 'reset'],
-    ['long', 'whose write breaks', 'reset'],
-    ['fast', 'that is lost', 'silent'],
-    ['long', 'that is lost', 'silent'],
-  ] as const)('on the %s lane a commit %s is no fault of the hook: it is called again', async (lane, _, how) => {
-    const pod = await mourner(lane);
+    ['fast', 'gets a connection reset', 'reset'],
+    ['long', 'gets a connection reset', 'reset'],
+    ['fast', 'gets no response', 'silent'],
+    ['long', 'gets no response', 'silent'],
+  ] as const)('in the %s lane, calls the hook again if the commit %s', async (lane, _, how) => {
+    const pod = await startWithHook(lane);
     const lost = commands.loseNext('commitTransaction', how).met.then(() => db.abortLeft());
-    await rounds(pod);
+    await runRounds(pod);
     await lost;
-    await expectMourned(pod);
+    await expectHookCommitted(pod);
     expect(calls).toBe(2);
   });
 
-  it.each(LANES)('on the %s lane a hook whose own write breaks is called again', async (lane) => {
-    const pod = await mourner(lane);
-    const lost = commands.loseNext('insert', 'reset', 'mourned').met.then(() => db.abortLeft());
-    await rounds(pod);
+  it.each(LANES)('in the %s lane, calls the hook again if its own write gets a connection reset', async (lane) => {
+    const pod = await startWithHook(lane);
+    const lost = commands.loseNext('insert', 'reset', 'hook_calls').met.then(() => db.abortLeft());
+    await runRounds(pod);
     await lost;
-    await expectMourned(pod);
+    await expectHookCommitted(pod);
     expect(calls).toBe(2);
   });
 
-  it('a hook that swallows a conflict is called again, by the driver', async () => {
-    const pod = await mourner('long', async ({ connection }) => {
+  it('calls the hook again if it swallows a write conflict', async () => {
+    const pod = await startWithHook('long', async ({ connection }) => {
       if (calls === 1) await inTransaction(connection, () => Promise.reject(conflict())).catch(() => undefined);
     });
-    await rounds(pod);
-    await expectMourned(pod);
+    await runRounds(pod);
+    await expectHookCommitted(pod);
     expect(calls).toBe(2);
   });
 
-  describe('and a hook that calls a service which resets its connections', () => {
+  describe('when the hook calls a service that resets connections', () => {
     let service: net.Server;
     beforeEach(async () => {
       service = net
@@ -124,18 +129,18 @@ describe('on_end when a write breaks', () => {
     });
     afterEach(() => void service.close());
 
-    /** Rejects as a connection to the database may: `read ECONNRESET`. */
+    /** Rejects with `read ECONNRESET`, the same error as a broken database connection. */
     const call = (): Promise<unknown> =>
       once(http.get({ host: '127.0.0.1', port: (service.address() as net.AddressInfo).port }), 'response');
 
     it.each<[how: string, hook: (pod: TestPod) => Promise<unknown>]>([
-      ['throws that', call],
-      ['swallows it, inside of its transaction', ({ connection }) => inTransaction(connection, call).catch(() => 0)],
-    ])('%s: its row goes DEAD without it, after 20 calls', async (_, hook) => {
-      const pod = await mourner('long', hook);
-      await rounds(pod);
+      ['throws the error', call],
+      ['swallows the error inside its transaction', ({ connection }) => inTransaction(connection, call).catch(() => 0)],
+    ])('marks the job DEAD after 20 calls if the hook %s', async (_, hook) => {
+      const pod = await startWithHook('long', hook);
+      await runRounds(pod);
       expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'DEAD' }]);
-      expect(await mourned(pod)).toBe(0);
+      expect(await countHookWrites(pod)).toBe(0);
       expect(pod.eventsOf('on_end_failed')).toMatchObject([{ error: { code: 'ECONNRESET', syscall: 'read' } }]);
       expect(calls).toBe(20);
     });

@@ -1,4 +1,4 @@
-/** A handler says when its job runs again: `JobPostponed` at no charge, `retry_after_ms` as an attempt. */
+/** Tests how a handler delays its job: `JobPostponed` uses no attempt, and an error with `retry_after_ms` uses one. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
@@ -10,7 +10,7 @@ const T = 'test:work';
 const LANES = ['fast', 'long'] as const;
 const HOUR = 3_600_000;
 
-describe('a job that its handler puts off', () => {
+describe('a job delayed by its handler', () => {
   const db = new TestDatabase();
   afterEach(() => db.reset());
   afterAll(() => db.drop());
@@ -19,22 +19,22 @@ describe('a job that its handler puts off', () => {
   const ran: string[] = [];
   afterEach(() => void ran.splice(0));
 
-  async function podOf(options: Partial<JobTargetOptions>): Promise<TestPod> {
+  async function startPod(options: Partial<JobTargetOptions>): Promise<TestPod> {
     const pod = await db.pod({ partitions: 1 }, [{ name: T, ...options }], clock);
     await pod.leases.heartbeat();
     return pod;
   }
 
-  /** The first run of 'a' throws this. */
-  const once =
+  /** Builds a handler that throws `error` on the first run of job 'a'. */
+  const failOnce =
     (error: unknown) =>
     async ({ payload }: Job): Promise<void> => {
       ran.push(payload as string);
       if (payload === 'a' && ran.filter((one) => one === 'a').length === 1) throw error;
     };
 
-  /** Time passes in steps that no lease outlives, and nothing else happens meanwhile. */
-  async function wait(pod: TestPod, ms: number): Promise<void> {
+  /** Advances the clock, renews the partition leases and runs all due jobs. */
+  async function advanceAndDrain(pod: TestPod, ms: number): Promise<void> {
     clock.advance(ms);
     await pod.leases.heartbeat();
     await pod.drain();
@@ -42,19 +42,19 @@ describe('a job that its handler puts off', () => {
 
   describe.each(LANES)('on the %s lane', (lane) => {
     it.each(['at_most_once', 'at_least_once'] as const)(
-      '%s: runs again after exactly its delay, however often, and spends no attempt',
+      '%s: runs again after exactly the delay, any number of times, without using an attempt',
       async (delivery_mode) => {
         const handler = async (): Promise<void> => {
           if (ran.push('a') <= 10) throw new JobPostponed({ delay_ms: 5_000 });
         };
-        const pod = await podOf({ lane, delivery_mode, handler, max_attempts: 1 });
+        const pod = await startPod({ lane, delivery_mode, handler, max_attempts: 1 });
         await pod.sideEffect.enqueue(T, 'a');
         await pod.drain();
         for (let run = 1; run <= 10; run++) {
           expect(await pod.jobs.find().toArray()).toMatchObject([{ status: 'PENDING', attempts: 0, crashes: 0 }]);
-          await wait(pod, 4_999);
+          await advanceAndDrain(pod, 4_999);
           expect(ran).toHaveLength(run);
-          await wait(pod, 1);
+          await advanceAndDrain(pod, 1);
           expect(ran).toHaveLength(run + 1);
         }
         expect(await pod.jobs.countDocuments()).toBe(0);
@@ -65,105 +65,108 @@ describe('a job that its handler puts off', () => {
       },
     );
 
-    it('after a failure that says when to come back, runs then, and the failure is an attempt', async () => {
+    it('is retried after retry_after_ms, which uses an attempt', async () => {
       const error = Object.assign(new Error('429'), { retry_after_ms: HOUR });
-      const pod = await podOf({ lane, handler: once(error), retry: { delays_ms: [1], jitter: 0 } });
+      const pod = await startPod({ lane, handler: failOnce(error), retry: { delays_ms: [1], jitter: 0 } });
       await pod.sideEffect.enqueue(T, 'a');
       await pod.drain();
-      const [row] = await pod.jobs.find().toArray();
-      expect(row).toMatchObject({ attempts: 1, last_error: '429' });
-      const waits = row!.next_run_at.getTime() - clock.now().getTime();
+      const [job] = await pod.jobs.find().toArray();
+      expect(job).toMatchObject({ attempts: 1, last_error: '429' });
+      const waits = job!.next_run_at.getTime() - clock.now().getTime();
       expect(waits).toBeGreaterThanOrEqual(HOUR);
       expect(waits).toBeLessThanOrEqual(1.1 * HOUR);
-      await wait(pod, waits);
+      await advanceAndDrain(pod, waits);
       expect(ran).toEqual(['a', 'a']);
     });
   });
 
-  it('holds the later jobs of its key, and no others', async () => {
-    const pod = await podOf({ handler: once(new JobPostponed({ delay_ms: HOUR })) });
+  it('blocks only the later jobs of its key', async () => {
+    const pod = await startPod({ handler: failOnce(new JobPostponed({ delay_ms: HOUR })) });
     for (const payload of ['a', 'a2', 'a3']) await pod.sideEffect.enqueue(T, payload, { key: 'a' });
     await pod.sideEffect.enqueue(T, 'b', { key: 'b' });
     await pod.drain();
     expect(ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['a', 'b']);
-    await wait(pod, HOUR - 1);
+    await advanceAndDrain(pod, HOUR - 1);
     expect(ran).toHaveLength(2);
-    await wait(pod, 1);
+    await advanceAndDrain(pod, 1);
     expect(ran.slice(2)).toEqual(['a', 'a2', 'a3']);
   });
 
-  it('of a batch, goes alone; a batch that is put off as a whole comes back as a whole', async () => {
-    let answer = (jobs: readonly Job[]): (Error | undefined)[] =>
+  it('can be postponed alone or with its whole batch', async () => {
+    let respond = (jobs: readonly Job[]): (Error | undefined)[] =>
       jobs.map(({ payload }) => (payload === 'a' ? new JobPostponed({ delay_ms: HOUR }) : undefined));
     const batch_handler = async (jobs: readonly Job[]): Promise<(Error | undefined)[]> => {
       ran.push(jobs.map(({ payload }) => payload as string).join(''));
-      return answer(jobs);
+      return respond(jobs);
     };
-    const pod = await podOf({ batch_handler, max_in_flight: 10 });
+    const pod = await startPod({ batch_handler, max_in_flight: 10 });
     for (const payload of 'abc') await pod.sideEffect.enqueue(T, payload, { key: payload });
     await pod.drain();
-    answer = () => {
+    respond = () => {
       throw new JobPostponed({ delay_ms: HOUR });
     };
     await pod.sideEffect.enqueue(T, 'd', { key: 'd', delay_ms: HOUR });
-    await wait(pod, HOUR);
+    await advanceAndDrain(pod, HOUR);
     expect(ran).toEqual(['abc', 'ad']);
     expect(await pod.jobs.find().toArray()).toMatchObject([{ attempts: 0 }, { attempts: 0 }]);
-    answer = () => [];
-    await wait(pod, HOUR);
+    respond = () => [];
+    await advanceAndDrain(pod, HOUR);
     expect(ran).toEqual(['abc', 'ad', 'ad']);
   });
 
-  it('on the long lane counts as begun: a late slot of a schedule is finished, not skipped', async () => {
-    const pod = await podOf({ lane: 'long', handler: once(new JobPostponed({ delay_ms: HOUR })) });
+  it('is recorded as started in the long lane, so that a late schedule slot is not skipped', async () => {
+    const pod = await startPod({ lane: 'long', handler: failOnce(new JobPostponed({ delay_ms: HOUR })) });
     await pod.sideEffect.enqueue(T, 'a');
     await pod.drain();
-    const [row] = await pod.jobs.find().toArray();
-    expect(row).toMatchObject({ status: 'PENDING', interrupted_at: clock.now() });
-    expect(row).not.toHaveProperty('claim_token');
+    const [job] = await pod.jobs.find().toArray();
+    expect(job).toMatchObject({ status: 'PENDING', interrupted_at: clock.now() });
+    expect(job).not.toHaveProperty('claim_token');
   });
 
-  const ODD = [Number.NaN, Infinity, -1, 0, 1.5, '60000', null, 1e300, {}];
+  const INVALID_DELAYS = [Number.NaN, Infinity, -1, 0, 1.5, '60000', null, 1e300, {}];
 
-  it('by a delay that cannot be used, has failed: the mistake is visible, and ends', async () => {
-    const seen = ODD.map((delay_ms) => {
+  it('uses an attempt if the delay is invalid', async () => {
+    const seen = INVALID_DELAYS.map((delay_ms) => {
       try {
         throw new JobPostponed({ delay_ms } as { delay_ms: number });
       } catch (error) {
         return (error as { code?: unknown; field?: unknown }).field;
       }
     });
-    expect(seen).toEqual(ODD.map(() => 'delay_ms'));
+    expect(seen).toEqual(INVALID_DELAYS.map(() => 'delay_ms'));
     const forged = Object.assign(new Error('later'), { name: 'JobPostponed', delay_ms: Number.NaN });
-    const pod = await podOf({ lane: 'long', handler: () => Promise.reject(forged) });
+    const pod = await startPod({ lane: 'long', handler: () => Promise.reject(forged) });
     await pod.sideEffect.enqueue(T, 'a');
     await pod.drain();
     expect(await pod.jobs.find().toArray()).toMatchObject([{ attempts: 1, last_error: 'later' }]);
   });
 
-  it('by a `retry_after_ms` that says nothing, or too much, waits as its target says, or a day', async () => {
+  it('ignores an invalid retry_after_ms and caps a large one at a day', async () => {
     const unreadable = Object.defineProperty(new Error('no'), 'retry_after_ms', {
       get: () => {
         throw new Error('no field for you');
       },
     });
-    const errors = [...ODD.map((retry_after_ms) => Object.assign(new Error('no'), { retry_after_ms })), unreadable];
+    const errors = [
+      ...INVALID_DELAYS.map((retry_after_ms) => Object.assign(new Error('no'), { retry_after_ms })),
+      unreadable,
+    ];
     const handler = ({ payload }: Job): Promise<never> => Promise.reject(errors[payload as number]);
-    const pod = await podOf({ lane: 'long', handler, retry: { delays_ms: [7_000], jitter: 0 } });
+    const pod = await startPod({ lane: 'long', handler, retry: { delays_ms: [7_000], jitter: 0 } });
     await pod.sideEffect.enqueueMany(errors.map((_, payload) => ({ target: T, payload })));
     await pod.drain();
-    const rows = await pod.jobs.find().sort({ payload: 1 }).toArray();
-    const waits = rows.map(({ next_run_at }) => next_run_at.getTime() - clock.now().getTime());
+    const jobs = await pod.jobs.find().sort({ payload: 1 }).toArray();
+    const waits = jobs.map(({ next_run_at }) => next_run_at.getTime() - clock.now().getTime());
     const day = expect.closeTo(1.05 * 24 * HOUR, -7) as unknown;
     expect(waits).toEqual([7_000, day, 7_000, 7_000, 2, 7_000, 7_000, day, 7_000, 7_000]);
   });
 
-  it('by a refusal that several jobs share, waits as that one says once it is known whose it is', async () => {
+  it('uses the retry_after_ms of a SharedFailure once it has run alone', async () => {
     const refusal = new SharedFailure(Object.assign(new Error('429'), { retry_after_ms: HOUR }));
-    const pod = await podOf({ batch_handler: async () => [refusal] });
+    const pod = await startPod({ batch_handler: async () => [refusal] });
     await pod.sideEffect.enqueue(T, 'a');
     await pod.drain();
-    const [row] = await pod.jobs.find().toArray();
-    expect(row!.next_run_at.getTime()).toBeGreaterThanOrEqual(clock.now().getTime() + HOUR);
+    const [job] = await pod.jobs.find().toArray();
+    expect(job!.next_run_at.getTime()).toBeGreaterThanOrEqual(clock.now().getTime() + HOUR);
   });
 });

@@ -1,4 +1,4 @@
-/** What is told of a row that was to go DEAD: only what it has become, whoever else ended it meanwhile. */
+/** Tests that a `dead` event is emitted only if the job really became DEAD, even when it is changed concurrently. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { CLOCK } from '../../../src/common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../src/jobs/jobs.options.js';
@@ -14,18 +14,18 @@ const HOOKS = [
   ['with a hook', { on_end: async () => undefined }],
 ] as const;
 
-describe.each(HOOKS)('rows of a target %s', (_, hook) => {
+describe.each(HOOKS)('dead events of a target %s', (_, hook) => {
   const db = new TestDatabase();
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  /** A pod that rejects every row, after what `meanwhile` does to it. */
-  async function rejecting(
+  /** Starts a pod whose handler calls `beforeReject` and then rejects the job. */
+  async function startRejectingPod(
     options: Partial<JobTargetOptions>,
-    meanwhile: (pod: TestPod, job: Job) => Promise<unknown>,
+    beforeReject: (pod: TestPod, job: Job) => Promise<unknown>,
   ): Promise<TestPod> {
     const handler = async (job: Job): Promise<never> => {
-      await meanwhile(pod, job);
+      await beforeReject(pod, job);
       throw new JobRejected(`never ${job.payload as string}`);
     };
     const target: JobTargetOptions = { name: T, lane: 'long', handler, ...hook, ...options };
@@ -35,62 +35,67 @@ describe.each(HOOKS)('rows of a target %s', (_, hook) => {
     return pod;
   }
 
-  const told = (pod: TestPod): string[] => pod.eventsOf('dead').map(({ reason }) => reason);
+  const deadReasons = (pod: TestPod): string[] => pod.eventsOf('dead').map(({ reason }) => reason);
   const change = (pod: TestPod, { payload }: Job, update: object): Promise<unknown> =>
     payload === 'b' ? pod.jobs.updateOne({ payload: 'b' }, update) : Promise.resolve();
 
-  it.each(['fast', 'long'] as const)('on the %s lane are told DEAD, once each, when they are', async (lane) => {
-    const pod = await rejecting({ lane }, () => Promise.resolve());
+  it.each(['fast', 'long'] as const)('emits one event per dead job in the %s lane', async (lane) => {
+    const pod = await startRejectingPod({ lane }, () => Promise.resolve());
     await pod.drain();
-    expect(told(pod).sort()).toEqual(['never a', 'never b', 'never c']);
+    expect(deadReasons(pod).sort()).toEqual(['never a', 'never b', 'never c']);
     expect(pod.eventsOf('cancelled')).toEqual([]);
   });
 
-  it('that an admin cancelled meanwhile are told cancelled, not DEAD', async () => {
+  it('emits cancelled instead if an admin cancelled the job during the run', async () => {
     const cancel_requested = { at: new Date(), by: 'ada', reason: 'wrong file' };
-    const pod = await rejecting({}, (at, job) => change(at, job, { $set: { cancel_requested } }));
+    const pod = await startRejectingPod({}, (at, job) => change(at, job, { $set: { cancel_requested } }));
     await pod.drain();
     expect(await pod.jobs.distinct('payload')).toEqual(['a', 'c']);
-    expect(told(pod).sort()).toEqual(['never a', 'never c']);
+    expect(deadReasons(pod).sort()).toEqual(['never a', 'never c']);
     expect(pod.eventsOf('cancelled')).toHaveLength(1);
     expect(pod.eventsOf('claim_lost')).toEqual([]);
   });
 
-  it('that another pod claimed meanwhile are told lost, not DEAD', async () => {
-    const pod = await rejecting({}, (at, job) => change(at, job, { $set: { claim_token: 'another' } }));
+  it('emits claim_lost instead if another pod claimed the job during the run', async () => {
+    const pod = await startRejectingPod({}, (at, job) => change(at, job, { $set: { claim_token: 'another' } }));
     await pod.drain();
     expect(await pod.jobs.findOne({ payload: 'b' })).toMatchObject({ status: 'RUNNING' });
-    expect(told(pod).sort()).toEqual(['never a', 'never c']);
+    expect(deadReasons(pod).sort()).toEqual(['never a', 'never c']);
     expect(pod.eventsOf('claim_lost')).toMatchObject([{ count: 1 }]);
     expect(pod.eventsOf('cancelled')).toEqual([]);
   });
 
-  it('of the fast lane that a takeover judged meanwhile are told lost, not DEAD', async () => {
-    const pod = await rejecting({ lane: 'fast' }, (at, job) => change(at, job, { $set: { outcome_token: 'judged' } }));
+  it('emits outcome_lost instead if a takeover recovered the job during the run', async () => {
+    const pod = await startRejectingPod({ lane: 'fast' }, (at, job) =>
+      change(at, job, { $set: { outcome_token: 'judged' } }),
+    );
     await pod.lane.runOnce();
-    expect(told(pod).sort()).toEqual(['never a', 'never c']);
+    expect(deadReasons(pod).sort()).toEqual(['never a', 'never c']);
     expect(pod.eventsOf('outcome_lost')).toMatchObject([{ count: 1 }]);
   });
 
-  it.each(['fast', 'long'] as const)('on the %s lane whose write lost its reply are told DEAD once', async (lane) => {
-    const pod = await rejecting({ lane }, () => Promise.resolve());
-    const clock = pod.module.get<FakeClock>(CLOCK);
-    const { error_poll_ms } = pod.module.get<JobsConfig>(JOBS_CONFIG).long_lane;
-    const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
-    let writes = 0;
-    pod.jobs.bulkWrite = async (operations, options) => {
-      const result = await bulkWrite(operations, options);
-      if (++writes === 1) throw new Error('the reply is lost');
-      return result;
-    };
-    if (lane === 'fast') await pod.lane.runOnce().catch(() => undefined);
-    const drained = pod.drain();
-    if (lane === 'long' && !('on_end' in hook)) {
-      await clock.armed(error_poll_ms);
-      clock.advance(error_poll_ms);
-    }
-    await drained;
-    expect(await pod.jobs.countDocuments({ status: 'DEAD' })).toBe(3);
-    expect(told(pod).sort()).toEqual(['never a', 'never b', 'never c']);
-  });
+  it.each(['fast', 'long'] as const)(
+    'emits each event once in the %s lane if the response to the write is lost',
+    async (lane) => {
+      const pod = await startRejectingPod({ lane }, () => Promise.resolve());
+      const clock = pod.module.get<FakeClock>(CLOCK);
+      const { error_poll_ms } = pod.module.get<JobsConfig>(JOBS_CONFIG).long_lane;
+      const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
+      let writes = 0;
+      pod.jobs.bulkWrite = async (operations, options) => {
+        const result = await bulkWrite(operations, options);
+        if (++writes === 1) throw new Error('the reply is lost');
+        return result;
+      };
+      if (lane === 'fast') await pod.lane.runOnce().catch(() => undefined);
+      const drained = pod.drain();
+      if (lane === 'long' && !('on_end' in hook)) {
+        await clock.armed(error_poll_ms);
+        clock.advance(error_poll_ms);
+      }
+      await drained;
+      expect(await pod.jobs.countDocuments({ status: 'DEAD' })).toBe(3);
+      expect(deadReasons(pod).sort()).toEqual(['never a', 'never b', 'never c']);
+    },
+  );
 });

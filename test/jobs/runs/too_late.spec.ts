@@ -1,4 +1,4 @@
-/** `start_before`: a job that is worse late than never. It never starts late, and its end is told. */
+/** Tests that a job never starts after its `start_before` deadline, and that its removal is reported. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import type { Job, JobEnd } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
@@ -20,18 +20,18 @@ describe('a job with a `start_before`', () => {
   });
   afterAll(() => db.drop());
 
-  const note = async ({ payload }: Job): Promise<void> => void ran.push(payload);
-  const in_ms = (ms: number): Date => new Date(clock.now().getTime() + ms);
+  const recordRun = async ({ payload }: Job): Promise<void> => void ran.push(payload);
+  const fromNow = (ms: number): Date => new Date(clock.now().getTime() + ms);
 
-  async function podOf(options: Partial<JobTargetOptions>): Promise<TestPod> {
+  async function startPod(options: Partial<JobTargetOptions>): Promise<TestPod> {
     const on_end: JobTargetOptions['on_end'] = async ({ payload }, end) => void ends.push([payload, end]);
-    const handler = options.batch_handler ? {} : { handler: note };
+    const handler = options.batch_handler ? {} : { handler: recordRun };
     const pod = await db.pod({ partitions: 1 }, [{ name: T, on_end, ...handler, ...options }], clock);
     await pod.leases.heartbeat();
     return pod;
   }
 
-  async function wait(pod: TestPod, ms: number): Promise<void> {
+  async function advanceAndDrain(pod: TestPod, ms: number): Promise<void> {
     clock.advance(ms);
     await pod.leases.heartbeat();
     await pod.leases.heartbeat();
@@ -39,13 +39,13 @@ describe('a job with a `start_before`', () => {
   }
 
   describe.each(['fast', 'long'] as const)('on the %s lane', (lane) => {
-    it('starts up to then; from then on it is removed, and `on_end` is told why', async () => {
-      const pod = await podOf({ lane });
-      await pod.sideEffect.enqueue(T, 'in time', { start_before: in_ms(MINUTE) });
+    it('runs before the deadline, and is deleted and reported to on_end after it', async () => {
+      const pod = await startPod({ lane });
+      await pod.sideEffect.enqueue(T, 'in time', { start_before: fromNow(MINUTE) });
       await pod.drain();
-      await pod.sideEffect.enqueue(T, 'late', { start_before: in_ms(MINUTE) });
+      await pod.sideEffect.enqueue(T, 'late', { start_before: fromNow(MINUTE) });
       await pod.sideEffect.enqueue(T, 'whenever');
-      await wait(pod, MINUTE);
+      await advanceAndDrain(pod, MINUTE);
       expect(ran).toEqual(['in time', 'whenever']);
       expect(ends).toEqual([['late', { state: 'removed', why: 'too_late', attempts: 0, crashes: 0 }]]);
       expect(await pod.jobs.countDocuments()).toBe(0);
@@ -53,55 +53,55 @@ describe('a job with a `start_before`', () => {
       expect(pod.eventsOf('run_ended')).toHaveLength(2);
     });
 
-    it('does not start for a retry either', async () => {
+    it('is not retried after the deadline', async () => {
       const handler = async (job: Job): Promise<void> => {
-        await note(job);
+        await recordRun(job);
         throw new Error('no');
       };
-      const pod = await podOf({ lane, handler, retry: { delays_ms: [2 * MINUTE], jitter: 0 } });
-      await pod.sideEffect.enqueue(T, 'a', { start_before: in_ms(MINUTE) });
+      const pod = await startPod({ lane, handler, retry: { delays_ms: [2 * MINUTE], jitter: 0 } });
+      await pod.sideEffect.enqueue(T, 'a', { start_before: fromNow(MINUTE) });
       await pod.drain();
-      await wait(pod, 2 * MINUTE);
+      await advanceAndDrain(pod, 2 * MINUTE);
       expect(ran).toEqual(['a']);
       expect(ends).toMatchObject([['a', { why: 'too_late', attempts: 1, error: 'no' }]]);
     });
 
-    it('without a hook goes as well', async () => {
-      const pod = await podOf({ lane, on_end: undefined as never });
-      await pod.sideEffect.enqueue(T, 'a', { start_before: in_ms(0) });
+    it('is also deleted if the target has no hook', async () => {
+      const pod = await startPod({ lane, on_end: undefined as never });
+      await pod.sideEffect.enqueue(T, 'a', { start_before: fromNow(0) });
       await pod.drain();
       expect([ran, await pod.jobs.countDocuments()]).toEqual([[], 0]);
     });
   });
 
-  it('holds its key no longer than any other: what comes after it runs', async () => {
-    const pod = await podOf({});
-    await pod.sideEffect.enqueue(T, 'late', { key: 'K', start_before: in_ms(MINUTE) });
+  it('does not block the later jobs of its key after the deadline', async () => {
+    const pod = await startPod({});
+    await pod.sideEffect.enqueue(T, 'late', { key: 'K', start_before: fromNow(MINUTE) });
     await pod.sideEffect.enqueue(T, 'next', { key: 'K' });
-    await wait(pod, MINUTE);
+    await advanceAndDrain(pod, MINUTE);
     expect(ran).toEqual(['next']);
   });
 
-  it('is left out of its batch', async () => {
+  it('is excluded from its batch after the deadline', async () => {
     const batches: unknown[][] = [];
     const batch_handler: JobTargetOptions['batch_handler'] = async (jobs) =>
       void batches.push(jobs.map(({ payload }) => payload));
-    const pod = await podOf({ batch_handler, max_in_flight: 10 });
+    const pod = await startPod({ batch_handler, max_in_flight: 10 });
     for (const payload of ['a', 'late', 'b'])
-      await pod.sideEffect.enqueue(T, payload, payload === 'late' ? { start_before: in_ms(MINUTE) } : {});
-    await wait(pod, MINUTE);
+      await pod.sideEffect.enqueue(T, payload, payload === 'late' ? { start_before: fromNow(MINUTE) } : {});
+    await advanceAndDrain(pod, MINUTE);
     expect(batches).toEqual([['a', 'b']]);
     expect(ends).toMatchObject([['late', { why: 'too_late' }]]);
   });
 
   it.each([
-    ['no time', { start_before: new Date(Number.NaN) }],
+    ['an invalid date', { start_before: new Date(Number.NaN) }],
     ['a number', { start_before: 5 }],
     ['a time in the wrong unit', { start_before: new Date(4e15) }],
-    ['a time before it may run', { start_before: new Date(2e12), run_at: new Date(2e12) }],
-    ['a time before its delay is over', { start_before: new Date(0), delay_ms: 1 }],
-  ])('that is %s is refused', async (_, options) => {
-    const pod = await podOf({});
+    ['not after run_at', { start_before: new Date(2e12), run_at: new Date(2e12) }],
+    ['before the end of delay_ms', { start_before: new Date(0), delay_ms: 1 }],
+  ])('is rejected if the deadline is %s', async (_, options) => {
+    const pod = await startPod({});
     const enqueued = pod.sideEffect.enqueue(T, 'a', options as object);
     await expect(enqueued).rejects.toMatchObject({ field: 'items[0].start_before' });
   });
