@@ -1,7 +1,9 @@
 /**
- * Records which errors came out of the engine's own calls to the database. When such an error passes through a handler or a
- * hook, it is not the failure of that code. Its name and code do not tell: drivers, Mongoose and hosted clusters all have
- * their own, and a socket to another service breaks with the same error as a socket to MongoDB.
+ * Records which errors were thrown by the engine's own database calls. If such an error propagates through a handler or
+ * hook, it must not count as a failure of that handler or hook.
+ *
+ * The error's name and code are not enough to decide this. They differ between drivers, Mongoose and hosted clusters,
+ * and socket errors look the same for MongoDB and for any other service.
  */
 import { fieldOf, InvalidInputError } from './errors.js';
 
@@ -10,24 +12,26 @@ const NO_SUCH_TRANSACTION = 251;
 
 const databaseFailures = new WeakSet<object>();
 
-/** Returns the same error. */
+/** Records `error` as a database failure, unless it comes from misuse of a transaction. Returns the same error. */
 export function markDatabaseFailure<E>(error: E): E {
   if (typeof error === 'object' && error !== null && !isTransactionMisuse(error)) databaseFailures.add(error);
   return error;
 }
 
-/** Also looks at the error's causes. */
+/** Whether `markDatabaseFailure` recorded this error or one of its causes. */
 export function isDatabaseFailure(error: unknown): boolean {
-  let at = error;
-  for (let depth = 0; depth < MAX_CAUSES && typeof at === 'object' && at !== null; depth++) {
-    if (fieldOf(at, 'name') === InvalidInputError.name) return false;
-    if (databaseFailures.has(at)) return true;
-    at = fieldOf(at, 'cause');
+  let current = error;
+  for (let depth = 0; depth < MAX_CAUSES && typeof current === 'object' && current !== null; depth++) {
+    if (fieldOf(current, 'name') === InvalidInputError.name) return false;
+    if (databaseFailures.has(current)) return true;
+    current = fieldOf(current, 'cause');
   }
   return false;
 }
 
-/** The caller made its transaction too large or too long, or went on after an error had aborted it. No retry helps. */
+/**
+ * Whether the caller's transaction was too large, was open too long, or was used after an abort. A retry cannot help.
+ */
 function isTransactionMisuse(error: object): boolean {
   return (
     fieldOf(error, 'code') === NO_SUCH_TRANSACTION ||

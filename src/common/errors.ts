@@ -1,11 +1,12 @@
-/** The errors that callers can meet. Each has a stable `code`; an error about bad input also names the `field`. */
+/** Sidelane's error classes, and helpers that turn any thrown value into a string that is safe to log. */
 
+/** Base class of the errors that Sidelane throws. Check `code` in programs, because messages can change. */
 export class SidelaneError extends Error {
   constructor(
-    /** Stable, for programs: `unknown_target`, `invalid_payload`, … */
+    /** Stable, machine-readable identifier, such as `unknown_target` or `invalid_payload`. */
     readonly code: string,
     message: string,
-    /** Path of the value at fault, e.g. `items[2].options.version`. */
+    /** Path of the invalid value, such as `items[2].version`. */
     readonly field?: string,
     options?: ErrorOptions,
   ) {
@@ -14,22 +15,22 @@ export class SidelaneError extends Error {
   }
 }
 
-/** A value the caller passed cannot be used. Nothing was written. */
+/** An argument is invalid, and `field` names it. Nothing was written. */
 export class InvalidInputError extends SidelaneError {}
 
-/** The engine cannot start on this database or with these options; says what to change. */
+/** The engine cannot start with this database or these options. The message says what to change. */
 export class BootError extends SidelaneError {}
 
-/** Work that nobody awaited tried to write after its transaction had ended: the commit would lack its write. */
+/** Code tried to use a transaction that had already committed or aborted. The usual cause is a missing `await`. */
 export class TransactionEndedError extends SidelaneError {
   constructor(
-    message = 'The transaction of this call has ended: await all work inside of it, or pass `tx: null` to write outside of it on purpose. A timer, socket or client that was first used inside of it keeps its context: open it within outsideTransaction().',
+    message = 'The transaction of this call has ended: await all work inside the transaction, or pass `tx: null` to write outside of it. A timer, socket or client that is first used inside a transaction keeps its async context: open it within outsideTransaction().',
   ) {
     super('transaction_ended', message, 'tx');
   }
 }
 
-/** The row no longer belongs to this run: its lease ran out, an admin changed it, or it was finished already. */
+/** This run no longer owns the job: the lease expired, an admin changed the job, or the job is already finished. */
 export class ClaimLostError extends SidelaneError {
   constructor(message: string) {
     super('claim_lost', message);
@@ -37,16 +38,16 @@ export class ClaimLostError extends SidelaneError {
 }
 
 /**
- * The database did not answer in time: the command may have been carried out, or may still be. Inside a transaction let
- * this error pass, so that the transaction aborts: if you catch it and commit, the command's write may be missing.
+ * A database command timed out. It may have been applied, or may still be applied. Inside a transaction, let this error
+ * propagate so that the transaction aborts. If you catch it and commit, the command's write may be missing.
  */
 export class NoAnswerError extends SidelaneError {
   constructor(what: string, ms: number) {
-    super('no_answer', `${what}: no answer of the database within ${ms} ms`);
+    super('no_answer', `${what}: timed out after ${ms} ms without a reply from the database`);
   }
 }
 
-/** Another transaction holds what is to be written, and did not end in time. Nothing was written. */
+/** A write timed out because another transaction has locked the document. That document was not changed. */
 export class RowLockedError extends SidelaneError {
   constructor(what: string, options?: ErrorOptions) {
     super('row_locked', `${what}: locked by another transaction, try again later`, undefined, options);
@@ -69,17 +70,19 @@ export class TransactionInterruptedError extends SidelaneError {
   }
 }
 
-/** The transaction met a limit of the database and was aborted: `transaction_too_long`, `transaction_too_large`. */
+/**
+ * MongoDB aborted the transaction for exceeding a limit. `code` is `transaction_too_long` or `transaction_too_large`.
+ */
 export class TransactionLimitError extends SidelaneError {}
 
-/** The connection broke, or no answer came, while a transaction committed: nobody knows whether it did. */
+/** The commit timed out or lost its connection, and may have been applied. Check your data before you retry. */
 export class CommitUnknownError extends SidelaneError {
   constructor(message: string, options?: ErrorOptions) {
     super('commit_unknown', message, undefined, options);
   }
 }
 
-/** A field of anything thrown, which may be an object that throws when it is read. */
+/** Reads a field of any thrown value. Returns `undefined` if a getter or proxy throws. */
 export function fieldOf(error: unknown, field: string): unknown {
   try {
     return (error as Record<string, unknown> | null | undefined)?.[field];
@@ -88,90 +91,90 @@ export function fieldOf(error: unknown, field: string): unknown {
   }
 }
 
-const MOST_CHARS = 2_000;
-/** Where an error has causes: its own text, however long, must not hide theirs. */
-const MOST_CHARS_EACH = 400;
-const MOST_CAUSES = 5;
+const MAX_CHARS = 2_000;
+/** Limit per message in a chain of causes, so that one long message cannot push out the others. */
+const MAX_CHARS_PER_CAUSE = 400;
+const MAX_CAUSES = 5;
 const NO_TEXT = 'an error that has no text';
 
 /**
- * The text of anything that a user's code may throw, and those of its causes: "fetch failed" says nothing without them.
- * URLs lose their user and password. Never throws itself, whatever an Error's `message` is (somebody may have assigned
- * a response body to it): the run that failed must still get its outcome.
+ * Formats any thrown value together with its causes, because a message such as "fetch failed" is useless alone. Masks
+ * credentials in URLs. Never throws, even if `message` is not a string: the outcome of the failed run must still be
+ * written.
  */
 export function errorText(error: unknown): string {
-  const texts = [withoutLogins(ownText(error))];
-  let at = error;
-  for (let depth = 0; depth < MOST_CAUSES; depth++) {
-    at = fieldOf(at, 'cause') ?? fieldOf(fieldOf(at, 'errors'), '0'); // of an AggregateError its first one
-    if (isEmpty(at)) break;
-    const text = withoutLogins(ownText(at));
+  const texts = [maskCredentials(readMessage(error))];
+  let current = error;
+  for (let depth = 0; depth < MAX_CAUSES; depth++) {
+    current = fieldOf(current, 'cause') ?? fieldOf(fieldOf(current, 'errors'), '0'); // `errors` is the list in an AggregateError.
+    if (isEmpty(current)) break;
+    const text = maskCredentials(readMessage(current));
     if (!texts.some((known) => known.includes(text))) texts.push(text);
   }
-  const most = texts.length > 1 ? MOST_CHARS_EACH : MOST_CHARS;
-  return texts.map((text) => cutText(text, most)).join('; caused by: ');
+  const maxChars = texts.length > 1 ? MAX_CHARS_PER_CAUSE : MAX_CHARS;
+  return texts.map((text) => cutText(text, maxChars)).join('; caused by: ');
 }
 
-/** Where the error was thrown. Leaves out the first lines of the stack, which repeat the message. */
+/** Returns the stack frames of the error, without the leading lines that repeat the message. */
 export function stackOf(error: unknown): string | undefined {
   const stack = fieldOf(error, 'stack');
   if (typeof stack !== 'string') return undefined;
-  const places = stack.slice(0, 10 * MOST_CHARS).match(/^ +at .+$/gm);
-  return places ? cutText(places.map((place) => place.trim()).join('\n'), MOST_CHARS) : undefined;
+  const frames = stack.slice(0, 10 * MAX_CHARS).match(/^ +at .+$/gm);
+  return frames ? cutText(frames.map((frame) => frame.trim()).join('\n'), MAX_CHARS) : undefined;
 }
 
-/** Leaves no half of a character at its end. */
+/** Truncates `text` to `chars` characters. The result never contains half of a surrogate pair. */
 export function cutText(text: string, chars: number): string {
   return (text.length <= chars ? text : `${text.slice(0, chars - 1)}…`).toWellFormed();
 }
 
 const isEmpty = (value: unknown): boolean => value === undefined || value === null || value === '';
 
-function ownText(error: unknown): string {
+function readMessage(error: unknown): string {
   try {
     const message = (error as { message?: unknown } | null | undefined)?.message;
-    if (!isEmpty(message)) return wordsOf(message);
-    if (!(error instanceof Error)) return wordsOf(error);
-    return isEmpty(error.name) ? NO_TEXT : wordsOf(error.name);
+    if (!isEmpty(message)) return stringify(message);
+    if (!(error instanceof Error)) return stringify(error);
+    return isEmpty(error.name) ? NO_TEXT : stringify(error.name);
   } catch {
     return NO_TEXT;
   }
 }
 
-function wordsOf(value: unknown): string {
-  let words = '';
+function stringify(value: unknown): string {
+  let text = '';
   try {
-    words = String(value);
+    text = String(value);
   } catch {
-    // no prototype, or a `toString` that throws
+    // The value has no prototype, or its `toString` throws.
   }
-  if (words.includes('[object ')) words = '';
-  if (words === '' && typeof value === 'object') words = fieldsOf(value);
-  return words === '' || words === '{}' ? NO_TEXT : words;
+  if (text.includes('[object ')) text = '';
+  if (text === '' && typeof value === 'object') text = serializeFirstFields(value);
+  return text === '' || text === '{}' ? NO_TEXT : text;
 }
 
-const MOST_FIELDS = 20;
+const MAX_FIELDS = 20;
 const SECRET = /pass|secret|token|auth|cookie|credential|api.?key/i;
 
-/** An object as JSON, but only its first fields: somebody may have thrown a whole response. */
-function fieldsOf(value: unknown): string {
+/** Serializes only the first fields, with secrets masked. The thrown object may be a whole HTTP response. */
+function serializeFirstFields(value: unknown): string {
   const seen = new Set<unknown>();
-  let left = MOST_FIELDS;
+  let remaining = MAX_FIELDS;
   const json = JSON.stringify(value, (name, inner: unknown) => {
-    if (left-- < 0 || seen.has(inner)) return undefined;
+    if (remaining-- < 0 || seen.has(inner)) return undefined;
     if (SECRET.test(name)) return '***';
     if (typeof inner === 'object' && inner !== null) seen.add(inner);
     return typeof inner === 'bigint' ? String(inner) : inner;
-  }) as string | undefined; // undefined: its own `toJSON` said so
+  }) as string | undefined; // a custom `toJSON` can return undefined
   return json ?? '';
 }
 
 /**
- * Masks up to the last "@" before a blank, because a password may itself hold "@" and "/". Looks beyond what is shown:
- * a URL that is cut off has its password before the cut.
+ * Masks the user and password in URLs. Masks up to the last "@" of the URL, because a password can contain "@" and "/".
+ * Scans past the display limit, because the "@" of a truncated URL can lie beyond that limit.
  */
-function withoutLogins(text: string): string {
-  return text.slice(0, 2 * MOST_CHARS).replace(/\S+/g, (word) => {
+function maskCredentials(text: string): string {
+  return text.slice(0, 2 * MAX_CHARS).replace(/\S+/g, (word) => {
     const from = word.indexOf('://');
     const to = word.lastIndexOf('@');
     return from < 0 || to < from ? word : `${word.slice(0, from)}://***${word.slice(to)}`;

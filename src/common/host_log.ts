@@ -1,6 +1,6 @@
 /**
- * The host's logger, as the engine uses it. It may throw (a full disk, a sink that is gone): no line is worth a job, a
- * commit or the process.
+ * Writes to the application's Nest logger and ignores its errors (a full disk, a closed transport). A logging failure
+ * must not fail a job, a commit or the process.
  */
 import { Logger } from '@nestjs/common';
 
@@ -11,6 +11,6 @@ export function say(level: 'log' | 'warn' | 'error', line: string, stack?: strin
     if (stack === undefined) logger[level](line);
     else logger[level](line, stack);
   } catch {
-    // nobody left to tell
+    // The logger itself failed, so the error cannot be reported.
   }
 }

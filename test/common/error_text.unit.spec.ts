@@ -11,11 +11,11 @@ const throwing = (): never => {
   throw new Error('no text here');
 };
 const MASKED = '{"status":401,"apiKey":"***","headers":{"Authorization":"***"}}';
-const gone = Proxy.revocable(new Error('gone'), {});
-gone.revoke();
+const revoked = Proxy.revocable(new Error('gone'), {});
+revoked.revoke();
 
-/** What foreign code throws: `instanceof Error` says nothing of what stands in its fields. */
-const ODD: [string, unknown, string][] = [
+/** Unusual values that user code can throw, as [label, thrown value, expected message]. */
+const THROWN_VALUES: [string, unknown, string][] = [
   ['an Error whose message is a list', withMessage(['a', 'b']), 'a,b'],
   ['an Error whose message is an object', withMessage({ code: 1 }), '{"code":1}'],
   ['an Error whose message is a number', withMessage(404), '404'],
@@ -27,15 +27,23 @@ const ODD: [string, unknown, string][] = [
     Object.defineProperty(new Error('x'), 'message', { get: throwing }),
     'an error that has no text',
   ],
-  ['an Error whose message cannot be put into words', withMessage({ toString: throwing }), 'an error that has no text'],
-  ['an Error whose name has no text', Object.assign(new Error('x'), { name: Object.create(null) }), 'x'],
-  ['a proxy that is revoked', gone.proxy, 'an error that has no text'],
+  [
+    'an Error whose message has a toString that throws',
+    withMessage({ toString: throwing }),
+    'an error that has no text',
+  ],
+  [
+    'an Error whose name cannot be converted to a string',
+    Object.assign(new Error('x'), { name: Object.create(null) }),
+    'x',
+  ],
+  ['a proxy that is revoked', revoked.proxy, 'an error that has no text'],
   ['an object without a prototype', Object.create(null), 'an error that has no text'],
   ['nothing', undefined, 'undefined'],
-  ['an empty text', '', 'an error that has no text'],
-  ['an object of no class', { status: 422, body: { id: 7n } }, '{"status":422,"body":{"id":"7"}}'],
+  ['an empty string', '', 'an error that has no text'],
+  ['a plain object', { status: 422, body: { id: 7n } }, '{"status":422,"body":{"id":"7"}}'],
   ['an object that has a message', { message: 'said no', code: 422 }, 'said no'],
-  ['an object that holds itself', circular(), '{"id":1}'],
+  ['a circular object', circular(), '{"id":1}'],
   ['an object with secrets', { status: 401, apiKey: 'k', headers: { Authorization: 'Bearer x' } }, MASKED],
   ['an Error with a password in a URL', new Error('mongodb://me:p@ss@db/x is gone'), 'mongodb://***@db/x is gone'],
   [
@@ -67,21 +75,21 @@ function ownCause(): Error {
   return Object.assign(error, { cause: error });
 }
 
-describe('the text of anything thrown', () => {
-  it.each(ODD)('%s', (_, error, text) => {
+describe('formatting a thrown value', () => {
+  it.each(THROWN_VALUES)('formats %s', (_, error, text) => {
     expect(errorText(error)).toBe(text);
     expect(lastErrorText(error)).toBe(text);
     expect(historyErrorText(error)).toBe(text);
     expect(logText(error)).toBe(text);
   });
 
-  it('is cut, and stays well formed', () => {
+  it('truncates without splitting a surrogate pair', () => {
     const text = lastErrorText(withMessage(['😀'.repeat(LAST_ERROR_CHARS)]));
     expect(text.length).toBeLessThanOrEqual(LAST_ERROR_CHARS);
     expect(text.isWellFormed()).toBe(true);
   });
 
-  it('of a long chain is bounded, and no text hides what it came of', () => {
+  it('limits a long chain of causes, and keeps the cause of a long message', () => {
     const chain = Array.from({ length: 50 }).reduce<Error>(
       (cause, _, at) => new Error(`${at} ${'x'.repeat(5_000)}`, { cause }),
       new Error('the root'),
@@ -90,7 +98,7 @@ describe('the text of anything thrown', () => {
     expect(lastErrorText(new Error('x'.repeat(5_000), { cause: new Error('refused') }))).toMatch(/caused by: refused$/);
   });
 
-  it('masks a password that its cut would have run through', () => {
+  it('masks a password that crosses the truncation point', () => {
     const url = `mongodb://user:${'p'.repeat(300)}@host`;
     for (const before of [150, 390, 1_950]) {
       const error = new Error(`${'x'.repeat(before)} ${url}`, { cause: new Error('refused') });
@@ -99,18 +107,18 @@ describe('the text of anything thrown', () => {
     }
   });
 
-  it.each(ODD)('%s is an answer of the target, and no fault of the database', (_, error) => {
+  it.each(THROWN_VALUES)('classifies %s as a failed attempt, not as a database failure', (_, error) => {
     expect(classifyError(error, 'at_most_once').kind).toBe('answered');
     expect([comesOfDatabaseAway(error), isTransient(error)]).toEqual([false, false]);
   });
 });
 
-describe('the stack of anything thrown', () => {
-  it('says where, without the message', () => {
+describe('stackOf', () => {
+  it('returns the stack frames without the message', () => {
     const stack = stackOf(new Error('secret\nof two lines'));
     expect(stack).toMatch(/^at .*error_text\.unit\.spec/);
     expect(stack).not.toContain('secret');
   });
 
-  it.each(ODD)('%s harms nobody', (_, error) => expect(() => stackOf(error)).not.toThrow());
+  it.each(THROWN_VALUES)('does not throw for %s', (_, error) => expect(() => stackOf(error)).not.toThrow());
 });

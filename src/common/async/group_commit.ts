@@ -1,51 +1,52 @@
 /**
- * Group commit: what is submitted in one turn of the event loop, or while a write is under way, goes out together in
- * the next write. So nothing waits for a timer, and many small writers share one command.
- *
- * A write that hangs must hold up only its own items: after `patience.ms` the next group goes out beside it.
+ * Batches many small writes into one command, without a timer. Items that are submitted in the same event loop tick, or
+ * while a write is in progress, are sent together in the next write.
  */
 import type { Clock } from '../ports/clock.js';
 import { settlesWithin } from './timeout.js';
 
-interface Waiting<Item, Result> {
+interface PendingItem<Item, Result> {
   readonly item: Item;
   resolve(result: Result): void;
   reject(error: unknown): void;
 }
 
 export interface GroupCommitOptions<Item, Result> {
-  /** Returns one result per item, in their order. When it throws, `submit` rejects for every item of the group. */
+  /** Returns one result per item, in the same order. If it throws, `submit` rejects for every item of the group. */
   write(items: readonly Item[]): Promise<readonly Result[]>;
-  /** The most items in one write. Default: all that wait. */
+  /** Maximum number of items in one write. Default: unlimited. */
   readonly most?: number;
-  /** Without it the next group always waits for the write under way. */
+  /**
+   * If a write takes longer than `ms`, the next group is sent concurrently, so a hanging write delays only its own
+   * items. Default: the next group always waits.
+   */
   readonly patience?: { readonly clock: Clock; readonly ms: number };
 }
 
 export class GroupCommit<Item, Result> {
-  private waiting: Waiting<Item, Result>[] = [];
-  private pumping = false;
+  private waiting: PendingItem<Item, Result>[] = [];
+  private isFlushing = false;
 
   constructor(private readonly options: GroupCommitOptions<Item, Result>) {}
 
   submit(item: Item): Promise<Result> {
     return new Promise((resolve, reject) => {
       this.waiting.push({ item, resolve, reject });
-      if (!this.pumping) void this.pump();
+      if (!this.isFlushing) void this.flush();
     });
   }
 
-  private async pump(): Promise<void> {
-    this.pumping = true;
+  private async flush(): Promise<void> {
+    this.isFlushing = true;
     await new Promise((resolve) => setImmediate(resolve));
     while (this.waiting.length > 0) {
       const group = this.waiting.splice(0, this.options.most ?? this.waiting.length);
-      await this.patiently(this.writeGroup(group));
+      await this.waitForWrite(this.writeGroup(group));
     }
-    this.pumping = false;
+    this.isFlushing = false;
   }
 
-  private async writeGroup(group: readonly Waiting<Item, Result>[]): Promise<void> {
+  private async writeGroup(group: readonly PendingItem<Item, Result>[]): Promise<void> {
     try {
       const results = await this.options.write(group.map(({ item }) => item));
       group.forEach(({ resolve }, index) => resolve(results[index]!));
@@ -54,8 +55,8 @@ export class GroupCommit<Item, Result> {
     }
   }
 
-  private patiently(write: Promise<void>): Promise<unknown> {
-    const { patience } = this.options;
-    return patience ? settlesWithin(patience.clock, patience.ms, write) : write;
+  private waitForWrite(write: Promise<void>): Promise<unknown> {
+    const { patience: maxWait } = this.options;
+    return maxWait ? settlesWithin(maxWait.clock, maxWait.ms, write) : write;
   }
 }

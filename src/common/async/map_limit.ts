@@ -1,4 +1,4 @@
-/** Like `Promise.all`, with limited concurrency, so that connections stay free for the lanes and their leases. */
+/** Like `Promise.all`, with limited concurrency, so that database connections stay free for jobs and lease renewals. */
 const READ_CONCURRENCY = 4;
 /** Higher than for reads, because each write may wait for a lock. */
 export const WRITE_CONCURRENCY = 16;

@@ -1,38 +1,38 @@
 /**
- * One background loop: runs a step, waits as long as the step asked, runs it again. A hint (`wake`) cuts the wait
- * short. It survives every error of its step, because a loop that died of one failed query would strand its rows.
+ * A background loop: it runs a step, waits for the delay that the step returns, and repeats. `wake` ends the wait
+ * early. Errors of the step never end the loop, because one failed query would otherwise stop job processing.
  */
 import type { Clock, Timer } from '../ports/clock.js';
 
-/** Runs once and answers after how many milliseconds to run again. */
+/** Runs one round and returns the delay before the next round, in ms. */
 export type LoopStep = () => Promise<number>;
 
 export interface RunLoopOptions {
   name: string;
   clock: Clock;
   step: LoopStep;
-  /** Wait after a failed step, in ms. */
+  /** Delay after a failed step, in ms. */
   errorDelayMs: number;
   onError(loop: string, error: unknown): void;
 }
 
-/** From one `start` of the loop to the `stop` that ends it. */
-interface Term {
+/** The state of the loop between one `start` call and the matching `stop` call. */
+interface Activation {
   stopping: boolean;
 }
 
 export class RunLoop {
-  private term: Term | undefined;
-  /** Settles when no round runs any more. A new term waits for it, so that two rounds never run side by side. */
+  private activation: Activation | undefined;
+  /** Settles when the loop has exited. A restart waits for this promise, so two rounds never overlap. */
   private running: Promise<void> | undefined;
   private timer: Timer | undefined;
   private resume: (() => void) | undefined;
-  private hinted = false;
-  /** Monotonic time by which the next round starts. */
+  private wakeRequested = false;
+  /** The latest start time of the next round, on the monotonic clock. */
   private nextAt = Infinity;
   /** Monotonic time at which the last round ended; undefined before the first. */
   lastRoundAt: number | undefined;
-  /** Monotonic time by which a round should have succeeded. A failed round does not move it. */
+  /** Monotonic time at which the next successful round is due. A failed round does not change it. */
   private dueAt = 0;
 
   constructor(private readonly options: RunLoopOptions) {}
@@ -42,22 +42,22 @@ export class RunLoop {
   }
 
   get started(): boolean {
-    return this.term !== undefined && !this.term.stopping;
+    return this.activation !== undefined && !this.activation.stopping;
   }
 
-  /** For how many ms a successful round has been overdue; 0 while the loop is stopped. */
+  /** Returns how long the next successful round is overdue, in ms. Returns 0 while the loop is stopped. */
   lateMs(): number {
     return this.started ? Math.max(0, this.options.clock.monotonic() - this.dueAt) : 0;
   }
 
-  /** Does nothing while the loop runs. During an unfinished `stop` the loop goes on after the current round. */
+  /** Starts the loop unless it is running. If a `stop` is in progress, the loop restarts after the current round. */
   start(): void {
-    if (this.term && !this.term.stopping) return;
-    const term: Term = { stopping: false };
-    this.term = term;
+    if (this.activation && !this.activation.stopping) return;
+    const activation: Activation = { stopping: false };
+    this.activation = activation;
     this.dueAt = this.options.clock.monotonic();
-    const before = this.running;
-    const run = (before ? before.then(() => this.loop(term)) : this.loop(term)).finally(() => {
+    const previous = this.running;
+    const run = (previous ? previous.then(() => this.loop(activation)) : this.loop(activation)).finally(() => {
       if (this.running === run) this.running = undefined;
     });
     this.running = run;
@@ -65,35 +65,35 @@ export class RunLoop {
 
   /** Starts the next round now, or right after the one that is running. */
   wake(): void {
-    this.hinted = true;
+    this.wakeRequested = true;
     this.resume?.();
   }
 
-  /** Starts the next round in `ms` at the latest: by then there is something to do. */
+  /** Starts the next round within `ms` milliseconds. */
   wakeIn(ms: number): void {
     const at = this.options.clock.monotonic() + ms;
     if (at >= this.nextAt) return;
     this.nextAt = at;
-    if (this.resume) this.arm(ms, this.resume);
+    if (this.resume) this.setTimer(ms, this.resume);
   }
 
   /** Resolves when the current round has ended. Safe to call at any time. */
   async stop(): Promise<void> {
-    if (this.term) this.term.stopping = true;
+    if (this.activation) this.activation.stopping = true;
     this.resume?.();
     await this.running;
   }
 
-  private async loop(term: Term): Promise<void> {
-    while (!term.stopping) {
-      this.hinted = false;
+  private async loop(activation: Activation): Promise<void> {
+    while (!activation.stopping) {
+      this.wakeRequested = false;
       this.nextAt = Infinity;
-      const delay = await this.round();
-      if (!term.stopping && !this.hinted) await this.wait(delay);
+      const delay = await this.runRound();
+      if (!activation.stopping && !this.wakeRequested) await this.wait(delay);
     }
   }
 
-  private async round(): Promise<number> {
+  private async runRound(): Promise<number> {
     try {
       const delay = await this.options.step();
       this.dueAt = this.options.clock.monotonic() + delay;
@@ -110,7 +110,7 @@ export class RunLoop {
     try {
       this.options.onError(this.options.name, error);
     } catch {
-      // a listener that throws must not end the loop
+      // A failing error listener must not end the loop.
     }
   }
 
@@ -123,11 +123,11 @@ export class RunLoop {
       };
       const now = this.options.clock.monotonic();
       this.nextAt = Math.min(this.nextAt, now + ms);
-      this.arm(Math.max(0, this.nextAt - now), this.resume);
+      this.setTimer(Math.max(0, this.nextAt - now), this.resume);
     });
   }
 
-  private arm(ms: number, resume: () => void): void {
+  private setTimer(ms: number, resume: () => void): void {
     this.timer?.cancel();
     this.timer = this.options.clock.after(ms, resume);
   }

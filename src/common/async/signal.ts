@@ -1,13 +1,13 @@
 /**
- * One part of the engine tells others to look or to stop, at once. Every receiver is called. What a receiver throws
- * goes to `onError`, never to the sender: the sender may stand between a send and its outcome.
+ * A synchronous notification between parts of the engine, such as "poll now" or "stop". Errors of receivers go to
+ * `onError`, never to the sender, because the sender may have run a job whose outcome it still has to write.
  */
 export class Signal<T = void> {
   private readonly receivers = new Set<(value: T) => void>();
 
   constructor(private readonly onError: (error: unknown) => void) {}
 
-  /** Returns the function that ends the subscription. */
+  /** Subscribes `receiver`. Returns a function that unsubscribes it. */
   on(receiver: (value: T) => void): () => void {
     this.receivers.add(receiver);
     return () => this.receivers.delete(receiver);

@@ -1,8 +1,10 @@
 /**
- * Waits for the reply to one command, until the timeout or until the primary is replaced. The driver can lose a command for
- * good (docs/decisions/0016), and the loop that waits for it would hang while its lease is still renewed.
+ * Waits for the reply to one command, until the timeout or until the primary is replaced. The driver can leave a
+ * command pending forever (docs/decisions/0016). The calling loop would then hang while the pod keeps renewing its
+ * lease.
  *
- * An abandoned command may still be executed, like one whose reply was lost. So every write that can arrive late is fenced.
+ * An abandoned command may still be executed, like a command whose reply was lost. So every write that can arrive late
+ * is fenced: its filter checks the state that the writer expects.
  */
 import mongoose, { type ClientSession } from 'mongoose';
 import { markDatabaseFailure } from '../error_origin.js';
@@ -12,14 +14,14 @@ import type { PrimaryWatch } from './primary_watch.js';
 import { labelTransient } from './write_errors.js';
 
 export interface Command {
-  /** For error messages, such as `jobs.updateOne`. */
+  /** The name used in error messages, such as `jobs.updateOne`. */
   readonly name: string;
   /**
    * Aborted when the command is abandoned. Otherwise an unsent command could go out after its transaction was aborted, as a
    * write outside of it, and each lost command would keep its connection until the pool is empty.
    */
   readonly abort?: AbortController;
-  /** The caller's session. */
+  /** The caller's session, if the caller passed one. */
   readonly session?: ClientSession | undefined;
   /** Only the driver can retry this command safely, so it is not abandoned when the primary is replaced. */
   readonly leaveToDriver?: boolean;
@@ -46,8 +48,8 @@ export class CommandRunner {
         fail(error);
         command.abort?.abort(error);
       };
-      const onReplaced = (): void => abandon(primaryReplaced(command));
-      // Not the engine's clock: a test that advances that clock must not end any command.
+      const onReplaced = (): void => abandon(primaryReplacedError(command));
+      // Use a real timer, so that a test that advances the engine's clock does not time out commands.
       const timer = answerTimers.after(this.timeout_ms, () =>
         abandon(new NoAnswerError(command.name, this.timeout_ms)),
       );
@@ -60,8 +62,8 @@ export class CommandRunner {
   }
 }
 
-/** A transaction ends with its primary. The label makes the driver run it again on the new one. */
-function primaryReplaced({ name, session }: Command): Error {
+/** A transaction cannot survive a failover. The transient label makes the driver retry it on the new primary. */
+function primaryReplacedError({ name, session }: Command): Error {
   const error = new mongoose.mongo.MongoNetworkError(`${name}: the primary did not reply, and a new one was elected`);
   if (session?.inTransaction()) labelTransient(error);
   return error;

@@ -1,23 +1,24 @@
 /**
- * A second client beside the host's, with a few connections of its own. A host's updates that wait for a lock may keep every
- * connection of its pool for a minute; what renews leases and writes outcomes must not wait behind them.
+ * The engine's own MongoDB client, with a separate connection pool. Application updates that wait for a lock can occupy
+ * the application's whole pool for a minute. Lease renewals and outcome writes must not queue behind them.
  */
 import type { Connection, mongo } from 'mongoose';
 
-/** Opened as they are needed. */
-const MOST_CONNECTIONS = 32;
-const TOLD = ['commandStarted', 'commandSucceeded', 'commandFailed'] as const;
+/** Connections are opened on demand, up to this limit. */
+const MAX_CONNECTIONS = 32;
+const FORWARDED_EVENTS = ['commandStarted', 'commandSucceeded', 'commandFailed'] as const;
 
-/** Goes where the host's client goes, once it is connected. */
+/** Creates an unconnected client with the same servers and options as the application's client. */
 export function ownClient(connection: Connection): mongo.MongoClient {
-  const host = connection.getClient();
-  // Of the host's own driver: a workspace may hold several copies of it, and each refuses what another one has made.
-  const Client = host.constructor as typeof mongo.MongoClient;
-  const own = new Client('mongodb://localhost');
-  // As the driver has read them, from the connection string, from code and from files.
-  const options = { ...host.options, hosts: [...host.options.hosts] };
-  Object.assign(own.options, options, { maxPoolSize: MOST_CONNECTIONS, minPoolSize: 0 });
-  // Whoever watches the host's commands sees the engine's among them.
-  for (const event of TOLD) own.on(event, (told: never) => void host.emit(event, told));
-  return own;
+  const appClient = connection.getClient();
+  // Use the application's copy of the driver. A workspace can contain several copies, which reject each other's
+  // objects.
+  const Client = appClient.constructor as typeof mongo.MongoClient;
+  const client = new Client('mongodb://localhost');
+  // Copy the parsed options, which include those from the connection string, from code and from files.
+  const options = { ...appClient.options, hosts: [...appClient.options.hosts] };
+  Object.assign(client.options, options, { maxPoolSize: MAX_CONNECTIONS, minPoolSize: 0 });
+  // Forward the events, so that the application's command monitoring also sees the engine's commands.
+  for (const event of FORWARDED_EVENTS) client.on(event, (details: never) => void appClient.emit(event, details));
+  return client;
 }

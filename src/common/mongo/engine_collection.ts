@@ -12,14 +12,14 @@ export interface CommandContext {
   readonly client: mongo.MongoClient;
   readonly runner: CommandRunner;
   readonly clock: CausalClock;
-  /** See read_retry.ts. The cursors of such a collection offer only `toArray`. */
+  /** Whether reads use short timeouts with retries (read_retry.ts). If so, cursors support only `toArray`. */
   retriesReads?(): boolean;
 }
 
-/** Building an index may take long, and only a boot waits for it. */
+/** An index build can be slow, and only startup waits for it. */
 const WITHOUT_TIMEOUT: ReadonlySet<PropertyKey> = new Set(['createIndex', 'createIndexes']);
 
-/** What each method does, and which of its arguments holds the options. */
+/** For each driver method: the kind of operation, and the index of its options argument. */
 const METHODS = new Map<PropertyKey, readonly [kind: 'read' | 'write' | 'insert', optionsAt: number]>([
   ['aggregate', ['read', 1]],
   ['countDocuments', ['read', 1]],
@@ -52,8 +52,8 @@ export function engineCollection<Doc extends mongo.Document>(
     const [kind, optionsAt] = known;
     const options = args[optionsAt] as { session?: ClientSession } | undefined;
     const abort = new AbortController();
-    const send = (session: ClientSession, more?: object): unknown => {
-      args[optionsAt] = { ...options, ...more, session, signal: abort.signal };
+    const send = (session: ClientSession, extraOptions?: object): unknown => {
+      args[optionsAt] = { ...options, ...extraOptions, session, signal: abort.signal };
       return call(args);
     };
     const session = options?.session;
@@ -68,13 +68,13 @@ export function engineCollection<Doc extends mongo.Document>(
 function readWithRetry(
   context: CommandContext,
   method: PropertyKey,
-  send: (session: ClientSession, more?: object) => unknown,
+  send: (session: ClientSession, extraOptions?: object) => unknown,
 ): unknown {
-  // Every attempt waits for the same time. A lagging majority would never catch up with a time that moves.
-  const fixed = { ...context, clock: context.clock.copy() };
+  // Freeze the cluster time for all attempts. A lagging majority would never catch up with a time that keeps advancing.
+  const frozenContext = { ...context, clock: context.clock.copy() };
   const read = (): Promise<unknown> =>
     retryRead(async (timeout) => {
-      const result = inCausalSession(fixed, true, (session) => send(session, timeout));
+      const result = inCausalSession(frozenContext, true, (session) => send(session, timeout));
       return isCursor(result) ? result.toArray() : result;
     });
   return method === 'find' || method === 'aggregate' ? { toArray: read } : read();
@@ -82,11 +82,11 @@ function readWithRetry(
 
 function inCausalSession(
   { client, clock }: CommandContext,
-  reads: boolean,
+  isRead: boolean,
   send: (session: ClientSession) => unknown,
 ): unknown {
   const session = client.startSession({ causalConsistency: true });
-  if (reads) clock.beforeRead(session);
+  if (isRead) clock.beforeRead(session);
   else clock.beforeWrite(session);
   // Reads do not advance the clock: each one would make the next wait for a no-op write on every other shard.
   const end = (acknowledged: boolean): void => {
@@ -97,7 +97,7 @@ function inCausalSession(
   if (isCursor(result)) return result.once('close', () => end(false));
   // The server reports a duplicate key only after the majority has the existing document.
   void (result as Promise<unknown>).then(
-    () => end(!reads),
+    () => end(!isRead),
     (error: unknown) => end(isDuplicateKey(error)),
   );
   return result;
@@ -115,8 +115,11 @@ function withTimeout(runner: CommandRunner, command: Command, result: unknown): 
   });
 }
 
-function intercept<T extends object>(of: T, around: (method: PropertyKey, args: unknown[], call: Call) => unknown): T {
-  const proxy: T = new Proxy(of, {
+function intercept<T extends object>(
+  object: T,
+  around: (method: PropertyKey, args: unknown[], call: Call) => unknown,
+): T {
+  const proxy: T = new Proxy(object, {
     get(target, key) {
       const value: unknown = Reflect.get(target, key, target);
       if (typeof value !== 'function') return value;

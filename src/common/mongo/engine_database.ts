@@ -1,9 +1,9 @@
 /**
- * The host's database as the engine uses it.
+ * The engine's access to the application's database.
  *
- * Every collection has majority concerns (invariant 14): a failover could undo a claim or an outcome written with less.
- * Reads go to the primary, whatever the connection string says, because they decide who owns what. Inside a transaction
- * its own concerns apply.
+ * Every collection uses majority read and write concerns (invariant 14), because a failover could otherwise roll back a
+ * claim or an outcome. Reads go to the primary regardless of the connection string, because they decide which pod owns
+ * a job. Inside a transaction, the transaction's concerns apply.
  */
 import type { Connection, mongo } from 'mongoose';
 import { CausalClock } from './causal_clock.js';
@@ -22,7 +22,7 @@ const MAJORITY: mongo.CollectionOptions = {
   readPreference: 'primary',
 };
 
-/** Together these are on every shard that the engine uses. */
+/** Together, these collections have data on every shard that the engine uses. */
 const ON_EVERY_SHARD = ['jobs', 'job_partitions'];
 
 /** An entry of `config.collections`. `_id` is the namespace. */
@@ -35,10 +35,12 @@ interface ShardCatalogEntry {
 export interface EngineDatabase {
   collection<Doc extends mongo.Document>(name: string): mongo.Collection<Doc>;
   createCollection(name: string): Promise<unknown>;
-  /** Lets a TTL index remove documents at the time that they name. Locks the whole collection. */
+  /**
+   * Sets `expireAfterSeconds: 0` on a TTL index, so documents expire at their stored date. Locks the whole collection.
+   */
   expireAtOnce(collection: { readonly collectionName: string }, index: string): Promise<unknown>;
   hello(): Promise<mongo.Document>;
-  /** Whether the client talks to `mongos`. Known after the first `hello`, which every boot sends. */
+  /** Whether the client is connected to `mongos`. Valid after the first `hello`, which is sent at startup. */
   isBehindRouter(): boolean;
   findWeakCommits(): Promise<string | undefined>;
   readonly shardCatalog: mongo.Collection<ShardCatalogEntry>;
@@ -48,27 +50,31 @@ export interface EngineDatabase {
   readonly within: <T>(caller: Tx | ForeignTx, work: (tx: Tx) => Promise<T>) => Promise<T>;
 }
 
-/** Shared by the host's client and the engine's: a job can be deleted through one and read through the other. */
+/**
+ * State shared by the application's client and the engine's client, because one can delete a job that the other reads.
+ */
 const deployments = new WeakMap<mongo.MongoClient, { readonly clock: CausalClock; behindRouter: boolean }>();
 
-/** `prefix` goes before each collection name. The collections use `ownClient` if it is given, else the host's client. */
+/**
+ * `prefix` is prepended to each collection name. Commands use `engineClient` if given, else the application's client.
+ */
 export async function engineDatabase(
   connection: Connection,
   timeout_ms: number,
   prefix = '',
-  ownClient?: mongo.MongoClient,
+  engineClient?: mongo.MongoClient,
 ): Promise<EngineDatabase> {
-  const { db: hostDb } = await connection.asPromise();
-  if (!hostDb) throw new Error('the Mongoose connection has no database');
-  const hostClient = connection.getClient();
-  const deployment = deployments.get(hostClient) ?? { clock: new CausalClock(), behindRouter: false };
-  deployments.set(hostClient, deployment);
+  const { db: appDb } = await connection.asPromise();
+  if (!appDb) throw new Error('the Mongoose connection has no database');
+  const appClient = connection.getClient();
+  const deployment = deployments.get(appClient) ?? { clock: new CausalClock(), behindRouter: false };
+  deployments.set(appClient, deployment);
 
-  const client = ownClient ?? hostClient;
-  const db = ownClient?.db(hostDb.databaseName) ?? hostDb;
+  const client = engineClient ?? appClient;
+  const db = engineClient?.db(appDb.databaseName) ?? appDb;
   const runner = new CommandRunner(timeout_ms, PrimaryWatch.of(client));
-  // Only the lanes' reads: they are all short, while an admin query may be slow.
-  const retriesReads = (): boolean => ownClient !== undefined && deployment.behindRouter;
+  // Retry only reads on the engine's client. They are all short, while an admin query may be slow.
+  const retriesReads = (): boolean => engineClient !== undefined && deployment.behindRouter;
   const context = { client, runner, clock: deployment.clock, retriesReads };
   const collection = <Doc extends mongo.Document>(name: string): mongo.Collection<Doc> =>
     engineCollection(db.collection<Doc>(prefix + name, MAJORITY), context);
@@ -98,7 +104,7 @@ export async function engineDatabase(
       deployment.behindRouter = reply['msg'] === 'isdbgrid';
       return reply;
     },
-    findWeakCommits: () => runner.wait({ name: 'getDefaultRWConcern' }, findWeakCommits(hostClient)),
+    findWeakCommits: () => runner.wait({ name: 'getDefaultRWConcern' }, findWeakCommits(appClient)),
     within: (caller, work) => joinTransaction(connection, caller, work),
     inTransaction: engineTransaction(connection, deployment.clock, timeout_ms),
   };

@@ -1,4 +1,4 @@
-/** The transactions that the engine starts itself, on the host's connection. */
+/** The transactions that the engine starts itself, on the application's connection. */
 import type { Connection } from 'mongoose';
 import { isDatabaseFailure, markDatabaseFailure } from '../error_origin.js';
 import { ClaimLostError, fieldOf, RowLockedError, TransactionInterruptedError } from '../errors.js';
@@ -8,16 +8,18 @@ import { PrimaryWatch } from './primary_watch.js';
 import { inTransaction, type Tx } from '../transactions/transaction.js';
 
 /**
- * Like `inTransaction`. Throws `RowLockedError` when another transaction holds a document for longer than `conflicts_ms`;
- * the driver alone would retry for two minutes. If the client lost its primary meanwhile, any error of `work` counts as a
- * database failure, because the host's own queries in it fail in ways that the engine cannot recognize.
+ * Like `inTransaction`, but throws `RowLockedError` if another transaction locks a document for longer than
+ * `conflicts_ms`. The driver alone would retry for two minutes.
+ *
+ * If the client lost its primary during the transaction, any error of `work` counts as a database failure. The
+ * application's own queries then fail with errors that the engine cannot recognize.
  */
 export type EngineTransaction = <T>(
   work: (tx: Tx) => Promise<T>,
   options?: { readonly conflicts_ms: number },
 ) => Promise<T>;
 
-/** Enough to get through the conflicts of a busy document. */
+/** How long write conflicts are retried by default. Long enough for a frequently updated document. */
 const CONFLICTS_MS = 10_000;
 const WRITE_CONFLICT = 112;
 
@@ -33,8 +35,8 @@ export function engineTransaction(connection: Connection, clock: CausalClock, ti
     try {
       return await inTransaction(connection, attempt, { endsWithinMs: timeout_ms });
     } catch (error) {
-      const explained = error instanceof ClaimLostError || isDatabaseFailure(error);
-      if (explained || primary.interruptions === interruptions) throw error;
+      const hasKnownCause = error instanceof ClaimLostError || isDatabaseFailure(error);
+      if (hasKnownCause || primary.interruptions === interruptions) throw error;
       throw markDatabaseFailure(new TransactionInterruptedError({ cause: error }));
     }
   };

@@ -1,6 +1,6 @@
 /**
- * Creates indexes at boot, then reads them back and compares them: without its unique index the engine would let
- * duplicates in. Any number of pods may do this at once.
+ * Creates indexes at startup, then reads them back to verify them. Without its unique indexes the engine would accept
+ * duplicates. Safe to run on several pods concurrently.
  */
 import type { mongo } from 'mongoose';
 import { BootError } from '../errors.js';
@@ -18,7 +18,7 @@ export interface IndexedCollection {
 
 const NO_COLLECTION = 26;
 
-/** Throws `index_duplicates` or `index_conflict`, in words that say what to do. */
+/** Creates and verifies the indexes. Throws a `BootError` with the code `index_duplicates` or `index_conflict`. */
 export async function createIndexes(collection: IndexedCollection, specs: readonly IndexSpec[]): Promise<void> {
   try {
     await collection.createIndexes([...specs]);
@@ -26,32 +26,32 @@ export async function createIndexes(collection: IndexedCollection, specs: readon
     if (isDuplicateKey(error)) {
       throw new BootError(
         'index_duplicates',
-        `${collection.collectionName}: rows that are already there break a unique index, which keeps duplicates out. Remove one of each pair and start again: ${(error as Error).message}`,
+        `${collection.collectionName}: cannot create a unique index because the collection contains duplicates. Remove the duplicates and start again: ${(error as Error).message}`,
         undefined,
         { cause: error },
       );
     }
     if (!isIndexConflict(error)) throw error;
-    // An index with that name or those keys exists with other options: the comparison below says which.
+    // An index with the same name or keys has different options. The check below reports the difference.
   }
-  const faults = await findIndexFaults(collection, specs);
-  if (faults.length === 0) return;
+  const problems = await findIndexFaults(collection, specs);
+  if (problems.length === 0) return;
   throw new BootError(
     'index_conflict',
-    `${collection.collectionName}: ${faults.join('; ')}. Drop it (or what stands in its place) and start again.`,
+    `${collection.collectionName}: ${problems.join('; ')}. Drop the conflicting index and start again.`,
   );
 }
 
-/** What is wrong with a collection's indexes; one that does not exist has no faults. */
+/** Describes each missing or conflicting index. Returns an empty list if the collection does not exist. */
 export async function findIndexFaults(
   collection: Pick<IndexedCollection, 'listIndexes'>,
   specs: readonly IndexSpec[],
 ): Promise<string[]> {
   const present = await readIndexes(collection);
-  return present.length === 0 ? [] : faultsOf(specs, present);
+  return present.length === 0 ? [] : compareIndexes(specs, present);
 }
 
-/** None where the collection does not exist: others have `_id_` at least. */
+/** Returns an empty list only if the collection does not exist, because every collection has the `_id_` index. */
 export async function readIndexes(
   collection: Pick<IndexedCollection, 'listIndexes'>,
 ): Promise<Record<string, unknown>[]> {
@@ -63,18 +63,18 @@ export async function readIndexes(
   }
 }
 
-/** Names missing indexes only when none conflicts: one conflict keeps all of them from being created. */
-function faultsOf(specs: readonly IndexSpec[], present: readonly Record<string, unknown>[]): string[] {
-  const named = (spec: IndexSpec) => present.find((index) => index['name'] === spec.name);
-  const causes = specs.flatMap((spec) => {
-    const found = named(spec);
-    const inItsPlace = present.find((index) => JSON.stringify(index['key']) === JSON.stringify(spec.key));
-    const taken = inItsPlace && `its keys are taken by index ${String(inItsPlace['name'])}`;
-    const fault = found ? differenceOf(spec, found) : taken;
-    return fault ? [`index ${spec.name}: ${fault}`] : [];
+/** Reports missing indexes only if there is no conflict, because one conflict prevents the creation of all indexes. */
+function compareIndexes(specs: readonly IndexSpec[], present: readonly Record<string, unknown>[]): string[] {
+  const findByName = (spec: IndexSpec) => present.find((index) => index['name'] === spec.name);
+  const conflicts = specs.flatMap((spec) => {
+    const found = findByName(spec);
+    const withSameKeys = present.find((index) => JSON.stringify(index['key']) === JSON.stringify(spec.key));
+    const taken = withSameKeys && `its keys are taken by index ${String(withSameKeys['name'])}`;
+    const problem = found ? describeDifference(spec, found) : taken;
+    return problem ? [`index ${spec.name}: ${problem}`] : [];
   });
-  if (causes.length > 0) return causes;
-  return specs.filter((spec) => !named(spec)).map((spec) => `index ${spec.name}: it is missing`);
+  if (conflicts.length > 0) return conflicts;
+  return specs.filter((spec) => !findByName(spec)).map((spec) => `index ${spec.name}: it is missing`);
 }
 
 export function isIndexConflict(error: unknown): boolean {
@@ -82,7 +82,7 @@ export function isIndexConflict(error: unknown): boolean {
   return code === 85 || code === 86; // IndexOptionsConflict, IndexKeySpecsConflict
 }
 
-function differenceOf(spec: IndexSpec, found: Record<string, unknown>): string | undefined {
+function describeDifference(spec: IndexSpec, found: Record<string, unknown>): string | undefined {
   const wanted = [
     ['key', spec.key],
     ['unique', spec.unique ?? false],

@@ -1,6 +1,7 @@
 /**
- * Finds out whether the majority has everything that the primary has applied. It only reads, so it waits for no lock, works
- * for a read-only user, and works behind `mongos`, where the state of a shard's members is hidden.
+ * Checks whether a majority of the replica set has replicated all writes that the primary has applied. The check only
+ * reads, so it waits for no lock and works for a read-only user. It also works behind `mongos`, which hides the state
+ * of a shard's members.
  */
 import mongoose, { type ClientSession, type mongo } from 'mongoose';
 import { answerTimers } from '../ports/clock.js';
@@ -10,7 +11,7 @@ import { retryRead } from './read_retry.js';
 
 export const MAJORITY_TIMEOUT_MS = 5_000;
 
-/** Any member can answer, also while there is no primary. */
+/** Options for a read that any member can serve, even while there is no primary. */
 const LATEST = { readConcern: { level: 'local' }, readPreference: 'primaryPreferred' } as const;
 
 export class MajorityCheck {
@@ -20,7 +21,9 @@ export class MajorityCheck {
     private readonly context: CommandContext,
   ) {}
 
-  /** Afterwards, reads show every earlier write that was applied and not rolled back, acknowledged or not. */
+  /**
+   * Waits for the majority. Later reads see every earlier write that was not rolled back, even an unacknowledged one.
+   */
   async wait(): Promise<void> {
     await this.afterLatest(async (collection, session) => {
       await readNothing(collection, { session });
@@ -28,7 +31,7 @@ export class MajorityCheck {
     });
   }
 
-  /** False if a member answers, but no majority catches up with it in time. Throws if no member answers. */
+  /** Returns false if a member replies but no majority catches up with it in time. Throws if no member replies. */
   async isAvailable(): Promise<boolean> {
     const results = await this.afterLatest(async (collection, session) => {
       const read = readNothing(collection, { session, maxTimeMS: MAJORITY_TIMEOUT_MS });

@@ -1,6 +1,6 @@
 /**
- * Options of a read that wants all of its rows in one answer. With `singleBatch` alone a server answers 101 rows at
- * most, whatever the limit is, and the rest looks as if it were not there.
+ * Options for a `find` that returns all its documents in one batch. With `singleBatch` but no `batchSize`, the server
+ * silently returns at most 101 documents, regardless of the limit.
  */
 export function oneBatch(limit: number): { limit: number; batchSize: number; singleBatch: true } {
   return { limit, batchSize: limit, singleBatch: true };

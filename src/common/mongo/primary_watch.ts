@@ -1,8 +1,8 @@
-/** Follows a client's view of the primary. No guarantee depends on it: behind `mongos` it cannot see an election. */
+/** Detects when a client's primary changes. No guarantee depends on this, because `mongos` hides elections. */
 import type { mongo } from 'mongoose';
 import { answerTimers } from '../ports/clock.js';
 
-/** A primary that stepped down in order answers its pending commands within this time. */
+/** A primary that steps down gracefully replies to its pending commands within this time. */
 const STEP_DOWN_MS = 500;
 /** If the driver noticed the loss of the primary, it retries commands on the new one within this time. */
 const DRIVER_RETRY_MS = 3_000;
@@ -10,11 +10,11 @@ const DRIVER_RETRY_MS = 3_000;
 const watches = new WeakMap<mongo.MongoClient, PrimaryWatch>();
 
 export class PrimaryWatch {
-  /** How often the client has lost a primary or a router. */
+  /** The number of times that the client has lost a primary or a `mongos` router. */
   interruptions = 0;
   /**
-   * One callback per pending command, called if the command is still pending after another member has replaced its primary.
-   * The driver waits 30 to 40 seconds for a frozen primary, and can lose a command for good when a primary crashes.
+   * One callback per pending command. It is called if the command is still pending after a new primary was elected. The
+   * driver alone waits 30 to 40 seconds for a frozen primary, and can leave a command pending forever after a crash.
    */
   readonly onReplaced = new Set<() => void>();
   private lost: { readonly address: string; readonly pending: readonly (() => void)[] } | undefined;
@@ -34,7 +34,7 @@ export class PrimaryWatch {
     });
   }
 
-  /** Adds one listener per client, however often it is called. */
+  /** Returns the shared instance for this client, so that each client gets only one listener. */
   static of(client: mongo.MongoClient): PrimaryWatch {
     const watch = watches.get(client) ?? new PrimaryWatch(client);
     watches.set(client, watch);

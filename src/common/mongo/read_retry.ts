@@ -5,7 +5,7 @@
 import { fieldOf } from '../errors.js';
 
 const READ_ATTEMPT = { maxTimeMS: 2_000 } as const;
-/** Together longer than an election. A read that is simply slow then gets one attempt without this timeout. */
+/** These attempts together outlast an election. After them, a slow read gets one attempt without the short timeout. */
 const SHORT_ATTEMPTS = 12;
 const MAX_TIME_EXPIRED = 50;
 

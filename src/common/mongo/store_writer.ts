@@ -1,10 +1,11 @@
 /**
- * Sends the writes that must not wait long for a lock. Another transaction can hold a document for a minute if its client
- * was killed, and the rest of a batch, a lane or a heartbeat has to go on.
+ * Sends writes with a lock timeout. A transaction whose client was killed can keep a document locked for a minute, and
+ * that must not block the rest of a batch, a lane or a heartbeat.
  *
- * The lock timeout is `maxTimeMS`, which also ends the wait for the majority. A write that timed out there has been applied,
- * but a failover can still roll it back, so it never counts as a success. The writer then measures the replication lag, adds
- * it to the timeout of the following writes, and sends the write again. Only an acknowledged result is ever returned.
+ * The lock timeout is `maxTimeMS`, which also limits the wait for the majority. A write that times out during that wait
+ * has been applied, but a failover can still roll it back, so it never counts as a success. The writer then measures
+ * the replication lag, adds it to the timeout of the following writes, and sends the write again. It returns only
+ * acknowledged results.
  */
 import type { mongo } from 'mongoose';
 import { fieldOf, RowLockedError, UnacknowledgedWriteError } from '../errors.js';
@@ -13,25 +14,25 @@ import { mapLimit, WRITE_CONCURRENCY } from '../async/map_limit.js';
 import { writeErrorsOf } from './write_errors.js';
 
 const LOCK_TIMEOUT_MS = {
-  /** A lock is known to be near, and the caller can come back to the document later. */
+  /** For a document that is probably locked, if the caller can retry it later. */
   fail_fast: 200,
-  /** Others wait behind this write. Longer than a busy server needs for a batch. */
+  /** For a write that other work waits for. Longer than a busy server needs for a batch. */
   normal: 1_000,
-  /** One document of a batch that timed out. A large document can be slow without any lock. */
+  /** For a single document from a batch that timed out. A large document can be slow even without a lock. */
   single: 2_000,
-  /** A retry that nothing else waits for. */
+  /** For a background retry that blocks no other work. */
   background: 10_000,
 } as const;
 
 export type LockWait = keyof typeof LOCK_TIMEOUT_MS;
 
-/** To be passed to the driver. */
+/** Options that the `send` callback must pass to the driver. */
 export interface WriteOptions {
   readonly maxTimeMS: number;
 }
 
 export interface WritePolicy {
-  /** Default: `normal`. */
+  /** Which lock timeout to use. Default: `normal`. */
   readonly wait?: LockWait | undefined;
   /** Never send the write again: it is not idempotent, or the caller would misread the result of a second one. */
   readonly once?: boolean;
@@ -54,7 +55,7 @@ export interface Replication {
 const MAX_TIME_EXPIRED = 50;
 /** A healthy majority catches up within this time. */
 const NORMAL_LAG_MS = 100;
-/** After a longer wait a write is not sent again, because the times in it are out of date. */
+/** If the replication lag exceeds this, a write is not retried, because its timestamps are out of date. */
 const MAX_LAG_MS = 15_000;
 /** The timeouts return to normal this long after the last slow write. */
 const LAG_MEMORY_MS = 30_000;
@@ -99,7 +100,7 @@ export class StoreWriter {
     }
   }
 
-  /** Writes all items with one command. If that meets a lock, falls back to `writeEach`. */
+  /** Writes all items with one command. Falls back to `writeEach` if that command times out on a lock. */
   async writeBatch<Item>(
     items: readonly Item[],
     send: SendBatch<Item>,
@@ -109,7 +110,7 @@ export class StoreWriter {
     return matched === undefined ? this.writeEach(items, send, fallback) : { matched, locked: [] };
   }
 
-  /** Writes each item with its own command, so that a locked one delays no other. */
+  /** Writes each item with its own command, so that a locked document does not delay the others. */
   async writeEach<Item>(
     items: readonly Item[],
     send: SendBatch<Item>,
@@ -129,8 +130,10 @@ export class StoreWriter {
   }
 
   /**
-   * If this returns false, the majority has caught up. A replica set reports which of the two waits timed out. `mongos`
-   * often does not, so there the cause is a lock unless the lag is greater than what the timeout allowed for.
+   * Decides whether a lock or replication lag caused a timeout. Returns false only after the majority has caught up.
+   *
+   * A replica set reports the cause, but `mongos` often does not. Behind `mongos`, a lock is assumed unless the
+   * measured lag exceeds the lag that the timeout allowed for.
    */
   private async wasLocked(error: unknown, extra_ms: number): Promise<boolean> {
     const unacknowledged = isWriteConcernTimeout(error);
@@ -141,7 +144,7 @@ export class StoreWriter {
   }
 }
 
-/** False if a statement failed as well: then the write has waited for a lock first. */
+/** Whether only the wait for the majority timed out. If a statement also failed, the write was waiting for a lock. */
 function isWriteConcernTimeout(error: unknown): boolean {
   const name = fieldOf(error, 'name');
   const result = fieldOf(error, 'result');

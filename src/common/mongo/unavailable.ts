@@ -1,19 +1,19 @@
 /**
- * Recognises errors that mean "the database is away", and waits for its return. By name and code, not by class: the
- * host may have another copy of the driver.
+ * Recognizes errors that mean the database is unavailable, and retries until it is back. Errors are matched by name and
+ * code instead of by class, because the application may use another copy of the driver.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fieldOf } from '../errors.js';
 import type { Clock } from '../ports/clock.js';
 
-const AWAY_NAMES = new Set([
+const UNAVAILABLE_NAMES = new Set([
   'MongoNetworkError',
   'MongoNetworkTimeoutError',
   'MongoServerSelectionError',
   'MongooseServerSelectionError',
   'MongoPoolClearedError',
   'PoolClearedOnNetworkError',
-  'MongoWaitQueueTimeoutError', // all connections of this client are in use: another client may have a free one
+  'MongoWaitQueueTimeoutError', // this client's connection pool is exhausted
   'DatabaseTooSlow',
   'NoAnswerError',
   'CommitUnknownError',
@@ -21,15 +21,15 @@ const AWAY_NAMES = new Set([
   'TransactionInterruptedError',
 ]);
 
-/** Unreachable, shutting down, stepping down, not the primary (any more), a shard without a primary. */
-const AWAY_CODES = new Set([6, 7, 89, 91, 133, 189, 9001, 10107, 11600, 11602, 13435, 13436]);
+/** Server error codes for: unreachable, shutting down, stepping down, not primary, and shard without a primary. */
+const UNAVAILABLE_CODES = new Set([6, 7, 89, 91, 133, 189, 9001, 10107, 11600, 11602, 13435, 13436]);
 
 /**
- * When a connection breaks while the driver writes a command, it throws the socket's own error. Sockets to other
- * services throw the same: an error out of user code may look like this although the database is there.
+ * If a connection breaks while the driver writes a command, the driver throws the raw socket error. Sockets to other
+ * services throw the same errors, so an error from user code can match even though the database is available.
  */
-const BROKEN_CALLS = new Set(['read', 'write']);
-const BROKEN_CODES = new Set([
+const SOCKET_SYSCALLS = new Set(['read', 'write']);
+const SOCKET_ERROR_CODES = new Set([
   'ECONNABORTED',
   'ECONNRESET',
   'EHOSTUNREACH',
@@ -41,7 +41,7 @@ const BROKEN_CODES = new Set([
   'ETIMEDOUT',
 ]);
 
-/** This pod has closed its connection because it is stopping: waiting is no use. */
+/** Errors after this pod has closed its own client during shutdown. A retry cannot succeed. */
 const CLOSED_NAMES = new Set([
   'MongoClientClosedError',
   'MongoNotConnectedError',
@@ -50,48 +50,51 @@ const CLOSED_NAMES = new Set([
   'MongoTopologyClosedError',
 ]);
 
-const MOST_CAUSES = 10;
+const MAX_CAUSES = 10;
 
-/** True when the database could not be reached or is changing its primary: the command itself is not at fault. */
+/** Whether the command failed because the database is unreachable or is electing a new primary. */
 export function isDatabaseAway(error: unknown): boolean {
   const code = fieldOf(error, 'code');
-  if (AWAY_NAMES.has(fieldOf(error, 'name') as string) || AWAY_CODES.has(code as number)) return true;
-  return BROKEN_CALLS.has(fieldOf(error, 'syscall') as string) && BROKEN_CODES.has(code as string);
+  if (UNAVAILABLE_NAMES.has(fieldOf(error, 'name') as string) || UNAVAILABLE_CODES.has(code as number)) return true;
+  return SOCKET_SYSCALLS.has(fieldOf(error, 'syscall') as string) && SOCKET_ERROR_CODES.has(code as string);
 }
 
-/** As `isDatabaseAway`, but looks at the error's causes too, and counts a connection that this pod has closed. */
+/** Like `isDatabaseUnavailable`, but also checks the error's causes and matches a client that this pod has closed. */
 export function comesOfDatabaseAway(error: unknown): boolean {
-  let at = error;
-  for (let depth = 0; depth < MOST_CAUSES && typeof at === 'object' && at !== null; depth++) {
-    if (isDatabaseAway(at) || CLOSED_NAMES.has(fieldOf(at, 'name') as string)) return true;
-    at = fieldOf(at, 'cause');
+  let current = error;
+  for (let depth = 0; depth < MAX_CAUSES && typeof current === 'object' && current !== null; depth++) {
+    if (isDatabaseAway(current) || CLOSED_NAMES.has(fieldOf(current, 'name') as string)) return true;
+    current = fieldOf(current, 'cause');
   }
   return false;
 }
 
 export interface Patience {
   readonly clock: Pick<Clock, 'monotonic'>;
-  /** No attempt begins later than this, in ms. */
-  readonly forMs: number;
-  /** Between two attempts, in ms. */
-  readonly everyMs: number;
-  onAway(error: unknown, leftMs: number): void;
+  /** No attempt starts after this many ms. */
+  readonly timeoutMs: number;
+  /** Delay between attempts, in ms. */
+  readonly intervalMs: number;
+  onUnavailable(error: unknown, leftMs: number): void;
 }
 
 /**
- * Repeats `work` until the database is there. Only for work that may be done twice: a failed attempt may have been
- * carried out. Throws the last error when patience is over, and any other error at once.
+ * Retries `work` while the database is unavailable. `work` must be idempotent, because a failed attempt may have been
+ * applied. Throws the last error after `timeoutMs`, and any other kind of error immediately.
  */
-export async function untilThere<T>(work: () => Promise<T>, { clock, forMs, everyMs, onAway }: Patience): Promise<T> {
-  const last = clock.monotonic() + forMs;
+export async function untilThere<T>(
+  work: () => Promise<T>,
+  { clock, timeoutMs, intervalMs, onUnavailable }: Patience,
+): Promise<T> {
+  const deadline = clock.monotonic() + timeoutMs;
   for (;;) {
     try {
       return await work();
     } catch (error) {
-      const left = last - clock.monotonic() - everyMs;
-      if (!isDatabaseAway(error) || left < 0) throw error;
-      onAway(error, left);
-      await sleep(everyMs); // not a timer of `Clock`: at boot nothing else keeps the process alive
+      const remainingMs = deadline - clock.monotonic() - intervalMs;
+      if (!isDatabaseAway(error) || remainingMs < 0) throw error;
+      onUnavailable(error, remainingMs);
+      await sleep(intervalMs); // `Clock` timers do not keep the process alive, and during startup nothing else does.
     }
   }
 }

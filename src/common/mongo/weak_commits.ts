@@ -1,4 +1,7 @@
-/** Checks whether a failover can roll back what the host's own transactions have committed. The engine's always use w:majority. */
+/**
+ * Checks whether the application's transactions commit with less than `w: majority`, so that a failover can roll them
+ * back. The engine's own transactions always use `w: majority`.
+ */
 import type { mongo } from 'mongoose';
 import { fieldOf } from '../errors.js';
 import { isDatabaseAway } from './unavailable.js';
@@ -11,7 +14,7 @@ interface Members {
 
 const ANY_MEMBER = { readPreference: 'primaryPreferred' } as const;
 
-/** Returns the cause as a clause for a warning, or `undefined` if commits wait for a majority. */
+/** Returns the reason for use in a warning, or `undefined` if commits wait for a majority. */
 export async function findWeakCommits(client: mongo.MongoClient): Promise<string | undefined> {
   const admin = client.db('admin');
   const { hosts = [], passives = [], arbiters = [] }: Members = await admin.command({ hello: 1 }, ANY_MEMBER);
@@ -24,13 +27,13 @@ export async function findWeakCommits(client: mongo.MongoClient): Promise<string
   const configured = await readDefault(admin);
   if (configured !== undefined)
     return isWeak(configured) ? `the server's default write concern is w:${configured}` : undefined;
-  // MongoDB's rule for the implicit default.
+  // This is MongoDB's rule for the implicit default write concern.
   return arbiters.length > 0 && withData <= majority
     ? "the replica set has an arbiter, so the server's default write concern is w:1"
     : undefined;
 }
 
-/** `undefined` if no default was set, or if this user may not read it. */
+/** Returns the cluster's default `w`, or `undefined` if none is set or this user may not read it. */
 async function readDefault(admin: mongo.Db): Promise<unknown> {
   try {
     const reply = await admin.command({ getDefaultRWConcern: 1 }, ANY_MEMBER);

@@ -1,4 +1,7 @@
-/** Reads the server's errors. By shape, not by class: the host may have another copy of the driver. */
+/**
+ * Classifies MongoDB errors by their fields. `instanceof` would fail if the application uses another copy of the
+ * driver.
+ */
 import { fieldOf } from '../errors.js';
 
 const DUPLICATE_KEY = 11000;
@@ -13,34 +16,37 @@ interface ServerError {
 
 const TRANSIENT = 'TransientTransactionError';
 
-/** True when every fault of this error is a duplicate key, on the named index if one is given. */
+/** Whether all write errors in `error` are duplicate key errors. If `index` is given, all must be on that index. */
 export function isDuplicateKey(error: unknown, index?: string): boolean {
-  const faults = writeErrorsOf(error);
-  const all = faults.length > 0 ? faults.map((fault) => fault.message) : [(error as ServerError | null)?.message ?? ''];
+  const writeErrors = writeErrorsOf(error);
+  const messages =
+    writeErrors.length > 0
+      ? writeErrors.map((writeError) => writeError.message)
+      : [(error as ServerError | null)?.message ?? ''];
   if ((error as ServerError | null)?.code !== DUPLICATE_KEY) return false;
-  if (faults.some((fault) => fault.code !== DUPLICATE_KEY)) return false;
-  return index === undefined || all.every((message) => message.includes(index));
+  if (writeErrors.some((writeError) => writeError.code !== DUPLICATE_KEY)) return false;
+  return index === undefined || messages.every((message) => message.includes(index));
 }
 
-/** The faults of a bulk write, by the position of the operation. */
+/** Returns the individual errors of a bulk write. `index` is the position of the failed operation. */
 export function writeErrorsOf(error: unknown): { index: number; code: number; message: string }[] {
   const raw = (error as ServerError | null)?.writeErrors;
   const list: unknown[] = Array.isArray(raw) ? raw : raw ? [raw] : [];
   return list.map((item) => {
-    const fault = item as { index: number; code: number; errmsg?: string };
-    return { index: fault.index, code: fault.code, message: fault.errmsg ?? '' };
+    const writeError = item as { index: number; code: number; errmsg?: string };
+    return { index: writeError.index, code: writeError.code, message: writeError.errmsg ?? '' };
   });
 }
 
-/** Makes the driver run the transaction's callback again, on a snapshot that shows what this attempt collided with. */
+/** Makes the driver retry the transaction. The new attempt's snapshot includes the conflicting write. */
 export function labelTransient(error: unknown): void {
   (error as ServerError).addErrorLabel?.(TRANSIENT);
 }
 
-/** True when the driver runs the transaction's callback again after this error. */
+/** Whether the driver retries the transaction after this error. */
 export const isTransient = (error: unknown): boolean => hasLabel(error, TRANSIENT);
 
-/** True when nobody knows whether the transaction committed. */
+/** Whether the transaction may have committed despite this error. */
 export const isCommitUnknown = (error: unknown): boolean => hasLabel(error, 'UnknownTransactionCommitResult');
 
 function hasLabel(error: unknown, label: string): boolean {

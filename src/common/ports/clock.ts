@@ -1,18 +1,20 @@
 /**
- * Time as the engine sees it. Due times, leases and slots follow the DATABASE's clock (invariant 13), so a pod whose
- * wall clock is hours off does no harm: `now()` is the pod's monotonic clock plus an offset that `sync()` measures.
- * Whether a lease may still be trusted is decided by `monotonic()` alone.
+ * Due times, leases and schedules follow the database's clock (invariant 13), so a wrong wall clock on a pod does no
+ * harm. `now()` is the pod's monotonic clock plus an offset that `sync()` measures. A pod uses only `monotonic()` to
+ * decide whether its lease is still valid.
  *
- * Nothing outside this folder may call `Date.now()`, `new Date()` or `performance.now()` (architecture test).
+ * Code outside this folder must not call `Date.now()`, `new Date()` or `performance.now()`. The architecture test
+ * enforces this.
  */
+/** The engine's source of time and timers. Inject it with the `CLOCK` token. */
 export interface Clock {
-  /** The database's time. */
+  /** Returns the current time by the database's clock. Sends no query. */
   now(): Date;
-  /** Milliseconds that only ever grow, unrelated to any calendar. */
+  /** Returns monotonic time in ms. Use it only to measure durations. */
   monotonic(): number;
-  /** Measures the offset to the database's clock again; asks up to three times when answers are slow. */
+  /** Measures the offset to the database's clock again. Tries up to three times if replies are slow. */
   sync(): Promise<void>;
-  /** Calls back once, `ms` milliseconds from now. */
+  /** Calls `callback` once, after `ms` milliseconds. */
   after(ms: number, callback: () => void): Timer;
 }
 
@@ -20,38 +22,40 @@ export interface Timer {
   cancel(): void;
 }
 
+/** Injection token of the engine's `Clock`. */
 export const CLOCK = Symbol('sidelane.clock');
 
-/** A measured offset may be wrong by half of its round trip. */
+/** Slower measurements are discarded, because the offset can be wrong by half of the round-trip time. */
 const MAX_ROUND_TRIP_MS = 2_000;
-const TRIES = 3;
+const MAX_SYNC_ATTEMPTS = 3;
 
-/** No answer came quickly enough to tell the time by: the database or this pod stalls. The last offset stays in use. */
+/**
+ * Every reply was too slow to sync the clock, because the database or this pod stalled. The last offset stays in use.
+ */
 export class DatabaseTooSlow extends Error {
-  constructor(quickest: number, most: number) {
+  constructor(fastestMs: number, maxMs: number) {
     super(
-      `the database's time: ${Math.round(quickest)} ms for the quickest of ${TRIES} answers, at most ${most} allowed`,
+      `cannot sync with the database clock: the fastest of ${MAX_SYNC_ATTEMPTS} replies took ${Math.round(fastestMs)} ms, at most ${maxMs} allowed`,
     );
     this.name = 'DatabaseTooSlow';
   }
 }
 
-/** Asks the database for its time. */
 export type AskDatabaseTime = () => Promise<Date>;
 
 export class DatabaseClock implements Clock {
-  /** Database time minus monotonic time, in ms; unknown until the first answer. */
+  /** Database time minus monotonic time, in ms. Undefined until the first `sync`. */
   private offset: number | undefined;
 
   constructor(
-    private readonly ask: AskDatabaseTime,
+    private readonly readDatabaseTime: AskDatabaseTime,
     private readonly source: { wall(): number; monotonic(): number } = systemTime,
-    /** An answer that took longer than this is not used, in ms. */
+    /** Replies that take longer than this are discarded. */
     private readonly maxRoundTripMs = MAX_ROUND_TRIP_MS,
   ) {}
 
   now(): Date {
-    // Rows that are enqueued before the first `sync`, while the application boots, get the pod's wall clock.
+    // Jobs that are enqueued during startup, before the first `sync`, use the pod's wall clock.
     if (this.offset === undefined) return new Date(this.source.wall());
     return new Date(Math.round(this.offset + this.source.monotonic()));
   }
@@ -61,22 +65,24 @@ export class DatabaseClock implements Clock {
   }
 
   /**
-   * A pod that stalls before it reads the answer would set its clock back by half of the stall: the leases that it
-   * writes would end earlier than it believes. So a slow answer is asked for again. Throws `DatabaseTooSlow`.
+   * Discards slow replies and tries again. If the pod stalled before it read a reply, its clock would be behind by half
+   * of the stall, and its leases would expire earlier than it expects. Throws `DatabaseTooSlow` if all replies are
+   * slow.
    */
   async sync(): Promise<void> {
-    let quickest = Infinity;
-    for (let tries = 0; tries < TRIES; tries++) {
+    let fastestMs = Infinity;
+    for (let attempt = 0; attempt < MAX_SYNC_ATTEMPTS; attempt++) {
       const before = this.source.monotonic();
-      const databaseTime = await this.ask();
+      const databaseTime = await this.readDatabaseTime();
       const after = this.source.monotonic();
-      quickest = Math.min(quickest, after - before);
+      fastestMs = Math.min(fastestMs, after - before);
       if (after - before > this.maxRoundTripMs) continue;
-      // The database answered somewhere between the two readings: their middle is wrong by half the round trip at most.
+      // The database read its clock between `before` and `after`, so the midpoint is off by at most half the round
+      // trip.
       this.offset = databaseTime.getTime() - (before + after) / 2;
       return;
     }
-    throw new DatabaseTooSlow(quickest, this.maxRoundTripMs);
+    throw new DatabaseTooSlow(fastestMs, this.maxRoundTripMs);
   }
 
   after(ms: number, callback: () => void): Timer {
@@ -84,17 +90,20 @@ export class DatabaseClock implements Clock {
   }
 }
 
-/** Node's timers overflow beyond this and would fire at once. */
+/** Node's timers overflow above this delay and fire immediately. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-/** For waits that begin before there is a `Clock`, or that a test's clock must not end. They keep no process alive. */
+/**
+ * Real timers, for waits that start before a `Clock` exists or that a fake clock must not affect. They do not keep the
+ * process alive.
+ */
 export const machineTimers: Pick<Clock, 'after' | 'monotonic'> = {
   monotonic: () => performance.now(),
   after(ms, callback) {
     let handle: NodeJS.Timeout;
-    const arm = (left: number): void => {
-      const step = Math.min(left, MAX_TIMER_MS);
-      handle = setTimeout(() => (left > step ? arm(left - step) : callback()), step);
+    const arm = (remainingMs: number): void => {
+      const step = Math.min(remainingMs, MAX_TIMER_MS);
+      handle = setTimeout(() => (remainingMs > step ? arm(remainingMs - step) : callback()), step);
       handle.unref();
     };
     arm(ms);
@@ -103,22 +112,23 @@ export const machineTimers: Pick<Clock, 'after' | 'monotonic'> = {
 };
 
 /**
- * For waits for the database alone. When a process has stood still, Node runs the timers that are due before it reads the
- * answers that wait: these end one turn later, or a database that had answered would count as away. Not for what may still
- * send something to others: that has to be called off first.
+ * Timers for database timeouts, which fire one event loop iteration late. After a process stall, Node runs due timers
+ * before it reads pending replies, so a normal timer would time out a command whose reply has already arrived.
+ *
+ * Do not use them for work that can still send to another service. Such work must be aborted before it can resume.
  */
 export const answerTimers: Pick<Clock, 'after'> = {
   after(ms, callback) {
-    let turn: NodeJS.Immediate | undefined;
-    const timer = machineTimers.after(ms, () => (turn = setImmediate(callback)));
+    let immediate: NodeJS.Immediate | undefined;
+    const timer = machineTimers.after(ms, () => (immediate = setImmediate(callback)));
     return {
       cancel: () => {
         timer.cancel();
-        clearImmediate(turn);
+        clearImmediate(immediate);
       },
     };
   },
 };
 
-/** This machine's own. */
+/** The local machine's clocks. */
 export const systemTime = { wall: () => Date.now(), monotonic: () => performance.now() };

@@ -1,7 +1,7 @@
 /**
- * Places where a fault test kills the process, between two steps whose order a guarantee rests on. `crashPoint(name)`
- * does nothing unless the environment variable `SIDELANE_CRASH_POINT` names it: `after_mark`, or `after_mark:3` for the
- * third call.
+ * Points at which a fault-injection test can kill the process. Each lies between two steps whose order matters for a
+ * guarantee. `crashPoint(name)` kills the process only if the environment variable `SIDELANE_CRASH_POINT` selects that
+ * point: `after_mark`, or `after_mark:3` for the third call.
  */
 export const CRASH_POINTS = [
   'before_insert',
@@ -31,15 +31,15 @@ export const CRASH_POINTS = [
 export type CrashPoint = (typeof CRASH_POINTS)[number];
 
 const [armed, nth = '1'] = (process.env['SIDELANE_CRASH_POINT'] ?? '').split(':');
-let left = Number(nth);
+let remainingCalls = Number(nth);
 let observer: ((name: CrashPoint) => void) | undefined;
 
-/** Lets a fault test pause the process at a point instead of killing it. */
+/** Lets a fault-injection test pause the process at a crash point instead of killing it. */
 export function observeCrashPoints(listener: (name: CrashPoint) => void): void {
   observer = listener;
 }
 
 export function crashPoint(name: CrashPoint): void {
   observer?.(name);
-  if (name === armed && --left === 0) process.kill(process.pid, 'SIGKILL');
+  if (name === armed && --remainingCalls === 0) process.kill(process.pid, 'SIGKILL');
 }

@@ -1,11 +1,11 @@
-/** Measures how long the event loop was blocked: by a handler that computes, a stopped process, garbage collection. */
+/** Measures how long the event loop was blocked, such as by a CPU-bound handler, a suspended process or the GC. */
 import { monitorEventLoopDelay, type IntervalHistogram } from 'node:perf_hooks';
 
 const RESOLUTION_MS = 20;
 
 export class EventLoopWatch {
   private histogram: IntervalHistogram | undefined;
-  private before = 0;
+  private previousMaxMs = 0;
 
   start(): void {
     this.histogram ??= monitorEventLoopDelay({ resolution: RESOLUTION_MS });
@@ -17,18 +17,20 @@ export class EventLoopWatch {
     this.histogram = undefined;
   }
 
-  /** The longest block in this window and the last one, in ms: a call right after `turn` still learns of it. */
+  /**
+   * Returns the longest blockage in ms. Includes the previous window, so a call right after `startWindow` still sees
+   * it.
+   */
   longestMs(): number {
-    return Math.max(this.before, this.current());
+    return Math.max(this.previousMaxMs, this.currentMaxMs());
   }
 
-  /** Begins a new window. */
   turn(): void {
-    this.before = this.current();
+    this.previousMaxMs = this.currentMaxMs();
     this.histogram?.reset();
   }
 
-  private current(): number {
+  private currentMaxMs(): number {
     // Each value includes the timer's own interval, and the maximum is 0 before the first value.
     return this.histogram ? Math.max(0, this.histogram.max / 1e6 - RESOLUTION_MS) : 0;
   }

@@ -1,26 +1,26 @@
 import { randomInt, randomUUID } from 'node:crypto';
 import mongoose, { type Types } from 'mongoose';
 
-/** The source of ids; injected, so that a test can choose them. */
+/** Generates ids. It is injected so that tests can control them. */
 export interface IdSource {
-  /** A token for a lease or a claim: unguessable, never repeated. */
+  /** Returns a unique, unguessable token for a lease or a claim. */
   token(): string;
-  /** An id that sorts by time, so that an index grows at one end only. The ids of one process are in order. */
+  /** Returns an id that sorts by time, so that inserts append to the index. Within a process, ids always increase. */
   sortable(): string;
-  /** The `_id` of a row that is enqueued at this time (`rowIds`). */
+  /** Returns the `_id` for a job that is enqueued at the time `at`. */
   row(at: Date): Types.ObjectId;
 }
 
 export const ID_SOURCE = Symbol('sidelane.ids');
 
-/** The version digit 7 and a counter of twelve bits: four hexadecimal digits. */
+/** Range of the third UUID group: the version digit 7, followed by a 12-bit counter. */
 const FIRST = 0x7000;
 const LAST = 0x7fff;
 
 /**
- * UUIDs of version 7: milliseconds, a counter within the millisecond, 62 random bits. The random bits come from
- * `randomUUID`, which draws them in advance for many ids: a draw for each id would cost more than everything else about
- * a row.
+ * Generates version 7 UUIDs: milliseconds, a counter within the millisecond, and 62 random bits. The random bits come
+ * from `randomUUID`, which buffers entropy. Fetching entropy for each id would be the most expensive part of building a
+ * job.
  */
 export function sortableIds(wall: () => number = () => Date.now()): () => string {
   let ms = 0;
@@ -34,7 +34,7 @@ export function sortableIds(wall: () => number = () => Date.now()): () => string
   };
   return () => {
     const now = wall();
-    // When the clock stands still or goes back, the ids count on, if need be into milliseconds still to come.
+    // If the clock stalls or goes back, keep incrementing the counter. On overflow, use the next millisecond.
     if (now > ms) begin(now);
     else if (count === LAST) begin(ms + 1);
     else count++;
@@ -46,16 +46,16 @@ const SECOND = 1_000;
 const LAST_COUNT = 2 ** 24 - 1;
 
 /**
- * ObjectIds that sort by the milliseconds of `at`, over all processes whose clocks agree. The driver's own hold whole seconds and
- * then a number of their process: which of two pods' rows comes first would be chance.
+ * Generates ObjectIds that sort by the millisecond of `at`, across all processes whose clocks agree. The driver's
+ * ObjectIds only have second precision, so jobs that two pods enqueue in the same second would sort randomly.
  *
- * Bytes: 4 of seconds, 10 bits of milliseconds, 30 bits of this source, 3 of a counter that begins anywhere.
+ * Layout: seconds (32 bits), milliseconds (10), random generator id (30), counter with a random start (24).
  */
 export function rowIds(count = randomInt(LAST_COUNT)): (at: Date) => Types.ObjectId {
   const source = randomInt(2 ** 30);
   let ms = 0;
   return (at) => {
-    // When the clock stands still or goes back, the ids count on, if need be into the next millisecond.
+    // If the clock stalls or goes back, keep incrementing the counter. On overflow, use the next millisecond.
     if (at.getTime() > ms) ms = at.getTime();
     else if (count === LAST_COUNT) ms++;
     count = count === LAST_COUNT ? 0 : count + 1;

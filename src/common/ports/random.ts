@@ -1,4 +1,4 @@
-/** A number in [0, 1); injected, so that a test can fix the jitter. */
+/** Returns a random number in [0, 1). It is injected so that tests can make jitter deterministic. */
 export type Random = () => number;
 
 export const RANDOM = Symbol('sidelane.random');

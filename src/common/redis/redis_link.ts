@@ -1,7 +1,7 @@
 /**
- * One connection to Redis, which may be away at any time. It reconnects by itself and reports each change of its state
- * once. A command that cannot be sent, or whose connection breaks, fails at once: queued commands would fill the memory
- * while Redis is away, and go out late when it returns.
+ * A Redis connection that reconnects automatically and reports each state change once. Commands fail immediately if the
+ * connection is down or breaks. An offline queue would fill the memory during an outage and send stale commands
+ * afterwards.
  */
 import type * as ioredis from 'ioredis';
 import type { Redis, RedisOptions } from 'ioredis';
@@ -9,21 +9,21 @@ import { loadPackage } from '../setup/optional_peers.js';
 
 export type LinkState = 'up' | 'down';
 
-const CONNECT_MS = 5_000;
-/** When a command stays without an answer for this long, the connection is given up. */
-const SILENCE_MS = 5_000;
+const CONNECT_TIMEOUT_MS = 5_000;
+/** The connection is dropped if a command gets no reply for this long. */
+const SOCKET_TIMEOUT_MS = 5_000;
 const KEEP_ALIVE_MS = 10_000;
-/** How long a socket may take to close after the engine gave it up. */
-const END_MS = 100;
+/** How long a socket may take to close after `disconnect()`. */
+const DISCONNECT_TIMEOUT_MS = 100;
 const MAX_RETRY_MS = 2_000;
 
-/** For every connection to Redis, also those that Bull opens itself. */
+/** Options for every Redis connection, including those that Bull opens. */
 export const SAFE_REDIS: RedisOptions = {
-  connectTimeout: CONNECT_MS,
-  disconnectTimeout: END_MS,
+  connectTimeout: CONNECT_TIMEOUT_MS,
+  disconnectTimeout: DISCONNECT_TIMEOUT_MS,
   keepAlive: KEEP_ALIVE_MS,
   disableClientInfo: true,
-  // A master that became a replica keeps its connections: whoever stays would be refused for ever.
+  // A master that is demoted to a replica keeps its connections open and rejects every write, so reconnect.
   reconnectOnError: ({ message }) => message.includes('READONLY'),
   retryStrategy: (times) => Math.min(50 * 2 ** Math.min(times, 10), MAX_RETRY_MS),
 };
@@ -32,18 +32,18 @@ export class RedisLink {
   readonly client: Redis;
   /** Resolves when the first attempt to connect has succeeded or failed. */
   readonly tried: Promise<void>;
-  /** Undefined until the first attempt has ended. */
+  /** Undefined until the first connection attempt has finished. */
   state: LinkState | undefined;
   lastError: Error | undefined;
   private closed = false;
-  private firstEnd = (): void => undefined;
+  private resolveFirstAttempt = (): void => undefined;
 
   constructor(
     url: string,
     private readonly onState: (state: LinkState, error?: unknown) => void,
     options: RedisOptions = {},
   ) {
-    this.tried = new Promise((resolve) => void (this.firstEnd = resolve));
+    this.tried = new Promise((resolve) => void (this.resolveFirstAttempt = resolve));
     const { Redis } = loadPackage<typeof ioredis>('ioredis', 'the option redis.url');
     this.client = new Redis(url, {
       ...SAFE_REDIS,
@@ -51,41 +51,41 @@ export class RedisLink {
       maxRetriesPerRequest: 0,
       autoResendUnfulfilledCommands: false,
       autoResubscribe: false,
-      socketTimeout: SILENCE_MS,
+      socketTimeout: SOCKET_TIMEOUT_MS,
       ...options,
     });
     forgetSilenceAtClose(this.client);
     this.client.on('error', (error) => void (this.lastError = withoutCommand(error)));
-    this.client.on('ready', () => this.change('up'));
-    this.client.on('close', () => this.change('down'));
+    this.client.on('ready', () => this.setState('up'));
+    this.client.on('close', () => this.setState('down'));
   }
 
-  /** Whether a command sent now has a connection. */
+  /** Whether the connection can take a command now. */
   get up(): boolean {
     return this.state === 'up' && this.client.status === 'ready';
   }
 
-  /** Ends the connection now; commands without an answer fail. */
+  /** Closes the connection immediately. Pending commands fail. */
   close(): void {
     this.closed = true;
     this.client.disconnect();
-    this.firstEnd();
+    this.resolveFirstAttempt();
   }
 
-  private change(state: LinkState): void {
+  private setState(state: LinkState): void {
     if (this.closed) return;
-    const before = this.state;
+    const previous = this.state;
     this.state = state;
-    this.firstEnd();
-    if (state === before) return;
+    this.resolveFirstAttempt();
+    if (state === previous) return;
     this.onState(state, state === 'down' ? (this.lastError ?? new Error('the connection was closed')) : undefined);
     if (state === 'up') this.lastError = undefined;
   }
 }
 
 /**
- * ioredis watches for a silent server with a timer, which it does not stop when the connection breaks. That timer would
- * end the next connection, however healthy, and until then nothing would watch the new connection.
+ * Works around an ioredis bug: the socket timeout timer is not cleared when a connection breaks. The stale timer would
+ * close the next connection even if it is healthy, and until then that connection would have no timeout of its own.
  */
 export function forgetSilenceAtClose(client: Redis): void {
   const timed = client as unknown as { socketTimeoutTimer: NodeJS.Timeout | undefined };
@@ -95,7 +95,7 @@ export function forgetSilenceAtClose(client: Redis): void {
   });
 }
 
-/** ioredis attaches the failed command to its errors: a password or a payload in it must not reach a log. */
+/** ioredis attaches the failed command to its errors. Remove it, so that no password or payload reaches a log. */
 function withoutCommand({ name, message }: Error): Error {
   const error = new Error(message || name);
   error.name = name;

@@ -1,11 +1,11 @@
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** Where `called` was called from, for messages: `at src/orders.ts:12`, from the folder that the process runs in. */
-export function callSite(called: Function): string {
-  const here: { stack?: string } = {};
-  Error.captureStackTrace(here, called);
-  const place = /^ +at (?:.*\()?(.+:\d+):\d+\)?$/m.exec(here.stack ?? '')?.[1];
-  if (place === undefined) return 'in code';
-  return `at ${relative('', place.startsWith('file:') ? fileURLToPath(place) : place)}`;
+/** Returns the call site of `callee` for error messages, relative to the working directory: `at src/orders.ts:12`. */
+export function callSite(callee: Function): string {
+  const trace: { stack?: string } = {};
+  Error.captureStackTrace(trace, callee);
+  const location = /^ +at (?:.*\()?(.+:\d+):\d+\)?$/m.exec(trace.stack ?? '')?.[1];
+  if (location === undefined) return 'in code';
+  return `at ${relative('', location.startsWith('file:') ? fileURLToPath(location) : location)}`;
 }

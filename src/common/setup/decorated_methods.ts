@@ -1,4 +1,4 @@
-/** Finds methods by the metadata that a decorator left on them, in all providers and controllers of the application. */
+/** Finds decorated methods in all providers and controllers of the application. */
 import { MetadataScanner, type DiscoveryService } from '@nestjs/core';
 import { BootError, errorText, SidelaneError } from '../errors.js';
 
@@ -7,28 +7,28 @@ type Provider = ReturnType<DiscoveryService['getProviders']>[number];
 export interface DecoratedMethod<T> {
   readonly provider: Provider;
   readonly method: string;
-  /** `Reports.nightly`, for messages. */
+  /** Class and method name for error messages, such as `Reports.nightly`. */
   readonly name: string;
   readonly metadata: T;
 }
 
 type Method = (...parameters: never[]) => unknown;
 
-interface Declaring<T, Handler extends Method> {
-  /** Of what the decorator leaves (`leaveOn`). */
+interface DeclareOptions<T, Handler extends Method> {
+  /** The key that the decorator passes to `setMethodMetadata`. */
   readonly key: symbol;
-  /** The decorator as its user writes it: `@Schedule`. */
+  /** The decorator's name for error messages, such as `@Schedule`. */
   readonly decorator: string;
-  /** Of the errors that have no code of their own. */
+  /** The error code to use for errors that are not a `SidelaneError`. */
   readonly code: string;
-  /** `call` calls the method on its instance. Whatever this throws names the method in the end. */
+  /** Registers one method. `call` invokes it on its instance. Errors are rethrown with the method's name. */
   declare(metadata: T, call: Handler, name: string): void;
 }
 
-/** Declares what decorated methods stand for. What cannot work fails the boot, with the names of class and method. */
+/** Calls `declare` for each decorated method. An invalid declaration throws a `BootError` that names the method. */
 export function declareMethods<T, Handler extends Method>(
   discovery: DiscoveryService,
-  { key, decorator, code, declare }: Declaring<T, Handler>,
+  { key, decorator, code, declare }: DeclareOptions<T, Handler>,
 ): void {
   for (const { provider, method, name, metadata } of decoratedMethods<T>(discovery, key)) {
     try {
@@ -37,20 +37,24 @@ export function declareMethods<T, Handler extends Method>(
       const instance = provider.instance as Record<string, Method>;
       declare(metadata, (async (...parameters) => instance[method]!(...parameters)) as Method as Handler, name);
     } catch (error) {
-      const known = error instanceof SidelaneError ? error.code : code;
-      throw new BootError(known, `${decorator} on ${name}: ${errorText(error)}`, decorator.slice(1), { cause: error });
+      const errorCode = error instanceof SidelaneError ? error.code : code;
+      throw new BootError(errorCode, `${decorator} on ${name}: ${errorText(error)}`, decorator.slice(1), {
+        cause: error,
+      });
     }
   }
 }
 
-/** On the class and the method's name: a decorator above ours may put another function in the method's place. */
+/**
+ * Stores metadata by class and method name, not on the function, because another decorator may replace the function.
+ */
 export const leaveOn = (prototype: object, method: string | symbol, key: symbol, metadata: unknown): void =>
   Reflect.defineMetadata(key, metadata, prototype, method);
 
 export const leftOn = <T>(prototype: object, method: string | symbol, key: symbol): T | undefined =>
   Reflect.getOwnMetadata(key, prototype, method) as T | undefined;
 
-/** One instance under two tokens is looked at once, two instances of a class are two. */
+/** An instance that is registered under two tokens is scanned once. Two instances of one class are both scanned. */
 export function decoratedMethods<T>(discovery: DiscoveryService, key: symbol): DecoratedMethod<T>[] {
   const scanner = new MetadataScanner();
   const seen = new Set<object>();
@@ -66,13 +70,16 @@ export function decoratedMethods<T>(discovery: DiscoveryService, key: symbol): D
   });
 }
 
-/** The class that the method comes from: one that overrides it has to say itself what it stands for. */
+/** Returns the prototype that defines the method. An overriding method does not inherit the decorator. */
 function ownerOf(prototype: object, method: string): object {
-  const above = Object.getPrototypeOf(prototype) as object | null;
-  return Object.hasOwn(prototype, method) || above === null ? prototype : ownerOf(above, method);
+  const parent = Object.getPrototypeOf(prototype) as object | null;
+  return Object.hasOwn(prototype, method) || parent === null ? prototype : ownerOf(parent, method);
 }
 
-/** Factories and values have no class of their own; a request-scoped provider has no instance yet. */
+/**
+ * Prefers the instance, because factory and value providers have no class. Request-scoped providers have no instance
+ * yet.
+ */
 function prototypeOf({ instance, metatype, inject }: Provider): object | undefined {
   if (instance !== null && typeof instance === 'object') return Object.getPrototypeOf(instance) as object | undefined;
   return !inject && typeof metatype === 'function' ? (metatype.prototype as object | undefined) : undefined;

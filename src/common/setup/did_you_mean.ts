@@ -1,30 +1,30 @@
-/** Helps whoever misspelt a name. */
+/** Suggests similar names in error messages about a misspelled name. */
 
-/** `known`, the most similar to `name` first. */
+/** Sorts `known` by similarity to `name`, most similar first. */
 export function byLikeness(name: string, known: readonly string[]): string[] {
   const distances = new Map(known.map((other) => [other, editDistance(name, other)]));
   return [...known].sort((a, b) => distances.get(a)! - distances.get(b)!);
 }
 
-/** `, did you mean timeout_ms?`, or nothing where no name is close. */
+/** Returns a message suffix such as `, did you mean timeout_ms?`, or an empty string if no name is similar. */
 export function didYouMean(name: string, known: readonly string[]): string {
   const [closest] = byLikeness(name, known);
   return closest !== undefined && editDistance(name, closest) <= 3 ? `, did you mean ${closest}?` : '';
 }
 
-const MOST_NAMES = 5;
-const MOST_CHARS = 200;
+const MAX_NAMES = 5;
+const MAX_CHARS = 200;
 
-/** `: it knows orders:announce, orders:archive and 12 more`, the most similar first. */
+/** Returns a message suffix with the most similar names: `; available: orders:announce, orders:archive and 12 more`. */
 export function knownNames(name: string, known: readonly string[]): string {
-  if (known.length === 0) return ': it knows none';
-  const shown = byLikeness(name, known).slice(0, MOST_NAMES).join(', ');
-  return `: it knows ${shown}${known.length > MOST_NAMES ? ` and ${known.length - MOST_NAMES} more` : ''}`;
+  if (known.length === 0) return '; available: none';
+  const shown = byLikeness(name, known).slice(0, MAX_NAMES).join(', ');
+  return `; available: ${shown}${known.length > MAX_NAMES ? ` and ${known.length - MAX_NAMES} more` : ''}`;
 }
 
-/** Changes of single letters. Compares the beginnings: a text of any length may stand where a name should. */
+/** Levenshtein distance. Compares only the first `MAX_CHARS` characters, because user input can have any length. */
 function editDistance(left: string, right: string): number {
-  const [a, b] = [left.slice(0, MOST_CHARS), right.slice(0, MOST_CHARS)];
+  const [a, b] = [left.slice(0, MAX_CHARS), right.slice(0, MAX_CHARS)];
   let previous = Array.from({ length: b.length + 1 }, (_, index) => index);
   for (let i = 1; i <= a.length; i++) {
     const row = [i];

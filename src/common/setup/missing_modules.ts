@@ -1,25 +1,26 @@
 /**
- * Some decorators are read by a module that the host has to import beside `JobsModule`. Where it does not, nothing would
- * ever look at them: the boot fails instead, and names the module.
+ * Some decorators, such as `@Schedule`, only work if the application imports another module in addition to
+ * `JobsModule`. This check fails the startup if that module is missing, because the decorated methods would silently
+ * never run.
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { BootError } from '../errors.js';
 import { decoratedMethods } from './decorated_methods.js';
 
-interface Need {
-  /** What the decorator leaves on a method. */
+interface ModuleRequirement {
+  /** The metadata key that the decorator sets on a method. */
   readonly key: symbol;
-  /** `@Schedule` */
+  /** The decorator's name, such as `@Schedule`. */
   readonly decorator: string;
-  /** `SchedulesModule` */
+  /** The name of the required module, such as `SchedulesModule`. */
   readonly module: string;
 }
 
-const needs: Need[] = [];
+const requirements: ModuleRequirement[] = [];
 
-/** To be called where a decorator is defined. */
-export const needsModule = (need: Need): void => void needs.push(need);
+/** Records that a decorator requires a module. Call it in the file that defines the decorator. */
+export const needsModule = (requirement: ModuleRequirement): void => void requirements.push(requirement);
 
 @Injectable()
 export class MissingModules implements OnModuleInit {
@@ -27,10 +28,10 @@ export class MissingModules implements OnModuleInit {
 
   onModuleInit(): void {
     const imported = new Set(this.discovery.getProviders().map(({ host }) => host?.metatype.name));
-    for (const { key, decorator, module } of needs.filter((need) => !imported.has(need.module))) {
+    for (const { key, decorator, module } of requirements.filter((requirement) => !imported.has(requirement.module))) {
       const [found] = decoratedMethods(this.discovery, key);
       if (!found) continue;
-      const message = `${decorator} on ${found.name}: it would never run: import ${module}.forRoot() beside JobsModule`;
+      const message = `${decorator} on ${found.name}: the method would never run: import ${module}.forRoot() in addition to JobsModule`;
       throw new BootError('module_missing', message, module);
     }
   }

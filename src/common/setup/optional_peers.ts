@@ -1,28 +1,28 @@
 /**
- * Packages that only some hosts need. They are optional peers of this one: loaded where they are used, and where one is
- * not installed the error says what needs it and how to get it.
+ * Loads optional peer dependencies on first use. If a package is missing, the error names the feature that needs it and
+ * the install command.
  */
 import { createRequire } from 'node:module';
 import { BootError, fieldOf } from '../errors.js';
 
-// The sources are ES modules, which have no `__filename`: they run in this project's own tests only.
+// `__filename` exists in the built package, but not in this project's tests, which run the sources as ES modules.
 const load = createRequire(typeof __filename === 'string' ? __filename : `${process.cwd()}/src`);
 
 const loaded = new Map<string, unknown>();
 
-export function loadPackage<Package>(name: string, user: string): Package {
+export function loadPackage<Package>(name: string, feature: string): Package {
   if (!loaded.has(name)) {
-    needPackages(user, [name]);
+    needPackages(feature, [name]);
     loaded.set(name, load(name));
   }
   return loaded.get(name) as Package;
 }
 
-/** Throws `package_missing`. */
-export function needPackages(user: string, names: readonly string[]): void {
+/** Throws `package_missing` if any of the packages is not installed. */
+export function needPackages(feature: string, names: readonly string[]): void {
   const missing = names.filter((name) => !isInstalled(name));
   if (missing.length === 0) return;
-  const message = `${user} needs ${missing.join(' and ')}, which Sidelane does not bring along: npm install ${missing.join(' ')}`;
+  const message = `${feature} needs ${missing.join(' and ')}, which you must install separately: npm install ${missing.join(' ')}`;
   throw new BootError('package_missing', message, missing[0]);
 }
 

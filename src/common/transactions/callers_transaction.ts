@@ -1,42 +1,49 @@
-/** Which transaction a call of business code joins, and how the engine writes in it. */
+/** Finds the transaction that an API call such as `enqueue` joins, and runs the engine's writes in it. */
 import { errorText, fieldOf, InvalidInputError, TransactionEndedError } from '../errors.js';
 import { joinedTransaction, namedTransaction } from './host_transactions.js';
 import { queueInTransaction, Tx, type ForeignTx } from './transaction.js';
 
-/** `undefined` joins the transaction that the call runs in, if there is one; `null` stays outside of it on purpose. */
+/**
+ * The transaction in which a call writes.
+ * - A `Tx` or `{ session }`: that transaction.
+ * - `undefined`: the transaction that the calling code runs in, if there is one.
+ * - `null`: no transaction, even if the calling code runs in one.
+ */
 export type TxArgument = Tx | ForeignTx | null | undefined;
 
-/** The transaction that a call joins. Throws `transaction_ended` for one that is over. */
+/** Returns the transaction that a call joins, if any. Throws `transaction_ended` if that transaction has ended. */
 export function openTransaction(tx: TxArgument): Tx | ForeignTx | undefined {
   if (tx === null) return undefined;
   if (tx && !('session' in tx)) throw new InvalidInputError('invalid_options', 'tx: expected { session }', 'tx');
-  // A helper's optional session, or `doc.$session()` of a document that is saved without one: no transaction was given.
+  // An empty `session` counts as no argument. It can come from an optional parameter or from `doc.$session()`.
   const chosen = tx?.session ? namedTransaction(tx) : joinedTransaction();
   if (chosen instanceof Tx) chosen.assertOpen();
   else if (chosen && !chosen.session.inTransaction()) throw new TransactionEndedError();
   return chosen;
 }
 
-/** A transaction with a failed write must not commit, even if the caller swallows the error. */
+/** Runs `operation` in the transaction. If it fails, a `Tx` cannot commit, even if the caller catches the error. */
 export async function inSession<T>(tx: Tx | ForeignTx, operation: () => Promise<T>): Promise<T> {
   try {
     return await queueInTransaction(tx, operation);
   } catch (thrown) {
-    const error = isOfAnotherClient(thrown) ? otherConnection(thrown) : thrown;
+    const error = isWrongClientError(thrown) ? otherConnectionError(thrown) : thrown;
     if (tx instanceof Tx) tx.failWith(error);
     throw error;
   }
 }
 
-/** The driver has no code for it, and its "ClientSession must be from the same MongoClient" helps nobody. */
-function isOfAnotherClient(error: unknown): boolean {
+/**
+ * Matches the driver's "ClientSession must be from the same MongoClient" by its message, because it has no error code.
+ */
+function isWrongClientError(error: unknown): boolean {
   return fieldOf(error, 'name') === 'MongoInvalidArgumentError' && errorText(error).includes('same MongoClient');
 }
 
-function otherConnection(cause: unknown): InvalidInputError {
+function otherConnectionError(cause: unknown): InvalidInputError {
   return new InvalidInputError(
     'other_connection',
-    'this transaction is on another Mongoose connection than the engine, and jobs cannot join it. Let the engine run on that one: JobsModule.forRoot({ connectionName }). Or enqueue outside of the transaction, on purpose, with `tx: null`',
+    'jobs cannot join this transaction, because the engine uses another Mongoose connection. Run the engine on the same connection with JobsModule.forRoot({ connectionName }), or pass `tx: null` to enqueue outside of the transaction',
     'tx',
     { cause },
   );

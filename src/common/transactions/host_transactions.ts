@@ -1,7 +1,7 @@
 /**
- * Transactions that the host runs itself, with `connection.transaction()` or `session.withTransaction()`. Whoever forgets
- * to pass the session on would leave a job behind when such a transaction aborts (invariant 1). So their attempts stand
- * in the context of their work, as those of `inTransaction` do, and calls without a `tx` join them.
+ * Tracks the transactions that the application runs with `connection.transaction()` or `session.withTransaction()`.
+ * Each attempt is stored in the async context, as with `inTransaction`, so calls without a `tx` join it. Otherwise a
+ * caller that forgets to pass the session would leave a job behind after an abort (invariant 1).
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ClientSession, mongo } from 'mongoose';
@@ -10,26 +10,28 @@ import { say } from '../host_log.js';
 import { systemTime } from '../ports/clock.js';
 import { abandon, ambient, emptied, Tx, type ForeignTx } from './transaction.js';
 
-/** For so long after a transaction has failed for good, what it left running is refused. */
-const LEFT_RUNNING_MS = 2 * 60_000;
+/**
+ * For this long after a transaction's last attempt, calls from code that an aborted attempt left running are rejected.
+ */
+const REJECT_LEFTOVERS_MS = 2 * 60_000;
 
-class HostAttempt implements ForeignTx {
+class ApplicationAttempt implements ForeignTx {
   private state: 'open' | 'ended' | 'committed' = 'open';
-  private readonly parts: Tx[] = [];
+  private readonly nested: Tx[] = [];
 
-  /** `over`: when the last attempt of its transaction had ended. */
+  /** `finished.at` is the monotonic time at which the transaction's last attempt ended. */
   constructor(
     readonly session: ClientSession,
-    private readonly over: { at?: number },
+    private readonly finished: { at?: number },
   ) {}
 
-  /** What the work forgot to await is part of the commit, or refused when the work fails. */
+  /** Runs `work`. Engine writes that it did not await are included in the commit, or rejected if `work` fails. */
   async run<T>(work: () => Promise<T>): Promise<T> {
     try {
       const value = await ambient.run(this, work);
       await emptied(this.session, () => this.end());
-      // Of a part that failed, half is missing, also where the host swallows its error.
-      for (const { doomedBy } of this.parts) if (doomedBy) throw doomedBy.error;
+      // A failed nested transaction is incomplete, so abort even if the application caught its error.
+      for (const { doomedBy: failure } of this.nested) if (failure) throw failure.error;
       return value;
     } catch (error) {
       this.end();
@@ -38,14 +40,14 @@ class HostAttempt implements ForeignTx {
     }
   }
 
-  /** From here on its code must not write: the driver may run the next attempt on the same session. */
+  /** Rejects further writes from this attempt, because the driver may run the next attempt on the same session. */
   private end(): void {
     this.state = 'ended';
-    for (const part of this.parts) part.end();
+    for (const tx of this.nested) tx.end();
   }
 
-  adopt(part: Tx): void {
-    this.parts.push(part);
+  adopt(tx: Tx): void {
+    this.nested.push(tx);
   }
 
   committed(): void {
@@ -53,43 +55,44 @@ class HostAttempt implements ForeignTx {
   }
 
   /**
-   * What a call in this context joins. What an aborted attempt left running is refused, since the next attempt does it again.
-   * Once all is over, nothing: a socket that was opened in the transaction keeps its context for ever.
+   * Returns the transaction for a call in this attempt's async context. Throws after an abort, because the next attempt
+   * repeats the work. Returns `undefined` after a commit or after `REJECT_LEFTOVERS_MS`, because a socket that was
+   * opened in the transaction keeps this context forever.
    */
   joined(): ForeignTx | undefined {
-    const mayBeLeft = systemTime.monotonic() - (this.over.at ?? Infinity) < LEFT_RUNNING_MS;
-    if (this.state === 'ended' && mayBeLeft) throw new TransactionEndedError();
+    const mayBeLeftover = systemTime.monotonic() - (this.finished.at ?? Infinity) < REJECT_LEFTOVERS_MS;
+    if (this.state === 'ended' && mayBeLeftover) throw new TransactionEndedError();
     return this.state === 'open' ? this : undefined;
   }
 }
 
-/** What a call without a `tx` joins: the nearest transaction that it runs in, ours or the host's. */
+/** Returns the transaction for a call without a `tx`: the innermost transaction that the calling code runs in. */
 export function joinedTransaction(): Tx | ForeignTx | undefined {
-  const around = ambient.getStore();
-  if (!around) tellOfBeside();
-  return around instanceof HostAttempt ? around.joined() : around;
+  const current = ambient.getStore();
+  if (!current) warnIfOutsideManualTransaction();
+  return current instanceof ApplicationAttempt ? current.joined() : current;
 }
 
 /**
- * What a call with this `tx` joins. Where it names the session of the transaction that it runs in, that one knows what the
- * session does not: whether the attempt that the call belongs to is over, and another one has begun.
+ * Returns the transaction for a call with an explicit `tx`. Prefers the attempt in the async context if it has the same
+ * session. The session alone cannot show that the caller's attempt has ended and a retry has started.
  */
 export function namedTransaction(tx: Tx | ForeignTx): Tx | ForeignTx {
-  const around = ambient.getStore();
-  if (tx instanceof Tx || around?.session !== tx.session) return tx;
-  return around instanceof HostAttempt ? (around.joined() ?? tx) : around;
+  const current = ambient.getStore();
+  if (tx instanceof Tx || current?.session !== tx.session) return tx;
+  return current instanceof ApplicationAttempt ? (current.joined() ?? tx) : current;
 }
 
 const watched = new WeakSet<mongo.MongoClient>();
 
-/** From now on, calls without a `tx` join the transactions that the host runs through this client. */
+/** Patches the client, so that calls without a `tx` join the transactions that the application runs on it. */
 export function watchTransactions(client: mongo.MongoClient): void {
   if (watched.has(client)) return;
   watched.add(client);
   const start = client.startSession.bind(client);
   client.startSession = (options) => {
     const session = start(options);
-    if (session.explicit) watchSession(session); // the driver's own sessions, one per command, run no transactions
+    if (session.explicit) watchSession(session); // implicit sessions never run transactions
     return session;
   };
 }
@@ -100,40 +103,40 @@ function watchSession(session: ClientSession): void {
   let running = false;
   session.startTransaction = (options) => {
     start(options);
-    if (!running) begunByHand.enterWith(session);
+    if (!running) manualSession.enterWith(session);
   };
   session.withTransaction = async (work, options) => {
-    const over: { at?: number } = {};
-    let attempt: HostAttempt | undefined;
-    let endedByHand = false; // then the driver reports a success, too
+    const finished: { at?: number } = {};
+    let attempt: ApplicationAttempt | undefined;
+    let endedManually = false; // the driver also reports success if `work` ends the transaction itself
     running = true;
     try {
-      const result = await run(async (own) => {
-        attempt = new HostAttempt(own, over);
-        const value = await attempt.run(() => work(own));
-        endedByHand = !own.inTransaction();
+      const result = await run(async (attemptSession) => {
+        attempt = new ApplicationAttempt(attemptSession, finished);
+        const value = await attempt.run(() => work(attemptSession));
+        endedManually = !attemptSession.inTransaction();
         return value;
       }, options);
-      if (!endedByHand) attempt?.committed();
+      if (!endedManually) attempt?.committed();
       return result;
     } finally {
       running = false;
-      over.at = systemTime.monotonic();
+      finished.at = systemTime.monotonic();
     }
   };
 }
 
 /**
- * The session on which the code around a call has begun a transaction by hand. Nobody knows where the code of such a
- * transaction ends, so a call does not join it by itself: it only says so, once.
+ * The session on which the calling code has called `startTransaction()`. Such a transaction has no callback that shows
+ * which code belongs to it, so calls do not join it automatically. The engine logs one warning instead.
  */
-const begunByHand = new AsyncLocalStorage<ClientSession>();
-const BESIDE =
-  'a job was enqueued beside a transaction that startTransaction() had begun, not in it: it stays even if that one aborts. Pass `{ session }` as its `tx`, or `null` if that is meant. Told once';
-let told = false;
+const manualSession = new AsyncLocalStorage<ClientSession>();
+const OUTSIDE_TRANSACTION_WARNING =
+  'a job was enqueued outside of the transaction that startTransaction() began, so the job remains if that transaction aborts. Pass `{ session }` as `tx` to join the transaction, or `null` to stay outside. This warning is logged once';
+let hasWarned = false;
 
-function tellOfBeside(): void {
-  if (told || !begunByHand.getStore()?.inTransaction()) return;
-  told = true;
-  say('warn', BESIDE, stackOf(new Error(BESIDE)));
+function warnIfOutsideManualTransaction(): void {
+  if (hasWarned || !manualSession.getStore()?.inTransaction()) return;
+  hasWarned = true;
+  say('warn', OUTSIDE_TRANSACTION_WARNING, stackOf(new Error(OUTSIDE_TRANSACTION_WARNING)));
 }

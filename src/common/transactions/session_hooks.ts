@@ -1,10 +1,10 @@
 /**
- * After-commit hooks for a session that somebody else commits (`connection.transaction()`, a manual
+ * After-commit hooks for a session that the application commits itself (`connection.transaction()` or
  * `startTransaction()`).
  *
- * The driver does not tell whether a commit succeeded: a session counts as committed even when `commitTransaction`
- * threw. So this file wraps the three methods of the session that begin and end an attempt: hooks run after a
- * `commitTransaction` that resolved, and are dropped when the attempt is aborted or a new one begins.
+ * The session's state does not show whether a commit succeeded: it is "committed" even if `commitTransaction` threw. So
+ * this file wraps the session's start, commit and abort methods. Hooks run after `commitTransaction` resolves. They are
+ * dropped when the attempt aborts or a new attempt starts.
  */
 import type { ClientSession } from 'mongoose';
 
@@ -21,7 +21,7 @@ export function afterCommitOf(
   if (!state) {
     state = { hooks: [] };
     observed.set(session, state);
-    overlay(session, state, run);
+    wrapSession(session, state, run);
   }
   state.hooks.push(hook);
 }
@@ -31,14 +31,14 @@ export function hookIsPendingOf(session: ClientSession, hook: CommitHook): boole
 }
 
 /**
- * An object that stands for the session's current transaction attempt; undefined outside of a transaction. The driver
- * makes a new `transaction` for each attempt, but its types do not say so: without it we return the session.
+ * Returns an object that identifies the session's current transaction attempt, or `undefined` outside a transaction.
+ * The driver creates a new `transaction` object per attempt. That field is internal, so the session is the fallback.
  */
 export function attemptOf(session: ClientSession): object | undefined {
   return session.inTransaction() ? ((session as { transaction?: object }).transaction ?? session) : undefined;
 }
 
-function overlay(
+function wrapSession(
   session: ClientSession,
   state: { hooks: CommitHook[] },
   run: (hooks: CommitHook[]) => Promise<void>,
@@ -55,7 +55,7 @@ function overlay(
     return abort(...args);
   };
   session.commitTransaction = async (...args) => {
-    await commit(...args); // when this throws, the hooks stay: the driver may commit again
+    await commit(...args); // if this throws, keep the hooks, because the driver may retry the commit
     const hooks = state.hooks;
     state.hooks = [];
     await run(hooks);

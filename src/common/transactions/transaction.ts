@@ -1,9 +1,9 @@
 /**
- * The only place that starts, retries or commits a Mongo transaction.
+ * All transactions that Sidelane starts, retries or commits go through this file.
  *
- * Promises (invariant 1): what is written through a `Tx` exists if and only if the transaction committed. The driver
- * may run the callback several times, so everything that an attempt collected (hooks, queued operations) belongs to
- * that attempt's own `Tx` and dies with it. A `Tx` that has ended refuses further work: the commit would lack it.
+ * A write made through a `Tx` exists if and only if the transaction committed (invariant 1). The driver may run the
+ * callback several times, so each attempt has its own `Tx`, and its hooks and queued operations are discarded with it.
+ * A `Tx` that has ended rejects further work, which could not be part of the commit.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import mongoose, { type ClientSession, type Connection, type mongo } from 'mongoose';
@@ -16,34 +16,42 @@ import { ENDS_WITHIN_MS, TransactionEnd } from './transaction_end.js';
 import { limitMet } from './transaction_limits.js';
 import { isTransient } from '../mongo/write_errors.js';
 
-/** A transaction someone else commits: Mongoose's `connection.transaction()`, or a session started by hand. */
+/**
+ * A transaction that the application commits itself, from `connection.transaction()` or `session.startTransaction()`.
+ */
 export interface ForeignTx {
   session: ClientSession;
 }
 
+/**
+ * The driver's transaction options, plus a commit timeout. Defaults: snapshot reads on the primary, majority writes.
+ */
 export interface InTransactionOptions extends mongo.TransactionOptions {
   /**
-   * How long the driver may take to commit or abort once the work has settled, in ms. Default: 150 s, about as long as
-   * the driver itself repeats a commit. Ignored by a call that joins an outer transaction.
+   * Timeout for the commit or abort after `work` has settled, in ms. Default: 150 s, which is about as long as the
+   * driver retries a commit. Ignored if the call joins an outer transaction.
    */
   readonly endsWithinMs?: number;
 }
 
-/** Node's longest timer: a longer one would fire at once. */
-const LONGEST_MS = 2 ** 31 - 1;
+/** Node's timers overflow above this delay and fire immediately. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
 
-/** The nearest transaction around the running code: ours, or one of the host (host_transactions.ts). */
+/** The innermost transaction of the running code, whether Sidelane or the application started it. */
 export const ambient = new AsyncLocalStorage<Tx | ForeignTx | undefined>();
 
-/** One attempt of one transaction. */
+/** One attempt of a transaction, as passed to the callback of `inTransaction`. Pass `session` to your own queries. */
 export class Tx implements ForeignTx {
   private readonly hooks: CommitHook[] = [];
   private ended = false;
-  private doom: { error: unknown } | undefined;
-  /** @internal The work aborted or committed the session itself. */
+  private firstFailure: { error: unknown } | undefined;
+  /** @internal Whether the callback aborted or committed the session itself. */
   endedByHand = false;
-  private readonly begun = systemTime.monotonic();
-  /** Check for existing dedupe keys before inserting. Set after the first attempt, and if the host owns the transaction. */
+  private readonly startedAt = systemTime.monotonic();
+  /**
+   * Whether an enqueue must check for existing dedupe keys before it inserts. True on every attempt after the first,
+   * and if the application owns the transaction, which the engine cannot retry.
+   */
   readonly careful: boolean;
   /** @deprecated Inject the connection instead. */
   declare readonly connection: Connection;
@@ -60,18 +68,19 @@ export class Tx implements ForeignTx {
     Object.defineProperty(this, 'connection', { value: rest.find((argument) => typeof argument === 'object') });
   }
 
-  /** @deprecated Use `careful`. True if an earlier attempt was aborted, or may have been in a transaction of the host. */
+  /** @deprecated Use `careful`. True if an earlier attempt was aborted, or if the application owns the transaction. */
   get again(): boolean {
     return this.careful;
   }
 
+  /** Whether this attempt still accepts work. */
   get open(): boolean {
     return !this.ended;
   }
 
   /** @internal */
   get ageMs(): number {
-    return systemTime.monotonic() - this.begun;
+    return systemTime.monotonic() - this.startedAt;
   }
 
   /** Runs `hook` after the commit, outside of the transaction's context. The hook's errors are logged, never thrown. */
@@ -85,44 +94,44 @@ export class Tx implements ForeignTx {
     return this.hooks.includes(hook);
   }
 
+  /** Throws `TransactionEndedError` if this attempt has ended. */
   assertOpen(): void {
     if (this.ended) throw new TransactionEndedError();
   }
 
-  /** Makes the commit fail with this error, even if the caller catches it: the transaction lacks a write. */
+  /** Aborts the transaction with this error instead of committing it, even if the callback succeeds. */
   failWith(error: unknown): void {
-    this.doom ??= { error };
+    this.firstFailure ??= { error };
   }
 
-  /** @internal What the commit will fail with. */
+  /** @internal The first error passed to `failWith`. */
   get doomedBy(): { error: unknown } | undefined {
-    return this.doom;
+    return this.firstFailure;
   }
 
   /**
-   * @internal The error that the driver shall see. A write conflict comes before the error that the work made of it:
-   * the driver runs the work again only for the conflict itself.
+   * @internal Returns the error to pass to the driver. Prefers a recorded transient error, such as a write conflict,
+   * because the driver does not retry if the callback has wrapped that error in another one.
    */
   causeOf(error: unknown): unknown {
-    return this.doom && isTransient(this.doom.error) ? this.doom.error : error;
+    return this.firstFailure && isTransient(this.firstFailure.error) ? this.firstFailure.error : error;
   }
 
   /** @internal Waits for operations the caller forgot to await, then closes the attempt to further work. */
   async finish(): Promise<void> {
     await emptied(this.session, () => (this.ended = true));
-    if (this.doom) throw this.doom.error;
+    if (this.firstFailure) throw this.firstFailure.error;
     this.endedByHand = !this.session.inTransaction();
   }
 
-  /** @internal The attempt has committed or aborted. */
+  /** @internal Called when the attempt has committed or aborted. */
   end(): void {
     this.ended = true;
   }
 
   /**
-   * @internal Called when the work failed, before the driver aborts. A command that reaches an aborted session is sent
-   * outside of the transaction, or within the next attempt: so queued operations are refused, and the running one is
-   * awaited.
+   * @internal Rejects the queued operations and awaits the running one. Called after the callback fails and before the
+   * driver aborts. A command sent after the abort would run outside of the transaction, or in the next attempt.
    */
   async abandon(): Promise<void> {
     this.ended = true;
@@ -135,40 +144,44 @@ export class Tx implements ForeignTx {
   }
 }
 
-/** A transaction that the host runs itself (host_transactions.ts). */
-interface HostTx extends ForeignTx {
+/** A transaction that the application runs itself (application_transactions.ts). */
+interface ApplicationTx extends ForeignTx {
   joined(): ForeignTx | undefined;
-  /** It ends with the attempt, and the attempt fails with it. */
-  adopt(part: Tx): void;
+  /** Attaches a nested `Tx`, which ends when this attempt ends. If the nested `Tx` fails, this attempt fails too. */
+  adopt(nested: Tx): void;
 }
 
 /**
- * Runs `work` in one transaction, and its after-commit hooks afterwards. Inside another `inTransaction` on the same
- * connection, or the host's `connection.transaction()`, it joins the outer transaction: an error of `work` then makes the
- * outer one fail too, since half of it is missing. `work` may run more than once (transient conflicts), so it must not keep state outside of itself.
+ * Runs `work` in a transaction, then runs the after-commit hooks. `work` is retried after transient errors, so it must
+ * not change state outside of the transaction.
  *
- * Throws `TransactionEndedError` when the calling code has outlived its own transaction. Throws `CommitUnknownError`
- * when the connection broke during the commit, or no answer came within `endsWithinMs`: the work may have been
- * committed, but no hook runs. Look for what the work wrote, by a key of its own, before doing it again. An abort
- * without an answer ends after the same time, with the error of `work`.
+ * Inside another `inTransaction` or `connection.transaction()` on the same client, it joins the outer transaction. An
+ * error of `work` then fails the outer transaction too, even if you catch the error.
+ *
+ * Throws `TransactionEndedError` if the calling code belongs to a transaction that has already ended.
+ *
+ * Throws `CommitUnknownError` if the commit loses its connection or exceeds `endsWithinMs`. The transaction may have
+ * committed, but no hook runs. Before you retry, look up its data by a unique key. If an abort exceeds the same
+ * timeout, the error of `work` is thrown.
  */
 export async function inTransaction<T>(
   connection: Connection,
   work: (tx: Tx) => Promise<T>,
   { endsWithinMs = ENDS_WITHIN_MS, ...options }: InTransactionOptions = {},
 ): Promise<T> {
-  const around = ambient.getStore() as Tx | HostTx | undefined;
-  // By client: `connection.useDb()` makes a new connection at each call, and a session reaches all databases of its client.
-  if (around && clientOf(around) === connection.getClient()) {
-    if (around instanceof Tx) {
-      around.assertOpen(); // an aborted attempt's leftover work must not commit: the next attempt does it again
-      return join(around, work);
+  const current = ambient.getStore() as Tx | ApplicationTx | undefined;
+  // Compare clients, not connections. Each `useDb()` call creates a connection, but a session works on all databases of
+  // its client.
+  if (current && clientOf(current) === connection.getClient()) {
+    if (current instanceof Tx) {
+      current.assertOpen(); // leftover work of an aborted attempt must not commit, because the retry repeats it
+      return join(current, work);
     }
-    const hosts = around.joined();
-    if (hosts) return joinTransaction(connection, hosts, work);
+    const applicationTx = current.joined();
+    if (applicationTx) return joinTransaction(connection, applicationTx, work);
   }
 
-  const end = new TransactionEnd(checkedMs(endsWithinMs));
+  const end = new TransactionEnd(validateTimeout(endsWithinMs));
   let attempt: Tx | undefined;
   let result: T;
   try {
@@ -176,9 +189,9 @@ export async function inTransaction<T>(
       connection.transaction(
         async (session) => {
           end.begin();
-          attempt?.end(); // code of an aborted attempt that still runs must not write into this one
+          attempt?.end(); // code that is still running from the aborted attempt must not write into this attempt
           const tx = (attempt = new Tx(session, attempt !== undefined, connection));
-          return attempted(tx, work, end);
+          return runAttempt(tx, work, end);
         },
         { readConcern: { level: 'snapshot' }, writeConcern: { w: 'majority' }, readPreference: 'primary', ...options },
       ),
@@ -190,20 +203,23 @@ export async function inTransaction<T>(
     attempt?.end();
   }
   crashPoint('after_commit');
-  // The driver reports a commit, but the work may have aborted: no hook may run.
+  // The driver reports success even if the callback aborted the transaction itself, so do not run the hooks.
   if (attempt?.endedByHand)
-    throw new TransactionEndedError('The work ended its transaction itself: leave that to inTransaction().');
+    throw new TransactionEndedError(
+      'The callback committed or aborted its transaction itself: leave that to inTransaction().',
+    );
   if (attempt) await runHooks(attempt.takeHooks());
   return result;
 }
 
-/** One attempt of the work. When this resolves, the driver commits; when it rejects, the driver aborts. */
-async function attempted<T>(tx: Tx, work: (tx: Tx) => Promise<T>, end: TransactionEnd): Promise<T> {
+/** Runs one attempt. The driver commits if this resolves, and aborts if it rejects. */
+async function runAttempt<T>(tx: Tx, work: (tx: Tx) => Promise<T>, end: TransactionEnd): Promise<T> {
   let value: T;
   try {
     value = await ambient.run(tx, () => work(tx));
   } catch (error) {
-    end.workFailed(tx.causeOf(error)); // first, since it starts the deadline: `abandon` may wait for a lost command
+    // Start the timeout first, because `abandon` may wait forever for a lost command.
+    end.workFailed(tx.causeOf(error));
     await tx.abandon();
     throw tx.causeOf(error);
   }
@@ -218,11 +234,11 @@ async function attempted<T>(tx: Tx, work: (tx: Tx) => Promise<T>, end: Transacti
   return value;
 }
 
-function checkedMs(ms: number): number {
-  if (Number.isInteger(ms) && ms >= 1 && ms <= LONGEST_MS) return ms;
+function validateTimeout(ms: number): number {
+  if (Number.isInteger(ms) && ms >= 1 && ms <= MAX_TIMER_MS) return ms;
   throw new InvalidInputError(
     'invalid_options',
-    `endsWithinMs: expected whole ms from 1 to ${LONGEST_MS}`,
+    `endsWithinMs: expected a whole number of ms from 1 to ${MAX_TIMER_MS}`,
     'endsWithinMs',
   );
 }
@@ -237,8 +253,8 @@ async function join<T>(outer: Tx, work: (tx: Tx) => Promise<T>): Promise<T> {
 }
 
 /**
- * Runs `work` as a part of a transaction that is open already, also of one that somebody else commits. Where `work` fails,
- * so does the transaction, if it is ours; the caller of another one must let the error end it.
+ * Runs `work` inside a transaction that is already open. If `work` fails, a Sidelane transaction fails too. If the
+ * application owns the transaction, the caller must let the error propagate so that the transaction aborts.
  */
 export async function joinTransaction<T>(
   connection: Connection,
@@ -247,7 +263,7 @@ export async function joinTransaction<T>(
 ): Promise<T> {
   const tx = caller instanceof Tx ? caller : new Tx(caller.session, true, connection);
   if (tx !== caller) {
-    if ('adopt' in caller) (caller as unknown as HostTx).adopt(tx);
+    if ('adopt' in caller) (caller as unknown as ApplicationTx).adopt(tx);
     afterCommit(caller, async () => {
       tx.end();
       await runHooks(tx.takeHooks());
@@ -260,30 +276,36 @@ export async function joinTransaction<T>(
 
 const clientOf = ({ session }: ForeignTx): unknown => (session as { client?: mongo.MongoClient }).client;
 
-/** The `inTransaction` that the calling code runs in, open or already ended. */
+/** Returns the `Tx` that the calling code runs in, even if it has already ended. */
 export function ambientTx(): Tx | undefined {
-  const around = ambient.getStore();
-  return around instanceof Tx ? around : undefined;
+  const current = ambient.getStore();
+  return current instanceof Tx ? current : undefined;
 }
 
 /**
- * Runs work that must not see the transaction it was started from: hooks, handlers, loops. And whatever is opened in a
- * transaction but outlives it: timers, sockets and clients keep the context that they were opened in.
+ * Runs `work` outside of the current transaction, so that calls in it do not join that transaction. Use it to open
+ * timers, sockets and clients that outlive the transaction, because they keep the async context in which they were
+ * opened.
  */
 export function outsideTransaction<T>(work: () => T): T {
-  // Mongoose has a context of its own where its option `transactionAsyncLocalStorage` is on.
-  const { transactionAsyncLocalStorage: ofMongoose } = mongoose as { transactionAsyncLocalStorage?: typeof ambient };
-  // Not `exit`: below Node 24 that switches the whole storage off and on, which slows down every promise.
-  return ambient.run(undefined, ofMongoose ? () => ofMongoose.run(undefined, work) : work);
+  // Mongoose has its own async context if its `transactionAsyncLocalStorage` option is on.
+  const { transactionAsyncLocalStorage: mongooseContext } = mongoose as {
+    transactionAsyncLocalStorage?: typeof ambient;
+  };
+  // Avoid `exit()`. Before Node 24 it disables and re-enables the whole storage, which slows down every promise.
+  return ambient.run(undefined, mongooseContext ? () => mongooseContext.run(undefined, work) : work);
 }
 
-/** Registers a hook on any transaction, ours or one that somebody else commits. */
+/**
+ * Runs `hook` after the transaction commits, and never after an abort. Also works for a transaction that the
+ * application commits itself. The hook's errors are logged, never thrown.
+ */
 export function afterCommit(tx: Tx | ForeignTx, hook: CommitHook): void {
   if (tx instanceof Tx) tx.afterCommit(hook);
   else afterCommitOf(tx.session, hook, runHooks);
 }
 
-/** False once the hook has run, or its attempt was aborted. */
+/** Returns false after the hook has run or its attempt was aborted. */
 export function hookIsPending(tx: Tx | ForeignTx, hook: CommitHook): boolean {
   return tx instanceof Tx ? tx.hasHook(hook) : hookIsPendingOf(tx.session, hook);
 }
@@ -295,28 +317,31 @@ async function runHooks(hooks: CommitHook[]): Promise<void> {
       await outsideTransaction(hook);
       crashPoint('after_hook');
     } catch (error) {
-      // The transaction HAS committed: an error here must never look like a failed transaction.
+      // The transaction has already committed. Rethrowing would make the caller think that it failed.
       say('error', `after-commit hook failed: ${errorText(error)}`, stackOf(error));
     }
   }
 }
 
 /**
- * A session carries one operation at a time: with two at once (a `Promise.all` in user code) the driver may send the
- * second before the first has opened the transaction, which then lacks the second. So each session has a queue.
+ * One operation queue per session. With concurrent operations (a `Promise.all` in user code), the driver may send the
+ * second before the first has opened the transaction. The second operation would then be missing from the transaction.
  */
 const queues = new WeakMap<ClientSession, Promise<unknown>>();
 
-/** Attempts of a host whose work has failed; the driver has yet to abort them. */
+/** Attempts of application transactions whose callback has failed, and that the driver is about to abort. */
 const abandoned = new WeakSet<object>();
 
-/** Refuses what is queued on a host's session, and waits for the operation that runs. */
+/** Rejects the operations queued on an application's session, and waits for the running operation. */
 export async function abandon(session: ClientSession): Promise<void> {
   abandoned.add(attemptOf(session) ?? session);
   await queues.get(session);
 }
 
-/** Closes in the same turn that found the queue unchanged: what is queued in between would run beside the commit. */
+/**
+ * Waits until the session's queue is empty, then calls `close` in the same tick. An operation queued between these two
+ * steps would race with the commit.
+ */
 export async function emptied(session: ClientSession, close: () => void): Promise<void> {
   let last: Promise<unknown> | undefined;
   while (last !== queues.get(session)) await (last = queues.get(session));
@@ -324,8 +349,8 @@ export async function emptied(session: ClientSession, close: () => void): Promis
 }
 
 export function queueOnSession<T>(session: ClientSession, operation: () => Promise<T>): Promise<T> {
-  const before = queues.get(session) ?? Promise.resolve();
-  const run = before.then(operation, operation);
+  const previous = queues.get(session) ?? Promise.resolve();
+  const run = previous.then(operation, operation);
   queues.set(
     session,
     run.catch(() => undefined),
@@ -333,7 +358,7 @@ export function queueOnSession<T>(session: ClientSession, operation: () => Promi
   return run;
 }
 
-/** As `queueOnSession`, but refuses an operation whose transaction is over by the time its turn comes. */
+/** Like `queueOnSession`, but rejects the operation if its transaction ends while the operation is queued. */
 export function queueInTransaction<T>(tx: Tx | ForeignTx, operation: () => Promise<T>): Promise<T> {
   const { session } = tx;
   const attempt = attemptOf(session);

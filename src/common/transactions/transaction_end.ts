@@ -1,11 +1,10 @@
 /**
- * Waits for the driver to commit or abort an attempt, once the attempt's work has settled.
+ * Waits for the driver to commit or abort after the transaction's callback has settled. Works around two driver bugs:
+ * - A command never settles if its connection is destroyed just before it is written. So this wait has a timeout.
+ * - If the connection breaks while the commit is being written, the driver throws an internal `TypeError`. Callers get
+ *   a `CommitUnknownError` instead.
  *
- * Two faults of the driver make this necessary. A command whose connection is destroyed just before it is written never
- * settles: so this wait has a deadline. And when a connection breaks while the commit is being written, the driver
- * throws a `TypeError` of its own: callers get a `CommitUnknownError` instead, since it is no fault of their work.
- *
- * timeout.ts does not fit: this deadline stands still while the work runs, and begins anew with each attempt.
+ * `withTimeout` cannot be used, because this timeout excludes the callback's run time and restarts with each attempt.
  */
 import { markDatabaseFailure } from '../error_origin.js';
 import { CommitUnknownError, TransactionEndedError } from '../errors.js';
@@ -13,7 +12,7 @@ import { answerTimers, type Timer } from '../ports/clock.js';
 import { isDatabaseAway } from '../mongo/unavailable.js';
 import { isCommitUnknown } from '../mongo/write_errors.js';
 
-/** The driver repeats a commit for two minutes, and may then look for a server for half a minute more. */
+/** The driver retries a commit for two minutes, and may then spend 30 more seconds on server selection. */
 export const ENDS_WITHIN_MS = 150_000;
 
 const COMMITTING = 'committing';
@@ -21,16 +20,19 @@ type Phase = 'working' | typeof COMMITTING | { failed: unknown };
 
 export class TransactionEnd {
   private phase: Phase = 'working';
-  private over = false;
+  private isSettled = false;
   private timer: Timer | undefined;
-  private giveUp!: (error: unknown) => void;
-  private readonly overdue = new Promise<never>((_, reject) => (this.giveUp = reject));
+  private rejectTimeout!: (error: unknown) => void;
+  private readonly timeout = new Promise<never>((_, reject) => (this.rejectTimeout = reject));
 
-  constructor(private readonly withinMs: number) {}
+  constructor(private readonly timeoutMs: number) {}
 
-  /** Throws once the wait was given up: the driver must not run work again whose caller has an error already. */
+  /**
+   * Starts an attempt. Throws after the timeout, because the driver must not retry once the caller has received an
+   * error.
+   */
   begin(): void {
-    if (this.over) throw new TransactionEndedError();
+    if (this.isSettled) throw new TransactionEndedError();
     this.disarm();
     this.phase = 'working';
   }
@@ -46,53 +48,60 @@ export class TransactionEnd {
   }
 
   /**
-   * Settles as the driver's `call` does. Past the deadline it rejects: with `CommitUnknownError` when the work had
-   * succeeded, with the work's own error when it had failed. What `call` answers later is ignored.
+   * Settles like the driver's `call`. After the timeout it rejects with `CommitUnknownError` if the callback had
+   * succeeded, or else with the callback's error. A later result of `call` is ignored.
    */
   async of<T>(call: Promise<T>): Promise<T> {
     try {
-      return await Promise.race([call, this.overdue]);
+      return await Promise.race([call, this.timeout]);
     } catch (error) {
       if (typeof this.phase === 'object') throw error;
-      // The work has not failed, so the transaction could not start or could not commit.
-      throw markDatabaseFailure(this.phase === COMMITTING && leavesUnknown(error) ? unknownBy(error) : error);
+      // The callback did not fail, so the error comes from starting or committing the transaction.
+      throw markDatabaseFailure(
+        this.phase === COMMITTING && mayHaveCommitted(error) ? toCommitUnknownError(error) : error,
+      );
     } finally {
-      this.over = true;
+      this.isSettled = true;
       this.disarm();
     }
   }
 
   private arm(): void {
-    if (this.over) return;
-    this.timer = answerTimers.after(this.withinMs, () => this.giveUp(this.errorOf()));
+    if (this.isSettled) return;
+    this.timer = answerTimers.after(this.timeoutMs, () => this.rejectTimeout(this.timeoutError()));
   }
 
   private disarm(): void {
     this.timer?.cancel();
   }
 
-  private errorOf(): unknown {
+  private timeoutError(): unknown {
     if (typeof this.phase === 'object') return this.phase.failed;
-    return new CommitUnknownError(`nothing came back of the commit within ${this.withinMs} ms: nobody knows its end`);
+    return new CommitUnknownError(
+      `commit timed out after ${this.timeoutMs} ms and may still be applied; check your data before retrying`,
+    );
   }
 }
 
 /**
- * Whether the transaction may have committed in spite of the error. Only an answer of the server settles it. "No server
- * found" does not: the driver also throws that when it could not repeat a commit whose reply was lost.
+ * Only an error reply from the server proves that the commit failed. "No server found" does not, because the driver
+ * also throws it when it cannot retry a commit whose reply was lost.
  */
-function leavesUnknown(error: unknown): boolean {
-  return !isOfDriver(error) || isDatabaseAway(error) || isCommitUnknown(error);
+function mayHaveCommitted(error: unknown): boolean {
+  return !isDriverError(error) || isDatabaseAway(error) || isCommitUnknown(error);
 }
 
-/** By shape, not by class: the host may have another copy of the driver. */
-function isOfDriver(error: unknown): boolean {
+/** Avoids `instanceof`, because the application may use another copy of the driver. */
+function isDriverError(error: unknown): boolean {
   return typeof (error as { hasErrorLabel?: unknown } | null | undefined)?.hasErrorLabel === 'function';
 }
 
-function unknownBy(error: unknown): CommitUnknownError {
+function toCommitUnknownError(error: unknown): CommitUnknownError {
   if (error instanceof CommitUnknownError) return error;
-  return new CommitUnknownError('the connection broke while the transaction committed: nobody knows its end', {
-    cause: error,
-  });
+  return new CommitUnknownError(
+    'the connection broke during the commit, which may have been applied; check your data before retrying',
+    {
+      cause: error,
+    },
+  );
 }

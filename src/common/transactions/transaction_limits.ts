@@ -1,7 +1,7 @@
 /**
- * Limits that the database sets to a transaction. It reports them in words of its own, and one that was open for too long
- * like a passing conflict: the driver runs the work again for up to two minutes, which helps a process that had stood
- * still, and then throws what it was told last.
+ * Translates MongoDB's errors about transaction size and lifetime into `TransactionLimitError`. The server reports an
+ * expired transaction as a transient error. The driver retries it for up to two minutes, which helps after a process
+ * stall, and then throws the last error.
  */
 import { fieldOf, TransactionLimitError } from '../errors.js';
 
@@ -9,13 +9,15 @@ import { fieldOf, TransactionLimitError } from '../errors.js';
 const LIFETIME_MS = 60_000;
 const NO_SUCH_TRANSACTION = 251;
 
-/** What to throw in place of `error`, which ended a transaction whose last attempt was of this age. */
+/**
+ * Returns a `TransactionLimitError` if a limit caused `error`, else `error`. `ageMs` is the age of the last attempt.
+ */
 export function limitMet(error: unknown, ageMs: number): unknown {
   if (String(fieldOf(error, 'codeName')).startsWith('TransactionTooLarge')) {
-    const message = 'the transaction holds more than the database takes in one: divide its work into several';
+    const message = 'the transaction is too large for MongoDB: split its work into several transactions';
     return new TransactionLimitError('transaction_too_large', message, undefined, { cause: error });
   }
   if (ageMs < LIFETIME_MS || fieldOf(error, 'code') !== NO_SUCH_TRANSACTION) return error;
-  const message = `the transaction was open for ${Math.round(ageMs / 1_000)} s, and the database ends one after ${LIFETIME_MS / 1_000} s (transactionLifetimeLimitSeconds): do slow work before it, or in a job of its own`;
+  const message = `the transaction was open for ${Math.round(ageMs / 1_000)} s, and MongoDB aborts transactions after ${LIFETIME_MS / 1_000} s (transactionLifetimeLimitSeconds): do slow work before the transaction, or in a separate job`;
   return new TransactionLimitError('transaction_too_long', message, undefined, { cause: error });
 }

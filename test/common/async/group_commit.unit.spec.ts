@@ -2,31 +2,31 @@ import { describe, expect, it } from '@jest/globals';
 import { GroupCommit } from '../../../src/common/async/group_commit.js';
 import { FakeClock } from '../../support/fake_clock.js';
 
-/** Writes that end when the test says so. */
+/** A fake `write` function whose calls stay pending until the test finishes them. */
 class Writes {
   readonly groups: string[][] = [];
-  private readonly ends: { resolve(): void; reject(error: Error): void }[] = [];
-  private told = (): void => undefined;
+  private readonly pending: { resolve(): void; reject(error: Error): void }[] = [];
+  private notify = (): void => undefined;
 
   readonly write = async (items: readonly string[]): Promise<string[]> => {
     this.groups.push([...items]);
-    this.told();
-    await new Promise<void>((resolve, reject) => this.ends.push({ resolve, reject }));
+    this.notify();
+    await new Promise<void>((resolve, reject) => this.pending.push({ resolve, reject }));
     return items.map((item) => `${item}!`);
   };
 
   async begun(count: number): Promise<void> {
-    while (this.groups.length < count) await new Promise<void>((resolve) => (this.told = resolve));
+    while (this.groups.length < count) await new Promise<void>((resolve) => (this.notify = resolve));
   }
 
   end(index: number, error?: Error): void {
-    if (error) this.ends[index]!.reject(error);
-    else this.ends[index]!.resolve();
+    if (error) this.pending[index]!.reject(error);
+    else this.pending[index]!.resolve();
   }
 }
 
 describe('group commit', () => {
-  it('writes what is submitted in one turn at once, and what comes meanwhile together in the next write', async () => {
+  it('batches items from the same tick, and batches items submitted during a write into the next write', async () => {
     const writes = new Writes();
     const group = new GroupCommit({ write: writes.write });
     const first = [group.submit('a'), group.submit('b')];
@@ -43,7 +43,7 @@ describe('group commit', () => {
     ]);
   });
 
-  it('takes no more than its most, in the order of arrival', async () => {
+  it('limits the size of a group and keeps the submission order', async () => {
     const groups: string[][] = [];
     const group = new GroupCommit<string, void>({
       most: 2,
@@ -56,7 +56,7 @@ describe('group commit', () => {
     expect(groups).toEqual([['a', 'b'], ['c', 'd'], ['e']]);
   });
 
-  it('throws a failure to its own group only, and goes on', async () => {
+  it('rejects only the items of a failed write and continues', async () => {
     const writes = new Writes();
     const group = new GroupCommit({ write: writes.write });
     const failing = Promise.allSettled([group.submit('a'), group.submit('b')]);
@@ -69,7 +69,7 @@ describe('group commit', () => {
     expect(await next).toBe('c!');
   });
 
-  it('lets the next group out beside a write that hangs', async () => {
+  it('sends the next group concurrently if a write hangs', async () => {
     const clock = new FakeClock();
     const writes = new Writes();
     const group = new GroupCommit({ write: writes.write, patience: { clock, ms: 50 } });

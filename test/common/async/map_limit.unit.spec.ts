@@ -1,30 +1,29 @@
-/** Who asks for much leaves connections to others. */
 import { expect, it } from '@jest/globals';
 import { setImmediate as turn } from 'node:timers/promises';
 import { mapLimit } from '../../../src/common/async/map_limit.js';
 
-it('answers in the order of what it was given, with four under way at most', async () => {
-  let open = 0;
-  let most = 0;
+it('returns results in input order and runs at most four items concurrently', async () => {
+  let running = 0;
+  let maxRunning = 0;
   const items = Array.from({ length: 20 }, (_, index) => index);
-  const answers = await mapLimit(items, async (item) => {
-    most = Math.max(most, ++open);
+  const results = await mapLimit(items, async (item) => {
+    maxRunning = Math.max(maxRunning, ++running);
     for (let turns = item % 3; turns >= 0; turns--) await turn();
-    open--;
+    running--;
     return 2 * item;
   });
-  expect(answers).toEqual(items.map((item) => 2 * item));
-  expect(most).toBe(4);
+  expect(results).toEqual(items.map((item) => 2 * item));
+  expect(maxRunning).toBe(4);
 });
 
-it('fails with the first that fails, and begins no more than those under way', async () => {
-  const begun: number[] = [];
+it('rejects with the first error, and starts no more items after all running items have failed', async () => {
+  const started: number[] = [];
   const work = async (item: number): Promise<void> => {
-    begun.push(item);
+    started.push(item);
     await turn();
     throw new Error(`no ${item}`);
   };
   await expect(mapLimit([1, 2, 3, 4, 5, 6], work)).rejects.toThrow('no 1');
   await turn();
-  expect(begun).toEqual([1, 2, 3, 4]);
+  expect(started).toEqual([1, 2, 3, 4]);
 });

@@ -1,10 +1,10 @@
-/** A background loop: nothing that its step does may end it, and only `stop` does. */
+/** Tests that a background loop survives any failure of its step and ends only on `stop`. */
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { RunLoop } from '../../../src/common/async/run_loop.js';
 import { FakeClock } from '../../support/fake_clock.js';
 
-/** One round of the loop, held open until the test ends it. */
+/** One round of the loop. It stays pending until the test calls `end` or `fail`. */
 class Round {
   end!: (waitMs: number) => void;
   fail!: (error: unknown) => void;
@@ -14,7 +14,7 @@ class Round {
   });
 }
 
-/** Steps that the test waits for and ends one by one. */
+/** A fake step function that lets the test wait for each round and finish it. */
 class Steps {
   started = 0;
   private readonly rounds: Round[] = [];
@@ -35,10 +35,10 @@ class Steps {
   }
 }
 
-/** Lets everything run that waits for nothing but promises. */
+/** Flushes all pending promise callbacks. */
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-describe('a run loop', () => {
+describe('RunLoop', () => {
   let clock: FakeClock;
   let steps: Steps;
   let errors: unknown[];
@@ -56,10 +56,10 @@ describe('a run loop', () => {
       onError: (name, error) => void errors.push([name, error]),
     });
   });
-  // Every test leaves its loop between two rounds, or ended: a loop that cannot be stopped there fails it.
+  // Each test leaves the loop idle or stopped, so `stop` must resolve here.
   afterEach(() => loop.stop());
 
-  it('runs its first round at once and the next one after as long as the step asked, not earlier', async () => {
+  it('runs the first round immediately and the next after the delay that the step returned', async () => {
     loop.start();
     (await steps.next()).end(1_000);
     await settle();
@@ -72,7 +72,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(2);
   });
 
-  it('survives a step that fails: it is told, and the next round comes after the error delay', async () => {
+  it('reports a failed step and continues after the error delay', async () => {
     const failure = new Error('no database');
     loop.start();
     for (let times = 1; times <= 3; times++) {
@@ -89,7 +89,7 @@ describe('a run loop', () => {
     expect(errors[0]).toEqual(['test', failure]);
   });
 
-  it('survives a step that throws before it returns a promise, and one that throws no Error', async () => {
+  it('survives a step that throws synchronously or throws a non-Error value', async () => {
     const thrown: unknown[] = [new Error('at once'), undefined];
     const throwing = new RunLoop({
       name: 'throwing',
@@ -112,7 +112,7 @@ describe('a run loop', () => {
     await throwing.stop();
   });
 
-  it('a hint cuts the wait short, and the timer of that wait starts no round of its own', async () => {
+  it('ends the wait on wake() and cancels its timer', async () => {
     loop.start();
     (await steps.next()).end(10_000);
     await settle();
@@ -124,7 +124,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(2);
   });
 
-  it('wakes for what comes due, also when told during the round, and at the earliest time of several', async () => {
+  it('uses the earliest of several wakeIn() times, including calls made during a round', async () => {
     loop.start();
     const first = await steps.next();
     loop.wakeIn(3_000);
@@ -138,12 +138,12 @@ describe('a run loop', () => {
     clock.advance(1);
     (await steps.next()).end(10_000);
     await settle();
-    clock.advance(9_999); // what was due earlier is forgotten: the round has seen to it
+    clock.advance(9_999); // the earlier wakeIn() times no longer apply after a round
     await settle();
     expect(steps.started).toBe(2);
   });
 
-  it('hints during a round make one more follow at once', async () => {
+  it('runs exactly one extra round after wake() calls during a round', async () => {
     loop.start();
     const first = await steps.next();
     loop.wake();
@@ -154,7 +154,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(2);
   });
 
-  it('a hint during a round that fails is not lost either', async () => {
+  it('honours a wake() call during a round that fails', async () => {
     loop.start();
     const first = await steps.next();
     loop.wake();
@@ -164,7 +164,7 @@ describe('a run loop', () => {
     expect(errors).toHaveLength(1);
   });
 
-  it('stop waits for the round under way, and no other starts even when hinted', async () => {
+  it('waits for the current round on stop() and ignores wake()', async () => {
     loop.start();
     const round = await steps.next();
     loop.wake();
@@ -180,7 +180,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(1);
   });
 
-  it('stop during a wait ends it without another round', async () => {
+  it('runs no further round if stopped while waiting', async () => {
     loop.start();
     (await steps.next()).end(10_000);
     await settle();
@@ -190,7 +190,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(1);
   });
 
-  it('stop waits for a round that fails, which is still told', async () => {
+  it('reports a round that fails during stop()', async () => {
     loop.start();
     const round = await steps.next();
     const stopping = loop.stop();
@@ -199,7 +199,7 @@ describe('a run loop', () => {
     expect(errors).toHaveLength(1);
   });
 
-  it('stop before start returns at once, a hint before start does nothing, and the loop can still start', async () => {
+  it('ignores stop() and wake() before start()', async () => {
     await loop.stop();
     loop.wake();
     await settle();
@@ -210,7 +210,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(1);
   });
 
-  it('a second start runs no second loop', async () => {
+  it('ignores a second start()', async () => {
     loop.start();
     loop.start();
     await settle();
@@ -230,7 +230,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(2);
   });
 
-  it('a start during an unfinished stop is not lost: it runs on after the round that is being waited for', async () => {
+  it('restarts after the current round if start() is called during stop()', async () => {
     loop.start();
     const first = await steps.next();
     let stopped = false;
@@ -250,7 +250,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(3);
   });
 
-  it('a start that a second stop called off runs no round, and both stops resolve', async () => {
+  it('cancels a pending restart on a second stop(), and resolves both stop() calls', async () => {
     loop.start();
     const first = await steps.next();
     const stops = [loop.stop()];
@@ -262,7 +262,7 @@ describe('a run loop', () => {
     expect(steps.started).toBe(1);
   });
 
-  it('knows when its last round ended, whether it failed or not', async () => {
+  it('records the end time of the last round, even if it failed', async () => {
     expect(loop.lastRoundAt).toBeUndefined();
     loop.start();
     const first = await steps.next();
@@ -277,8 +277,8 @@ describe('a run loop', () => {
   });
 });
 
-describe('a run loop whose error listener throws', () => {
-  it('goes on with its next round', async () => {
+describe('RunLoop with an error listener that throws', () => {
+  it('continues with the next round', async () => {
     const clock = new FakeClock();
     const steps = new Steps();
     const onError = (): never => {
@@ -296,7 +296,7 @@ describe('a run loop whose error listener throws', () => {
   });
 });
 
-/** A step whose rounds are held open, and that remembers how many ran at once at worst. */
+/** A fake step that stays pending until `end` is called, and records the peak number of concurrent rounds. */
 class HeldStep {
   rounds = 0;
   atOnce = 0;
@@ -316,12 +316,12 @@ class HeldStep {
   };
 }
 
-describe('a run loop that many callers start, stop and wake at once', () => {
+describe('RunLoop under random start, stop and wake calls', () => {
   const calls = fc.array(fc.constantFrom('start', 'stop', 'wake', 'end the round', 'let time pass'), { maxLength: 60 });
 
-  it('never runs two rounds side by side, rests when the last word was stop, runs when it was start', async () => {
+  it('never overlaps rounds, and obeys the last start() or stop() call', async () => {
     await fc.assert(
-      fc.asyncProperty(calls, fc.constantFrom('start', 'stop'), async (script, lastWord) => {
+      fc.asyncProperty(calls, fc.constantFrom('start', 'stop'), async (script, lastCall) => {
         const clock = new FakeClock();
         const held = new HeldStep();
         const loop = new RunLoop({ name: 'test', clock, step: held.step, errorDelayMs: 500, onError: () => undefined });
@@ -330,7 +330,7 @@ describe('a run loop that many callers start, stop and wake at once', () => {
           clock.advance(100);
           await settle();
         };
-        for (const call of [...script, lastWord]) {
+        for (const call of [...script, lastCall]) {
           if (call === 'start') loop.start();
           if (call === 'stop') stops.push(loop.stop());
           if (call === 'wake') loop.wake();
@@ -344,7 +344,7 @@ describe('a run loop that many callers start, stop and wake at once', () => {
           held.end();
           await letTimePass();
         }
-        if (lastWord === 'start') expect(held.rounds).toBeGreaterThan(rounds);
+        if (lastCall === 'start') expect(held.rounds).toBeGreaterThan(rounds);
         else expect(held.rounds).toBe(rounds);
         stops.push(loop.stop());
         held.end();

@@ -1,14 +1,16 @@
-/** What the engine asks of the host's database, whatever the host's own connection string is content with (invariant 14). */
+/**
+ * Tests that the engine uses majority concerns and the primary, regardless of the connection's settings (invariant 14).
+ */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';
 import { engineDatabase, type EngineDatabase } from '../../../src/common/mongo/engine_database.js';
 import { ownClient } from '../../../src/common/mongo/engine_client.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 
-describe('on a connection that reads anywhere and waits for one server only', () => {
+describe('on a connection with secondary reads and w:1', () => {
   let connection: Connection;
   let database: EngineDatabase;
-  let rows: mongo.Collection;
+  let docs: mongo.Collection;
   const sent: mongo.Document[] = [];
 
   beforeAll(async () => {
@@ -23,7 +25,7 @@ describe('on a connection that reads anywhere and waits for one server only', ()
       .asPromise();
     database = await engineDatabase(connection, 10_000);
     await database.createCollection('rows');
-    rows = database.collection('rows');
+    docs = database.collection('rows');
     connection.getClient().on('commandStarted', ({ command }) => void sent.push(command));
   });
   beforeEach(() => void sent.splice(0));
@@ -34,35 +36,35 @@ describe('on a connection that reads anywhere and waits for one server only', ()
 
   const writeConcern = { w: 'majority' };
 
-  it('a write of the engine is answered once a failover cannot take it back', async () => {
-    await rows.insertOne({ a: 1 });
-    await rows.updateOne({ a: 1 }, { $set: { a: 2 } });
-    await rows.findOneAndUpdate({ a: 2 }, { $set: { a: 3 } });
-    await rows.deleteMany({});
+  it('writes with the majority write concern', async () => {
+    await docs.insertOne({ a: 1 });
+    await docs.updateOne({ a: 1 }, { $set: { a: 2 } });
+    await docs.findOneAndUpdate({ a: 2 }, { $set: { a: 3 } });
+    await docs.deleteMany({});
     expect(sent).toMatchObject([{ writeConcern }, { writeConcern }, { writeConcern }, { writeConcern }]);
   });
 
-  it('a read of the engine sees nothing that a failover may take back, and asks the primary', async () => {
-    await rows.findOne({});
+  it('reads from the primary with the majority read concern', async () => {
+    await docs.findOne({});
     expect(sent).toMatchObject([{ find: 'rows', readConcern: { level: 'majority' } }]);
     expect(sent[0]).not.toHaveProperty('$readPreference.mode', 'secondaryPreferred');
   });
 
-  it("both hold for the engine's own client, whose commands the host's listeners see", async () => {
-    const own = ownClient(connection);
-    await own.connect();
-    const { collection } = await engineDatabase(connection, 10_000, '', own);
+  it("uses the same concerns on the engine's client, and forwards its command events", async () => {
+    const engineClient = ownClient(connection);
+    await engineClient.connect();
+    const { collection } = await engineDatabase(connection, 10_000, '', engineClient);
     await collection('rows').insertOne({ a: 1 });
     await collection('rows').findOne({});
-    await own.close();
+    await engineClient.close();
     const [insert, find] = sent;
     expect(insert).toMatchObject({ insert: 'rows', $db: connection.name, writeConcern });
     expect(find).toMatchObject({ find: 'rows', readConcern: { level: 'majority' } });
     expect(find).not.toHaveProperty('$readPreference.mode', 'secondaryPreferred');
   });
 
-  it('a transaction of the engine does both', async () => {
-    await database.inTransaction(({ session }) => rows.insertOne({ a: 1 }, { session }));
+  it('runs transactions with snapshot reads and a majority commit', async () => {
+    await database.inTransaction(({ session }) => docs.insertOne({ a: 1 }, { session }));
     expect(sent).toMatchObject([
       { insert: 'rows', readConcern: { level: 'snapshot' } },
       { commitTransaction: 1, writeConcern },

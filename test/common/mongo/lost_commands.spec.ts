@@ -1,6 +1,6 @@
 /**
- * Commands that the driver never answers (docs/decisions/0016): whatever waits for one gives it up, treats it as one whose
- * reply was lost, and goes on.
+ * Tests commands that the driver leaves pending forever (docs/decisions/0016). Each caller must time out, treat the
+ * command as if its reply was lost, and continue.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';
@@ -11,10 +11,10 @@ import { LostCommands } from '../../support/lost_commands.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 
 const T = 'test:work';
-/** Real time, which only a lost command waits for. */
-const MS = 3_000;
+/** The command timeout, in real time. Only a lost command reaches it. */
+const TIMEOUT_MS = 3_000;
 
-describe('a command that nothing answers', () => {
+describe('a command that gets no reply', () => {
   const db = new TestDatabase();
   let lost: LostCommands;
   let sent: unknown[];
@@ -28,10 +28,10 @@ describe('a command that nothing answers', () => {
   });
   afterAll(() => db.drop());
 
-  async function podOf(options: Partial<JobTargetOptions> = {}): Promise<TestPod> {
+  async function startPod(options: Partial<JobTargetOptions> = {}): Promise<TestPod> {
     const handler: JobTargetOptions['handler'] = async ({ payload }) => void sent.push(payload);
     const target: JobTargetOptions = { name: T, lane: 'fast', delivery_mode: 'at_most_once', handler, ...options };
-    const pod = await db.pod({ partitions: 1, command_timeout_ms: MS }, [target]);
+    const pod = await db.pod({ partitions: 1, command_timeout_ms: TIMEOUT_MS }, [target]);
     await pod.leases.heartbeat();
     return pod;
   }
@@ -39,10 +39,10 @@ describe('a command that nothing answers', () => {
   const failures = (pod: TestPod): unknown[] => pod.eventsOf('round_failed').map(({ error }) => error);
 
   it.each([
-    ['the probe', 'find', 'order_key'],
-    ['the mark', 'update', 'inflight'],
-  ])('fast lane, %s: the round fails, the next one sends the row, once', async (_, command, field) => {
-    const pod = await podOf();
+    ['the query for due keys', 'find', 'order_key'],
+    ['the in-flight marker write', 'update', 'inflight'],
+  ])('fails the fast-lane round if %s is lost, then sends the job once', async (_, command, field) => {
+    const pod = await startPod();
     await pod.sideEffect.enqueue(T, 1, { key: 'k' });
     const { met } = lost.loseNext(command, 'silent', field);
     await pod.lane.runOnce();
@@ -54,8 +54,8 @@ describe('a command that nothing answers', () => {
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('fast lane, the outcome: it is kept and written before anything else, and the row is sent once', async () => {
-    const pod = await podOf();
+  it('retries a lost fast-lane outcome write without sending the job again', async () => {
+    const pod = await startPod();
     await pod.sideEffect.enqueue(T, 1);
     const { met } = lost.loseNext('delete', 'silent', 'jobs');
     await pod.lane.runOnce();
@@ -66,8 +66,8 @@ describe('a command that nothing answers', () => {
     expect(await pod.jobs.countDocuments()).toBe(0);
   });
 
-  it('long lane, the claim: it was never made, and the next round makes it', async () => {
-    const pod = await podOf({ lane: 'long' });
+  it('retries a lost long-lane claim in the next round', async () => {
+    const pod = await startPod({ lane: 'long' });
     await pod.sideEffect.enqueue(T, 1);
     const { met } = lost.loseNext('update', 'silent', 'claim_token');
     await expect(pod.longLane.runOnce()).rejects.toThrow(NoAnswerError);
@@ -76,8 +76,8 @@ describe('a command that nothing answers', () => {
     expect(sent).toEqual([1]);
   });
 
-  it('an enqueue: its caller is told, and nothing of the transaction stands', async () => {
-    const pod = await podOf();
+  it('rejects a lost enqueue and rolls back its transaction', async () => {
+    const pod = await startPod();
     const { met } = lost.loseNext('insert', 'silent', 'jobs');
     const business = inTransaction(pod.connection, (tx) => pod.sideEffect.enqueue(T, 1, {}, tx));
     await expect(business).rejects.toThrow(NoAnswerError);
@@ -87,8 +87,8 @@ describe('a command that nothing answers', () => {
     expect(await pod.jobs.countDocuments()).toBe(1);
   });
 
-  it("the commit of a transaction of the engine's own", async () => {
-    const pod = await podOf();
+  it('throws CommitUnknownError for a lost commit of an engine transaction', async () => {
+    const pod = await startPod();
     const { met } = lost.loseNext('commitTransaction');
     const { inTransaction: ownTransaction, counters } = pod.host;
     const work = ownTransaction(({ session }) => counters.insertOne({ _id: 'c', seq: 1 }, { session }));
@@ -96,62 +96,62 @@ describe('a command that nothing answers', () => {
     await met;
   });
 
-  it('a command on a cursor that is built up in steps', async () => {
-    const pod = await podOf();
+  it('times out on a cursor built with chained calls', async () => {
+    const pod = await startPod();
     const { met } = lost.loseNext('find', 'silent', 'job_targets');
-    const rows = pod.collections.targets.find().sort({ _id: 1 }).limit(5);
-    await expect(rows.toArray()).rejects.toThrow(`job_targets.find.toArray: no answer of the database within ${MS} ms`);
+    const docs = pod.collections.targets.find().sort({ _id: 1 }).limit(5);
+    await expect(docs.toArray()).rejects.toThrow(`job_targets.find.toArray: timed out after ${TIMEOUT_MS} ms`);
     await met;
   });
 
-  it('the time of the database', async () => {
-    const pod = await podOf();
+  it('times out when reading the database time', async () => {
+    const pod = await startPod();
     const { met } = lost.loseNext('hello', 'silent', 'admin');
     await expect(pod.collections.databaseTime()).rejects.toThrow(NoAnswerError);
     await met;
   });
 
-  describe('that was given up', () => {
+  describe('after the timeout', () => {
     const opened: Connection[] = [];
     afterEach(async () => {
       for (const connection of opened.splice(0)) await connection.close(true);
     });
 
-    async function open(maxPoolSize: number): Promise<{ connection: Connection; rows: mongo.Collection }> {
+    async function open(maxPoolSize: number): Promise<{ connection: Connection; docs: mongo.Collection }> {
       const connection = await mongoose.createConnection(db.uri, { dbName: db.name, maxPoolSize }).asPromise();
       opened.push(connection);
       await connection.createCollection('rows').catch(() => undefined);
       const { collection } = await engineDatabase(connection, 500);
-      return { connection, rows: collection('rows') };
+      return { connection, docs: collection('rows') };
     }
 
     it.each(['find', 'update', 'insert', 'delete', 'findAndModify', 'aggregate'])(
-      'gives its connection back (%s)',
+      'releases its connection (%s)',
       async (command) => {
-        const { connection, rows } = await open(1);
-        const asked: Record<string, () => Promise<unknown>> = {
-          find: () => rows.find().toArray(),
-          update: () => rows.bulkWrite([{ updateOne: { filter: { a: 1 }, update: { $set: { b: 1 } } } }]),
-          insert: () => rows.insertMany([{ a: 1 }]),
-          delete: () => rows.deleteMany({ a: 1 }),
-          findAndModify: () => rows.findOneAndUpdate({ a: 1 }, { $set: { b: 1 } }),
-          aggregate: () => rows.countDocuments(),
+        const { connection, docs } = await open(1);
+        const operations: Record<string, () => Promise<unknown>> = {
+          find: () => docs.find().toArray(),
+          update: () => docs.bulkWrite([{ updateOne: { filter: { a: 1 }, update: { $set: { b: 1 } } } }]),
+          insert: () => docs.insertMany([{ a: 1 }]),
+          delete: () => docs.deleteMany({ a: 1 }),
+          findAndModify: () => docs.findOneAndUpdate({ a: 1 }, { $set: { b: 1 } }),
+          aggregate: () => docs.countDocuments(),
         };
         const { met } = lost.loseNext(command, 'silent', 'rows');
-        await expect(asked[command]!()).rejects.toThrow(NoAnswerError);
+        await expect(operations[command]!()).rejects.toThrow(NoAnswerError);
         await met;
-        await connection.db!.collection('rows').findOne(); // waits for as long as it takes
+        await connection.db!.collection('rows').findOne(); // hangs if the only connection was not released
       },
     );
 
-    it('before it was sent is not sent any more: it would escape the transaction that was aborted meanwhile', async () => {
-      const { connection, rows } = await open(1);
+    it('is not sent later, when it would run outside of its aborted transaction', async () => {
+      const { connection, docs } = await open(1);
       const { met, release } = lost.loseNext('find', 'hold', 'others');
       const first = connection.db!.collection('others').findOne();
       await met;
       const session = await connection.startSession();
       session.startTransaction();
-      await expect(rows.insertOne({ a: 1 }, { session })).rejects.toThrow(NoAnswerError);
+      await expect(docs.insertOne({ a: 1 }, { session })).rejects.toThrow(NoAnswerError);
       await session.abortTransaction();
       release();
       await first;

@@ -3,21 +3,21 @@ import { readDue } from '../../../src/jobs/store/long_lane.store.js';
 import { findCellsWithWork, findDueKeys, readOrdered } from '../../../src/jobs/store/fast_lane.store.js';
 import { TestDatabase } from '../../support/pod.js';
 
-/** A server's default first batch is 101 rows: a read whose limit is higher must not end there. */
-describe('a read of more rows than a default batch holds', () => {
+/** MongoDB's default first batch has 101 documents. A read with a higher limit must not stop there. */
+describe('a read with a limit above the default batch size', () => {
   const db = new TestDatabase();
   afterAll(() => db.drop());
 
-  it('answers as many as its limit', async () => {
+  it('returns documents up to its limit', async () => {
     const handler = async (): Promise<void> => undefined;
     const targets = [
       { name: 'a:fast', lane: 'fast', handler },
       { name: 'a:long', lane: 'long', handler },
     ] as const;
     const pod = await db.pod({ partitions: 1 }, [...targets]);
-    const rows = Array.from({ length: 300 }, (_, index) => index);
-    await pod.sideEffect.enqueueMany(rows.map((index) => ({ target: 'a:fast', payload: index, key: `k${index}` })));
-    await pod.sideEffect.enqueueMany(rows.map((index) => ({ target: 'a:long', payload: index })));
+    const indexes = Array.from({ length: 300 }, (_, index) => index);
+    await pod.sideEffect.enqueueMany(indexes.map((index) => ({ target: 'a:fast', payload: index, key: `k${index}` })));
+    await pod.sideEffect.enqueueMany(indexes.map((index) => ({ target: 'a:long', payload: index })));
     const now = pod.now();
     const cell = { target: 'a:fast', partition: 0 };
     const group = { targets: ['a:fast'], partitions: [0] };

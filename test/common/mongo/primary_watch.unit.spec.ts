@@ -10,7 +10,7 @@ const topology = (address?: string) => ({
   servers: new Map(address ? [[address, { address, isWritable: true }]] : []),
 });
 
-/** Starts one command under each of the primaries in turn. Returns the numbers of those that are abandoned. */
+/** Simulates a sequence of primaries with one pending command each. Returns the indexes of the abandoned commands. */
 function abandoned(primaries: readonly (string | undefined)[], after_ms: number): number[] {
   const client = new EventEmitter();
   const watch = PrimaryWatch.of(client as never);

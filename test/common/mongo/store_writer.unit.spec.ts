@@ -1,4 +1,4 @@
-/** What the store's write function does after a timeout. Real servers: jobs/late_majority and cluster/sharding. */
+/** Tests how `StoreWriter` handles timeouts, with a fake server. test/jobs/replication_lag.spec.ts uses a real server. */
 import { describe, expect, it } from '@jest/globals';
 import { mongo } from 'mongoose';
 import { RowLockedError, UnacknowledgedWriteError } from '../../../src/common/errors.js';
@@ -8,7 +8,9 @@ const timeout = (): Error => new mongo.MongoServerError({ message: 'operation ex
 const majorityTimeout = (): Error =>
   new mongo.MongoWriteConcernError({ ok: 1, n: 1, writeConcernError: { code: 50, errmsg: 'time limit' } });
 
-/** A server whose majority has each write after `lag_ms`. A router reports every timeout in the same way. */
+/**
+ * A fake server with `lag_ms` of replication lag. As a `mongos` router, it reports lock and lag timeouts identically.
+ */
 function server(router: boolean, lag_ms: number) {
   const state = { now: 0, lag_ms, locked: false, timeouts: [] as number[] };
   let caughtUpAt = 0;
@@ -48,7 +50,7 @@ describe.each([
     expect(state.timeouts).toHaveLength(1);
   });
 
-  it.each([0, 2_500])('reports a lock as a lock at %d ms of lag', async (lag_ms) => {
+  it.each([0, 2_500])('throws RowLockedError for a locked document at %d ms of lag', async (lag_ms) => {
     const { state, writer, send } = server(router, lag_ms);
     await writer.write(send);
     state.locked = true;
@@ -57,12 +59,12 @@ describe.each([
 });
 
 describe('a batch', () => {
-  async function write(items: number[], fault: (items: readonly number[], options: WriteOptions) => Error | false) {
+  async function write(items: number[], errorFor: (items: readonly number[], options: WriteOptions) => Error | false) {
     const sent: (readonly number[])[] = [];
-    const result = await server(false, 0).writer.writeBatch(items, (some, options) => {
-      sent.push(some);
-      const error = fault(some, options);
-      return error ? Promise.reject(error) : Promise.resolve(some.length);
+    const result = await server(false, 0).writer.writeBatch(items, (batch, options) => {
+      sent.push(batch);
+      const error = errorFor(batch, options);
+      return error ? Promise.reject(error) : Promise.resolve(batch.length);
     });
     return { ...result, sent };
   }
@@ -72,7 +74,7 @@ describe('a batch', () => {
   });
 
   it('falls back to single writes, and reports the locked item', async () => {
-    const result = await write([1, 2, 3], (some) => some.includes(2) && timeout());
+    const result = await write([1, 2, 3], (batch) => batch.includes(2) && timeout());
     expect(result).toEqual({ matched: 2, locked: [2], sent: [[1, 2, 3], [1], [2], [3]] });
   });
 

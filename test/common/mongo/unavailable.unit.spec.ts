@@ -1,4 +1,3 @@
-/** Which errors say that the database could not be reached. */
 import { describe, expect, it } from '@jest/globals';
 import { CommitUnknownError, NoAnswerError } from '../../../src/common/errors.js';
 import { comesOfDatabaseAway, isDatabaseAway } from '../../../src/common/mongo/unavailable.js';
@@ -6,29 +5,29 @@ import { comesOfDatabaseAway, isDatabaseAway } from '../../../src/common/mongo/u
 const socketError = (syscall: string | undefined, code: string): Error =>
   Object.assign(new Error(`${syscall} ${code}`), { code, ...(syscall && { syscall }) });
 
-describe('the database is away', () => {
+describe('detecting an unavailable database', () => {
   it.each([
-    ['a write that breaks', socketError('write', 'ECONNRESET')],
+    ['a connection reset during a write', socketError('write', 'ECONNRESET')],
     ['a write into a closed connection', socketError('write', 'EPIPE')],
-    ['a read that breaks', socketError('read', 'ECONNRESET')],
+    ['a connection reset during a read', socketError('read', 'ECONNRESET')],
     ['a read that times out', socketError('read', 'ETIMEDOUT')],
-    ['a connection that is called off', socketError('write', 'ECONNABORTED')],
-    ['an answer that does not come', new NoAnswerError('update', 100)],
-    ['a commit that nobody knows', new CommitUnknownError('unknown')],
+    ['an aborted connection', socketError('write', 'ECONNABORTED')],
+    ['a command timeout', new NoAnswerError('update', 100)],
+    ['a commit with an unknown outcome', new CommitUnknownError('unknown')],
     ['a pool without a free connection', Object.assign(new Error('full'), { name: 'MongoWaitQueueTimeoutError' })],
-    ['a node that is no primary any more', Object.assign(new Error('not primary'), { code: 10107 })],
-  ])('by %s', (_, error) => {
+    ['a member that is no longer primary', Object.assign(new Error('not primary'), { code: 10107 })],
+  ])('matches %s', (_, error) => {
     expect(isDatabaseAway(error)).toBe(true);
     expect(comesOfDatabaseAway(new Error('of it', { cause: error }))).toBe(true);
   });
 
   it.each([
-    ['a name that nobody knows', socketError('getaddrinfo', 'ENOTFOUND')],
+    ['a failed DNS lookup', socketError('getaddrinfo', 'ENOTFOUND')],
     ['a file that cannot be written', socketError('write', 'ENOSPC')],
-    ['the words alone', socketError(undefined, 'ECONNRESET')],
-    ['a fault of the program', new TypeError('commitError.hasErrorLabel is not a function')],
-    ['nothing at all', undefined],
-  ])('not by %s', (_, error) => {
+    ['a socket error code without a syscall', socketError(undefined, 'ECONNRESET')],
+    ['a programming error', new TypeError('commitError.hasErrorLabel is not a function')],
+    ['undefined', undefined],
+  ])('does not match %s', (_, error) => {
     expect(isDatabaseAway(error)).toBe(false);
     expect(comesOfDatabaseAway(error)).toBe(false);
   });

@@ -7,7 +7,7 @@ const sources = readdirSync('src', { recursive: true, encoding: 'utf8' })
   .map((name) => readFileSync(`src/${name}`, 'utf8'));
 
 describe('crash points', () => {
-  it.each(CRASH_POINTS)('%s stands somewhere in the engine', (name) => {
+  it.each(CRASH_POINTS)('%s is used in the engine', (name) => {
     expect(sources.filter((text) => text.includes(`crashPoint('${name}')`))).not.toEqual([]);
   });
 });

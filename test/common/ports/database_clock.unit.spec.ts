@@ -7,25 +7,25 @@ import { answerTimers, DatabaseClock } from '../../../src/common/ports/clock.js'
 const NOON = Date.UTC(2030, 5, 1, 12);
 const HOUR = 3_600_000;
 
-/** A pod and a database in one simulated world: real time passes by `pass`, the pod's wall clock may be set at will. */
-class World {
+/** Simulates the clocks of a pod and a database. `pass` advances time, and `wallError` skews the pod's wall clock. */
+class Simulation {
   private elapsed = 0;
   wallError = 0;
   requestMs = 0;
-  answerMs = 0;
-  asked = 0;
+  replyMs = 0;
+  queries = 0;
   failure: Error | undefined;
-  /** How long the next answers take, the first ones first; then `answerMs`. */
+  /** Delays for the next replies, in order. Later replies take `replyMs`. */
   stalls: number[] = [];
 
   readonly clock = new DatabaseClock(
     async () => {
-      this.asked++;
+      this.queries++;
       this.pass(this.requestMs);
-      const answer = new Date(this.databaseMs);
-      this.pass(this.stalls.shift() ?? this.answerMs);
+      const reply = new Date(this.databaseMs);
+      this.pass(this.stalls.shift() ?? this.replyMs);
       if (this.failure) throw this.failure;
-      return answer;
+      return reply;
     },
     { wall: () => this.databaseMs + this.wallError, monotonic: () => 5_000.25 + this.elapsed },
   );
@@ -44,139 +44,139 @@ class World {
   }
 }
 
-describe('the time of the database', () => {
-  it('is taken at the middle of the round trip: even delays leave no error', async () => {
-    const world = new World();
-    world.requestMs = world.answerMs = 40;
-    await world.clock.sync();
-    expect(world.error).toBe(0);
+describe('DatabaseClock.now', () => {
+  it('is exact if the request and the reply take the same time', async () => {
+    const simulation = new Simulation();
+    simulation.requestMs = simulation.replyMs = 40;
+    await simulation.clock.sync();
+    expect(simulation.error).toBe(0);
   });
 
   it.each([
     [80, 0, 40],
     [0, 80, -40],
-  ])('is off by half the round trip at most (request %d ms, answer %d ms)', async (requestMs, answerMs, error) => {
-    const world = new World();
-    Object.assign(world, { requestMs, answerMs });
-    await world.clock.sync();
-    // The pod cannot tell the two ways apart: 40 ms each is its best guess.
-    expect(world.error).toBe(error);
+  ])('is off by at most half the round trip (request %d ms, reply %d ms)', async (requestMs, replyMs, error) => {
+    const simulation = new Simulation();
+    Object.assign(simulation, { requestMs, replyMs });
+    await simulation.clock.sync();
+    // The pod only sees the total of 80 ms, so it assumes 40 ms in each direction.
+    expect(simulation.error).toBe(error);
   });
 
   it.each([-5 * HOUR, 7 * HOUR])('is the same on a pod whose wall clock is off by %d ms', async (wallError) => {
-    const world = new World();
-    world.wallError = wallError;
-    await world.clock.sync();
-    world.pass(90_000);
-    expect(world.clock.now()).toEqual(new Date(NOON + 90_000));
+    const simulation = new Simulation();
+    simulation.wallError = wallError;
+    await simulation.clock.sync();
+    simulation.pass(90_000);
+    expect(simulation.clock.now()).toEqual(new Date(NOON + 90_000));
   });
 
-  it('runs on evenly while the wall clock jumps to and fro', async () => {
-    const world = new World();
-    await world.clock.sync();
+  it('is not affected by jumps of the wall clock', async () => {
+    const simulation = new Simulation();
+    await simulation.clock.sync();
     for (const wallError of [HOUR, -HOUR, 0, 24 * HOUR]) {
-      world.wallError = wallError;
-      world.pass(1_000);
-      expect(world.error).toBe(0);
+      simulation.wallError = wallError;
+      simulation.pass(1_000);
+      expect(simulation.error).toBe(0);
     }
   });
 
   it('follows a new measurement, and keeps the old one when the measurement fails', async () => {
-    const world = new World();
-    world.requestMs = 100;
-    await world.clock.sync();
-    expect(world.error).toBe(50);
-    world.failure = new Error('no database');
-    await expect(world.clock.sync()).rejects.toThrow('no database');
-    expect(world.error).toBe(50);
-    world.failure = undefined;
-    world.requestMs = 0;
-    await world.clock.sync();
-    expect(world.error).toBe(0);
-    expect(world.asked).toBe(3);
+    const simulation = new Simulation();
+    simulation.requestMs = 100;
+    await simulation.clock.sync();
+    expect(simulation.error).toBe(50);
+    simulation.failure = new Error('no database');
+    await expect(simulation.clock.sync()).rejects.toThrow('no database');
+    expect(simulation.error).toBe(50);
+    simulation.failure = undefined;
+    simulation.requestMs = 0;
+    await simulation.clock.sync();
+    expect(simulation.error).toBe(0);
+    expect(simulation.queries).toBe(3);
   });
 
   it.each([[[50_000]], [[50_000, 30_000]]])(
-    'is no worse for a pod that stalls before it reads (%j ms)',
+    'discards replies that the pod reads after a stall (%j ms)',
     async (stalls) => {
-      const world = new World();
-      await world.clock.sync();
-      world.stalls = [...stalls];
-      await world.clock.sync();
-      expect(Math.abs(world.error)).toBeLessThanOrEqual(1_000);
-      expect(world.asked).toBe(2 + stalls.length);
+      const simulation = new Simulation();
+      await simulation.clock.sync();
+      simulation.stalls = [...stalls];
+      await simulation.clock.sync();
+      expect(Math.abs(simulation.error)).toBeLessThanOrEqual(1_000);
+      expect(simulation.queries).toBe(2 + stalls.length);
     },
   );
 
-  it('is kept, and the measurement fails, when no answer comes quickly', async () => {
-    const world = new World();
-    await world.clock.sync();
-    world.answerMs = 2_001;
-    await expect(world.clock.sync()).rejects.toThrow('2001 ms for the quickest of 3 answers');
-    expect(world.error).toBe(0);
-    world.answerMs = 2_000;
-    await world.clock.sync();
-    expect(world.error).toBe(-1_000);
+  it('keeps its offset if sync() fails because all replies are slow', async () => {
+    const simulation = new Simulation();
+    await simulation.clock.sync();
+    simulation.replyMs = 2_001;
+    await expect(simulation.clock.sync()).rejects.toThrow('the fastest of 3 replies took 2001 ms');
+    expect(simulation.error).toBe(0);
+    simulation.replyMs = 2_000;
+    await simulation.clock.sync();
+    expect(simulation.error).toBe(-1_000);
   });
 
-  it('is the wall clock only until the first answer', async () => {
-    const world = new World();
-    world.wallError = HOUR;
-    expect(world.error).toBe(HOUR);
-    await world.clock.sync();
-    expect(world.error).toBe(0);
+  it('uses the wall clock until the first sync', async () => {
+    const simulation = new Simulation();
+    simulation.wallError = HOUR;
+    expect(simulation.error).toBe(HOUR);
+    await simulation.clock.sync();
+    expect(simulation.error).toBe(0);
   });
 
-  it('comes in whole milliseconds', async () => {
-    const world = new World();
-    world.requestMs = 1;
-    await world.clock.sync();
-    world.pass(0.4);
-    expect(Number.isInteger(world.clock.now().getTime())).toBe(true);
+  it('returns whole milliseconds', async () => {
+    const simulation = new Simulation();
+    simulation.requestMs = 1;
+    await simulation.clock.sync();
+    simulation.pass(0.4);
+    expect(Number.isInteger(simulation.clock.now().getTime())).toBe(true);
   });
 });
 
-describe('the monotonic time', () => {
-  it('is no business of the database nor of the wall clock', async () => {
-    const world = new World();
-    const before = world.clock.monotonic();
-    world.wallError = -HOUR;
-    await world.clock.sync();
-    world.pass(250);
-    expect(world.clock.monotonic() - before).toBe(250);
+describe('DatabaseClock.monotonic', () => {
+  it('is independent of the database clock and the wall clock', async () => {
+    const simulation = new Simulation();
+    const before = simulation.clock.monotonic();
+    simulation.wallError = -HOUR;
+    await simulation.clock.sync();
+    simulation.pass(250);
+    expect(simulation.clock.monotonic() - before).toBe(250);
   });
 });
 
 describe('a timer', () => {
   const clock = new DatabaseClock(async () => new Date(NOON));
 
-  it('that an answer of the database cancels does not fire when the process stood still while the answer waited', async () => {
+  it('does not time out a reply that arrived while the process was stalled', async () => {
     const server = createServer().listen(0, '127.0.0.1');
     await once(server, 'listening');
     const socket = connect((server.address() as AddressInfo).port, '127.0.0.1');
     const [[peer]] = (await Promise.all([once(server, 'connection'), once(socket, 'connect')])) as [[Socket], unknown];
-    const told: string[] = [];
-    const over = new Promise<void>((resolve) => {
-      const timer = answerTimers.after(20, () => resolve(void told.push('late')));
+    const events: string[] = [];
+    const finished = new Promise<void>((resolve) => {
+      const timer = answerTimers.after(20, () => resolve(void events.push('late')));
       socket.once('data', () => {
-        told.push('answer');
+        events.push('answer');
         timer.cancel();
         clock.after(20, resolve);
       });
     });
     peer.write('here');
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
-    await over;
+    await finished;
     for (const each of [peer, socket]) each.destroy();
     server.close();
-    expect(told).toEqual(['answer']);
+    expect(events).toEqual(['answer']);
   });
 
-  it('fires, a cancelled one does not, and one of fifty days does not fire at once', async () => {
+  it('fires when due, but not after cancel() or early for a delay of 50 days', async () => {
     const fired: string[] = [];
     const far = clock.after(50 * 24 * HOUR, () => fired.push('far'));
     clock.after(1, () => fired.push('cancelled')).cancel();
-    // The engine's timers do not keep a process alive; this one does until ours has fired.
+    // The engine's timers do not keep the process alive, so this interval does.
     const alive = setInterval(() => undefined, 1_000);
     await new Promise<void>((resolve) => clock.after(20, resolve));
     clearInterval(alive);

@@ -4,46 +4,49 @@ import { RedisLink } from '../../../src/common/redis/redis_link.js';
 import { TestRedis } from '../../support/redis_server.js';
 import { waitFor } from '../../support/wait_for.js';
 
-describe('a link to a Redis that comes and goes', () => {
+describe('a Redis connection during outages', () => {
   let server: TestRedis;
   let link: RedisLink;
-  let told: string[];
+  let states: string[];
 
   beforeEach(async () => {
     server = await TestRedis.start();
-    told = [];
-    link = new RedisLink(server.url, (state, error) => void told.push(error ? `${state} ${errorText(error)}` : state));
+    states = [];
+    link = new RedisLink(
+      server.url,
+      (state, error) => void states.push(error ? `${state} ${errorText(error)}` : state),
+    );
     await link.tried;
   });
   afterEach(async () => {
     link.close();
     await server.dispose();
   });
-  const back = async (): Promise<void> => {
+  const restartServer = async (): Promise<void> => {
     await server.start();
     await waitFor('the link is up', () => link.up);
   };
 
-  it('a command for a Redis that is away fails at once, and is not sent when it is back', async () => {
+  it('fails a command immediately while Redis is down, and does not send it later', async () => {
     await server.stop();
-    await waitFor('it is missed', () => !link.up);
-    const begun = performance.now();
+    await waitFor('the link is down', () => !link.up);
+    const startedAt = performance.now();
     await expect(link.client.incr('n')).rejects.toThrow();
-    expect(performance.now() - begun).toBeLessThan(4_000); // a command that waits is given up after five
-    await back();
+    expect(performance.now() - startedAt).toBeLessThan(4_000); // a pending command would time out only after 5 s
+    await restartServer();
     expect(await link.client.exists('n')).toBe(0);
   });
 
-  it('a command whose connection breaks fails, and is not sent again', async () => {
+  it('fails a command whose connection breaks, and does not resend it', async () => {
     server.freeze();
     const sent = link.client.incr('n').catch((error: unknown) => error);
     await server.stop();
     expect(await sent).toBeInstanceOf(Error);
-    await back();
+    await restartServer();
     expect(await link.client.exists('n')).toBe(0);
   });
 
-  it('a master that became a replica is left: another one may answer at its address by now', async () => {
+  it('reconnects if the master becomes a replica', async () => {
     const first = await link.client.client('ID');
     await link.client.replicaof('127.0.0.1', '1');
     await expect(link.client.incr('n')).rejects.toThrow('READONLY');
@@ -52,7 +55,7 @@ describe('a link to a Redis that comes and goes', () => {
     expect(await link.client.incr('n')).toBe(1);
   });
 
-  it('a peer that says nothing to a command is given up, and found again', async () => {
+  it('disconnects from a frozen server and reconnects when it resumes', async () => {
     server.freeze();
     await expect(link.client.ping()).rejects.toThrow();
     expect(link.up).toBe(false);
@@ -61,29 +64,29 @@ describe('a link to a Redis that comes and goes', () => {
     expect(await link.client.ping()).toBe('PONG');
   });
 
-  it('a peer is given up for its own silence alone, not for what the connection before it left unanswered', async () => {
+  it('does not apply the socket timeout of the previous connection to a new one', async () => {
     const client = link.client;
     server.freeze();
     const unanswered = client.ping().catch(() => undefined);
     await server.stop();
     await unanswered;
-    await back();
+    await restartServer();
     server.freeze();
-    const begun = performance.now();
+    const startedAt = performance.now();
     await expect(client.ping()).rejects.toThrow();
-    expect(performance.now() - begun).toBeGreaterThan(4_990);
+    expect(performance.now() - startedAt).toBeGreaterThan(4_990);
   });
 
-  it('tells a change once, however often it tries', async () => {
+  it('reports each state change once, regardless of reconnect attempts', async () => {
     await server.stop();
-    await waitFor('it is missed', () => link.state === 'down');
+    await waitFor('the link is down', () => link.state === 'down');
     await waitFor(
-      'it tried some times',
+      'a reconnect attempt has failed',
       () => link.lastError !== undefined && /ECONNREFUSED/.test(link.lastError.message),
     );
-    await back();
+    await restartServer();
     link.close();
-    await waitFor('it ended', () => link.client.status === 'end');
-    expect(told.map((each) => each.split(' ')[0])).toEqual(['up', 'down', 'up']);
+    await waitFor('the client has closed', () => link.client.status === 'end');
+    expect(states.map((each) => each.split(' ')[0])).toEqual(['up', 'down', 'up']);
   });
 });

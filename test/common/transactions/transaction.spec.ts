@@ -1,24 +1,32 @@
-/** Invariant 1 on a real database: work done through a transaction exists if and only if that transaction committed. */
+/**
+ * Tests on a real database that a transaction's writes and hooks take effect if and only if it commits (invariant 1).
+ */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import mongoose, { type ClientSession, type Connection } from 'mongoose';
 import { TransactionEndedError } from '../../../src/common/errors.js';
 import { systemTime } from '../../../src/common/ports/clock.js';
-import { afterCommit, ambientTx, inTransaction, queueOnSession, type Tx } from '../../../src/common/transactions/transaction.js';
+import {
+  afterCommit,
+  ambientTx,
+  inTransaction,
+  queueOnSession,
+  type Tx,
+} from '../../../src/common/transactions/transaction.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 
 const dbName = testDatabase().name;
 let connection: Connection;
-/** What ran after a commit, in order. */
+/** The after-commit hooks that have run, in order. */
 let ran: string[];
 let logged: string[];
 
 const connect = (): Promise<Connection> => mongoose.createConnection(process.env['MONGO_URI']!, { dbName }).asPromise();
-const rows = () => connection.collection<{ name: string; n: number }>('rows');
-const insert = (name: string, session: ClientSession) => rows().insertOne({ name, n: 0 }, { session });
-/** The rows that everybody sees, outside of any transaction. */
+const docs = () => connection.collection<{ name: string; n: number }>('rows');
+const insert = (name: string, session: ClientSession) => docs().insertOne({ name, n: 0 }, { session });
+/** Returns the names of the committed documents. */
 const visible = async (): Promise<string[]> =>
-  (await rows().find().sort({ name: 1 }).toArray()).map(({ name }) => name);
+  (await docs().find().sort({ name: 1 }).toArray()).map(({ name }) => name);
 
 const TRANSIENT = 'TransientTransactionError';
 
@@ -28,7 +36,7 @@ function serverError(label?: string, kind: object = { code: 999 }): Error {
   return error;
 }
 
-/** Work that goes on until the test lets it: what a caller forgot to await. */
+/** A promise that the test resolves with `open`. It simulates work that a caller forgot to await. */
 function gate(): { open: () => void; opened: Promise<void> } {
   let open!: () => void;
   const opened = new Promise<void>((resolve) => (open = resolve));
@@ -44,7 +52,7 @@ beforeAll(async () => {
 beforeEach(async () => {
   ran = [];
   logged = [];
-  await rows().deleteMany({});
+  await docs().deleteMany({});
 });
 afterAll(async () => {
   await connection.dropDatabase();
@@ -52,7 +60,7 @@ afterAll(async () => {
 });
 
 describe('a transaction that commits', () => {
-  it('runs its hooks in order, each when its rows are visible to everybody, before it returns', async () => {
+  it('runs its hooks in order, after its writes are visible and before it returns', async () => {
     const value = await inTransaction(connection, async (tx) => {
       await insert('a', tx.session);
       tx.afterCommit(async () => void ran.push(`first sees ${(await visible()).join()}`));
@@ -64,7 +72,7 @@ describe('a transaction that commits', () => {
     expect(ran).toEqual(['first sees a', 'second']);
   });
 
-  it('logs a hook that throws and one that rejects, does not throw, and runs the others', async () => {
+  it('logs failing hooks without throwing, and runs the remaining hooks', async () => {
     await inTransaction(connection, async (tx) => {
       await insert('a', tx.session);
       tx.afterCommit(() => {
@@ -80,7 +88,7 @@ describe('a transaction that commits', () => {
 });
 
 describe('a transaction that fails', () => {
-  it('runs no hook and leaves no row when its work throws', async () => {
+  it('runs no hook and writes nothing if its callback throws', async () => {
     const work = inTransaction(connection, async (tx) => {
       await insert('a', tx.session);
       tx.afterCommit(() => void ran.push('hook'));
@@ -117,22 +125,22 @@ describe('a transaction whose callback runs twice', () => {
   });
 
   it('runs only the hooks of the second attempt, after a real write conflict', async () => {
-    await rows().insertOne({ name: 'shared', n: 0 });
+    await docs().insertOne({ name: 'shared', n: 0 });
     let attempts = 0;
     await inTransaction(connection, async (tx) => {
       const attempt = ++attempts;
       tx.afterCommit(() => void ran.push(`hook ${attempt}`));
-      await rows().findOne({ name: 'shared' }, { session: tx.session });
-      // Somebody else writes the row after this attempt's snapshot was taken.
-      if (attempt === 1) await rows().updateOne({ name: 'shared' }, { $inc: { n: 10 } });
-      await rows().updateOne({ name: 'shared' }, { $inc: { n: 1 } }, { session: tx.session });
+      await docs().findOne({ name: 'shared' }, { session: tx.session });
+      // Write the document outside of the transaction, after this attempt's snapshot was taken.
+      if (attempt === 1) await docs().updateOne({ name: 'shared' }, { $inc: { n: 10 } });
+      await docs().updateOne({ name: 'shared' }, { $inc: { n: 1 } }, { session: tx.session });
     });
     expect(attempts).toBe(2);
     expect(ran).toEqual(['hook 2']);
-    expect(await rows().findOne({ name: 'shared' })).toMatchObject({ n: 11 });
+    expect(await docs().findOne({ name: 'shared' })).toMatchObject({ n: 11 });
   });
 
-  it('refuses what the first attempt left running, while the second one runs', async () => {
+  it('rejects leftover work of the first attempt during the second attempt', async () => {
     let first: Tx | undefined;
     await inTransaction(connection, async (tx) => {
       await insert('a', tx.session);
@@ -147,56 +155,56 @@ describe('a transaction whose callback runs twice', () => {
   });
 });
 
-describe('a transaction that meets a limit of the database', () => {
-  let aged = 0;
+describe('a transaction that exceeds a MongoDB limit', () => {
+  let extraAgeMs = 0;
   let runs = 0;
   const now = systemTime.monotonic;
   beforeEach(() => {
-    aged = runs = 0;
-    jest.spyOn(systemTime, 'monotonic').mockImplementation(() => now() + aged);
+    extraAgeMs = runs = 0;
+    jest.spyOn(systemTime, 'monotonic').mockImplementation(() => now() + extraAgeMs);
   });
   afterEach(() => void jest.restoreAllMocks());
 
   const aborted = (): Error => serverError(TRANSIENT, { code: 251, codeName: 'NoSuchTransaction' });
-  const slow = (seconds: number, failure: Error): Promise<unknown> =>
+  const failCommitAfter = (seconds: number, failure: Error): Promise<unknown> =>
     inTransaction(connection, async ({ session }) => {
       await insert('a', session);
-      aged += seconds * 1_000;
-      // As the driver does when its two minutes are over: it throws what the commit was told last.
+      extraAgeMs += seconds * 1_000;
+      // Simulate the driver after two minutes of retries, when it throws the last commit error.
       session.commitTransaction = async () => {
         await session.abortTransaction();
         throw Object.assign(failure, { hasErrorLabel: () => false });
       };
     });
 
-  it('of age says what to do', async () => {
-    await expect(slow(61, aborted())).rejects.toMatchObject({
+  it('throws transaction_too_long with advice if it was open too long', async () => {
+    await expect(failCommitAfter(61, aborted())).rejects.toMatchObject({
       name: 'TransactionLimitError',
       code: 'transaction_too_long',
-      message: expect.stringMatching(/open for 6\d s.* slow work before it/),
+      message: expect.stringMatching(/open for 6\d s.* slow work before the transaction/),
     });
-    await expect(slow(50, aborted())).rejects.toMatchObject({ code: 251 });
+    await expect(failCommitAfter(50, aborted())).rejects.toMatchObject({ code: 251 });
     expect(await visible()).toEqual([]);
   });
 
-  it('of size says so', async () => {
+  it('throws transaction_too_large if it is too large', async () => {
     const large = serverError(undefined, { code: 257, codeName: 'TransactionTooLarge' });
-    await expect(slow(1, large)).rejects.toMatchObject({ code: 'transaction_too_large', cause: large });
+    await expect(failCommitAfter(1, large)).rejects.toMatchObject({ code: 'transaction_too_large', cause: large });
   });
 
-  it('is run again first: the process may only have stood still', async () => {
+  it('is retried after it expires, because the process may only have stalled', async () => {
     await inTransaction(connection, async ({ session }) => {
       await insert('a', session);
       if (++runs > 1) return;
-      aged += 61_000;
+      extraAgeMs += 61_000;
       throw aborted();
     });
     expect([runs, await visible()]).toEqual([2, ['a']]);
   });
 });
 
-describe('the ambient transaction', () => {
-  it('is seen inside, however deep, and neither in hooks nor afterwards', async () => {
+describe('the transaction in the async context', () => {
+  it('is visible in nested calls, but not in hooks or after the commit', async () => {
     const seen: Record<string, Tx | undefined> = {};
     const transaction = await inTransaction(connection, async (tx) => {
       seen['inside'] = ambientTx();
@@ -215,7 +223,7 @@ describe('the ambient transaction', () => {
     expect(ambientTx()).toBeUndefined();
   });
 
-  it('of one hook is not there for a transaction that the hook opens: that one commits by itself', async () => {
+  it('is not joined by a transaction that a hook starts', async () => {
     await inTransaction(connection, async (outer) => {
       await insert('a', outer.session);
       outer.afterCommit(() =>
@@ -230,8 +238,8 @@ describe('the ambient transaction', () => {
   });
 });
 
-describe('a transaction inside another', () => {
-  it('joins it: one session, one commit, and its hooks wait for that commit', async () => {
+describe('a nested transaction', () => {
+  it('joins the outer transaction and runs its hooks after the outer commit', async () => {
     await inTransaction(connection, async (outer) => {
       const inner = await inTransaction(connection, async (tx) => {
         await insert('inner', tx.session);
@@ -248,7 +256,7 @@ describe('a transaction inside another', () => {
     expect(await visible()).toEqual(['inner', 'outer']);
   });
 
-  it('fails the commit with its error even when the outer one swallows it', async () => {
+  it('fails the outer transaction even if its error is caught', async () => {
     const work = inTransaction(connection, async (outer) => {
       outer.afterCommit(() => void ran.push('hook'));
       await insert('outer', outer.session);
@@ -259,7 +267,7 @@ describe('a transaction inside another', () => {
     expect(await visible()).toEqual([]);
   });
 
-  it('that meets a transient error has the outer one run again, even when it swallows the error', async () => {
+  it('retries the outer transaction after a transient error, even if the error is caught', async () => {
     let attempts = 0;
     await inTransaction(connection, async (outer) => {
       const attempt = ++attempts;
@@ -273,7 +281,7 @@ describe('a transaction inside another', () => {
     expect(await visible()).toEqual(['attempt 2']);
   });
 
-  it('on the same client joins it, also by a connection that `useDb` has made anew', async () => {
+  it('joins the outer transaction through a `useDb` connection of the same client', async () => {
     const tenant = (): Connection => connection.useDb(connection.name);
     const work = inTransaction(tenant(), async () => {
       await inTransaction(tenant(), (tx) => insert('inner', tx.session));
@@ -283,7 +291,7 @@ describe('a transaction inside another', () => {
     expect(await visible()).toEqual([]);
   });
 
-  it('on another connection is one of its own, and stays when the outer one aborts', async () => {
+  it('commits independently on another connection, even if the outer transaction aborts', async () => {
     const other = await connect();
     try {
       const work = inTransaction(connection, async (outer) => {
@@ -302,8 +310,8 @@ describe('a transaction inside another', () => {
   });
 });
 
-describe('work left running past the end', () => {
-  it.each(['commit', 'abort'])('of a transaction is refused after its %s', async (end) => {
+describe('work that the callback did not await', () => {
+  it.each(['commit', 'abort'])('is rejected after the %s', async (end) => {
     const { open, opened } = gate();
     let straggler!: Promise<void>;
     const work = inTransaction(connection, async (tx) => {
@@ -318,7 +326,7 @@ describe('work left running past the end', () => {
     expect(ran).toEqual([]);
   });
 
-  it('that queued its operation in time is waited for and part of the commit', async () => {
+  it('is included in the commit if it was queued in time', async () => {
     await inTransaction(connection, async (tx) => {
       void queueOnSession(tx.session, () => insert('a', tx.session));
       void queueOnSession(tx.session, () => insert('b', tx.session));
@@ -331,7 +339,7 @@ describe('operations queued on a session', () => {
   const both = ({ session }: Tx) =>
     Promise.all(['a', 'b'].map((name) => queueOnSession(session, () => insert(name, session))));
 
-  it('side by side are both in the transaction when it commits', async () => {
+  it('commit together if they were started concurrently', async () => {
     await inTransaction(connection, async (tx) => {
       await both(tx);
       expect(await visible()).toEqual([]);
@@ -339,7 +347,7 @@ describe('operations queued on a session', () => {
     expect(await visible()).toEqual(['a', 'b']);
   });
 
-  it('side by side are both gone when it aborts', async () => {
+  it('roll back together if they were started concurrently', async () => {
     const work = inTransaction(connection, async (tx) => {
       await both(tx);
       throw new Error('abort');
@@ -348,7 +356,7 @@ describe('operations queued on a session', () => {
     expect(await visible()).toEqual([]);
   });
 
-  it('run one at a time in the order they came, also behind one that failed', async () => {
+  it('run sequentially in order, even after one fails', async () => {
     const session = await connection.startSession();
     const { open, opened } = gate();
     const first = queueOnSession(session, async () => {
@@ -365,7 +373,7 @@ describe('operations queued on a session', () => {
   });
 });
 
-describe('hooks on a transaction that somebody else commits', () => {
+describe('hooks on a transaction that the application commits', () => {
   it('run after the commit of connection.transaction(), and only then', async () => {
     await connection.transaction(async (session) => {
       await insert('a', session);
@@ -386,7 +394,7 @@ describe('hooks on a transaction that somebody else commits', () => {
     expect(ran).toEqual([]);
   });
 
-  it('run for the second attempt only when the first one aborts', async () => {
+  it('run only for the second attempt if the first attempt aborts', async () => {
     let attempts = 0;
     await connection.transaction(async (session) => {
       const attempt = ++attempts;
@@ -398,7 +406,7 @@ describe('hooks on a transaction that somebody else commits', () => {
     expect(await visible()).toEqual(['attempt 2']);
   });
 
-  it('run for the second attempt only when the commit of the first one fails', async () => {
+  it('run only for the second attempt if the first commit fails', async () => {
     let attempts = 0;
     await connection.transaction(async (session) => {
       const attempt = ++attempts;
@@ -417,7 +425,7 @@ describe('hooks on a transaction that somebody else commits', () => {
     expect(await visible()).toEqual(['attempt 2']);
   });
 
-  it('run once when it is committed twice by hand', async () => {
+  it('run once if commitTransaction() is called twice', async () => {
     const session = await connection.startSession();
     session.startTransaction();
     await insert('a', session);
@@ -428,7 +436,7 @@ describe('hooks on a transaction that somebody else commits', () => {
     expect(ran).toEqual(['hook']);
   });
 
-  it('do not see a transaction around it', async () => {
+  it('run outside of an enclosing transaction', async () => {
     await inTransaction(connection, async (outer) => {
       await connection.transaction(async (session) => {
         await insert('a', session);
@@ -439,7 +447,7 @@ describe('hooks on a transaction that somebody else commits', () => {
     expect(ran).toEqual(['outside']);
   });
 
-  it('run once when the answer to the commit was lost and the driver commits again', async () => {
+  it('run once if the driver retries the commit after a lost reply', async () => {
     let commits = 0;
     await connection.transaction(async (session) => {
       const commit = session.commitTransaction.bind(session);
@@ -455,7 +463,7 @@ describe('hooks on a transaction that somebody else commits', () => {
     expect(await visible()).toEqual(['a']);
   });
 
-  it('that throw are logged and leave the commit a success', async () => {
+  it('log their errors without failing the commit', async () => {
     await connection.transaction(async (session) => {
       await insert('a', session);
       afterCommit({ session }, () => Promise.reject(new Error('hook failed')));
@@ -464,7 +472,7 @@ describe('hooks on a transaction that somebody else commits', () => {
     expect(await visible()).toEqual(['a']);
   });
 
-  it('belong to one transaction of a session that is used by hand for several', async () => {
+  it('run only for their own transaction if the session is reused', async () => {
     const session = await connection.startSession();
     const transact = async (name: string, end: 'commit' | 'abort'): Promise<void> => {
       session.startTransaction();
@@ -491,7 +499,7 @@ describe('hooks on a transaction that somebody else commits', () => {
   });
 });
 
-describe('work that ends its transaction by hand', () => {
+describe('a callback that ends its transaction itself', () => {
   it.each(['abortTransaction', 'commitTransaction'] as const)('%s fails the call and runs no hook', async (method) => {
     const work = inTransaction(connection, async (tx) => {
       await insert('by_hand', tx.session);

@@ -1,14 +1,14 @@
-/** What waits for the driver's end of a transaction: its timer, and how it reads what the driver throws. */
+/** Tests the timeout for commits and aborts, and which driver errors become `CommitUnknownError`. */
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import mongoose from 'mongoose';
 import { CommitUnknownError, TransactionEndedError } from '../../../src/common/errors.js';
 import { ENDS_WITHIN_MS, TransactionEnd } from '../../../src/common/transactions/transaction_end.js';
 
-const raw = (): Error => Object.assign(new Error('write EPIPE'), { code: 'EPIPE', syscall: 'write' });
-/** As a driver that is another copy throws it. */
-const labelled = (): Error => Object.assign(new Error('no primary'), { hasErrorLabel: () => false });
+const socketError = (): Error => Object.assign(new Error('write EPIPE'), { code: 'EPIPE', syscall: 'write' });
+/** An error from another copy of the driver, for which `instanceof` does not work. */
+const driverError = (): Error => Object.assign(new Error('no primary'), { hasErrorLabel: () => false });
 
-describe('the end of a transaction', () => {
+describe('the commit timeout', () => {
   afterEach(() => void jest.useRealTimers());
 
   it.each(['commits', 'fails'])('leaves no timer behind when the driver %s', async (how) => {
@@ -17,13 +17,13 @@ describe('the end of a transaction', () => {
     end.begin();
     end.workDone();
     expect(jest.getTimerCount()).toBe(1);
-    await end.of(how === 'commits' ? Promise.resolve() : Promise.reject(labelled())).catch(() => undefined);
+    await end.of(how === 'commits' ? Promise.resolve() : Promise.reject(driverError())).catch(() => undefined);
     expect(jest.getTimerCount()).toBe(0);
-    end.workFailed(new Error('late')); // of an attempt that was given up
+    end.workFailed(new Error('late')); // a late failure of an abandoned attempt must not start a timer
     expect(jest.getTimerCount()).toBe(0);
   });
 
-  it('keeps no process alive', () => {
+  it('does not keep the process alive', () => {
     const timers = (): number => process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
     const before = timers();
     const end = new TransactionEnd(ENDS_WITHIN_MS);
@@ -33,31 +33,31 @@ describe('the end of a transaction', () => {
     end.begin();
   });
 
-  it('waits longer than the driver tries a commit again, and waits for a server to try it on', () => {
+  it("defaults to at least the driver's commit retry time plus its server selection timeout", () => {
     expect(ENDS_WITHIN_MS).toBeGreaterThanOrEqual(120_000 + 30_000);
   });
 
-  it('begins its time anew with each attempt, also when it ran out in the turn in which that began', async () => {
+  it('restarts with each attempt, even if it expired in the same event loop iteration', async () => {
     jest.useFakeTimers();
     const end = new TransactionEnd(100);
     let commit!: (value: string) => void;
     const call = end.of(new Promise<string>((resolve) => (commit = resolve)));
     end.begin();
     end.workFailed(new Error('conflict'));
-    jest.advanceTimersToNextTimer(); // its one turn of grace is left
+    jest.advanceTimersToNextTimer(); // the timer has expired, but its callback is deferred by one iteration
     end.begin();
     jest.runAllTimers();
     commit('done');
     await expect(call).resolves.toBe('done');
   });
 
-  it('lets no attempt begin once it is over', async () => {
+  it('rejects a new attempt after the transaction has settled', async () => {
     const end = new TransactionEnd(100);
     await end.of(Promise.resolve());
     expect(() => end.begin()).toThrow(TransactionEndedError);
   });
 
-  describe('reads what is thrown', () => {
+  describe('error classification', () => {
     const thrownAfter = async (settle: (end: TransactionEnd) => void, error: unknown): Promise<unknown> => {
       const end = new TransactionEnd(ENDS_WITHIN_MS);
       end.begin();
@@ -68,25 +68,25 @@ describe('the end of a transaction', () => {
     const failed = (end: TransactionEnd): void => end.workFailed(new Error('work'));
 
     it.each([
-      raw(),
+      socketError(),
       new TypeError('commitError.hasErrorLabel is not a function'),
       undefined,
-      // Thrown for the second try; the reply of the first was lost.
+      // The driver throws this if the commit's reply was lost and it finds no server for the retry.
       Object.assign(new Error('no primary'), { name: 'MongoServerSelectionError', hasErrorLabel: () => false }),
       Object.assign(new Error('too long'), { hasErrorLabel: (label: string) => label.startsWith('Unknown') }),
-    ])('in the commit: %p is "unknown", with its cause', async (error) => {
+    ])('wraps %p during the commit in CommitUnknownError', async (error) => {
       const thrown = await thrownAfter(done, error);
       expect(thrown).toBeInstanceOf(CommitUnknownError);
       expect((thrown as Error).cause).toBe(error);
     });
 
-    it.each([new mongoose.mongo.MongoServerError({ message: 'no' }), labelled()])(
-      'in the commit: %p of the driver is left as it is',
+    it.each([new mongoose.mongo.MongoServerError({ message: 'no' }), driverError()])(
+      'rethrows the driver error %p during the commit unchanged',
       async (error) => expect(await thrownAfter(done, error)).toBe(error),
     );
 
-    it.each([raw(), new TypeError('of the work'), new TransactionEndedError()])(
-      'after work that failed: %p is left as it is',
+    it.each([socketError(), new TypeError('of the work'), new TransactionEndedError()])(
+      'rethrows %p unchanged after the callback failed',
       async (error) => expect(await thrownAfter(failed, error)).toBe(error),
     );
   });

@@ -1,4 +1,6 @@
-/** A transaction whose commit or abort is lost on its way out: nobody waits for it for ever, and nothing of it runs on. */
+/**
+ * Tests that a lost commit or abort command makes the transaction time out, and that no hook or retry runs afterwards.
+ */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type ClientSession, type Connection } from 'mongoose';
 import { once } from 'node:events';
@@ -10,23 +12,23 @@ import { abortLeft } from '../../support/left_transactions.js';
 import { LostCommands } from '../../support/lost_commands.js';
 
 const dbName = testDatabase().name;
-/** Longer than a commit takes on a busy machine, where the commit must come back. */
-const ENOUGH = { endsWithinMs: 30_000 };
-const SHORT = { endsWithinMs: 100 };
+/** For commits that must not time out, even on a busy machine. */
+const LONG_TIMEOUT = { endsWithinMs: 30_000 };
+const SHORT_TIMEOUT = { endsWithinMs: 100 };
 
 describe('a transaction on a connection that loses commands', () => {
   let commands: LostCommands;
   let connection: Connection;
   let other: Connection;
-  /** What ran after a commit. */
+  /** The after-commit hooks that have run. */
   let ran: string[];
   const unhandled: unknown[] = [];
-  const note = (error: unknown): void => void unhandled.push(error);
+  const record = (error: unknown): void => void unhandled.push(error);
 
   const open = () => mongoose.createConnection(process.env['MONGO_URI']!, { dbName, appName: dbName }).asPromise();
   const insert = (name: string, session: ClientSession) =>
     connection.collection('rows').insertOne({ name }, { session });
-  /** Asked over a connection of its own: what is lost is lost on the other one. */
+  /** Returns the names of the committed documents, read through a separate connection that loses no commands. */
   const visible = async (): Promise<unknown[]> =>
     (await other.collection('rows').find().sort({ name: 1 }).toArray()).map(({ name }) => name as unknown);
 
@@ -39,7 +41,7 @@ describe('a transaction on a connection that loses commands', () => {
   beforeAll(async () => {
     other = await open();
     await other.createCollection('rows');
-    process.on('unhandledRejection', note);
+    process.on('unhandledRejection', record);
   });
   beforeEach(async () => {
     ran = [];
@@ -54,15 +56,15 @@ describe('a transaction on a connection that loses commands', () => {
     expect(unhandled.splice(0)).toEqual([]);
   });
   afterAll(async () => {
-    process.off('unhandledRejection', note);
+    process.off('unhandledRejection', record);
     await other.dropDatabase();
     await other.close();
   });
 
-  it('whose commit is lost ends with "unknown", in the time it was given', async () => {
+  it('throws CommitUnknownError after the timeout if the commit is lost', async () => {
     commands.loseNext('commitTransaction');
     let attempt!: Tx;
-    const call = inTransaction(connection, (tx) => work((attempt = tx)), SHORT);
+    const call = inTransaction(connection, (tx) => work((attempt = tx)), SHORT_TIMEOUT);
     await expect(call).rejects.toThrow(CommitUnknownError);
     await expect(call).rejects.toMatchObject({ code: 'commit_unknown', message: expect.stringContaining('100 ms') });
     expect(attempt.open).toBe(false);
@@ -70,9 +72,9 @@ describe('a transaction on a connection that loses commands', () => {
     expect(ran).toEqual([]);
   });
 
-  it('whose commit breaks in the middle of its write ends with "unknown" at once, and names the cause', async () => {
+  it('throws CommitUnknownError with the cause if the connection resets during the commit', async () => {
     commands.loseNext('commitTransaction', 'reset');
-    const error: unknown = await inTransaction(connection, work, ENOUGH).catch((thrown: unknown) => thrown);
+    const error: unknown = await inTransaction(connection, work, LONG_TIMEOUT).catch((thrown: unknown) => thrown);
     expect(error).toBeInstanceOf(CommitUnknownError);
     expect(error).toMatchObject({
       code: 'commit_unknown',
@@ -81,60 +83,60 @@ describe('a transaction on a connection that loses commands', () => {
     expect(ran).toEqual([]);
   });
 
-  it('runs no hook when the commit comes back after it was given up', async () => {
+  it('runs no hook if the commit succeeds after the timeout', async () => {
     const held = commands.loseNext('commitTransaction', 'hold');
-    let over!: Promise<unknown>;
+    let sessionEnded!: Promise<unknown>;
     const observed = (tx: Tx): Promise<string> => {
-      over = once(tx.session, 'ended'); // the driver has done with it
+      sessionEnded = once(tx.session, 'ended'); // emitted when the driver has finished the transaction
       return work(tx);
     };
-    await expect(inTransaction(connection, observed, SHORT)).rejects.toThrow(CommitUnknownError);
+    await expect(inTransaction(connection, observed, SHORT_TIMEOUT)).rejects.toThrow(CommitUnknownError);
     held.release();
-    await over;
+    await sessionEnded;
     expect(await visible()).toEqual(['a']);
     expect(ran).toEqual([]);
   });
 
-  it('commits, and runs its hooks, when the answer came while the process stood still for longer', async () => {
+  it('commits and runs its hooks if the reply arrived while the process was stalled past the timeout', async () => {
     const held = commands.loseNext('commitTransaction', 'hold');
-    const call = inTransaction(connection, work, SHORT);
+    const call = inTransaction(connection, work, SHORT_TIMEOUT);
     await held.met;
     held.release();
-    standStill(4_000);
+    blockEventLoop(4_000);
     await expect(call).resolves.toBe('done');
     expect(ran).toEqual(['hook']);
   });
 
-  describe('whose work fails', () => {
+  describe('when the callback fails', () => {
     const fail = async (tx: Tx): Promise<never> => {
       await work(tx);
       throw new Error('business said no');
     };
 
-    it('ends with the error of its work, in the time it was given, when the abort is lost', async () => {
+    it("throws the callback's error after the timeout if the abort is lost", async () => {
       const { met } = commands.loseNext('abortTransaction');
-      await expect(inTransaction(connection, fail, SHORT)).rejects.toThrow('business said no');
+      await expect(inTransaction(connection, fail, SHORT_TIMEOUT)).rejects.toThrow('business said no');
       await met;
       expect(ran).toEqual([]);
     });
 
-    it('ends with the error of its work when the abort breaks in the middle of its write', async () => {
+    it("throws the callback's error if the connection resets during the abort", async () => {
       const { met } = commands.loseNext('abortTransaction', 'reset');
-      await expect(inTransaction(connection, fail, ENOUGH)).rejects.toThrow('business said no');
+      await expect(inTransaction(connection, fail, LONG_TIMEOUT)).rejects.toThrow('business said no');
       await met;
     });
 
-    it('ends with what doomed it when the abort is lost, also if the work swallowed that', async () => {
+    it('throws the caught error of a nested transaction if the abort is lost', async () => {
       commands.loseNext('abortTransaction');
-      const doomed = async (tx: Tx): Promise<void> => {
+      const catchNestedError = async (tx: Tx): Promise<void> => {
         await work(tx);
-        const part = (): Promise<never> => Promise.reject(new Error('half of it failed'));
-        await inTransaction(connection, part).catch(() => undefined);
+        const nested = (): Promise<never> => Promise.reject(new Error('half of it failed'));
+        await inTransaction(connection, nested).catch(() => undefined);
       };
-      await expect(inTransaction(connection, doomed, SHORT)).rejects.toThrow('half of it failed');
+      await expect(inTransaction(connection, catchNestedError, SHORT_TIMEOUT)).rejects.toThrow('half of it failed');
     });
 
-    it('ends with the error of its work when a command is lost for which the abort would wait', async () => {
+    it("throws the callback's error if a lost command blocks the abort", async () => {
       commands.loseNext('insert', 'silent', 'forgotten');
       const call = inTransaction(
         connection,
@@ -142,30 +144,30 @@ describe('a transaction on a connection that loses commands', () => {
           void queueInTransaction(tx, () => insert('forgotten', tx.session)).catch(() => undefined);
           return fail(tx);
         },
-        SHORT,
+        SHORT_TIMEOUT,
       );
       await expect(call).rejects.toThrow('business said no');
     });
 
-    it('is not run again by an abort that comes back after it was given up', async () => {
+    it('does not retry if the abort succeeds after the timeout', async () => {
       const held = commands.loseNext('abortTransaction', 'hold');
       let attempts = 0;
-      let over!: Promise<unknown>;
+      let sessionEnded!: Promise<unknown>;
       const conflict = async (tx: Tx): Promise<void> => {
-        over = once(tx.session, 'ended'); // the driver has done with it
+        sessionEnded = once(tx.session, 'ended'); // emitted when the driver has finished the transaction
         attempts++;
         await work(tx, `attempt ${attempts}`);
         if (attempts === 1) throw transient();
       };
-      await expect(inTransaction(connection, conflict, SHORT)).rejects.toThrow('simulated conflict');
+      await expect(inTransaction(connection, conflict, SHORT_TIMEOUT)).rejects.toThrow('simulated conflict');
       held.release();
-      await over;
+      await sessionEnded;
       expect(attempts).toBe(1);
       expect(await visible()).toEqual([]);
     });
   });
 
-  it('gives its work all the time it wants, in every attempt', async () => {
+  it('does not apply the timeout to the callback, in any attempt', async () => {
     let attempts = 0;
     const slow = async (tx: Tx): Promise<void> => {
       await work(tx, `attempt ${++attempts}`);
@@ -177,16 +179,16 @@ describe('a transaction on a connection that loses commands', () => {
     expect(ran).toEqual(['hook']);
   });
 
-  it('gives each commit the time again: the one that was lost does not end the next transaction', async () => {
+  it('commits the next transaction after a commit has timed out', async () => {
     commands.loseNext('commitTransaction');
-    await expect(inTransaction(connection, work, SHORT)).rejects.toThrow(CommitUnknownError);
-    await expect(inTransaction(connection, (tx) => work(tx, 'b'), ENOUGH)).resolves.toBe('done');
+    await expect(inTransaction(connection, work, SHORT_TIMEOUT)).rejects.toThrow(CommitUnknownError);
+    await expect(inTransaction(connection, (tx) => work(tx, 'b'), LONG_TIMEOUT)).resolves.toBe('done');
     expect(ran).toEqual(['hook']);
     expect(await visible()).toContain('b');
   });
 
   it.each([0, -1, 1.5, Number.NaN, Infinity, 2 ** 31])(
-    'refuses %p ms before anything is done',
+    'rejects endsWithinMs = %p before writing anything',
     async (endsWithinMs) => {
       const call = inTransaction(connection, (tx) => work(tx), { endsWithinMs });
       await expect(call).rejects.toThrow(InvalidInputError);
@@ -202,8 +204,8 @@ function transient(): Error {
   return error;
 }
 
-/** Nothing of this process runs meanwhile, as when it is stopped. */
-function standStill(ms: number): void {
+/** Simulates a suspended process. */
+function blockEventLoop(ms: number): void {
   const until = performance.now() + ms;
   while (performance.now() < until);
 }
