@@ -1,44 +1,44 @@
-/** Several small questions about jobs in one command: round trips are what they cost. */
+/** Combines small queries on `jobs` into one `$unionWith` command, because round trips dominate their cost. */
 import { mapLimit } from '../../common/async/map_limit.js';
 import type { JobsCollections } from './collections.js';
 
 export type Stage = Readonly<Record<string, unknown>>;
-/** Needs a sort that an index has: a hint speaks for one pipeline only. And a `$limit`. */
+/** Must have a `$limit`, and a `$sort` that matches an index. An index hint would apply to the first pipeline only. */
 export type Question = readonly Stage[];
 
-/** A quarter of a millisecond each. */
+/** Subqueries per command. Each takes about 0.25 ms. */
 export const MOST_QUESTIONS = 100;
-/** Rows that one command looks at: whoever counts a backlog must not hold up the lanes. */
-const MOST_ROWS = 10_001;
+/** Documents that one command may examine, so that counting a backlog does not slow down the workers. */
+const MAX_DOCS = 10_001;
 
 /**
- * The answers to all of them, in any order: a question that wants to know its own puts its name into them. `most`: rows that
- * one command may look at.
+ * Returns the results of all subqueries in no particular order. To identify its results, a subquery must project a
+ * label. `maxDocs` limits the documents that one command may examine.
  */
-export async function askTogether<Row extends object>(
+export async function askTogether<Doc extends object>(
   { jobs }: JobsCollections,
-  questions: readonly Question[],
-  most = MOST_ROWS,
-): Promise<Row[]> {
-  const found = await mapLimit(packed(questions, most), async ([first, ...others]) => {
+  subqueries: readonly Question[],
+  maxDocs = MAX_DOCS,
+): Promise<Doc[]> {
+  const found = await mapLimit(packIntoCommands(subqueries, maxDocs), async ([first, ...others]) => {
     const unions = others.map((pipeline) => ({ $unionWith: { coll: jobs.collectionName, pipeline } }));
-    return jobs.aggregate<Row>([...first!, ...unions], { batchSize: MOST_ROWS }).toArray();
+    return jobs.aggregate<Doc>([...first!, ...unions], { batchSize: MAX_DOCS }).toArray();
   });
   return found.flat();
 }
 
-function packed(questions: readonly Question[], most: number): Question[][] {
+function packIntoCommands(subqueries: readonly Question[], maxDocs: number): Question[][] {
   const packs: Question[][] = [];
-  let rows = 0;
-  for (const question of questions) {
+  let docCount = 0;
+  for (const subquery of subqueries) {
     const pack = packs.at(-1);
-    const together = pack && pack.length < MOST_QUESTIONS && rows + rowsOf(question) <= most;
-    rows = together ? rows + rowsOf(question) : rowsOf(question);
-    if (together) pack.push(question);
-    else packs.push([question]);
+    const fits = pack && pack.length < MOST_QUESTIONS && docCount + limitOf(subquery) <= maxDocs;
+    docCount = fits ? docCount + limitOf(subquery) : limitOf(subquery);
+    if (fits) pack.push(subquery);
+    else packs.push([subquery]);
   }
   return packs;
 }
 
-const rowsOf = (question: Question): number =>
-  question.reduce((rows, { $limit }) => ($limit === undefined ? rows : Number($limit)), 0);
+const limitOf = (subquery: Question): number =>
+  subquery.reduce((docCount, { $limit }) => ($limit === undefined ? docCount : Number($limit)), 0);

@@ -1,6 +1,6 @@
 /**
- * The audit of admin changes, written in their transactions. Of a written row only a bulk action's `count` and `jobs`
- * change.
+ * The audit log of admin actions. Each entry is written in its action's transaction. Entries are immutable, except for
+ * `count` and `jobs` of a bulk action.
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import { mongo, type ClientSession, type Types } from 'mongoose';
@@ -9,11 +9,11 @@ import type { HostCollections, JobsCollections } from './collections.js';
 import { within } from './job_filter.store.js';
 import type { AuditDoc, AuditedJob } from './jobs.schema.js';
 
-export async function insertAudit(session: ClientSession, { audit }: HostCollections, row: AuditDoc): Promise<void> {
-  await audit.insertOne(row, { session });
+export async function insertAudit(session: ClientSession, { audit }: HostCollections, entry: AuditDoc): Promise<void> {
+  await audit.insertOne(entry, { session });
 }
 
-/** What the audit keeps of a job: no payload. */
+/** Returns the job fields that the audit log stores. The payload is never stored. */
 export function auditedJob({ key, last_error, start_before, ...job }: AuditedJob): AuditedJob {
   const { _id, target, code, dedupe_key, version, status } = job;
   return {
@@ -29,7 +29,7 @@ export function auditedJob({ key, last_error, start_before, ...job }: AuditedJob
   };
 }
 
-/** Most jobs that the row of a bulk action names. */
+/** Maximum number of jobs listed in the audit entry of a bulk action. */
 export const MOST_AUDITED_JOBS = 100;
 
 export interface AuditFilter {
@@ -45,15 +45,15 @@ interface AuditPage {
   readonly limit: number;
 }
 
-/** Newest first, from behind the row `before`. */
+/** Lists audit entries, newest first. `before` is the id of the last entry on the previous page. */
 export async function listAudit(
   { audit }: JobsCollections,
-  wanted: AuditFilter,
+  filter: AuditFilter,
   { before, limit }: AuditPage,
 ): Promise<AuditDoc[]> {
-  const first = (['subject', 'actor', 'action'] as const).find((name) => wanted[name] !== undefined);
+  const first = (['subject', 'actor', 'action'] as const).find((name) => filter[name] !== undefined);
   const sort = { ...(first && { [first]: 1 }), _id: -1 } as const;
-  return audit.find(conditionsOf(wanted, before), { sort, ...oneBatch(limit), hint: first ?? '_id_' }).toArray();
+  return audit.find(conditionsOf(filter, before), { sort, ...oneBatch(limit), hint: first ?? '_id_' }).toArray();
 }
 
 function conditionsOf(
@@ -66,68 +66,72 @@ function conditionsOf(
   return { ...Object.fromEntries(equal.map(([name, value]) => [name, { $eq: value }])), ...others };
 }
 
-/** So many changes are looked at for the jobs that they name: no index has these. */
-const MOST_LOOKED = 1_000;
+/** A search by job scans only this many recent entries, because the `jobs` field has no index. */
+const MAX_SCANNED_ENTRIES = 1_000;
 
-/** As `listAudit`, by whatever a change names: a person, a subject, or target, key or id of one of its jobs. */
+/** Like `listAudit`, but also matches `text` against the actor, the subject, and each job's target, key and id. */
 export async function findAudit(
   { audit }: JobsCollections,
   text: string,
-  wanted: AuditFilter,
+  filter: AuditFilter,
   { before, limit }: AuditPage,
 ): Promise<AuditDoc[]> {
-  const others = conditionsOf(wanted, before);
+  const others = conditionsOf(filter, before);
   const named = (['actor', 'subject'] as const).map((name) => {
     const options = { sort: { [name]: 1, _id: -1 }, ...oneBatch(limit), hint: name } as const;
     return audit.find({ $and: [others, { [name]: { $eq: text } }] }, options).toArray();
   });
   const _id = /^[0-9a-f]{24}$/i.test(text) ? new mongo.ObjectId(text) : text;
-  const ofJobs = [{ 'jobs.target': { $eq: text } }, { 'jobs.key': { $eq: text } }, { 'jobs._id': { $eq: _id } }];
-  const newest = [{ $match: before ? { _id: { $lt: before } } : {} }, { $sort: { _id: -1 } }, { $limit: MOST_LOOKED }];
-  const steps = [...newest, { $match: { ...others, $or: ofJobs } }, { $limit: limit }];
-  const found = await Promise.all([...named, audit.aggregate<AuditDoc>(steps, { hint: '_id_' }).toArray()]);
-  const rows = new Map(found.flat().map((row) => [row._id.toHexString(), row]));
-  const ids = [...rows.keys()].sort().reverse().slice(0, limit);
-  return ids.map((id) => rows.get(id)!);
+  const jobConditions = [{ 'jobs.target': { $eq: text } }, { 'jobs.key': { $eq: text } }, { 'jobs._id': { $eq: _id } }];
+  const newest = [
+    { $match: before ? { _id: { $lt: before } } : {} },
+    { $sort: { _id: -1 } },
+    { $limit: MAX_SCANNED_ENTRIES },
+  ];
+  const pipeline = [...newest, { $match: { ...others, $or: jobConditions } }, { $limit: limit }];
+  const found = await Promise.all([...named, audit.aggregate<AuditDoc>(pipeline, { hint: '_id_' }).toArray()]);
+  const entries = new Map(found.flat().map((entry) => [entry._id.toHexString(), entry]));
+  const ids = [...entries.keys()].sort().reverse().slice(0, limit);
+  return ids.map((id) => entries.get(id)!);
 }
 
 export async function readAudit({ audit }: JobsCollections, _id: Types.ObjectId): Promise<AuditDoc | undefined> {
   return (await audit.findOne({ _id })) ?? undefined;
 }
 
-/** One more transaction of a bulk action: adds what it changed to the action's one row. */
+/** Adds the jobs changed by one transaction of a bulk action to that action's single audit entry. */
 export async function addToAudit(
   session: ClientSession,
   { audit }: HostCollections,
-  { _id, count, jobs = [], ...facts }: AuditDoc,
+  { _id, count, jobs = [], ...fields }: AuditDoc,
 ): Promise<void> {
   const named = { jobs: { $each: jobs, $slice: MOST_AUDITED_JOBS } };
-  await audit.updateOne({ _id }, { $setOnInsert: facts, $inc: { count }, $push: named }, { session, upsert: true });
+  await audit.updateOne({ _id }, { $setOnInsert: fields, $inc: { count }, $push: named }, { session, upsert: true });
 }
 
-/** Of the changes after that one, so many are looked at. */
-const MOST_LATER = 200;
+/** Maximum number of audit entries that `removalsSince` reads. */
+const MAX_LATER_ENTRIES = 200;
 const REMOVALS = new Set(['job.cancel', 'job.skip', 'jobs.cancel', 'jobs.skip']);
 
-/** What was removed since a change, as far as the audit knows. */
+/** The jobs that were cancelled or skipped since a given audit entry. */
 export interface Removals {
-  /** Ids of jobs. */
+  /** Ids of the removed jobs that the audit log lists. */
   readonly named: ReadonlySet<string>;
-  /** Whether there may be others of this target. */
+  /** Whether jobs of this target may have been removed without being listed. */
   more(target: string): boolean;
 }
 
 export async function removalsSince({ audit }: JobsCollections, change: Types.ObjectId): Promise<Removals> {
-  // Ids of one second are in no order where several pods made them.
+  // Start at the full second, because ObjectIds from different pods are unordered within a second.
   const from = mongo.ObjectId.createFromTime(change.getTimestamp().getTime() / 1_000);
   const projection = { action: 1, subject: 1, count: 1, 'jobs._id': 1 } as const;
-  const options = { projection, sort: { _id: 1 }, ...oneBatch(MOST_LATER), hint: '_id_' } as const;
+  const options = { projection, sort: { _id: 1 }, ...oneBatch(MAX_LATER_ENTRIES), hint: '_id_' } as const;
   const later = await audit.find({ _id: { $gte: from } }, options).toArray();
   const removals = later.filter(({ action }) => REMOVALS.has(action));
   const bulk = removals.filter(({ count, jobs = [] }) => count > jobs.length);
   const targets = new Set(bulk.map(({ subject }) => (JSON.parse(subject) as { target?: string }).target));
   return {
     named: new Set(removals.flatMap(({ jobs = [] }) => jobs.map(({ _id }) => _id.toHexString()))),
-    more: (target) => later.length === MOST_LATER || targets.has(undefined) || targets.has(target),
+    more: (target) => later.length === MAX_LATER_ENTRIES || targets.has(undefined) || targets.has(target),
   };
 }

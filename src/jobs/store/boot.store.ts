@@ -1,6 +1,6 @@
 /**
- * Prepares the database at boot: indexes, partition rows, the partition count. Safe to run from any number of pods at
- * once.
+ * Prepares the database at boot: indexes, partition documents and the partition count. Any number of pods may run this
+ * concurrently.
  */
 import { BootError, isLocked } from '../../common/errors.js';
 import { isDatabaseAway } from '../../common/mongo/unavailable.js';
@@ -20,22 +20,22 @@ import { jobIndexesFor } from './sharding.store.js';
 
 const INITIATE = "mongosh --eval \"rs.initiate({ _id: 'rs0', members: [{ _id: 0, host: 'localhost:27017' }] })\"";
 
-/** Without transactions the first enqueue would fail, with the driver's advice to set `retryWrites=false`: no cure. */
+/** Fails early on a standalone server. The driver's own error would wrongly advise setting `retryWrites=false`. */
 export async function refuseStandalone({ hasTransactions }: HostCollections): Promise<void> {
   if (await hasTransactions()) return;
   throw new BootError(
     'no_replica_set',
-    `MongoDB is no replica set, and has no transactions: no job could be written together with your own change.
-Make it one, a single member is enough. Start the server with --replSet rs0 (the data stays):
-    mongod --replSet rs0 --dbpath <its data>
-    docker run -p 27017:27017 mongo --replSet rs0
-and then, once:
-    ${INITIATE}`,
+    `MongoDB is not a replica set, so it has no transactions: jobs cannot be committed together with your data.
+A single-member replica set is enough. Restart the server with --replSet rs0 (existing data is kept):
+  mongod --replSet rs0 --dbpath <data directory>
+  docker run -p 27017:27017 mongo --replSet rs0
+Then run this once:
+  ${INITIATE}`,
   );
 }
 
-/** Longer than any test's clock is behind. A server takes no delay that is longer than its own time since 1970. */
-const PUT_OFF_S = 40 * 365 * 24 * 3_600;
+/** A TTL long enough for any test's fake clock. MongoDB rejects a TTL that is longer than the time since 1970. */
+const NEVER_EXPIRE_S = 40 * 365 * 24 * 3_600;
 
 export async function ensureIndexes(collections: HostCollections, config: Expiry = {}): Promise<void> {
   const create = (collection: IndexedCollection, specs: readonly IndexSpec[]): Promise<void> =>
@@ -53,9 +53,10 @@ export async function ensureIndexes(collections: HostCollections, config: Expiry
 type Expiry = Pick<BootConfig, 'expires'>;
 
 /**
- * Where nothing is to expire, a TTL index is made with a delay, and one that is there stays as it is: a change needs the
- * collection for itself, and waits for a minute behind a test that was killed in a transaction. The next usual boot takes the
- * delay away, but from no other index: that may be the host's, and would delete its documents.
+ * With `expires: 'never'` (tests), a new TTL index gets a 40-year delay and an existing one is left unchanged. Changing
+ * it needs an exclusive lock, which can wait a minute for the transaction of a killed test. The next normal boot
+ * removes exactly this delay. An index with any other delay may belong to the application, and changing it would delete
+ * its data.
  */
 async function createExpiring(
   { expireAtOnce }: HostCollections,
@@ -65,43 +66,44 @@ async function createExpiring(
 ): Promise<void> {
   const never = expires === 'never';
   try {
-    await createIndexes(collection, never ? specs.map(putOff) : specs);
+    await createIndexes(collection, never ? specs.map(withExpiryDisabled) : specs);
   } catch (error) {
     if (!(error instanceof BootError) || error.code !== 'index_conflict') throw error;
-    if (!never && (await findIndexFaults(collection, specs.filter(isExpiry).map(putOff))).length === 0) {
-      const setRight = (): Promise<unknown> => expireAtOnce(collection, 'expiry');
-      // Twice: a slow database is no wrong index.
-      await setRight()
-        .catch((late: unknown) => (isLocked(late) ? setRight() : Promise.reject(late)))
-        .catch(unlessAway);
+    if (!never && (await findIndexFaults(collection, specs.filter(isTtlIndex).map(withExpiryDisabled))).length === 0) {
+      const restoreExpiry = (): Promise<unknown> => expireAtOnce(collection, 'expiry');
+      // Retry once, so that a slow database is not reported as an index conflict.
+      await restoreExpiry()
+        .catch((firstError: unknown) => (isLocked(firstError) ? restoreExpiry() : Promise.reject(firstError)))
+        .catch(rethrowIfUnavailable);
     }
-    await createIndexes(collection, specs); // says what is still wrong
+    await createIndexes(collection, specs); // throws if a conflict remains
   }
 }
 
-const isExpiry = ({ expireAfterSeconds }: IndexSpec): boolean => expireAfterSeconds !== undefined;
-const putOff = (spec: IndexSpec): IndexSpec => (isExpiry(spec) ? { ...spec, expireAfterSeconds: PUT_OFF_S } : spec);
+const isTtlIndex = ({ expireAfterSeconds }: IndexSpec): boolean => expireAfterSeconds !== undefined;
+const withExpiryDisabled = (spec: IndexSpec): IndexSpec =>
+  isTtlIndex(spec) ? { ...spec, expireAfterSeconds: NEVER_EXPIRE_S } : spec;
 
-function unlessAway(error: unknown): void {
+function rethrowIfUnavailable(error: unknown): void {
   if (isDatabaseAway(error)) throw error;
 }
 
 /**
- * Throws when this database was set up with another partition count: pods that disagree would put one key into two
- * partitions, and run its rows out of order.
+ * Throws if the database was set up with a different partition count. Pods with different counts would map one key to
+ * two partitions and run its jobs out of order.
  */
 export async function agreeOnPartitions({ meta }: JobsCollections, partitions: number): Promise<void> {
   const filter = { _id: 'engine' };
   const update = { $setOnInsert: { partitions } };
   const options = { upsert: true, returnDocument: 'after' } as const;
-  const agreed = await meta.findOneAndUpdate(filter, update, options).catch((error: unknown) => {
-    if (!isDuplicateKey(error)) throw error; // two pods at an empty database: one inserts, the other reads
+  const stored = await meta.findOneAndUpdate(filter, update, options).catch((error: unknown) => {
+    if (!isDuplicateKey(error)) throw error; // another pod inserted the document first, so read it
     return meta.findOne(filter);
   });
-  if (agreed?.partitions !== partitions) {
+  if (stored?.partitions !== partitions) {
     throw new BootError(
       'partition_count',
-      `jobs.partitions: this database was set up with ${agreed?.partitions} partitions, this pod is configured with ${partitions}: one key would be in two partitions, and its jobs out of order. Configure ${agreed?.partitions}; how to change the number: docs/operations.md, "Number of partitions"`,
+      `jobs.partitions: this database was set up with ${stored?.partitions} partitions, this pod is configured with ${partitions}. Different counts would run the jobs of a key out of order. Set it to ${stored?.partitions}, or see docs/operations.md, "Number of partitions", to change the count`,
       'jobs.partitions',
     );
   }
@@ -119,6 +121,6 @@ export async function seedPartitions({ partitions }: JobsCollections, count: num
   try {
     await partitions.bulkWrite(upserts, { ordered: false });
   } catch (error) {
-    if (!isDuplicateKey(error)) throw error; // another pod seeded the same row between our look and our insert
+    if (!isDuplicateKey(error)) throw error; // another pod seeded the same partition concurrently
   }
 }

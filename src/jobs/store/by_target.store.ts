@@ -5,39 +5,39 @@
 import type { mongo } from 'mongoose';
 import type { JobDoc } from './jobs.schema.js';
 
-/** What a write needs to address a job. */
+/** The fields that a write needs to address a job: its id and the shard key. */
 export type JobKey = Pick<JobDoc, '_id' | 'target'>;
 
 type Jobs = mongo.Collection<JobDoc>;
 type Filter = mongo.Filter<JobDoc>;
 type Options = Pick<mongo.UpdateOptions, 'session' | 'maxTimeMS'>;
 
-/** Most other indexes begin with `target`, and would be scanned for the whole backlog of that target. */
+/** Forces the `_id` index. Most other indexes begin with `target` and would scan that target's whole backlog. */
 export const BY_ID = { hint: '_id_' } as const;
 
 export const keyOf = ({ _id, target }: JobKey): JobKey => ({ _id, target });
 
-export function groupBy<Row>(rows: readonly Row[], nameOf: (row: Row) => string): Row[][] {
-  const groups = new Map<string, Row[]>();
-  for (const row of rows) {
-    const name = nameOf(row);
+export function groupBy<Doc>(docs: readonly Doc[], nameOf: (doc: Doc) => string): Doc[][] {
+  const groups = new Map<string, Doc[]>();
+  for (const doc of docs) {
+    const name = nameOf(doc);
     const group = groups.get(name);
-    if (group) group.push(row);
-    else groups.set(name, [row]);
+    if (group) group.push(doc);
+    else groups.set(name, [doc]);
   }
   return [...groups.values()];
 }
 
-/** One filter per target. Together they match those of `rows` that meet `fence`. */
-export function filtersByTarget(rows: readonly JobKey[], fence: Filter): Filter[] {
-  return groupBy(rows, ({ target }) => target).map((group) => ({
+/** Returns one filter per target. Together they match the given jobs that also satisfy `fence`. */
+export function filtersByTarget(docs: readonly JobKey[], fence: Filter): Filter[] {
+  return groupBy(docs, ({ target }) => target).map((group) => ({
     ...fence,
     _id: { $in: group.map(({ _id }) => _id) },
     target: group[0]!.target,
   }));
 }
 
-/** One command. Returns the number of matched jobs. */
+/** Applies the update to all filters in one command. Returns the number of matched jobs. */
 export async function updateJobs(
   jobs: Jobs,
   filters: readonly Filter[],
@@ -51,7 +51,7 @@ export async function updateJobs(
   return (await jobs.bulkWrite(statements, { ordered: false, ...options })).matchedCount;
 }
 
-/** One command. Returns the number of deleted jobs. */
+/** Deletes the matches of all filters in one command. Returns the number of deleted jobs. */
 export async function deleteJobs(jobs: Jobs, filters: readonly Filter[], options: Options = {}): Promise<number> {
   if (filters.length === 0) return 0;
   if (filters.length === 1) return (await jobs.deleteMany(filters[0], { ...BY_ID, ...options })).deletedCount;

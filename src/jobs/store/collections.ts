@@ -1,4 +1,4 @@
-/** The engine's collections: through a client of its own, and through the host's. */
+/** Opens the engine's collections, on the engine's own MongoDB client and on the application's. */
 import type { Connection, mongo } from 'mongoose';
 import { engineDatabase, type EngineDatabase } from '../../common/mongo/engine_database.js';
 import type { EngineTransaction } from '../../common/mongo/engine_transaction.js';
@@ -17,7 +17,7 @@ import type {
   WorkerDoc,
 } from './jobs.schema.js';
 
-/** For the engine's loops: what keeps leases and writes outcomes never waits behind the host's commands. */
+/** The collections on the engine's client, so that lease and outcome writes never queue behind application queries. */
 export interface JobsCollections extends Pick<EngineDatabase, 'writer' | 'majority' | 'isBehindRouter'> {
   readonly jobs: mongo.Collection<JobDoc>;
   readonly partitions: mongo.Collection<PartitionDoc>;
@@ -33,19 +33,21 @@ export interface JobsCollections extends Pick<EngineDatabase, 'writer' | 'majori
 }
 
 /**
- * The same collections through the host's client. Only this one knows the host's sessions, so whatever takes part in a
- * transaction goes this way; and so does what callers and admins ask for, of which there may be any number.
+ * The collections on the application's client. Transactions must use these, because a session belongs to its client.
+ * Application and admin queries also use them, because their number is unbounded.
  */
 export interface HostCollections extends JobsCollections {
   readonly inTransaction: EngineTransaction;
-  /** Runs code of the host as a part of a transaction that is open already. */
+  /** Runs application code as part of a transaction that is already open. */
   readonly within: EngineDatabase['within'];
-  /** False of a server that is neither in a replica set nor the router of a sharded cluster. */
+  /** Returns false for a standalone server, and true for a replica set or `mongos`. */
   hasTransactions(): Promise<boolean>;
   readonly findWeakCommits: EngineDatabase['findWeakCommits'];
   readonly shardCatalog: EngineDatabase['shardCatalog'];
   readonly expireAtOnce: EngineDatabase['expireAtOnce'];
-  /** Creates the collections that are first written in a transaction: two that create one conflict. */
+  /**
+   * Creates the collections whose first write is transactional. Two transactions that both create one would conflict.
+   */
   createBare(): Promise<void>;
 }
 
@@ -54,8 +56,8 @@ export const HOST_COLLECTIONS = Symbol('sidelane.host_collections');
 
 const NAMESPACE_EXISTS = 48;
 
-/** No command is waited for longer than `command_timeout_ms`. */
-export async function openHostCollections(connection: Connection, config: Names): Promise<HostCollections> {
+/** Opens the collections on the application's client. Each command times out after `command_timeout_ms`. */
+export async function openHostCollections(connection: Connection, config: CollectionsConfig): Promise<HostCollections> {
   const database = await engineDatabase(connection, config.command_timeout_ms, config.collection_prefix);
   return {
     ...collectionsOf(database),
@@ -78,16 +80,16 @@ export async function openHostCollections(connection: Connection, config: Names)
   };
 }
 
-/** The same through the engine's own client. */
+/** Opens the collections on the engine's own client. */
 export async function openCollections(
   connection: Connection,
-  config: Names,
+  config: CollectionsConfig,
   client: mongo.MongoClient,
 ): Promise<JobsCollections> {
   return collectionsOf(await engineDatabase(connection, config.command_timeout_ms, config.collection_prefix, client));
 }
 
-type Names = Pick<JobsConfig, 'command_timeout_ms' | 'collection_prefix'>;
+type CollectionsConfig = Pick<JobsConfig, 'command_timeout_ms' | 'collection_prefix'>;
 
 function collectionsOf(database: EngineDatabase): JobsCollections {
   return {
@@ -106,13 +108,14 @@ function collectionsOf(database: EngineDatabase): JobsCollections {
     isBehindRouter: database.isBehindRouter,
     databaseTime: async () => {
       const { localTime } = await database.hello();
-      if (!(localTime instanceof Date)) throw new Error('the database did not tell its time');
+      if (!(localTime instanceof Date))
+        throw new Error('cannot read the database time: the response to `hello` has no `localTime`');
       return localTime;
     },
   };
 }
 
-/** Fields that every document has had since its first write. */
+/** Fields that every Sidelane document in each collection has. */
 const FIELDS = {
   jobs: ['target', 'lane', 'partition', 'dedupe_key'],
   partitions: ['partition', 'inflight'],
@@ -126,14 +129,14 @@ const FIELDS = {
   history: ['target', 'step', 'at'],
 } as const;
 
-/** To be told from the host's. */
+/** Describes the engine's collections, to distinguish them from application collections with the same names. */
 export function ownCollections(collections: JobsCollections): OwnCollection[] {
   return (Object.keys(FIELDS) as (keyof typeof FIELDS)[]).map((name) => ({
     collection: collections[name] as unknown as OwnCollection['collection'],
     fields: FIELDS[name],
     ...(name === 'rateLimits' && { former_names: { tickets: 'slots' } }),
-    // Of all its documents, partitions are adopted last: one that is not stands for the whole database. A row without our
-    // fields does not: a pod that was forgotten may have written it since.
+    // The legacy migration converts partitions last, so a partition without `rev` means that it has not finished. A job
+    // without our fields proves nothing, because a leftover legacy pod may have written it afterwards.
     ...(name === 'partitions' && { ours_alone: ['rev'] }),
   }));
 }

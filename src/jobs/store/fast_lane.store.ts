@@ -1,6 +1,6 @@
 /**
- * The reads and marks of the fast lane. Reads of a cell's rows have a limit, follow an index, and name `status` and
- * `lane`: without them the partial indexes do not apply.
+ * Fast-lane queries and in-flight marker writes. A cell is one target in one partition. Queries for waiting jobs have a
+ * limit and an index hint. They must filter on `status` and `lane`, or the partial indexes do not apply.
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo, Types } from 'mongoose';
@@ -18,9 +18,9 @@ export interface CellId {
 }
 
 /**
- * Which of these cells have due rows? One query for all, sorted as the index is: otherwise a server may read the whole
- * backlog first. `full`: the limit was reached, so cells behind a deep backlog were not looked at. `next`: when the first
- * of the other cells comes due, if that is within `ahead_ms`.
+ * Finds the target and partition pairs that have due jobs, in one query. The sort matches the index; otherwise the
+ * server may read the whole backlog. `full` means that the limit was reached, so a large backlog may hide other pairs.
+ * `next` is the earliest due time among the other pairs, if it is within `ahead_ms`.
  */
 export async function findCellsWithWork(
   { jobs }: JobsCollections,
@@ -29,7 +29,7 @@ export async function findCellsWithWork(
   limit: number,
   ahead_ms = 0,
 ): Promise<{ found: CellId[]; full: boolean; next?: Date }> {
-  const rows = await jobs
+  const docs = await jobs
     .find(
       {
         ...PENDING_FAST,
@@ -45,21 +45,21 @@ export async function findCellsWithWork(
       },
     )
     .toArray();
-  const heads = rows.filter(
-    ({ target, partition }, index) => rows[index - 1]?.target !== target || rows[index - 1]?.partition !== partition,
+  const heads = docs.filter(
+    ({ target, partition }, index) => docs[index - 1]?.target !== target || docs[index - 1]?.partition !== partition,
   );
   const found = heads.filter(({ next_run_at }) => next_run_at <= now);
   const [next] = heads.flatMap(({ next_run_at }) => (next_run_at > now ? [next_run_at] : [])).sort(byTime);
   return {
     found: found.map(({ target, partition }) => ({ target, partition })),
-    full: rows.length >= limit,
+    full: docs.length >= limit,
     ...(next && { next }),
   };
 }
 
 /**
- * Keys of the cell's due rows, oldest row first; a key may come several times. Answered from the index alone. `next`:
- * when the cell's next row comes due, if that is within `ahead_ms`.
+ * Returns the key of each due job, oldest first, so keys can repeat. The index covers the query. `next` is the due time
+ * of the next delayed job, if it is within `ahead_ms`.
  */
 export async function findDueKeys(
   { jobs }: JobsCollections,
@@ -68,7 +68,7 @@ export async function findDueKeys(
   limit: number,
   ahead_ms = 0,
 ): Promise<{ keys: string[]; next: Date | undefined }> {
-  const rows = await jobs
+  const docs = await jobs
     .find(
       { ...PENDING_FAST, target, partition, next_run_at: { $lte: new Date(now.getTime() + ahead_ms) } },
       {
@@ -79,14 +79,14 @@ export async function findDueKeys(
       },
     )
     .toArray();
-  const due = rows.filter(({ next_run_at }) => next_run_at <= now);
-  return { keys: due.map(({ order_key }) => order_key), next: rows[due.length]?.next_run_at };
+  const due = docs.filter(({ next_run_at }) => next_run_at <= now);
+  return { keys: due.map(({ order_key }) => order_key), next: docs[due.length]?.next_run_at };
 }
 
-/** The rows of these keys, or (in a walk) of all keys behind this one. */
+/** Selects the jobs of the given keys, or of all keys that sort after `after`. */
 export type ReadRange = { readonly keys: readonly string[] } | { readonly after: string };
 
-/** Rows by (order_key, version, _id): each key comes from its head on, without a gap. */
+/** Reads waiting jobs in (order_key, version, _id) order. Each key starts at its first job and has no gaps. */
 export async function readOrdered(
   { jobs }: JobsCollections,
   { target, partition }: CellId,
@@ -105,10 +105,10 @@ export async function readOrdered(
       },
     )
     .toArray()
-    .then((rows) => rows.map((row) => Object.assign(row, { target, partition, lane: 'fast', status: 'PENDING' })));
+    .then((docs) => docs.map((doc) => Object.assign(doc, { target, partition, lane: 'fast', status: 'PENDING' })));
 }
 
-/** DEAD rows that hold those behind them (`after_dead: 'block'`), of these keys. */
+/** Returns the dead jobs that block any of these keys (`after_dead: 'block'`). */
 export async function findDeadHeads(
   { jobs }: JobsCollections,
   { target, partition }: CellId,
@@ -120,10 +120,10 @@ export async function findDeadHeads(
       { projection: RUN_FIELDS, sort: { order_key: 1, version: 1 }, hint: 'dead_heads' },
     )
     .toArray()
-    .then((rows) => rows.map((row) => Object.assign(row, { target, partition })));
+    .then((docs) => docs.map((doc) => Object.assign(doc, { target, partition })));
 }
 
-/** Left out: fields that a run does not need, or that the query itself determines. */
+/** Excludes the fields that a run does not need, or whose values are known from the filter. */
 const RUN_FIELDS = {
   lane: 0,
   status: 0,
@@ -137,7 +137,7 @@ const RUN_FIELDS = {
   deferrals: 0,
 } as const;
 
-/** The rows of a mark that got neither an outcome nor a stamp under it: they may have been sent. */
+/** Returns the jobs of an in-flight marker that have no result recorded under its token. They may have been sent. */
 export async function findUnsettled(
   { jobs }: JobsCollections,
   ids: readonly Types.ObjectId[],
@@ -152,9 +152,10 @@ export async function findUnsettled(
 }
 
 /**
- * `locked`: somebody else's transaction holds the partition's row. `changed`: an admin changed rows of the partition after
- * `rev` was read, so the page must be read again. `occupied`: a mark of this target stands (`by`: its token) that is not
- * in `replaces`.
+ * - `lost`: this pod no longer holds the lease.
+ * - `locked`: another transaction has locked the partition document.
+ * - `changed`: an admin changed jobs of the partition after `rev` was read, so the jobs must be read again.
+ * - `occupied`: the target already has a marker that is not in `replaces`. `by` is its token.
  */
 export type Marked =
   | { result: 'marked' | 'lost' | 'locked' }
@@ -163,26 +164,26 @@ export type Marked =
 
 export interface MarkRequest {
   readonly term: Term;
-  /** The partition's `rev` from before the rows were read. */
+  /** The partition's revision from before the jobs were read. */
   readonly rev: number;
   readonly mark: InflightMark;
-  /** Tokens of the cell's earlier marks, under which nothing is being sent: this mark may replace only those. */
+  /** Tokens of earlier markers whose batches have finished. The new marker may replace only these. */
   readonly replaces: readonly string[];
-  /** Rows of earlier marks whose end is not written yet (fast_lane/locked_rows.ts): these stay marked. */
+  /** Markers to preserve, because the outcomes of their jobs are not written yet (fast_lane/locked_jobs.ts). */
   readonly locked?: readonly InflightMark[];
 }
 
 /**
- * Marks batches as in flight, for any number of cells in one command. The last step before a send: the filter proves
- * that the partition is still ours, and that no admin changed its rows since the page was read (`rev`). If we die
- * afterwards, the next owner judges exactly these rows. If the reply is lost, nothing is sent, but a takeover would
- * judge the rows as sent: an at-most-once row may go DEAD without having run.
+ * Marks any number of batches as in flight with one command. This is the last step before a send. The filter proves
+ * that this pod still owns the partition and that no admin changed its jobs since they were read (`rev`). If the pod
+ * then crashes, the next owner recovers exactly these jobs. If the response is lost, nothing is sent, but a takeover
+ * would treat the jobs as sent: an at-most-once job may become DEAD without having run.
  *
- * A command whose reply was lost may be carried out late, after the mark of the next batch. If it replaced that mark,
- * the next owner would not know which rows were sent, and send them again. So each mark names the older marks that it
- * may replace.
+ * A command whose response was lost may be applied late, after the next batch's marker. If it replaced that marker, the
+ * next owner would not know which jobs were sent and would send them again. So each marker lists the older markers that
+ * it may replace.
  *
- * The reply tells how many marks were written, not which. If one is missing, a read finds out.
+ * The response contains only a count. If the count is too low, a read finds out which markers were written.
  */
 export async function markInflight(
   collections: JobsCollections,
@@ -192,8 +193,8 @@ export async function markInflight(
   const { partitions, writer } = collections;
   const { matched, locked } = await writer.writeBatch(
     requests,
-    async (some, options) => {
-      const updates = some.map((request) => markUpdate(request, now));
+    async (subset, options) => {
+      const updates = subset.map((request) => buildMarkerUpdate(request, now));
       const [only] = updates;
       if (updates.length === 1) return (await partitions.updateOne(only!.filter, only!.update, options)).matchedCount;
       const statements = updates.map((updateOne) => ({ updateOne }));
@@ -202,7 +203,7 @@ export async function markInflight(
     'normal',
   );
   if (matched === requests.length) return requests.map(() => ({ result: 'marked' }));
-  const rows = await partitions
+  const docs = await partitions
     .find(
       { partition: { $in: requests.map(({ term }) => term.partition) } },
       { projection: { ...MARKED_FIELDS, 'inflight.token': 1, 'inflight.target': 1 } },
@@ -210,36 +211,42 @@ export async function markInflight(
     .toArray();
   return requests.map((request) => {
     if (locked.includes(request)) return { result: 'locked' };
-    const row = rows.find(({ partition }) => partition === request.term.partition);
-    return asMarked(request, row, now);
+    const doc = docs.find(({ partition }) => partition === request.term.partition);
+    return toMarkerResult(request, doc, now);
   });
 }
 
 const MARKED_FIELDS = { _id: 0, partition: 1, owner: 1, lease_token: 1, lease_until: 1, rev: 1, changes: 1 } as const;
 
-function markUpdate(
-  { term, rev, mark, replaces, locked = [] }: MarkRequest,
+function buildMarkerUpdate(
+  { term, rev, mark: marker, replaces, locked = [] }: MarkRequest,
   now: Date,
 ): { filter: mongo.Filter<PartitionDoc>; update: object[] } {
-  const others = { $filter: { input: '$inflight', cond: { $ne: ['$$this.target', { $literal: mark.target }] } } };
-  const standing = { $elemMatch: { target: mark.target, token: { $nin: [...replaces] } } };
+  const others = { $filter: { input: '$inflight', cond: { $ne: ['$$this.target', { $literal: marker.target }] } } };
+  const conflicting = { $elemMatch: { target: marker.target, token: { $nin: [...replaces] } } };
   return {
-    filter: { ...term, lease_until: { $gt: now }, rev, inflight: { $not: standing } },
-    update: [{ $set: { inflight: { $concatArrays: [others, [mark, ...locked].map(($literal) => ({ $literal }))] } } }],
+    filter: { ...term, lease_until: { $gt: now }, rev, inflight: { $not: conflicting } },
+    update: [
+      { $set: { inflight: { $concatArrays: [others, [marker, ...locked].map(($literal) => ({ $literal }))] } } },
+    ],
   };
 }
 
-/** What became of one mark, told from the partition's row as it was after the write. */
-function asMarked({ term, mark, replaces }: MarkRequest, row: PartitionDoc | undefined, now: Date): Marked {
-  const ours = row?.owner === term.owner && row.lease_token === term.lease_token;
-  if (!ours || row.lease_until === null || row.lease_until <= now) return { result: 'lost' };
-  if (row.inflight.some(({ token }) => token === mark.token)) return { result: 'marked' };
-  const by = row.inflight.find(({ target, token }) => target === mark.target && !replaces.includes(token));
+/** Derives the result of one marker write from the partition document read after the write. */
+function toMarkerResult(
+  { term, mark: marker, replaces }: MarkRequest,
+  doc: PartitionDoc | undefined,
+  now: Date,
+): Marked {
+  const ours = doc?.owner === term.owner && doc.lease_token === term.lease_token;
+  if (!ours || doc.lease_until === null || doc.lease_until <= now) return { result: 'lost' };
+  if (doc.inflight.some(({ token }) => token === marker.token)) return { result: 'marked' };
+  const by = doc.inflight.find(({ target, token }) => target === marker.target && !replaces.includes(token));
   if (by) return { result: 'occupied', by: by.token };
-  return { result: 'changed', rev: row.rev, changes: row.changes ?? [] };
+  return { result: 'changed', rev: doc.rev, changes: doc.changes ?? [] };
 }
 
-/** Removes the marks of earlier terms after they were judged. */
+/** Removes the in-flight markers of previous owners after their jobs have been recovered. */
 export async function pullMarks(
   { partitions, writer }: JobsCollections,
   term: Term,

@@ -1,6 +1,6 @@
 /**
- * Defers and releases followers. If followers that may not run yet stayed due, every search for due keys would find
- * them again.
+ * Postpones and releases followers: the jobs that wait behind the first job (the head) of their key. If blocked jobs
+ * stayed due, every poll would find them again.
  */
 import type { mongo, Types } from 'mongoose';
 import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
@@ -20,16 +20,16 @@ export interface Head extends CellId {
 
 type Jobs = JobsCollections['jobs'];
 
-/** Defers the due followers of these heads. `matched` is 0 if the next read would find the same keys. */
+/** Postpones the due jobs that each head blocks. `matched` is 0 if nothing changed for the next read. */
 export function deferBehind<H extends Head>(
   { jobs, writer }: JobsCollections,
   heads: readonly H[],
   now: Date,
 ): Promise<BatchResult<H>> {
-  const defer = async (some: readonly H[], options: WriteOptions): Promise<number> => {
-    const deferred = await deferFollowers(jobs, some, now, options);
-    // An admin may have cancelled a head since the page was read: its followers would wait for a job that is gone.
-    const gone = await goneHeads(jobs, some, options);
+  const defer = async (subset: readonly H[], options: WriteOptions): Promise<number> => {
+    const deferred = await deferFollowers(jobs, subset, now, options);
+    // An admin may have cancelled a head since it was read. The later jobs of its key must not wait for a deleted job.
+    const gone = await findGoneHeads(jobs, subset, options);
     if (gone.length > 0) await release(jobs, gone, now, options);
     return deferred + gone.length;
   };
@@ -37,8 +37,8 @@ export function deferBehind<H extends Head>(
 }
 
 /**
- * Defers the due followers of these heads, and answers how many there were. Only the cell's owner does so. If it dies half
- * way, the next owner defers the rest.
+ * Sets the due time of blocked jobs to that of their key's first job, and returns their number. Only the partition's
+ * owner calls this. If it crashes midway, the next owner postpones the rest.
  */
 async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, options: WriteOptions): Promise<number> {
   const { matchedCount } = await jobs.bulkWrite(
@@ -50,7 +50,7 @@ async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, opt
           partition,
           order_key,
           version: { $gte: version },
-          // An earlier one may have been committed, or brought back, since the head began to wait.
+          // Match only later jobs. An earlier job may have been committed or retried since the head was read.
           $or: [{ version: { $gt: version } }, { _id: { $gt: _id } }],
           next_run_at: { $lte: now },
         },
@@ -64,14 +64,14 @@ async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, opt
 }
 
 /**
- * Which of these heads hold their key no more? Ask after `deferFollowers`. An admin may be cancelling a waiting head, in a
- * transaction that releases the followers it sees deferred. If it does not see ours, they would wait for a head that is
- * gone. So every head is written here: a cancel that is under way conflicts with this write and starts again, and one
- * that came first shows as a missing head. By `$inc`, because MongoDB does not write an update that changes nothing,
- * and what is not written conflicts with nothing.
+ * Returns the heads that no longer block their key. Call it after `deferFollowers`.
+ *
+ * A concurrent cancel of a head releases only the postponed jobs that it sees. Jobs that it misses would wait for a
+ * deleted head. So this function writes every head: a cancel in progress conflicts and retries, and a completed cancel
+ * shows up as a missing head. It uses `$inc`, because MongoDB skips a no-op update, which would cause no conflict.
  */
-async function goneHeads<H extends Head>(jobs: Jobs, heads: readonly H[], options: WriteOptions): Promise<H[]> {
-  // One that comes due at another time by now holds nobody until the old one.
+async function findGoneHeads<H extends Head>(jobs: Jobs, heads: readonly H[], options: WriteOptions): Promise<H[]> {
+  // A rescheduled head counts as gone, because the jobs behind it were postponed to its old due time.
   const waiting: mongo.Filter<JobDoc> = {
     _id: { $in: heads.map(({ _id }) => _id) },
     $or: heads.flatMap(({ _id, next_run_at }) => [
@@ -81,17 +81,17 @@ async function goneHeads<H extends Head>(jobs: Jobs, heads: readonly H[], option
   };
   const matched = await updateJobs(jobs, filtersByTarget(heads, waiting), { $inc: { deferrals: 1 } }, options);
   if (matched === heads.length) return [];
-  const there = await jobs.find(waiting, { projection: { _id: 1 } }).toArray();
-  return heads.filter(({ _id }) => !there.some((row) => row._id.equals(_id)));
+  const remaining = await jobs.find(waiting, { projection: { _id: 1 } }).toArray();
+  return heads.filter(({ _id }) => !remaining.some((doc) => doc._id.equals(_id)));
 }
 
 export interface KeyRef extends CellId {
   readonly order_key: string;
-  /** The time of the head that is gone: followers deferred behind it wait for exactly this time. */
+  /** The due time of the job that blocked the key. The jobs behind it were postponed to exactly this time. */
   readonly next_run_at: Date;
 }
 
-/** Makes the followers of heads that are gone due again, never before the time their callers asked for. */
+/** Makes the postponed jobs of unblocked keys due again, but never before their own `run_at`. */
 export function releaseFollowers(
   { jobs, writer }: JobsCollections,
   keys: readonly KeyRef[],
@@ -111,11 +111,12 @@ async function release(jobs: Jobs, keys: readonly KeyRef[], now: Date, options: 
           partition,
           order_key,
           next_run_at: { $gt: now },
-          // A follower with attempts may wait for its own retry: it was deferred only if its time is the head's.
+          // A job that has failed may be in its own retry backoff. Release it only if it has the blocking job's due
+          // time.
           $or: [{ attempts: 0 }, { next_run_at }],
         },
         update: [{ $set: { next_run_at: { $max: ['$run_at', now] } } }],
-        // With `due_fast` the server would go through all waiting rows of the cell.
+        // The `due_fast` index would scan all of the target's waiting jobs in the partition.
         hint: 'in_order',
       },
     })),

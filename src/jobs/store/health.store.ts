@@ -1,6 +1,6 @@
 /**
- * What health checks and metrics read. Every read is bounded and follows an index: its cost does not grow with the
- * backlog, the rows of paused targets or DEAD rows (invariant 10).
+ * Queries for health checks and metrics. Each is bounded and uses an index, so its cost does not grow with the number
+ * of waiting, paused or dead jobs (invariant 10).
  */
 import type { JobLane, JobStatus } from '../jobs.types.js';
 import { askTogether, type Question } from './ask_together.store.js';
@@ -8,7 +8,7 @@ import type { JobsCollections } from './collections.js';
 import type { JobDoc, WorkerDoc } from './jobs.schema.js';
 import { SORTS, type ByLane } from './names.store.js';
 
-/** Partitions with due rows of these targets and no live owner. */
+/** Returns the partitions that have due jobs of these targets but no live owner. */
 export async function ownerlessPartitions(
   collections: JobsCollections,
   targets: readonly string[],
@@ -16,32 +16,33 @@ export async function ownerlessPartitions(
 ): Promise<number[]> {
   if (targets.length === 0) return [];
   const found = new Set<number>();
-  const ask = async (questions: readonly Question[]): Promise<string[]> => {
-    const rows = await askTogether<Pick<JobDoc, 'target' | 'partition'>>(collections, questions);
-    for (const { partition } of rows) found.add(partition);
-    return rows.map(({ target }) => target);
+  const query = async (subqueries: readonly Question[]): Promise<string[]> => {
+    const docs = await askTogether<Pick<JobDoc, 'target' | 'partition'>>(collections, subqueries);
+    for (const { partition } of docs) found.add(partition);
+    return docs.map(({ target }) => target);
   };
-  let left = await unownedPartitions(collections, now);
-  // First each target's first due row. Most have none there; of the others one tells of nearly every partition.
-  for (let open = targets; open.length > 0 && left.length > 0;) {
-    const [busy, ...others] = await ask(open.map((target) => dueFast(target, left, now)));
-    left = left.filter((partition) => !found.has(partition));
-    if (busy !== undefined) await ask(left.map((partition) => dueFast(busy, [partition], now)));
-    left = left.filter((partition) => !found.has(partition));
+  let remaining = await unownedPartitions(collections, now);
+  // First find one due job per target. Most targets have none, and one busy target usually covers nearly all
+  // partitions.
+  for (let open = targets; open.length > 0 && remaining.length > 0;) {
+    const [busy, ...others] = await query(open.map((target) => dueFast(target, remaining, now)));
+    remaining = remaining.filter((partition) => !found.has(partition));
+    if (busy !== undefined) await query(remaining.map((partition) => dueFast(busy, [partition], now)));
+    remaining = remaining.filter((partition) => !found.has(partition));
     open = others;
   }
   return [...found].sort((a, b) => a - b);
 }
 
-/** Partitions without an owner, or whose owner's lease has run out. */
+/** Returns the partitions that have no owner or an expired lease. */
 export async function unownedPartitions({ partitions }: JobsCollections, now: Date): Promise<number[]> {
-  const rows = await partitions
+  const docs = await partitions
     .find({ $or: [{ owner: null }, { lease_until: { $lte: now } }] }, { projection: { _id: 0, partition: 1 } })
     .toArray();
-  return rows.map(({ partition }) => partition).sort((a, b) => a - b);
+  return docs.map(({ partition }) => partition).sort((a, b) => a - b);
 }
 
-/** What live pods say of themselves. `targets` is missing where a pod knows too many: it may know any name. */
+/** Reads the live pods. `targets` is missing if a pod has too many to store; assume that it may run any target. */
 export async function readLivePods(
   { workers }: JobsCollections,
   since: Date,
@@ -51,8 +52,8 @@ export async function readLivePods(
 }
 
 /**
- * Targets that live pods know, each with the lanes in which they run it. `undefined`: a live pod did not write its
- * targets down, so it may know any name.
+ * Returns the targets that live pods have registered, each with its lanes. Returns `undefined` if a live pod did not
+ * store its target list, because that pod may run any target.
  */
 export async function knownTargets(
   collections: JobsCollections,
@@ -73,27 +74,27 @@ export function targetsOf(
   return known;
 }
 
-/** Rows per status, each counted up to `most`. */
+/** Counts the jobs in each status, up to `limit` per status. */
 export async function countStates(
   collections: JobsCollections,
   statuses: readonly JobStatus[],
-  most: number,
+  limit: number,
 ): Promise<Map<JobStatus, number>> {
   const branches = statuses.map((status) => [
     { $match: { status } },
     { $sort: { _id: -1 } },
-    { $limit: most },
+    { $limit: limit },
     { $group: { _id: null, count: { $sum: 1 } } },
     { $project: { _id: 0, count: 1, status: { $literal: status } } },
   ]);
-  const rows = await askTogether<{ status: JobStatus; count: number }>(collections, branches, Infinity);
-  return new Map(statuses.map((status) => [status, rows.find((row) => row.status === status)?.count ?? 0]));
+  const docs = await askTogether<{ status: JobStatus; count: number }>(collections, branches, Infinity);
+  return new Map(statuses.map((status) => [status, docs.find((doc) => doc.status === status)?.count ?? 0]));
 }
 
 /**
- * Due times of the oldest due rows, by target: of the fast lane in these partitions only. There each answer is the oldest
- * of one partition, and the next question is for an older one: where chance has spread the rows, 64 partitions take about
- * five, for all targets together; fewer where due times are `known` that are nearly as old.
+ * Returns the due time of each target's oldest due job. In the fast lane, only `partitions` are searched: each query
+ * returns the oldest job of one partition, and the next query searches for an older job. With randomly spread jobs, 64
+ * partitions need about five round trips for all targets together. Good starting values in `known` reduce that.
  */
 export async function oldestDue(
   collections: JobsCollections,
@@ -102,19 +103,19 @@ export async function oldestDue(
 ): Promise<Map<string, Date>> {
   const { fast = [], long = [] } = targets;
   const oldest = new Map(known);
-  // Not `$lt`: a server may step over all rows that are as old.
+  // Subtract 1 ms instead of using `$lt`, which may scan all jobs with the same due time.
   const older = (target: string): Question => {
-    const than = oldest.get(target);
-    return dueFast(target, partitions, than ? new Date(than.getTime() - 1) : now);
+    const oldestSoFar = oldest.get(target);
+    return dueFast(target, partitions, oldestSoFar ? new Date(oldestSoFar.getTime() - 1) : now);
   };
-  let questions = [...fast.map(older), ...dueLong(long, now)];
-  while (questions.length > 0) {
-    const rows = await askTogether<Pick<JobDoc, 'target' | 'lane' | 'next_run_at'>>(collections, questions);
-    for (const { target, next_run_at } of rows) {
+  let subqueries = [...fast.map(older), ...dueLong(long, now)];
+  while (subqueries.length > 0) {
+    const docs = await askTogether<Pick<JobDoc, 'target' | 'lane' | 'next_run_at'>>(collections, subqueries);
+    for (const { target, next_run_at } of docs) {
       const known = oldest.get(target);
       if (!known || next_run_at < known) oldest.set(target, next_run_at);
     }
-    questions = rows.filter(({ lane }) => lane === 'fast').map(({ target }) => older(target));
+    subqueries = docs.filter(({ lane }) => lane === 'fast').map(({ target }) => older(target));
   }
   return oldest;
 }
@@ -131,11 +132,11 @@ function dueFast(target: string, partitions: readonly number[], until: Date): Qu
   ];
 }
 
-/** One seek per priority. */
+/** Builds one index seek per target and priority. */
 function dueLong(targets: readonly string[], now: Date): Question[] {
-  const places = targets.flatMap((target) => [1, 2, 3].map((priority) => ({ target: { $eq: target }, priority })));
-  return places.map((place) => [
-    { $match: { status: 'PENDING', lane: 'long', ...place, next_run_at: { $lte: now } } },
+  const prefixes = targets.flatMap((target) => [1, 2, 3].map((priority) => ({ target: { $eq: target }, priority })));
+  return prefixes.map((prefix) => [
+    { $match: { status: 'PENDING', lane: 'long', ...prefix, next_run_at: { $lte: now } } },
     { $sort: SORTS.long },
     { $limit: 1 },
     { $project: DUE },

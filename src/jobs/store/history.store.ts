@@ -1,6 +1,6 @@
 /**
- * `job_history`: one document per target and minute, and one per target and hour; those of the target `''` are of all
- * together. Pods add their numbers, nobody replaces any.
+ * Job statistics in `job_history`: one document per target and minute, and one per target and hour. The target `''`
+ * holds the totals of all targets. Pods only increment the counters.
  */
 import type { mongo } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
@@ -12,15 +12,15 @@ import type { HistoryDoc, HistoryStep } from './jobs.schema.js';
 const HOUR_MS = 3_600_000;
 const KEEP_MS = { minute: 24 * HOUR_MS, hour: 14 * 24 * HOUR_MS } as const;
 
-/** More than a day has minutes. */
-const MOST_POINTS = 1_500;
-/** Of all targets in an hour. */
-const MOST_RECENT = 20_000;
+/** Enough for a full day of one-minute points. */
+const MAX_POINTS = 1_500;
+/** Maximum number of documents read for the last hour, across all targets. */
+const MAX_RECENT_DOCS = 20_000;
 
 export const beginningOf = (step: HistoryStep, at: Date): Date =>
   new Date(at.getTime() - (at.getTime() % (step === 'hour' ? HOUR_MS : 60_000)));
 
-/** No target has a blank in its name: ids of one target and step stand together, in the order of time. */
+/** Target names contain no spaces, so the ids of one target and step are adjacent and sort by time. */
 const idOf = (target: string, step: HistoryStep, at: Date): string => `${target} ${step} ${at.toISOString()}`;
 
 export interface Minute {
@@ -30,11 +30,11 @@ export interface Minute {
 }
 
 /**
- * One command. Two pods may insert the same document at the same time: of a duplicate the server has added nothing, so it
- * is sent again.
+ * Adds the counts in one command. If two pods upsert the same new document, one gets a duplicate key error. That
+ * increment was not applied, so it is sent again.
  */
 export async function addToHistory({ history }: JobsCollections, minutes: readonly Minute[]): Promise<void> {
-  const operations = minutes.flatMap((minute) => [additionOf(minute, 'minute'), additionOf(minute, 'hour')]);
+  const operations = minutes.flatMap((minute) => [buildIncrement(minute, 'minute'), buildIncrement(minute, 'hour')]);
   try {
     await history.bulkWrite(operations, { ordered: false });
   } catch (error) {
@@ -46,10 +46,10 @@ export async function addToHistory({ history }: JobsCollections, minutes: readon
   }
 }
 
-function additionOf({ target, at, happened }: Minute, step: HistoryStep): mongo.AnyBulkWriteOperation<HistoryDoc> {
+function buildIncrement({ target, at, happened }: Minute, step: HistoryStep): mongo.AnyBulkWriteOperation<HistoryDoc> {
   const begin = beginningOf(step, at);
   const expire_at = new Date(begin.getTime() + KEEP_MS[step]);
-  const added = Object.entries(numbersOf(happened)).filter(([, count]) => count > 0);
+  const added = Object.entries(flattenCounters(happened)).filter(([, count]) => count > 0);
   return {
     updateOne: {
       filter: { _id: idOf(target, step, begin) },
@@ -59,7 +59,7 @@ function additionOf({ target, at, happened }: Minute, step: HistoryStep): mongo.
   };
 }
 
-function numbersOf({ enqueued, succeeded, dead, failed, run_ms, wait_ms }: Happened): Record<string, number> {
+function flattenCounters({ enqueued, succeeded, dead, failed, run_ms, wait_ms }: Happened): Record<string, number> {
   const numbers: Record<string, number> = { enqueued, succeeded, dead };
   for (const [name, count] of Object.entries(failed)) numbers[`failed.${name}`] = count;
   run_ms.forEach((count, index) => (numbers[`run_ms.${index}`] = count));
@@ -71,30 +71,30 @@ export interface HistoryPoint extends Happened {
   at: Date;
 }
 
-/** Of one target, or of all together (`''`); the oldest first. Steps in which nothing happened are missing. */
+/** Reads the statistics of one target, or the totals (`''`), oldest first. Intervals without activity are omitted. */
 export async function readHistory(
   { history }: JobsCollections,
   { target, step, from, to }: { target: string; step: HistoryStep; from: Date; to: Date },
 ): Promise<HistoryPoint[]> {
   const ids = { $gte: idOf(target, step, beginningOf(step, from)), $lt: idOf(target, step, to) };
-  const rows = await history.find({ _id: ids }, { sort: { _id: 1 }, ...oneBatch(MOST_POINTS), hint: '_id_' }).toArray();
-  return rows.map((row) => ({ at: row.at, ...happenedIn(row) }));
+  const docs = await history.find({ _id: ids }, { sort: { _id: 1 }, ...oneBatch(MAX_POINTS), hint: '_id_' }).toArray();
+  return docs.map((doc) => ({ at: doc.at, ...countersOf(doc) }));
 }
 
-/** By target: everything since then. */
+/** Returns the per-minute statistics of all targets from `since` on. */
 export async function readSince(
   { history }: JobsCollections,
   since: Date,
 ): Promise<{ target: string; happened: Happened }[]> {
-  // Documents of one step live for the same time, so the index by which they expire has them in order.
+  // All per-minute documents have the same retention, so the TTL index also orders them by time.
   const expire_at = { $gte: new Date(beginningOf('minute', since).getTime() + KEEP_MS.minute) };
   const recent = { step: 'minute', at: { $gte: beginningOf('minute', since) }, expire_at } as const;
-  const rows = await history.find(recent, { ...oneBatch(MOST_RECENT), hint: 'expiry' }).toArray();
-  return rows.map((row) => ({ target: row.target, happened: happenedIn(row) }));
+  const docs = await history.find(recent, { ...oneBatch(MAX_RECENT_DOCS), hint: 'expiry' }).toArray();
+  return docs.map((doc) => ({ target: doc.target, happened: countersOf(doc) }));
 }
 
-/** A number that nobody has added to is missing. */
-function happenedIn({
+/** A counter that was never incremented is missing from the document and defaults to 0. */
+function countersOf({
   enqueued = 0,
   succeeded = 0,
   dead = 0,

@@ -1,12 +1,13 @@
 /**
- * An admin's changes to one row of `jobs`, each in a transaction with its audit row.
+ * Admin changes to a single job. Each runs in a transaction together with its audit entry.
  *
- * The row's lane, another admin or the retention may write the row at the same time. So each write names the status it
- * expects. If the row changed after the transaction's snapshot, the write conflicts; the driver runs the transaction
- * again, which sees the change and matches nothing.
+ * A worker, another admin or the retention cleanup may write the job concurrently, so each write filters on the
+ * expected status. If the job changed after the transaction's snapshot, the write conflicts. The driver then retries
+ * the transaction, which sees the change and matches nothing.
  *
- * What keeps the fast lane from starting such a row meanwhile: gates/row_changes.ts. If we die before the commit, nothing
- * happened. If the commit's reply is lost, the driver asks again; an admin who repeats the request gets a 409.
+ * gates/job_changes.ts keeps the fast lane from starting the job in the meantime. A crash before the commit changes
+ * nothing. If the commit's response is lost, the driver retries the commit. An admin who repeats the request gets a
+ * 409.
  */
 import type { ClientSession, Types } from 'mongoose';
 import { keyOf, type JobKey } from './by_target.store.js';
@@ -16,38 +17,38 @@ import { inTime } from './job_filter.store.js';
 import type { CancelRequest, JobDoc } from './jobs.schema.js';
 import { CLAIM_FIELDS } from './outcome_update.js';
 
-/** The row with its `outcome_token`, which tells whether a mark is settled. */
-const WHOLE = { payload: 0, history: 0, first_failure: 0 } as const;
-export type ReadJob = Omit<JobDoc, keyof typeof WHOLE>;
+/** Omits the large fields but keeps `outcome_token`, which is needed to check whether the job is in flight. */
+const WITHOUT_LARGE_FIELDS = { payload: 0, history: 0, first_failure: 0 } as const;
+export type ReadJob = Omit<JobDoc, keyof typeof WITHOUT_LARGE_FIELDS>;
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
-/** Reads the row outside of a transaction. Its partition never changes, its lane only with its target's. */
+/** Reads a job outside a transaction. Its partition never changes, and its lane changes only with its target's lane. */
 export async function lookAt({ jobs }: JobsCollections, _id: Types.ObjectId): Promise<ReadJob | undefined> {
-  return ((await jobs.findOne({ _id }, { projection: WHOLE })) as ReadJob | null) ?? undefined;
+  return ((await jobs.findOne({ _id }, { projection: WITHOUT_LARGE_FIELDS })) as ReadJob | null) ?? undefined;
 }
 
-/** The row as the transaction sees it. */
 export async function readRow(
   session: ClientSession,
   { jobs }: HostCollections,
   _id: Types.ObjectId,
 ): Promise<ReadJob | undefined> {
-  return ((await jobs.findOne({ _id }, { session, projection: WHOLE })) as ReadJob | null) ?? undefined;
+  return ((await jobs.findOne({ _id }, { session, projection: WITHOUT_LARGE_FIELDS })) as ReadJob | null) ?? undefined;
 }
 
 /**
- * Makes a DEAD row wait again, with all its attempts. `retried_at`: with `attempts` back at 0, a schedule would take
- * the run for the slot's first one and skip it as too late. `outcome_token` stays: without it, a takeover that finds
- * the row in an old mark would judge it as sent.
+ * Builds the update that retries a dead job and resets its attempts. Without `retried_at`, a schedule would treat the
+ * run as a first attempt and skip it as too late. `outcome_token` is kept; otherwise a takeover that finds the job in
+ * an old in-flight marker would treat it as sent.
  */
-export function revival(now: Date, next_run_at = now): { $set: Partial<JobDoc>; $unset: typeof ENDED } {
+export function revival(now: Date, next_run_at = now): { $set: Partial<JobDoc>; $unset: typeof CLEARED_ON_RETRY } {
   const fresh = { status: 'PENDING', attempts: 0, crashes: 0 } as const;
-  const paced = next_run_at > now && { run_at: next_run_at }; // else it comes due with the end of one before it
-  return { $set: { ...fresh, next_run_at, ...paced, retried_at: now, updated_at: now }, $unset: ENDED };
+  // Also set `run_at`. Otherwise the job would become due as soon as an earlier job of its key finishes.
+  const paced = next_run_at > now && { run_at: next_run_at };
+  return { $set: { ...fresh, next_run_at, ...paced, retried_at: now, updated_at: now }, $unset: CLEARED_ON_RETRY };
 }
 
-const ENDED = {
+const CLEARED_ON_RETRY = {
   ...CLAIM_FIELDS,
   closed_at: '',
   death: '',
@@ -56,10 +57,10 @@ const ENDED = {
   cancel_requested: '',
 } as const;
 
-/** One death of the row: somebody may have retried it since, and it may have died of something else. */
-const ofDeath = (closed_at: Date | undefined) => ({ ...(closed_at && { closed_at }) });
+/** Matches only the failure that the caller saw. The job may since have been retried and failed for another reason. */
+const closedAtFilter = (closed_at: Date | undefined) => ({ ...(closed_at && { closed_at }) });
 
-/** `undefined`: the row is not DEAD any more, has died again, or could not start before its `start_before`. */
+/** Returns `undefined` if the job is no longer dead, has become DEAD again, or is past its `start_before`. */
 export async function reviveDead(
   session: ClientSession,
   { jobs }: HostCollections,
@@ -67,16 +68,16 @@ export async function reviveDead(
   now: Date,
   closed_at?: Date,
 ): Promise<ListedJob | undefined> {
-  const dead = { ...keyOf(job), status: 'DEAD', ...ofDeath(closed_at), ...inTime(now) } as const;
-  const row = await jobs.findOneAndUpdate(dead, revival(now), {
+  const dead = { ...keyOf(job), status: 'DEAD', ...closedAtFilter(closed_at), ...inTime(now) } as const;
+  const doc = await jobs.findOneAndUpdate(dead, revival(now), {
     session,
     returnDocument: 'after',
     projection: LISTED,
   });
-  return (row as ListedJob | null) ?? undefined;
+  return (doc as ListedJob | null) ?? undefined;
 }
 
-/** `undefined`: the row has another status by now, or has died again. */
+/** Returns the deleted job, or `undefined` if its status has changed or it has become DEAD again. */
 export async function removeIn(
   session: ClientSession,
   { jobs }: HostCollections,
@@ -84,29 +85,29 @@ export async function removeIn(
   status: 'DEAD' | 'PENDING',
   closed_at?: Date,
 ): Promise<ReadJob | undefined> {
-  const row = await jobs.findOneAndDelete(
-    { ...keyOf(job), status, ...ofDeath(closed_at) },
-    { session, projection: WHOLE },
+  const doc = await jobs.findOneAndDelete(
+    { ...keyOf(job), status, ...closedAtFilter(closed_at) },
+    { session, projection: WITHOUT_LARGE_FIELDS },
   );
-  return (row as ReadJob | null) ?? undefined;
+  return (doc as ReadJob | null) ?? undefined;
 }
 
-/** Makes a waiting row due. `undefined`: it does not wait any more. */
+/** Makes a waiting job due now. Returns `undefined` if the job is no longer waiting. */
 export async function makeDue(
   session: ClientSession,
   { jobs }: HostCollections,
   job: JobKey,
   now: Date,
 ): Promise<ListedJob | undefined> {
-  const row = await jobs.findOneAndUpdate(
+  const doc = await jobs.findOneAndUpdate(
     { ...keyOf(job), status: 'PENDING' },
     { $min: { run_at: now, next_run_at: now }, $set: { updated_at: now } },
     { session, returnDocument: 'after', projection: LISTED },
   );
-  return (row as ListedJob | null) ?? undefined;
+  return (doc as ListedJob | null) ?? undefined;
 }
 
-/** Asks for the end of a RUNNING row. A second request changes nothing. */
+/** Requests the cancellation of a running job. A second request changes nothing. */
 export async function requestCancel(
   session: ClientSession,
   { jobs }: HostCollections,

@@ -1,4 +1,4 @@
-/** Conditions on `jobs` as admins name them. Values are compared literally, never taken for operators. Pure. */
+/** Builds MongoDB filters on `jobs` from admin input. Values are compared literally and never treated as operators. */
 import type { mongo } from 'mongoose';
 import type { JobDoc } from './jobs.schema.js';
 
@@ -8,15 +8,18 @@ export interface JobConditions {
   readonly code?: string | undefined;
   readonly key?: string | undefined;
   readonly lane?: string | undefined;
-  /** Went DEAD by a run of one of these classes. */
+  /** Matches dead jobs whose last failure has one of these classes. */
   readonly classes?: readonly string[] | undefined;
-  /** Went DEAD by this error, whatever its numbers and ids (`errorKind`). */
+  /** Matches dead jobs by their error message, with numbers and ids masked. */
   readonly error?: string | undefined;
-  /** At this time its `start_before` is over (`too_late`, but not yet at `since`), or it has none or a later one (`in_time`). */
+  /**
+   * `too_late` matches jobs whose start deadline has passed at that time, but had not passed at `since`. `in_time`
+   * matches jobs with a later deadline or none.
+   */
   readonly start_before?: { readonly in_time: Date } | { readonly too_late: Date; readonly since?: Date } | undefined;
 }
 
-/** A job that has none may start at any time. */
+/** Matches jobs whose start deadline has not passed, including jobs without a deadline. */
 export const inTime = (now: Date) => ({ start_before: { $not: { $lte: now } } }) as const;
 
 export function conditionsOf({ classes, error, start_before, ...equal }: JobConditions): mongo.Filter<JobDoc> {
@@ -32,7 +35,7 @@ export function conditionsOf({ classes, error, start_before, ...equal }: JobCond
 const tooLate = ({ too_late, since }: { too_late: Date; since?: Date }) =>
   ({ start_before: { $lte: too_late, ...(since && { $gt: since }) } }) as const;
 
-/** From `from` on, and before `to`. */
+/** Builds a time range that includes `from` and excludes `to`. */
 export function within(from: Date | undefined, to: Date | undefined): { $gte?: Date; $lt?: Date } | undefined {
   return from || to ? { ...(from && { $gte: from }), ...(to && { $lt: to }) } : undefined;
 }

@@ -1,4 +1,7 @@
-/** Documents and indexes of the engine's collections. Queries name their index in a hint: rename both together. */
+/**
+ * Documents and indexes of the engine's collections. Field and index names are stored data, and queries refer to
+ * indexes by name in hints.
+ */
 import type { Types } from 'mongoose';
 import type { IndexSpec } from '../../common/mongo/indexes.js';
 import type { DeliveryMode, JobLane, JobPriority, JobStatus, JsonValue } from '../jobs.types.js';
@@ -7,10 +10,13 @@ import type { Death } from '../policy/deaths.js';
 /** The format of stored data that this release writes. docs/upgrading.md lists the formats. */
 export const DATA_FORMAT = 3;
 
+/** One failed run of a job. */
 export interface HistoryEntry {
   at: Date;
   pod: string;
+  /** Duration of the run. */
   ms: number;
+  /** The failure class, such as `answered` (a definite failure) or `unknown` (the job may have been delivered). */
   class: string;
   error?: string;
 }
@@ -27,144 +33,173 @@ export interface CancelRequest {
   reason: string;
 }
 
+/** `jobs`: one document per job. */
 export interface JobDoc {
   _id: Types.ObjectId;
+  /** The job type within its target. */
   code: string;
+  /** Name of the queue whose handler runs the job. */
   target: string;
   lane: JobLane;
   key?: string;
-  /** `key`, or `dedupe_key` where there is none. Decides the partition, and in which order a cell reads its rows. */
+  /** The ordering key: `key`, or `dedupe_key` if the job has no key. It determines the partition and the read order. */
   order_key: string;
   partition: number;
+  /** The sequence number. The fast lane runs the jobs of a key in ascending `version`, then `_id`. */
   version: number;
   payload: JsonValue;
   dedupe_key: string;
-  /** The caller gave no `dedupe_key`, the engine made one up. The unique index `dedupe` leaves such rows out. */
+  /** Set if the engine generated `dedupe_key` because the caller gave none. The `dedupe` index excludes these jobs. */
   generated_key?: true;
-  /** Target and key of a row that takes over the next enqueue of this key while it is PENDING. */
+  /**
+   * Debounced jobs only: the target and debounce key. While the job is PENDING, an enqueue with this key updates it.
+   */
   waiting_key?: string;
+  /** A fast-lane job stays PENDING while it runs. Only its partition's `inflight` list shows that it is running. */
   status: JobStatus;
+  /** Number of failed runs that count towards `max_attempts`. */
   attempts: number;
-  /** Takeovers that found the row in flight (fast lane), leases that expired while it ran (long lane). */
+  /** How often the job's pod lost its partition (fast lane) or let its claim expire (long lane) during a run. */
   crashes: number;
-  /** How many pods began to call `on_end` for this row after a crash and did not come to its end. */
+  /** How many pods called `on_end` for this job during crash recovery and never finished the call. */
   on_end_tries?: number;
   priority: JobPriority;
-  /** The earliest time the caller asked for; `next_run_at` never goes below it. */
+  /** The start time that the caller requested. `next_run_at` is never earlier. */
   run_at: Date;
+  /** When the job is due. A retry backoff, a rate limit or a waiting earlier job of its key moves this later. */
   next_run_at: Date;
-  /** No run starts from this time on: the row is removed instead. */
+  /** The start deadline. From this time on, the job is deleted instead of being run. */
   start_before?: Date;
   last_error?: string;
-  /** Fast lane: token of the last mark under which this row got its outcome or a stamp. */
+  /**
+   * Fast lane: token of the last in-flight marker for which a result was recorded, including "not sent". A job listed
+   * in a marker with a different token may be running. Long lane: token of the expired claim that made the job DEAD.
+   */
   outcome_token?: string;
-  /** Fast lane: how often followers were deferred behind this row. Grows so that an admin's cancel conflicts with it. */
+  /** Incremented to lock the job or to force a write conflict with a concurrent cancel. The value has no meaning. */
   deferrals?: number;
-  /** The claim (long lane, while RUNNING). */
+  /** Long lane, while RUNNING: the id of the pod that claimed the job. */
   claimed_by?: string;
+  /** The fencing token of the claim. */
   claim_token?: string;
+  /** When the claim expires unless it is renewed. */
   lease_until?: Date;
-  /** Missing while its rate key is asked for, and it waits for a ticket: it did not run. */
+  /** When the current run started. Missing while a claimed job is still waiting for its rate-limit key and ticket. */
   started_at?: Date;
-  /** While RUNNING, where a target has `max_running`: which place of its code, or key, the row holds (`placeOf`). */
+  /**
+   * While RUNNING with `max_running`: the job's concurrency slot, made of its code or key and a slot number. The unique
+   * index `running` enforces the limit across all pods.
+   */
   running_code?: string;
-  /** The key, or an empty text, where the target counts its running rows by it. Otherwise missing. */
+  /** Set only for targets with `running_per: 'key'`: the job's key, or `''` if it has none. */
   turn_key?: string;
   progress?: JobProgress;
-  /** An admin cancelled this RUNNING row: its handler's signal aborts, and the row never runs again. */
+  /** Set when a running job is cancelled. The handler's signal aborts, and the job never runs again. */
   cancel_requested?: CancelRequest;
-  /** When an admin last brought the row back from DEAD. The row of a schedule then runs however late it is. */
+  /** When the job was last retried from DEAD. A retried scheduled job runs no matter how late it is. */
   retried_at?: Date;
   /**
-   * Long lane: when a run last broke off without costing an attempt. The row of a schedule then runs again however late
-   * it is. Also set if the pod died between the claim and the start: nobody can tell.
+   * Long lane: when a run was last interrupted without using an attempt. A scheduled job then runs again no matter how
+   * late it is. Also set if the pod crashed between the claim and the start, which looks the same.
    */
   interrupted_at?: Date;
   /**
-   * When it took the ticket of its rate limit that it last ran with. Written with the end of that run: a row whose pod died
-   * asks again.
+   * When the job took the rate-limit ticket for its last run. Written with that run's outcome, so after a crash the job
+   * needs a new ticket.
    */
   ticket_at?: Date;
-  /** When the row went DEAD or DONE. */
+  /** When the job became DEAD or DONE. */
   closed_at?: Date;
-  /** While DEAD. */
+  /** While DEAD: the failure class, the normalized error, and the id that groups similar dead jobs. */
   death?: Death;
-  /** While DEAD, where its target has `after_dead: 'block'`: later rows of its key wait for a person. */
+  /**
+   * Set on a dead job if its target has `after_dead: 'block'`. Later jobs of its key wait until it is retried or
+   * skipped.
+   */
   holds_key?: true;
-  /** When the TTL index deletes the row. Set only where its target has `keep_done_ms` or `keep_dead_ms`. */
+  /** When the TTL index deletes the job. Set only if the target has `keep_done_ms` or `keep_dead_ms`. */
   expire_at?: Date;
   trace_id?: string;
   traceparent?: string;
+  /** Who enqueued the job, taken from the request context. */
   actor?: Record<string, unknown>;
   headers?: Record<string, string>;
-  /** The last failed runs. */
+  /** The most recent failed runs. */
   history?: HistoryEntry[];
-  /** The first one of all: after many retries the last errors may only be what it led to. */
+  /** The first failed run. It is kept separately, because later errors may only be consequences of it. */
   first_failure?: HistoryEntry;
-  /** Size of the row in bytes of BSON, measured at enqueue: batches are cut by it. */
+  /** BSON size of the job at enqueue. Used to limit the size of a batch. */
   bytes: number;
   created_at: Date;
   updated_at: Date;
 }
 
+/** Lists the jobs of a fast-lane batch. Written before the send, so a takeover knows what may have been sent. */
 export interface InflightMark {
   target: string;
-  /** Missing where `npx sidelane adopt` found the mark: the system before Sidelane left the mode to its code. */
+  /** Decides how a takeover recovers the jobs. Missing on markers migrated from the legacy engine. */
   mode?: DeliveryMode;
+  /** Identifies the marker. Copied to a job's `outcome_token` when its result is recorded. */
   token: string;
   ids: Types.ObjectId[];
   at: Date;
 }
 
-/** A row that an open transaction is about to cancel, move or bring back (gates/row_changes.ts). */
+/** Announces that an open transaction is cancelling, rescheduling or retrying a job (gates/job_changes.ts). */
 export interface RowChange {
   token: string;
   _id: Types.ObjectId;
   target: string;
   order_key: string;
   version: number;
-  /** When the row was due: its followers may be waiting for this time. Missing where none are. */
+  /**
+   * The job's due time before the change, to which later jobs of its key may be postponed. Missing if it blocked none.
+   */
   next_run_at?: Date;
-  /** The row leaves the lane together with others of its target: none of them may start. */
+  /** The target's jobs are moving to the long lane. None of them may start in this partition. */
   leaves?: true;
-  /** The row is still in the long lane, and comes into this one as soon as it can be written. */
+  /** The job is still in the long lane, and moves to the fast lane as soon as it is unlocked. */
   comes?: true;
 }
 
+/** `job_partitions`: the lease and the in-flight jobs of one fast-lane partition. */
 export interface PartitionDoc {
   partition: number;
   owner: string | null;
-  /** New for every term. */
+  /** The fencing token. It changes each time a pod acquires the partition. */
   lease_token?: string;
   lease_until: Date | null;
+  /** The latest in-flight marker of each target, plus markers of locked jobs. Their jobs may already have finished. */
   inflight: InflightMark[];
-  /** Nothing of these rows' keys may start; where rows `leaves` the lane, nothing of their target. */
+  /** Pending job changes. Each blocks its job's key, or the whole target if `leaves` is set. */
   changes?: RowChange[];
   /**
-   * Grows with each new entry of `changes`. Pages that were read earlier can then not be marked: they may hold a cancelled
-   * row, or miss one that came back.
+   * The revision, incremented whenever entries are added to `changes`. Jobs read at an older revision cannot be marked
+   * in flight, because that read may include a cancelled job or miss a retried one.
    */
   rev: number;
 }
 
+/** `job_workers`: one document per pod, updated by its heartbeat. */
 export interface WorkerDoc {
   pod_id: string;
   heartbeat_at: Date;
   started_at: Date;
   host: string;
   version: string;
+  /** The lanes in which the pod accepts new work. Empty during shutdown. */
   lanes: JobLane[];
-  /** An admin has asked the pod to take no new work. */
+  /** Set while an admin is draining the pod, which then takes no new work. */
   quiet?: { at: Date; actor: string; reason?: string };
-  /** Names of the targets that the pod knows. Missing where they are too many to write down. */
+  /** Names of the pod's registered targets. Missing if there are too many to store. */
   targets?: string[];
-  /** Those of `targets` that it runs in the long lane. */
+  /** The subset of `targets` that the pod runs in the long lane. */
   long_targets?: string[];
   /** The pod's `DATA_FORMAT`. Missing before format 3. */
   format?: number;
 }
 
-/** Keep this the only document of its collection: pods of format 2 refuse to boot on one without `partitions`. */
+/** Must remain the only document in `job_meta`: pods of format 2 refuse to boot if a document lacks `partitions`. */
 export interface MetaDoc {
   _id: string;
   partitions: number;
@@ -174,32 +209,38 @@ export interface MetaDoc {
   migrations?: string[];
 }
 
-/** One row per target that is or was paused. A target without a row is open. */
+/**
+ * `job_targets`: the pause state of a target, whose name is the `_id`. A target that was never paused has no document.
+ */
 export interface TargetDoc {
   _id: string;
+  /** `open` means that jobs may run. An open circuit breaker is stored as `paused` with `by: 'engine'`. */
   state: 'open' | 'paused';
+  /** When the current state began. */
   since: Date;
   reason: string;
-  /** Who changed `state` last. The engine's pause ends by a successful probe, an admin's only by an admin. */
+  /** Who last changed `state`. A successful probe ends an automatic pause. Only an admin ends an admin pause. */
   by: 'engine' | 'admin';
   /** The admin who paused or resumed the target. */
   actor?: string;
-  /** When the last pause of an admin ended. What that pause held up is late only from then on, whoever pauses next. */
+  /** When the last admin pause ended. The lateness of jobs that it delayed counts from here, even after a new pause. */
   resumed_at?: Date;
-  /** Engine pauses: new whenever a run finds the target down. Only a probe that began under it may open the target. */
+  /** Automatic pause: a fencing token that changes on each failure. Only a probe started under it may end the pause. */
   token?: string;
-  /** Engine pauses: the row whose run found the target down. It alone may be the trouble: another row is the probe. */
+  /**
+   * Automatic pause: id of the job that failed. The job itself may be the problem, so the probe prefers another job.
+   */
   cause?: string;
-  /** Engine pauses: no probe before this time. */
+  /** Automatic pause: the earliest time of the next probe. */
   probe_at?: Date;
-  /** The pod that holds the permit, and until when. */
+  /** The pod that holds the probe permit, which expires at `probe_until`. */
   probe_by?: string;
   probe_until?: Date;
 }
 
 /**
- * One row per change an admin made, written in the change's own transaction. Also where business code cancels a job that was
- * brought back: whoever did that asks what became of it.
+ * `job_audit`: one document per admin action, written in the action's transaction. Also written when the application
+ * cancels a job that was retried from DEAD, so that the admin who retried it can see what happened.
  */
 export interface AuditDoc {
   _id: Types.ObjectId;
@@ -212,9 +253,9 @@ export interface AuditDoc {
   subject: string;
   count: number;
   reason?: string;
-  /** The new value, where `action` does not tell it: the expression of an override. */
+  /** The new value, if `action` does not imply it. For example, the cron expression of an override. */
   detail?: string;
-  /** The jobs as they were before the change: a removed one stands nowhere else. Of a bulk action the first ones. */
+  /** The jobs before the change, and the only record of deleted jobs. A bulk action stores only its first jobs. */
   jobs?: AuditedJob[];
 }
 
@@ -223,16 +264,17 @@ export type AuditedJob = Pick<
   '_id' | 'target' | 'code' | 'key' | 'dedupe_key' | 'version' | 'status' | 'start_before' | 'last_error'
 >;
 
-/** The tickets of one rate key that still count. `_id`: `<target> <key>`. */
+/** `job_rate_limits`: the tickets taken for one rate key in the current window. `_id` is `<target or scope> <key>`. */
 export interface RateLimitDoc {
   _id: string;
+  /** Each entry records that `n` tickets were granted at the time `at`. */
   tickets: { at: Date; n: number }[];
   expire_at: Date;
 }
 
 export type HistoryStep = 'minute' | 'hour';
 
-/** Histograms by the number of their bucket. */
+/** `job_history`: one target's statistics for the minute or hour (`step`) that starts at `at`. */
 export interface HistoryDoc {
   _id: string;
   target: string;
@@ -242,18 +284,25 @@ export interface HistoryDoc {
   enqueued?: number;
   succeeded?: number;
   dead?: number;
+  /** Number of failed runs, by failure class. */
   failed?: Record<string, number>;
+  /** Histogram of run durations: counts by bucket index. */
   run_ms?: Record<string, number>;
+  /** Histogram of queue wait times: counts by bucket index. */
   wait_ms?: Record<string, number>;
 }
 
-/** What two callers that debounce the same key both write, so that one of them waits for the other. `_id`: `waiting_key`. */
+/**
+ * `job_debounces`: a lock document that serializes concurrent enqueues of a debounce key. `_id` is the `waiting_key`.
+ */
 export interface DebounceDoc {
   _id: string;
+  /** Incremented so that every enqueue changes the document and therefore locks it. */
   enqueues: number;
   expire_at: Date;
 }
 
+/** `job_counters`: the last sequence number (`seq`) issued for the counter named `_id`. */
 export interface CounterDoc {
   _id: string;
   seq: number;
@@ -263,48 +312,54 @@ const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
 const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;
 
-/** DEAD or DONE. */
+/** Matches DEAD and DONE jobs. */
 const ENDED = { closed_at: { $exists: true } } as const;
 
 export const JOB_INDEXES: readonly IndexSpec[] = [
   {
+    // Finds due fast-lane jobs.
     name: 'due_fast',
     key: { target: 1, partition: 1, next_run_at: 1, _id: 1, order_key: 1 },
     partialFilterExpression: PENDING_FAST,
   },
   {
+    // Reads the waiting fast-lane jobs of a key in execution order.
     name: 'in_order',
     key: { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 },
     partialFilterExpression: PENDING_FAST,
   },
   {
-    // `target` comes first: a claim never reads rows of a paused or unknown target, however many there are.
+    // `target` comes first, so that a claim never scans the jobs of a paused or unregistered target.
     name: 'due_long',
     key: { target: 1, priority: -1, next_run_at: 1, _id: 1, code: 1 },
     partialFilterExpression: PENDING_LONG,
   },
   {
-    // Holds only rows of targets that count by key: how a claim gets past a key with a hundred thousand of them.
+    // Only for targets with `running_per: 'key'`. Lets a claim skip a key that has a very large backlog.
     name: 'in_turn',
     key: { target: 1, turn_key: 1, priority: -1, next_run_at: 1, _id: 1 },
     partialFilterExpression: { ...PENDING_LONG, turn_key: { $exists: true } },
   },
   {
+    // Finds the job that a debounced enqueue updates.
     name: 'waiting',
     key: { waiting_key: 1, status: 1 },
     partialFilterExpression: { waiting_key: { $exists: true } },
   },
+  // Finds expired long-lane claims.
   { name: 'leases', key: { lease_until: 1 }, partialFilterExpression: { status: 'RUNNING' } },
   {
+    // Enforces `max_running`: each concurrency slot can be held by one job only.
     name: 'running',
     key: { running_code: 1 },
     unique: true,
     partialFilterExpression: { status: 'RUNNING', running_code: { $exists: true } },
   },
-  // `null` matches rows without the field: those whose caller gave the `dedupe_key`.
+  // `null` matches a missing field, so the index holds only jobs whose caller gave a `dedupe_key`.
   { name: 'dedupe', key: { dedupe_key: 1, target: 1 }, unique: true, partialFilterExpression: { generated_key: null } },
+  // Lists and counts jobs by status.
   { name: 'admin', key: { status: 1, _id: -1 } },
-  // These hold DEAD rows only, so they cost no enqueue. `status` is in the key so that a count needs no document.
+  // The `dead_by_*` indexes hold only dead jobs, so they do not slow down enqueues. With `status` they cover counts.
   {
     name: 'dead_by_target',
     key: { status: 1, target: 1, closed_at: -1, _id: -1 },
@@ -316,10 +371,11 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
     key: { status: 1, 'death.group': 1, closed_at: -1, _id: -1 },
     partialFilterExpression: { status: 'DEAD' },
   },
-  // Where is order X? Of rows that wait, `in_order` knows.
+  // For searching finished jobs by key or trace id. A search for waiting jobs by key uses `in_order`.
   { name: 'ended_by_key', key: { key: 1, status: 1, closed_at: -1, _id: -1 }, partialFilterExpression: ENDED },
   { name: 'ended_by_trace', key: { trace_id: 1, status: 1, closed_at: -1, _id: -1 }, partialFilterExpression: ENDED },
   {
+    // Finds the dead jobs that block their key.
     name: 'dead_heads',
     key: { target: 1, partition: 1, order_key: 1, version: 1 },
     partialFilterExpression: { holds_key: true },
@@ -348,11 +404,11 @@ export const SHARDED_JOB_INDEXES: readonly IndexSpec[] = [
 
 export const PARTITION_INDEXES: readonly IndexSpec[] = [{ name: 'partition', key: { partition: 1 }, unique: true }];
 const EXPIRY: IndexSpec = { name: 'expiry', key: { expire_at: 1 }, expireAfterSeconds: 0 };
-/** Deletes rate keys that took no ticket lately. */
+/** Deletes the documents of rate keys that are no longer in use. */
 export const RATE_LIMIT_INDEXES: readonly IndexSpec[] = [EXPIRY];
 export const HISTORY_INDEXES: readonly IndexSpec[] = [EXPIRY];
 export const DEBOUNCE_INDEXES: readonly IndexSpec[] = [EXPIRY];
-/** Admins change little: these cost nobody anything. */
+/** Admin actions are rare, so these indexes are cheap to maintain. */
 export const AUDIT_INDEXES: readonly IndexSpec[] = [
   { name: 'subject', key: { subject: 1, _id: -1 } },
   { name: 'actor', key: { actor: 1, _id: -1 } },

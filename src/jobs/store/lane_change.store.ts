@@ -1,6 +1,7 @@
 /**
- * Brings waiting rows into the lane that their target has now. Each write names the lane that the row leaves: a row that
- * was claimed meanwhile stays, and two pods may move the same rows. If a reply is lost, the next call finds what is left.
+ * Moves waiting jobs to their target's current lane. Each write filters on the status and the old lane, so a job that
+ * was claimed in the meantime stays, and two pods may move the same jobs. After a lost response, the next call moves
+ * the rest.
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
@@ -15,7 +16,7 @@ const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;
 const IN_ORDER = { order_key: 1, version: 1, _id: 1 } as const;
 
-/** Which of these targets have waiting rows in this lane? One query, and one more for each that has. */
+/** Returns the targets that have waiting jobs in `lane`. Costs one query, plus one per target found. */
 export async function findWaitingIn(
   { jobs }: JobsCollections,
   lane: JobLane,
@@ -26,19 +27,19 @@ export async function findWaitingIn(
       ? { sort: { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 }, hint: 'in_order' }
       : { sort: { target: 1, priority: -1, next_run_at: 1, _id: 1 }, hint: 'due_long' };
   const found: string[] = [];
-  for (let left = targets; left.length > 0;) {
-    const filter = { status: 'PENDING', lane, target: { $in: [...left] } } as const;
-    const row = await jobs.findOne(filter, { projection: { _id: 0, target: 1 }, ...order });
-    if (!row) break;
-    found.push(row.target);
-    left = left.filter((name) => name !== row.target);
+  for (let remaining = targets; remaining.length > 0;) {
+    const filter = { status: 'PENDING', lane, target: { $in: [...remaining] } } as const;
+    const doc = await jobs.findOne(filter, { projection: { _id: 0, target: 1 }, ...order });
+    if (!doc) break;
+    found.push(doc.target);
+    remaining = remaining.filter((name) => name !== doc.target);
   }
   return found;
 }
 
 /**
- * Moves up to `limit` rows, the most urgent first, and answers how many it found, and which of them somebody else's
- * transaction holds. RUNNING rows stay until they end.
+ * Moves up to `limit` waiting jobs, most urgent first. Returns how many it found, and which of them another transaction
+ * has locked. Running jobs stay in the long lane until they finish.
  */
 export async function toFastLane(
   collections: JobsCollections,
@@ -52,18 +53,20 @@ export async function toFastLane(
   } as const;
   const others = except.length > 0 && { _id: { $nin: [...except] } };
   const waiting = { ...PENDING_LONG, target, ...others };
-  const rows = await collections.jobs.find(waiting, { ...options, ...oneBatch(limit) }).toArray();
-  if (rows.length === 0) return { found: 0, locked: [] };
-  const { locked } = await collections.writer.writeBatch(rows, (some, timeout) => setFast(collections, some, timeout));
-  return { found: rows.length, locked: locked.map(({ _id }) => _id) };
+  const docs = await collections.jobs.find(waiting, { ...options, ...oneBatch(limit) }).toArray();
+  if (docs.length === 0) return { found: 0, locked: [] };
+  const { locked } = await collections.writer.writeBatch(docs, (subset, timeout) =>
+    setFast(collections, subset, timeout),
+  );
+  return { found: docs.length, locked: locked.map(({ _id }) => _id) };
 }
 
-export async function bringToFastLane(collections: JobsCollections, rows: readonly JobKey[]): Promise<void> {
-  await collections.writer.write((options) => setFast(collections, rows, options));
+export async function bringToFastLane(collections: JobsCollections, docs: readonly JobKey[]): Promise<void> {
+  await collections.writer.write((options) => setFast(collections, docs, options));
 }
 
-const setFast = ({ jobs }: JobsCollections, rows: readonly JobKey[], options: mongo.UpdateOptions): Promise<number> =>
-  updateJobs(jobs, filtersByTarget(rows, PENDING_LONG), { $set: { lane: 'fast' } }, options);
+const setFast = ({ jobs }: JobsCollections, docs: readonly JobKey[], options: mongo.UpdateOptions): Promise<number> =>
+  updateJobs(jobs, filtersByTarget(docs, PENDING_LONG), { $set: { lane: 'fast' } }, options);
 
 export async function readPlaces(
   { jobs }: JobsCollections,
@@ -73,7 +76,7 @@ export async function readPlaces(
   return jobs.find({ _id: { $in: [...ids] } }, { projection }).toArray();
 }
 
-/** The first partition, from this one on, in which rows of the target wait in the fast lane. */
+/** Returns the first partition, starting at `from`, in which the target has waiting fast-lane jobs. */
 export async function findPartitionToLeave(
   { jobs }: JobsCollections,
   target: string,
@@ -88,17 +91,17 @@ export async function findPartitionToLeave(
 
 export interface Slice extends CellId {
   readonly limit: number;
-  /** These rows stay. */
+  /** Ids of jobs that must not be moved. */
   readonly except: readonly Types.ObjectId[];
 }
 
-type LeavingRow = Pick<JobDoc, '_id' | 'target' | 'order_key' | 'version'>;
+type LeavingJob = Pick<JobDoc, '_id' | 'target' | 'order_key' | 'version'>;
 
 async function readSlice(
   { jobs }: JobsCollections,
   { target, partition, limit, except }: Slice,
   options: { readonly session?: ClientSession } = {},
-): Promise<LeavingRow[]> {
+): Promise<LeavingJob[]> {
   const projection = { target: 1, order_key: 1, version: 1 } as const;
   return jobs
     .find(
@@ -108,28 +111,28 @@ async function readSlice(
     .toArray();
 }
 
-/** Locks all rows that it answers, until the transaction ends. */
+/** The returned jobs stay locked until the transaction ends. */
 export async function toLongLane(
   session: ClientSession,
   collections: HostCollections,
   slice: Slice,
-): Promise<LeavingRow[]> {
-  const rows = await readSlice(collections, slice, { session });
-  await updateJobs(collections.jobs, filtersByTarget(rows, PENDING_FAST), { $set: { lane: 'long' } }, { session });
-  return rows;
+): Promise<LeavingJob[]> {
+  const docs = await readSlice(collections, slice, { session });
+  await updateJobs(collections.jobs, filtersByTarget(docs, PENDING_FAST), { $set: { lane: 'long' } }, { session });
+  return docs;
 }
 
-/** Those of the slice that somebody else's transaction holds: only a write tells. */
+/** Returns the ids of the jobs in the slice that another transaction has locked. */
 export async function findLocked(collections: JobsCollections, slice: Slice): Promise<readonly Types.ObjectId[]> {
   const locked = await findLockedAmong(collections, await readSlice(collections, slice));
   return locked.map(({ _id }) => _id);
 }
 
-/** For rows that the same transaction has moved, and that may be on their way. */
+/** Undoes `moveSliceToLongLane` in the same transaction, for jobs that turned out to be in flight. */
 export async function backToFastLane(
   session: ClientSession,
   collections: HostCollections,
-  rows: readonly JobKey[],
+  docs: readonly JobKey[],
 ): Promise<void> {
-  await setFast(collections, rows, { session });
+  await setFast(collections, docs, { session });
 }

@@ -1,15 +1,15 @@
-/** The place where a list of waiting rows goes on, as a text that nobody has to understand. */
+/** Encodes a position in a list of waiting jobs as an opaque pagination cursor. */
 import mongoose from 'mongoose';
 import { JobLane } from '../jobs.types.js';
 import type { LanePlace } from './job_control.store.js';
 
-/** The id comes last: its hex form takes the place of the value. A time goes as its milliseconds. */
-export function writePlace(place: LanePlace): string {
-  const parts = place.map((part) => (part instanceof Date ? part.getTime() : part));
+/** Dates are encoded as epoch milliseconds, and the job id as a hex string. */
+export function writePlace(position: LanePlace): string {
+  const parts = position.map((part) => (part instanceof Date ? part.getTime() : part));
   return Buffer.from(JSON.stringify(parts)).toString('base64url');
 }
 
-/** Undefined for anything that `writePlace` did not make for a list of this lane. */
+/** Returns undefined if `text` is not a valid cursor for this lane. */
 export function readPlace(text: string, lane: JobLane): LanePlace | undefined {
   const parts = parse(text);
   const id = parts.pop();

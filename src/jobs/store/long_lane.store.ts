@@ -1,9 +1,9 @@
 /**
- * Claims, renewals and sweeps of the long lane.
+ * Claims long-lane jobs, renews the claims and finds expired ones.
  *
- * A claim matches only rows that are PENDING and due; every later write only the row RUNNING under this claim's token.
- * If a write matches nothing, somebody else was first: a normal result. Every read names what its partial index asks
- * for (`status`, `lane`), or the index does not apply.
+ * A claim matches only jobs that are PENDING and due. Every later write matches only a job that is RUNNING with the
+ * same claim token. A write that matches nothing has lost a race, which is normal. Reads must filter on `status` and
+ * `lane` as their partial index does, or the index does not apply.
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
@@ -20,9 +20,9 @@ const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;
 const byTime = (a: Date, b: Date): number => a.getTime() - b.getTime();
 
 /**
- * Which of these targets have due rows? One query for all, sorted as the index is: otherwise a server may read the
- * whole backlog first. `full`: the limit was reached, so targets behind a deep backlog were not looked at. `next`: when
- * the next row comes due, if that is within `ahead_ms`.
+ * Finds the targets that have due jobs, in one query. The sort matches the index; otherwise the server may read the
+ * whole backlog. `full` means that the limit was reached, so a large backlog may hide other targets. `next` is the due
+ * time of the next delayed job, if it is within `ahead_ms`.
  */
 export async function findTargetsWithWork(
   { jobs }: JobsCollections,
@@ -32,7 +32,7 @@ export async function findTargetsWithWork(
   ahead_ms = 0,
 ): Promise<{ found: string[]; full: boolean; next: Date | undefined }> {
   const target = targets.length === 1 ? targets[0]! : { $in: [...targets] };
-  const rows = await jobs
+  const docs = await jobs
     .find(
       {
         ...PENDING_LONG,
@@ -48,9 +48,9 @@ export async function findTargetsWithWork(
       },
     )
     .toArray();
-  const due = rows.filter(({ next_run_at }) => next_run_at <= now);
-  const [next] = rows.flatMap(({ next_run_at }) => (next_run_at > now ? [next_run_at] : [])).sort(byTime);
-  return { found: [...new Set(due.map((row) => row.target))], full: rows.length >= limit, next };
+  const due = docs.filter(({ next_run_at }) => next_run_at <= now);
+  const [next] = docs.flatMap(({ next_run_at }) => (next_run_at > now ? [next_run_at] : [])).sort(byTime);
+  return { found: [...new Set(due.map((doc) => doc.target))], full: docs.length >= limit, next };
 }
 
 export type DueRow = Pick<JobDoc, '_id' | 'target' | 'code' | 'priority' | 'next_run_at' | 'key'> & {
@@ -64,8 +64,8 @@ interface DueRange {
 }
 
 /**
- * Due rows of one target, the most urgent first, answered from the index alone unless `keys` are asked for. Rows of busy
- * codes are left out.
+ * Reads a target's due jobs, most urgent first, except those whose code is in `busy`. The index covers the query unless
+ * `keys` is true.
  */
 export async function readDue(
   { jobs }: JobsCollections,
@@ -86,8 +86,8 @@ export async function readDue(
 }
 
 /**
- * Due rows of other keys than these, key by key behind `after`: a key is passed at one step, however many rows it has. Only
- * of targets that count their running rows by key.
+ * For targets with `running_per: 'key'`: reads due jobs in key order, starting after the key `after`. Each key in
+ * `without` is skipped with one index seek, however many jobs it has.
  */
 export async function readOtherKeys(
   { jobs }: JobsCollections,
@@ -113,69 +113,69 @@ export async function readOtherKeys(
     .toArray();
 }
 
-/** The places of targets with `max_running` that are taken, over all pods. */
+/** Returns the `max_running` concurrency slots that are in use across all pods. */
 export async function findTakenPlaces({ jobs }: JobsCollections): Promise<string[]> {
-  const rows = await jobs
+  const docs = await jobs
     .find(
       { status: 'RUNNING', running_code: { $exists: true } },
       { projection: { _id: 0, running_code: 1 }, hint: 'running' },
     )
     .toArray();
-  return rows.flatMap(({ running_code }) => running_code ?? []);
+  return docs.flatMap(({ running_code }) => running_code ?? []);
 }
 
 export function findPlaceHolders(
   { jobs }: JobsCollections,
-  places: readonly string[],
+  slots: readonly string[],
 ): Promise<Pick<JobDoc, 'target' | 'running_code'>[]> {
   const options = { projection: { _id: 0, target: 1, running_code: 1 }, hint: 'running' } as const;
-  return jobs.find({ status: 'RUNNING', running_code: { $in: [...places] } }, options).toArray();
+  return jobs.find({ status: 'RUNNING', running_code: { $in: [...slots] } }, options).toArray();
 }
 
 export interface Claim {
   readonly pod: string;
-  /** New for every claim; every later write names it. */
+  /** The fencing token. It is unique per claim, and every later write filters on it. */
   readonly token: string;
   readonly now: Date;
   readonly until: Date;
   /**
-   * Of these targets the rows get no `started_at` yet: the pod asks for their rate keys first. That may end it, and then they
-   * have not run.
+   * Rate-limited targets. Their jobs get no `started_at` yet, because the pod first calls the `key` function. If that
+   * call crashes the pod, the jobs must not count as started.
    */
   readonly limited: readonly string[];
 }
 
 /**
- * Claims those of the rows that are still free; answers how many. If two pods try the same row, only one of them gets
- * it. If the reply is lost, `readClaimed` tells what was won; if we die before that, the lease runs out.
+ * Claims the jobs that are still available and returns their number. If two pods race for a job, only one gets it.
+ * After a lost response, `readClaimed` shows which jobs were claimed. If the pod crashes first, the lease expires.
  */
 export function claimRows(
   { jobs, writer }: JobsCollections,
-  rows: readonly JobKey[],
+  docs: readonly JobKey[],
   claim: Claim,
   wait?: LockWait,
 ): Promise<number> {
-  return writer.write((options) => sendClaim(jobs, rows, claim, options), { wait });
+  return writer.write((options) => sendClaim(jobs, docs, claim, options), { wait });
 }
 
-/** Like `claimRows`, one job at a time. For a claim that has met a lock. */
+/** Like `claimJobs`, but one job at a time. Used after a batch claim hit a locked document. */
 export function claimEach(
   { jobs, writer }: JobsCollections,
-  rows: readonly JobKey[],
+  docs: readonly JobKey[],
   claim: Claim,
 ): Promise<BatchResult<JobKey>> {
-  return writer.writeEach(rows, (some, options) => sendClaim(jobs, some, claim, options));
+  return writer.writeEach(docs, (subset, options) => sendClaim(jobs, subset, claim, options));
 }
 
 const sendClaim = (
   jobs: JobsCollections['jobs'],
-  rows: readonly JobKey[],
+  docs: readonly JobKey[],
   claim: Claim,
   options: WriteOptions,
 ): Promise<number> =>
   updateJobs(
     jobs,
-    filtersByTarget(rows, { ...PENDING_LONG, next_run_at: { $lte: claim.now } }),
+    filtersByTarget(docs, { ...PENDING_LONG, next_run_at: { $lte: claim.now } }),
     claimUpdate(claim),
     options,
   );
@@ -189,7 +189,7 @@ export async function readClaimed(
   return jobs.find({ _id: { $in: [...ids] }, status: 'RUNNING', claim_token }, { projection: RUN_FIELDS }).toArray();
 }
 
-/** Left out: fields that a run does not need. */
+/** Excludes the fields that a run does not need. */
 const RUN_FIELDS = {
   status: 0,
   partition: 0,
@@ -204,9 +204,9 @@ const RUN_FIELDS = {
 } as const;
 
 /**
- * Claims one row of a code, or key, with `max_running`, for one of its places. `busy`: the place is taken, by the unique
- * index `running`. `taken`: the row can no longer be claimed, or not for this place: it may have taken over an enqueue with
- * another code or key.
+ * Claims a job together with the `max_running` concurrency slot `running_code`. Returns `busy` if the unique index
+ * `running` shows that the slot is in use. Returns `taken` if the job is no longer available, or if a debounced enqueue
+ * has changed its code or key.
  */
 export async function claimExclusive(
   { jobs, writer }: JobsCollections,
@@ -218,12 +218,12 @@ export async function claimExclusive(
   const counted = group === undefined ? { code } : { key: key ?? { $exists: false } };
   const filter = { _id, target, ...PENDING_LONG, ...counted, next_run_at: { $lte: claim.now } };
   try {
-    const row = await writer.write(
+    const doc = await writer.write(
       (options) =>
         jobs.findOneAndUpdate(filter, claimUpdate(claim, running_code), { ...options, returnDocument: 'after' }),
       { wait, once: true },
     );
-    return row ?? 'taken';
+    return doc ?? 'taken';
   } catch (error) {
     if (isDuplicateKey(error)) return 'busy';
     throw error;
@@ -246,103 +246,105 @@ function claimUpdate(
   return [{ $replaceWith: { $mergeObjects: ['$$ROOT', { $literal: claimed }, started] } }];
 }
 
-/** These rows start now. Answers how many are still ours, and not cancelled. */
+/** Sets `started_at`. Matches only the jobs that this pod still holds and that were not cancelled. */
 export function startClaimed(
   collections: JobsCollections,
-  rows: readonly ClaimedRow[],
+  docs: readonly ClaimedRow[],
   started_at: Date,
 ): Promise<BatchResult<ClaimedRow>> {
-  return updateClaimed(collections, rows, { $set: { started_at } }, NOT_CANCELLED);
+  return updateClaimed(collections, docs, { $set: { started_at } }, NOT_CANCELLED);
 }
 
 function updateClaimed(
   { jobs, writer }: JobsCollections,
-  rows: readonly ClaimedRow[],
+  docs: readonly ClaimedRow[],
   update: mongo.UpdateFilter<JobDoc>,
   fence: mongo.Filter<JobDoc> = {},
 ): Promise<BatchResult<ClaimedRow>> {
-  return writer.writeBatch(rows, (some, options) =>
-    updateJobs(jobs, filtersByTarget(some, { ...stillOurs(some), ...fence }), update, options),
+  return writer.writeBatch(docs, (subset, options) =>
+    updateJobs(jobs, filtersByTarget(subset, { ...ownClaimsFilter(subset), ...fence }), update, options),
   );
 }
 
 export type ClaimedRow = Pick<JobDoc, '_id' | 'target' | 'lane' | 'attempts' | 'claim_token'>;
 
 /**
- * Extends the leases of running rows; answers how many are still ours. A renewal may be carried out late, after a newer
- * one: `$max` keeps it from making a lease shorter.
+ * Extends the leases of the running jobs that this pod still holds. A delayed renewal may be applied after a newer one,
+ * so `$max` prevents it from shortening a lease.
  */
 export function renewClaims(
   collections: JobsCollections,
-  rows: readonly ClaimedRow[],
+  docs: readonly ClaimedRow[],
   until: Date,
 ): Promise<BatchResult<ClaimedRow>> {
-  return updateClaimed(collections, rows, { $max: { lease_until: until } });
+  return updateClaimed(collections, docs, { $max: { lease_until: until } });
 }
 
 const NOT_CANCELLED = { cancel_requested: { $exists: false } } as const;
 
-/** The claims end at this time, and their rows stay RUNNING until then. `interrupted_at`: their pod stops. */
+/** During shutdown, makes the claims expire at `lease_until`. The jobs stay RUNNING until then. */
 export async function letClaimsEnd(
   collections: JobsCollections,
-  rows: readonly ClaimedRow[],
+  docs: readonly ClaimedRow[],
   { lease_until, interrupted_at }: { readonly lease_until: Date; readonly interrupted_at: Date },
 ): Promise<void> {
-  await updateClaimed(collections, rows, { $set: { lease_until, interrupted_at } });
+  await updateClaimed(collections, docs, { $set: { lease_until, interrupted_at } });
 }
 
-/** Which of these rows did `startClaimed` reach? */
-export const findStarted = (collections: JobsCollections, rows: readonly ClaimedRow[]): Promise<Set<string>> =>
-  findOwned(collections, rows, NOT_CANCELLED);
+/** Returns the claim ids of the jobs that `startClaimed` matched. */
+export const findStarted = (collections: JobsCollections, docs: readonly ClaimedRow[]): Promise<Set<string>> =>
+  findOwned(collections, docs, NOT_CANCELLED);
 
-/** Which of these claims still stand? Read after a renewal that matched fewer rows than it named. */
+/** Returns the ids of the claims that this pod still holds. Used after a renewal matched fewer jobs than expected. */
 export async function findOwned(
   { jobs }: JobsCollections,
-  rows: readonly ClaimedRow[],
-  more: mongo.Filter<JobDoc> = {},
+  docs: readonly ClaimedRow[],
+  extraFilter: mongo.Filter<JobDoc> = {},
 ): Promise<Set<string>> {
-  const found = await jobs.find({ ...stillOurs(rows), ...more }, { projection: { claim_token: 1 } }).toArray();
-  return new Set(found.map((row) => claimId(row)));
+  const found = await jobs
+    .find({ ...ownClaimsFilter(docs), ...extraFilter }, { projection: { claim_token: 1 } })
+    .toArray();
+  return new Set(found.map((doc) => claimId(doc)));
 }
 
-/** Names one claim: the same row may be claimed again, under another token. */
-export const claimId = (row: Pick<JobDoc, '_id' | 'claim_token'>): string =>
-  `${row._id.toHexString()}:${row.claim_token}`;
+/** Identifies one claim. The job id is not enough, because a job can be claimed again with a new token. */
+export const claimId = (doc: Pick<JobDoc, '_id' | 'claim_token'>): string =>
+  `${doc._id.toHexString()}:${doc.claim_token}`;
 
-/** Of a row that this pod has claimed twice, either claim matches: `claimId` tells which one stands. */
-function stillOurs(rows: readonly ClaimedRow[]): mongo.Filter<JobDoc> {
-  const tokens = [...new Set(rows.map((row) => row.claim_token!))];
+/** If this pod has claimed a job twice, the filter matches either claim. Use `claimId` to see which is current. */
+function ownClaimsFilter(docs: readonly ClaimedRow[]): mongo.Filter<JobDoc> {
+  const tokens = [...new Set(docs.map((doc) => doc.claim_token!))];
   return {
-    _id: { $in: rows.map((row) => row._id) },
+    _id: { $in: docs.map((doc) => doc._id) },
     status: JobStatus.running,
     claim_token: tokens.length === 1 ? tokens[0]! : { $in: tokens },
   };
 }
 
-/** Which of these claims did an admin cancel? */
-export async function findCancelRequests({ jobs }: JobsCollections, rows: readonly ClaimedRow[]): Promise<Set<string>> {
+/** Returns the claim ids of the jobs that have a cancel request. */
+export async function findCancelRequests({ jobs }: JobsCollections, docs: readonly ClaimedRow[]): Promise<Set<string>> {
   const found = await jobs
-    .find({ ...stillOurs(rows), cancel_requested: { $exists: true } }, { projection: { claim_token: 1 } })
+    .find({ ...ownClaimsFilter(docs), cancel_requested: { $exists: true } }, { projection: { claim_token: 1 } })
     .toArray();
-  return new Set(found.map((row) => claimId(row)));
+  return new Set(found.map((doc) => claimId(doc)));
 }
 
 export async function writeProgress(
   { jobs, writer }: JobsCollections,
   reports: readonly { row: ClaimedRow; progress: NonNullable<JobDoc['progress']> }[],
 ): Promise<void> {
-  await writer.writeBatch(reports, async (some, options) => {
-    const updates = some.map(({ row, progress }) => ({
-      updateOne: { filter: fenceOf(row), update: { $set: { progress } } },
+  await writer.writeBatch(reports, async (subset, options) => {
+    const updates = subset.map(({ row: doc, progress }) => ({
+      updateOne: { filter: fenceOf(doc), update: { $set: { progress } } },
     }));
     return (await jobs.bulkWrite(updates, { ordered: false, ...options })).matchedCount;
   });
 }
 
 /**
- * RUNNING rows whose lease ran out, without their payloads: all of these targets. Of other targets only those that hold
- * a place of their code, or that an admin cancelled: the rest is left to pods that know them, and must not fill the
- * answer.
+ * Returns running jobs whose lease has expired, without payloads. A job of a target outside `targets` is included only
+ * if it holds a concurrency slot or was cancelled. The others are left to pods that register their target, and must not
+ * use up the limit.
  */
 export async function findExpired(
   { jobs }: JobsCollections,
@@ -367,17 +369,17 @@ export async function findExpired(
 }
 
 /**
- * Frees the place that a row holds although its claim has expired. The row gets a new token: its old pod may only be
- * late, and would otherwise go on running beside the next row of the code.
+ * Releases the concurrency slot of a job whose claim has expired. Also replaces the claim token: the old pod may only
+ * be slow, and would otherwise keep running concurrently with the slot's next job.
  */
 export async function freePlace(
   { jobs, writer }: JobsCollections,
-  row: ClaimedRow,
+  doc: ClaimedRow,
   { token, now }: { token: string; now: Date },
 ): Promise<boolean> {
   const result = await writer.write((options) =>
     jobs.updateOne(
-      { ...fenceOf(row), lease_until: { $lte: now } },
+      { ...fenceOf(doc), lease_until: { $lte: now } },
       { $set: { claim_token: token }, $unset: { running_code: '' } },
       options,
     ),

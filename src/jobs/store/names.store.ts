@@ -1,6 +1,6 @@
 /**
- * Which targets do rows name? Jumps through an index from one name to the next, however many rows there are; and from all
- * names that are likely at once, so that one command tells that there are no others.
+ * Finds the distinct target names in `jobs` with an index skip scan, so the cost does not depend on the number of jobs.
+ * The scan starts from all expected names at once, so one command usually proves that there are no others.
  */
 import type { JobLane } from '../jobs.types.js';
 import { askTogether, MOST_QUESTIONS, type Question } from './ask_together.store.js';
@@ -9,90 +9,93 @@ import type { JobsCollections } from './collections.js';
 export type ByLane = Readonly<Record<JobLane, readonly string[]>>;
 
 export interface NamesOnRows extends ByLane {
-  /** Targets of RUNNING rows whose lease ran out long ago: a pod that knew them would have reclaimed the rows. */
+  /**
+   * Targets of running jobs whose lease expired long ago. A pod that registers the target would have recovered them.
+   */
   readonly abandoned: readonly string[];
-  /** False: there are more than `most` names that were not likely. */
+  /** False if the scan stopped at its limit of unexpected names. */
   readonly complete: boolean;
 }
 
-type Place = JobLane | 'dead' | 'abandoned';
+type Category = JobLane | 'dead' | 'abandoned';
 
 interface Name {
-  readonly where: Place;
+  readonly where: Category;
   readonly target: string;
 }
 
 export interface LikelyTarget {
   readonly name: string;
-  /** Missing: its rows may wait in either. */
+  /** If missing, the target's jobs may be in either lane. */
   readonly lane?: JobLane | undefined;
 }
 
-interface Wish {
+interface ScanRequest {
   readonly likely: readonly LikelyTarget[];
-  /** Names that nobody expected. */
+  /** Maximum number of unexpected names to search for. */
   readonly most: number;
 }
 
-/** Names of PENDING rows, per lane. */
+/** Returns the target names of waiting jobs, per lane. */
 export async function namesOnRows(
   collections: JobsCollections,
-  { likely, most, abandonedBefore }: Wish & { readonly abandonedBefore?: Date },
+  { likely, most: maxUnexpected, abandonedBefore }: ScanRequest & { readonly abandonedBefore?: Date },
 ): Promise<NamesOnRows> {
   const expected = LANES.flatMap((where) =>
     likely.flatMap(({ name, lane = where }) => (lane === where ? { where, target: name } : [])),
   );
   const more = abandonedBefore ? [expired(abandonedBefore)] : [];
-  const { names, complete } = await jump(collections, LANES, { expected, most, more });
-  const found = (where: Place): string[] => names.flatMap((name) => (name.where === where ? name.target : []));
+  const { names, complete } = await skipScan(collections, LANES, { expected, most: maxUnexpected, more });
+  const found = (where: Category): string[] => names.flatMap((name) => (name.where === where ? name.target : []));
   return { fast: found('fast'), long: found('long'), abandoned: found('abandoned'), complete };
 }
 
-/** Names of DEAD rows. */
+/** Returns the target names of dead jobs. */
 export async function namesOnDead(
   collections: JobsCollections,
-  { likely, most }: Wish,
+  { likely, most: maxUnexpected }: ScanRequest,
 ): Promise<{ dead: string[]; complete: boolean }> {
   const expected = likely.map(({ name }) => ({ where: 'dead', target: name }) as const);
-  const { names, complete } = await jump(collections, ['dead'], { expected, most });
+  const { names, complete } = await skipScan(collections, ['dead'], { expected, most: maxUnexpected });
   return { dead: names.map(({ target }) => target), complete };
 }
 
 const LANES: readonly JobLane[] = ['fast', 'long'];
 
-interface Jumps {
+interface SkipScanOptions {
   readonly expected: readonly Name[];
   readonly most: number;
   readonly more?: readonly Question[];
 }
 
 /**
- * From the first name of each place, and from all that are likely: at once where one command takes them all, else only if
- * there is a first one.
+ * Seeks the first name in each category, and the name after each expected name. If these seeks do not fit in one
+ * command, the expected names are used only for categories that turn out to have jobs.
  */
-async function jump(
+async function skipScan(
   collections: JobsCollections,
-  places: readonly Place[],
-  { expected, most, more = [] }: Jumps,
+  categories: readonly Category[],
+  { expected, most: maxUnexpected, more = [] }: SkipScanOptions,
 ): Promise<{ names: Name[]; complete: boolean }> {
   const idOf = ({ where, target }: Name): string => `${where} ${target}`;
   const found = new Map<string, Name>();
-  const first = places.map((where): Name => ({ where, target: '' }));
-  let open = first.length + more.length + expected.length <= MOST_QUESTIONS ? [...first, ...expected] : first;
-  const asked = new Set(open.map(idOf));
-  for (let step = 0; step <= most && open.length > 0; step++) {
-    const rows = await askTogether<Name>(collections, [...open.map(nextName), ...(step === 0 ? more : [])]);
-    for (const row of rows) found.set(idOf(row), row);
-    const behind = ({ where, target }: Name): boolean => rows.some((row) => row.where === where && row.target < target);
-    const names = [...found.values(), ...(step === 0 ? expected.filter(behind) : [])];
-    open = names.filter((name) => name.where !== 'abandoned' && !asked.has(idOf(name)));
-    for (const name of open) asked.add(idOf(name));
+  const first = categories.map((where): Name => ({ where, target: '' }));
+  let frontier = first.length + more.length + expected.length <= MOST_QUESTIONS ? [...first, ...expected] : first;
+  const visited = new Set(frontier.map(idOf));
+  for (let step = 0; step <= maxUnexpected && frontier.length > 0; step++) {
+    const docs = await askTogether<Name>(collections, [...frontier.map(nextName), ...(step === 0 ? more : [])]);
+    for (const doc of docs) found.set(idOf(doc), doc);
+    const isAfterFirst = ({ where, target }: Name): boolean =>
+      docs.some((doc) => doc.where === where && doc.target < target);
+    const names = [...found.values(), ...(step === 0 ? expected.filter(isAfterFirst) : [])];
+    frontier = names.filter((name) => name.where !== 'abandoned' && !visited.has(idOf(name)));
+    for (const name of frontier) visited.add(idOf(name));
   }
   const names = [...found.values()].sort((a, b) => (a.target < b.target ? -1 : 1));
-  return { names, complete: open.length === 0 };
+  return { names, complete: frontier.length === 0 };
 }
 
-/** Exactly as the indexes are, so that the server stops at the first row. */
+/** Each sort matches an index exactly, so that the server stops at the first document. */
 export const SORTS = {
   fast: { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 },
   long: { target: 1, priority: -1, next_run_at: 1, _id: 1, code: 1 },
@@ -101,17 +104,17 @@ export const SORTS = {
 } as const;
 
 function nextName({ where, target: after }: Name): Question {
-  const rows = where === 'dead' ? { status: 'DEAD' } : { status: 'PENDING', lane: where };
+  const filter = where === 'dead' ? { status: 'DEAD' } : { status: 'PENDING', lane: where };
   return [
-    // `$gte` the next possible name (none holds a NUL): after `$gt` a server may scan all rows of the last name.
-    { $match: { ...rows, target: { $gte: `${after}\u0001` } } },
+    // Use `$gte` with the next possible name (names contain no NUL). `$gt` may scan all jobs of the previous name.
+    { $match: { ...filter, target: { $gte: `${after}\u0001` } } },
     { $sort: SORTS[where] },
     { $limit: 1 },
     { $project: { _id: 0, target: 1, where: { $literal: where } } },
   ];
 }
 
-/** Most expired leases that are read, oldest first. */
+/** Maximum number of expired leases to read, oldest first. */
 const EXPIRED_LIMIT = 100;
 
 function expired(before: Date): Question {

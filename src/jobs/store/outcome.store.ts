@@ -1,4 +1,4 @@
-/** Sends the writes that end runs. Each is fenced (outcome_update.ts) and may be repeated after a lost reply. */
+/** Writes job outcomes. Each write is fenced (outcome_update.ts) and safe to repeat after a lost response. */
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
 import { deleteJobs, filtersByTarget, groupBy } from './by_target.store.js';
@@ -15,24 +15,26 @@ import {
   type UpdateOne,
 } from './outcome_update.js';
 
-/** Deletes finished rows; answers how many. Fewer than `rows`: somebody else had ended the others. */
+/**
+ * Deletes finished jobs and returns the count. It is lower than requested if another writer changed some jobs first.
+ */
 export async function deleteFinished(
   { jobs, writer }: JobsCollections,
-  rows: readonly ReadRow[],
+  docs: readonly ReadRow[],
   wait?: LockWait,
 ): Promise<number> {
-  const filters = finishedFilters(rows);
+  const filters = finishedFilters(docs);
   return writer.write((options) => deleteJobs(jobs, filters, options), { wait, once: true });
 }
 
 /**
- * One delete for all fast-lane rows that are still PENDING, and one per claim token for the long lane: a row that was
- * claimed again meanwhile must not match.
+ * Fast-lane jobs match if they are still PENDING. Long-lane jobs must also have the same claim token, so that a job
+ * that was claimed again does not match.
  */
-function finishedFilters(rows: readonly ReadRow[]): mongo.Filter<JobDoc>[] {
-  const fast = rows.filter(({ lane }) => lane !== JobLane.long);
-  const long = rows.filter(({ lane }) => lane === JobLane.long);
-  const tokenOf = (row: ReadRow): string => row.claim_token ?? NO_CLAIM;
+function finishedFilters(docs: readonly ReadRow[]): mongo.Filter<JobDoc>[] {
+  const fast = docs.filter(({ lane }) => lane !== JobLane.long);
+  const long = docs.filter(({ lane }) => lane === JobLane.long);
+  const tokenOf = (doc: ReadRow): string => doc.claim_token ?? NO_CLAIM;
   return [
     ...groupBy(long, tokenOf).flatMap((claim) =>
       filtersByTarget(claim, { status: JobStatus.running, claim_token: tokenOf(claim[0]!) }),
@@ -41,7 +43,7 @@ function finishedFilters(rows: readonly ReadRow[]): mongo.Filter<JobDoc>[] {
   ];
 }
 
-/** Writes failures, stamps and judgements in one command. Answers how many rows matched their fence. */
+/** Sends fenced outcome writes in one command. Returns how many jobs matched their filter. */
 export async function writeOutcomes(
   { jobs, writer }: JobsCollections,
   operations: readonly Operation[],
@@ -59,35 +61,35 @@ export function writeOneOutcome(collections: JobsCollections, operation: UpdateO
   return collections.writer.write((options) => writeOutcomeIn(options, collections, operation), { once: true });
 }
 
-/** By id; rows that are gone are missing. */
+/** Returns `status` and `closed_at` by job id. Deleted jobs are omitted. */
 export async function findEnds(
   { jobs }: JobsCollections,
-  rows: readonly Pick<JobDoc, '_id'>[],
+  docs: readonly Pick<JobDoc, '_id'>[],
 ): Promise<Map<string, Pick<JobDoc, 'status' | 'closed_at'>>> {
   const found = await jobs
-    .find({ _id: { $in: rows.map(({ _id }) => _id) } }, { projection: { status: 1, closed_at: 1 } })
+    .find({ _id: { $in: docs.map(({ _id }) => _id) } }, { projection: { status: 1, closed_at: 1 } })
     .toArray();
-  return new Map(found.map((row) => [row._id.toHexString(), row]));
+  return new Map(found.map((doc) => [doc._id.toHexString(), doc]));
 }
 
 /**
- * One fenced update or removal, in the caller's transaction if there is one. Answers the row as the update left it, or as
- * it was removed; `undefined`: somebody else had ended it.
+ * Applies one fenced update or delete, in the caller's transaction if there is one. Returns the updated or deleted job,
+ * or `undefined` if another writer changed it first.
  */
 export async function writeOutcomeIn(
-  how: { readonly session: ClientSession } | WriteOptions,
+  writeOptions: { readonly session: ClientSession } | WriteOptions,
   { jobs }: JobsCollections,
   operation: UpdateOne | DeleteOne,
 ): Promise<JobDoc | undefined> {
   if ('deleteOne' in operation) {
-    return (await jobs.findOneAndDelete(operation.deleteOne.filter, how)) ?? undefined;
+    return (await jobs.findOneAndDelete(operation.deleteOne.filter, writeOptions)) ?? undefined;
   }
   const { filter, update } = operation.updateOne;
-  const options = { ...how, returnDocument: 'after' } as const;
+  const options = { ...writeOptions, returnDocument: 'after' } as const;
   return (await jobs.findOneAndUpdate(filter, update as mongo.UpdateFilter<JobDoc>, options)) ?? undefined;
 }
 
-/** Whole rows, for the hooks of their targets. */
+/** Reads complete job documents, for the `on_end` hooks. */
 export async function readWhole(
   session: ClientSession,
   { jobs }: HostCollections,
@@ -96,18 +98,18 @@ export async function readWhole(
   return jobs.find({ _id: { $in: [...ids] } }, { session }).toArray();
 }
 
-/** Ends a finished row in the caller's transaction: deletes it, or makes it DONE (`keep`). */
+/** Completes a job in the caller's transaction: deletes it, or sets it to DONE if `keep` is given. */
 export async function finishIn(
   session: ClientSession,
   { jobs }: HostCollections,
-  row: ReadRow,
+  doc: ReadRow,
   keep: { now: Date; keep_done_ms: number } | undefined,
 ): Promise<'written' | 'lost'> {
   if (keep) {
     const update = doneUpdate(keep.now, keep.keep_done_ms);
-    const result = await jobs.updateOne(fenceOf(row), update, { session });
+    const result = await jobs.updateOne(fenceOf(doc), update, { session });
     return result.matchedCount === 1 ? 'written' : 'lost';
   }
-  const result = await jobs.deleteOne(fenceOf(row), { session });
+  const result = await jobs.deleteOne(fenceOf(doc), { session });
   return result.deletedCount === 1 ? 'written' : 'lost';
 }

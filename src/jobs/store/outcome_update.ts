@@ -1,15 +1,16 @@
 /**
- * Translates decisions into fenced writes, for both lanes. Pure: sends nothing.
+ * Builds the fenced writes that record job outcomes in both lanes. Does no I/O. A fence is the part of a filter that
+ * checks that the job is still in the state the writer saw.
  *
- * Fast lane: the fence says that the row is PENDING and still has the `attempts` and the `outcome_token` it was read
- * with. Once a takeover has judged the row, an admin has retried or removed it, or the same write has come through
- * before, a late write matches nothing.
+ * Fast lane: the job must be PENDING with the `attempts` and `outcome_token` that were read. A late write matches
+ * nothing if a takeover has recovered the job, an admin has retried or deleted it, or the same write was already
+ * applied.
  *
- * Long lane: the fence says that the row is RUNNING under this claim's token. A reclaim, a new claim or the same write
- * coming through before ends that. A row that an admin cancelled must not wait again: no update that would keep the row
- * matches it, and its removal (`cancelledRemoval`) matches no other.
+ * Long lane: the job must be RUNNING with the same claim token. A recovery, a new claim or the same write ends that
+ * state. A cancelled job must not become PENDING again, so those updates exclude it and `deleteCancelledOperation`
+ * removes it.
  *
- * So every write here may be repeated after a lost reply.
+ * Every write here is therefore safe to repeat after a lost response.
  */
 import type { mongo } from 'mongoose';
 import { JobLane, JobStatus } from '../jobs.types.js';
@@ -20,7 +21,7 @@ import { BY_ID, groupBy, keyOf } from './by_target.store.js';
 import type { HistoryEntry, JobDoc } from './jobs.schema.js';
 
 export interface RunRecord {
-  /** Fast lane: token of the mark under which the rows ran. */
+  /** Fast lane: token of the batch's in-flight marker. */
   readonly token: string;
   readonly pod: string;
   readonly now: Date;
@@ -28,7 +29,7 @@ export interface RunRecord {
   readonly class: string;
   readonly history_size: number;
   readonly keep_dead_ms?: number | undefined;
-  /** A row that goes DEAD holds those behind it. */
+  /** If true, a job that becomes DEAD blocks the later jobs of its key. */
   readonly holds_key?: boolean;
 }
 
@@ -36,13 +37,13 @@ export type Operation = mongo.AnyBulkWriteOperation<JobDoc>;
 export type UpdateOne = Extract<Operation, { updateOne: unknown }>;
 export type DeleteOne = Extract<Operation, { deleteOne: unknown }>;
 
-/** The fields that the fence needs, and the ticket that the row ran with. */
+/** The job fields that the fencing filter needs, plus the time of the job's rate-limit ticket. */
 export type ReadRow = Pick<
   JobDoc,
   '_id' | 'target' | 'lane' | 'attempts' | 'outcome_token' | 'claim_token' | 'ticket_at'
 >;
-/** A row that may go DEAD. */
-type Mortal = ReadRow & Pick<JobDoc, 'code'>;
+/** Adds `code`, which is needed to group the job if it becomes DEAD. */
+type FailableJob = ReadRow & Pick<JobDoc, 'code'>;
 
 /** The fields of a claim, removed when it ends. */
 export const CLAIM_FIELDS = {
@@ -54,15 +55,15 @@ export const CLAIM_FIELDS = {
   progress: '',
 } as const;
 
-export function fenceOf(row: ReadRow): mongo.Filter<JobDoc> {
-  if (row.lane === JobLane.long) {
-    return { ...keyOf(row), status: JobStatus.running, claim_token: row.claim_token ?? NO_CLAIM };
+export function fenceOf(doc: ReadRow): mongo.Filter<JobDoc> {
+  if (doc.lane === JobLane.long) {
+    return { ...keyOf(doc), status: JobStatus.running, claim_token: doc.claim_token ?? NO_CLAIM };
   }
-  const outcome_token = tokenAsRead(row.outcome_token);
-  return { ...keyOf(row), status: JobStatus.pending, attempts: row.attempts, outcome_token };
+  const outcome_token = tokenAsRead(doc.outcome_token);
+  return { ...keyOf(doc), status: JobStatus.pending, attempts: doc.attempts, outcome_token };
 }
 
-/** A long-lane row without a token was never claimed: its fence must match nothing, not every row without one. */
+/** A placeholder token that matches no job. Filtering on a missing token would match every unclaimed job. */
 export const NO_CLAIM = 'no claim';
 
 /** `null` matches a missing field. */
@@ -73,89 +74,89 @@ function tokenAsRead(token: string | undefined): mongo.Condition<string | undefi
 const NOT_CANCELLED = { cancel_requested: { $exists: false } } as const;
 const CANCELLED = { cancel_requested: { $exists: true } } as const;
 
-/** The update matches nothing if an admin has cancelled the row meanwhile. */
-function unlessCancelled(row: ReadRow, update: mongo.UpdateFilter<JobDoc>): UpdateOne {
-  const fence = fenceOf(row);
-  return { updateOne: { filter: row.lane === JobLane.long ? { ...fence, ...NOT_CANCELLED } : fence, update } };
+/** Builds a fenced update that matches nothing if the job was cancelled in the meantime. */
+function unlessCancelled(doc: ReadRow, update: mongo.UpdateFilter<JobDoc>): UpdateOne {
+  const fence = fenceOf(doc);
+  return { updateOne: { filter: doc.lane === JobLane.long ? { ...fence, ...NOT_CANCELLED } : fence, update } };
 }
 
-/** Removes a row that did not run. */
-export const removal = (row: ReadRow): DeleteOne => ({ deleteOne: { filter: fenceOf(row) } });
+/** Deletes a job that did not run. */
+export const removal = (doc: ReadRow): DeleteOne => ({ deleteOne: { filter: fenceOf(doc) } });
 
-/** Removes a RUNNING row that an admin has cancelled. */
-export const cancelledRemoval = (row: ReadRow): DeleteOne => ({
-  deleteOne: { filter: { ...fenceOf(row), ...CANCELLED } },
+/** Deletes a running job that has a cancel request. */
+export const cancelledRemoval = (doc: ReadRow): DeleteOne => ({
+  deleteOne: { filter: { ...fenceOf(doc), ...CANCELLED } },
 });
 
-/** The same where its claim has run out, and nobody runs it any more. */
-export const abandonedRemoval = (row: ReadRow, now: Date): DeleteOne => ({
-  deleteOne: { filter: { ...fenceOf(row), ...CANCELLED, lease_until: { $lte: now } } },
+/** Deletes a cancelled job whose claim has expired, so that no pod is running it. */
+export const abandonedRemoval = (doc: ReadRow, now: Date): DeleteOne => ({
+  deleteOne: { filter: { ...fenceOf(doc), ...CANCELLED, lease_until: { $lte: now } } },
 });
 
 export function failureOperation(
-  row: Mortal,
+  doc: FailableJob,
   decision: Extract<RowDecision, { do: 'retry' | 'dead' }>,
   run: RunRecord,
 ): UpdateOne {
-  return unlessCancelled(row, failureUpdate(row, decision, run));
+  return unlessCancelled(doc, failureUpdate(doc, decision, run));
 }
 
 function failureUpdate(
-  row: Mortal,
+  doc: FailableJob,
   decision: Extract<RowDecision, { do: 'retry' | 'dead' }>,
   run: RunRecord,
 ): mongo.UpdateFilter<JobDoc> {
   const common = { attempts: decision.attempts, last_error: lastErrorText(decision.error), updated_at: run.now };
   const state =
     decision.do === 'dead'
-      ? deadFields(row, run, decision.error)
-      : { next_run_at: decision.next_run_at, ...(row.lane === JobLane.long && { status: JobStatus.pending }) };
+      ? deadFields(doc, run, decision.error)
+      : { next_run_at: decision.next_run_at, ...(doc.lane === JobLane.long && { status: JobStatus.pending }) };
   return {
-    $set: { ...common, ...state, ...ticketOf(row), ...(row.lane !== JobLane.long && { outcome_token: run.token }) },
-    ...(row.lane === JobLane.long && { $unset: CLAIM_FIELDS }),
+    $set: { ...common, ...state, ...ticketOf(doc), ...(doc.lane !== JobLane.long && { outcome_token: run.token }) },
+    ...(doc.lane === JobLane.long && { $unset: CLAIM_FIELDS }),
     ...historyPush(decision.error, run),
   };
 }
 
-function deadFields(row: Mortal, run: RunRecord, error: unknown): Partial<JobDoc> {
+function deadFields(doc: FailableJob, run: RunRecord, error: unknown): Partial<JobDoc> {
   const { now, keep_dead_ms, holds_key } = run;
   return {
     status: JobStatus.dead,
     closed_at: now,
-    death: deathOf(row, run.class, error),
+    death: deathOf(doc, run.class, error),
     ...(holds_key && { holds_key }),
     ...(keep_dead_ms !== undefined && { expire_at: new Date(now.getTime() + keep_dead_ms) }),
   };
 }
 
 /**
- * The row comes due later. A claim is given back. The run's `token` is missing where no mark names the row.
- * `interrupted_at`: as in `stampOperations`.
+ * Delays a job and releases its claim, if any. `run.token` is empty if no in-flight marker lists the job.
+ * `interrupted_at` is set if the handler had started.
  */
 export function postponeOperation(
-  row: ReadRow,
+  doc: ReadRow,
   { next_run_at, run_at, error }: Extract<RowDecision, { do: 'postpone' }>,
   run: RunRecord,
   interrupted_at?: Date,
 ): UpdateOne {
   const failed = error !== undefined;
-  const why = { ...(failed && { last_error: lastErrorText(error), updated_at: run.now }) };
-  const changes = { next_run_at, ...(run_at && { run_at }), ...why, ...ticketOf(row) };
+  const errorFields = { ...(failed && { last_error: lastErrorText(error), updated_at: run.now }) };
+  const changes = { next_run_at, ...(run_at && { run_at }), ...errorFields, ...ticketOf(doc) };
   const history = failed ? historyPush(error, run) : {};
-  if (row.lane !== JobLane.long) {
-    return unlessCancelled(row, {
+  if (doc.lane !== JobLane.long) {
+    return unlessCancelled(doc, {
       $set: { ...changes, ...(run.token !== '' && { outcome_token: run.token }) },
       ...history,
     });
   }
-  const givenBack = { ...changes, status: JobStatus.pending, ...(interrupted_at && { interrupted_at }) };
-  return unlessCancelled(row, { $set: givenBack, $unset: CLAIM_FIELDS, ...history });
+  const released = { ...changes, status: JobStatus.pending, ...(interrupted_at && { interrupted_at }) };
+  return unlessCancelled(doc, { $set: released, $unset: CLAIM_FIELDS, ...history });
 }
 
-/** Keeps a finished row as DONE, so that its `dedupe_key` goes on rejecting replays. */
-export function doneOperation(row: ReadRow, now: Date, keep_done_ms: number): Operation {
-  // What was sent needs no second run: a success ends any waiting row of the fast lane, as a delete does.
-  const filter = row.lane === JobLane.long ? fenceOf(row) : { ...keyOf(row), status: JobStatus.pending };
+/** Keeps a finished job as DONE, so that its `dedupe_key` still rejects duplicates. */
+export function doneOperation(doc: ReadRow, now: Date, keep_done_ms: number): Operation {
+  // A delivered job must not run again. So a fast-lane success needs only the PENDING status, not the full fence.
+  const filter = doc.lane === JobLane.long ? fenceOf(doc) : { ...keyOf(doc), status: JobStatus.pending };
   return { updateOne: { filter, update: doneUpdate(now, keep_done_ms) } };
 }
 
@@ -172,18 +173,19 @@ export function doneUpdate(now: Date, keep_done_ms: number): mongo.UpdateFilter<
 }
 
 /**
- * For rows that did not run, or whose run says nothing about them. Fast lane: stamps them. Long lane: gives their
- * claims back, and the rows are due as before; `interrupted_at` says that they had begun.
+ * Requeues jobs without using an attempt, because they did not run or did not cause the failure. In the fast lane,
+ * records that they are no longer in flight. In the long lane, releases their claims and keeps their due times.
+ * `interrupted_at` is set if the handlers had started.
  */
-export function stampOperations(rows: readonly ReadRow[], token: string, interrupted_at?: Date): Operation[] {
-  const fast = rows.filter((row) => row.lane !== JobLane.long);
-  const long = rows.filter((row) => row.lane === JobLane.long);
-  const givenBack = { status: JobStatus.pending, ...(interrupted_at && { interrupted_at }) };
+export function stampOperations(docs: readonly ReadRow[], token: string, interrupted_at?: Date): Operation[] {
+  const fast = docs.filter((doc) => doc.lane !== JobLane.long);
+  const long = docs.filter((doc) => doc.lane === JobLane.long);
+  const released = { status: JobStatus.pending, ...(interrupted_at && { interrupted_at }) };
   return [
     ...groupAlike(fast).map((group) => ({
       updateMany: {
         filter: {
-          _id: { $in: group.map((row) => row._id) },
+          _id: { $in: group.map((doc) => doc._id) },
           target: group[0]!.target,
           status: JobStatus.pending,
           outcome_token: tokenAsRead(group[0]!.outcome_token),
@@ -192,27 +194,27 @@ export function stampOperations(rows: readonly ReadRow[], token: string, interru
         ...BY_ID,
       },
     })),
-    ...long.map((row) => unlessCancelled(row, { $set: { ...givenBack, ...ticketOf(row) }, $unset: CLAIM_FIELDS })),
+    ...long.map((doc) => unlessCancelled(doc, { $set: { ...released, ...ticketOf(doc) }, $unset: CLAIM_FIELDS })),
   ];
 }
 
-/** Rows that one update can stamp. */
-function groupAlike(rows: readonly ReadRow[]): ReadRow[][] {
-  return groupBy(rows, (row) => `${row.target} ${row.outcome_token} ${row.ticket_at?.getTime()}`);
+/** Groups the jobs that can share one `updateMany`. */
+function groupAlike(docs: readonly ReadRow[]): ReadRow[][] {
+  return groupBy(docs, (doc) => `${doc.target} ${doc.outcome_token} ${doc.ticket_at?.getTime()}`);
 }
 
 const ticketOf = ({ ticket_at }: ReadRow): Pick<ReadRow, 'ticket_at'> => (ticket_at ? { ticket_at } : {});
 
-/** A takeover's judgement. `outcome_token` becomes the mark's token, so judging twice changes nothing. */
+/** Records the result of a takeover recovery. Idempotent, because it sets `outcome_token` to the marker's token. */
 export function takeoverOperation(
-  row: Mortal & Pick<JobDoc, 'crashes'>,
+  doc: FailableJob & Pick<JobDoc, 'crashes'>,
   verdict: { do: 'dead' | 'count'; crashes: number; reason?: string },
   run: RunRecord,
 ): UpdateOne {
   const common = { crashes: verdict.crashes, outcome_token: run.token, updated_at: run.now };
-  const filter = { ...fenceOf(row), crashes: row.crashes };
+  const filter = { ...fenceOf(doc), crashes: doc.crashes };
   if (verdict.do === 'count') return { updateOne: { filter, update: { $set: common } } };
-  const dead = { ...deadFields(row, run, verdict.reason), last_error: verdict.reason ?? '' };
+  const dead = { ...deadFields(doc, run, verdict.reason), last_error: verdict.reason ?? '' };
   return {
     updateOne: {
       filter,
@@ -222,34 +224,34 @@ export function takeoverOperation(
 }
 
 /**
- * For a success that comes after another pod's judgement: ends the row as the success would have, if it is DEAD only
- * because nobody knew how its run under this mark or claim had ended.
+ * Records a success that arrives after another pod has recovered the job. Matches only if that recovery made the job
+ * DEAD because the outcome of this same marker or claim was unknown.
  */
 export function correctionOperation(
-  row: ReadRow,
+  doc: ReadRow,
   token: string,
   keep?: { now: Date; keep_done_ms: number },
 ): Operation {
-  const filter = { ...keyOf(row), status: JobStatus.dead, outcome_token: token, 'death.class': { $in: [...JUDGED] } };
+  const filter = { ...keyOf(doc), status: JobStatus.dead, outcome_token: token, 'death.class': { $in: [...JUDGED] } };
   if (!keep) return { deleteOne: { filter } };
   const { $set, $unset } = doneUpdate(keep.now, keep.keep_done_ms);
   return { updateOne: { filter, update: { $set: $set!, $unset: { ...$unset, death: '', holds_key: '' } } } };
 }
 
 /**
- * Makes a long-lane row whose lease expired due again, or DEAD. The fence asks that the lease is as it was read: if the
- * old pod has renewed it meanwhile, the row stays with that pod.
+ * Makes a long-lane job with an expired lease due again, or DEAD. If the old pod has renewed the lease since it was
+ * read, the write matches nothing and that pod keeps the job.
  */
 export function reclaimOperation(
-  row: Mortal & Pick<JobDoc, 'crashes' | 'lease_until'>,
+  doc: FailableJob & Pick<JobDoc, 'crashes' | 'lease_until'>,
   verdict: { do: 'dead' | 'count'; crashes: number; reason?: string },
   run: RunRecord,
 ): UpdateOne {
-  const filter = { ...fenceOf(row), ...leaseAsRead(row), ...NOT_CANCELLED };
+  const filter = { ...fenceOf(doc), ...leaseAsRead(doc), ...NOT_CANCELLED };
   const common = { crashes: verdict.crashes, updated_at: run.now };
   const state =
     verdict.do === 'dead'
-      ? { ...deadFields(row, run, verdict.reason), last_error: verdict.reason ?? '', outcome_token: row.claim_token! }
+      ? { ...deadFields(doc, run, verdict.reason), last_error: verdict.reason ?? '', outcome_token: doc.claim_token! }
       : { status: JobStatus.pending, next_run_at: run.now, interrupted_at: run.now };
   return {
     updateOne: {
@@ -268,12 +270,12 @@ const leaseAsRead = ({ lease_until }: Pick<JobDoc, 'lease_until'>): mongo.Filter
 });
 
 /**
- * Counts a crash before `on_end` is called for a row that a judge found: the hook may kill this pod as well, and the
- * next judge must know. The row stays to be judged: in its mark (fast lane), or under a claim of the judge's own, which
- * keeps other pods from calling the hook beside it (long lane).
+ * Counts a crash before recovery calls `on_end`, because the hook may also crash this pod and the next recovery must
+ * know. The job stays recoverable. In the fast lane it remains in its in-flight marker. In the long lane this pod
+ * claims it, which also keeps other pods from calling the hook concurrently.
  */
 export function onEndTryOperation(
-  row: ReadRow & Pick<JobDoc, 'crashes' | 'lease_until' | 'cancel_requested'>,
+  doc: ReadRow & Pick<JobDoc, 'crashes' | 'lease_until' | 'cancel_requested'>,
   {
     crashes,
     tries,
@@ -281,19 +283,19 @@ export function onEndTryOperation(
   }: { crashes: number; tries: number; claim: Pick<JobDoc, 'claimed_by' | 'claim_token' | 'lease_until'> },
 ): UpdateOne {
   const counted = { crashes, on_end_tries: tries };
-  const filter = { ...fenceOf(row), crashes: row.crashes };
-  if (row.lane !== JobLane.long) return { updateOne: { filter, update: { $set: counted } } };
+  const filter = { ...fenceOf(doc), crashes: doc.crashes };
+  if (doc.lane !== JobLane.long) return { updateOne: { filter, update: { $set: counted } } };
   return {
     updateOne: {
-      filter: { ...filter, ...leaseAsRead(row), ...(row.cancel_requested ? CANCELLED : NOT_CANCELLED) },
+      filter: { ...filter, ...leaseAsRead(doc), ...(doc.cancel_requested ? CANCELLED : NOT_CANCELLED) },
       update: { $set: { ...counted, ...claim } },
     },
   };
 }
 
-/** `row`: as the try left it. */
-export function onEndTryTakenBack(row: ReadRow & Pick<JobDoc, 'crashes'>, tries: number): UpdateOne {
-  const filter = { ...fenceOf(row), crashes: row.crashes };
+/** Restores `on_end_tries` after a database error. `doc` is the job as `onEndTryOperation` left it. */
+export function onEndTryTakenBack(doc: ReadRow & Pick<JobDoc, 'crashes'>, tries: number): UpdateOne {
+  const filter = { ...fenceOf(doc), crashes: doc.crashes };
   return { updateOne: { filter, update: { $set: { on_end_tries: tries } } } };
 }
 

@@ -1,8 +1,9 @@
 /**
- * Who owns which partition, and until when: the database decides. How long a pod trusts an answer is decided in
- * fast_lane/partition_lease.service.ts.
+ * Stores which pod owns each partition, and until when. fast_lane/partition_lease.service.ts decides how long a pod
+ * trusts a response.
  *
- * A write for a term names its owner and token. If it matches nothing, the term is over: a normal result.
+ * A term lasts from acquiring a partition until losing it. Writes for a term filter on its owner and fencing token. If
+ * one matches nothing, the term has ended, which is normal.
  */
 import type { mongo } from 'mongoose';
 import { crashPoint } from '../../common/ports/crash_points.js';
@@ -16,7 +17,7 @@ export interface Term {
   readonly lease_token: string;
 }
 
-/** A pod's partitions, as far as it knows. They are named so that a heartbeat need not look at all partitions. */
+/** The partitions that a pod believes it owns. Listing them saves the heartbeat a scan of all partitions. */
 export interface Mine {
   readonly owner: string;
   readonly partitions: readonly number[];
@@ -24,71 +25,73 @@ export interface Mine {
 }
 
 /**
- * Extends this pod's leases, including expired ones that no other pod has taken: a takeover changes `owner`. So the pod
- * keeps its partitions through a database outage.
+ * Extends this pod's leases, including expired ones that no other pod has taken (a takeover changes `owner`). So the
+ * pod keeps its partitions through a database outage.
  *
- * A renewal may be carried out late, after a newer one: `$max` keeps
- * it from making a lease shorter. A partition that a transaction holds costs no other its lease.
+ * A delayed renewal may be applied after a newer one, so `$max` prevents it from shortening a lease. If a transaction
+ * has locked one partition, the others are still renewed.
  */
-export async function renewLeases({ partitions, writer }: JobsCollections, mine: Mine, until: Date): Promise<void> {
-  await writer.writeBatch(mine.partitions, async (some, options) => {
+export async function renewLeases({ partitions, writer }: JobsCollections, leases: Mine, until: Date): Promise<void> {
+  await writer.writeBatch(leases.partitions, async (subset, options) => {
     const renewal = { $max: { lease_until: until } };
-    return (await partitions.updateMany({ partition: { $in: [...some] }, owner: mine.owner }, renewal, options))
+    return (await partitions.updateMany({ partition: { $in: [...subset] }, owner: leases.owner }, renewal, options))
       .matchedCount;
   });
 }
 
-/** Those of the partitions that the pod still owns. */
-export async function readOwned({ partitions }: JobsCollections, mine: Mine): Promise<PartitionDoc[]> {
+/** Returns the listed partitions that the pod still owns. */
+export async function readOwned({ partitions }: JobsCollections, leases: Mine): Promise<PartitionDoc[]> {
   const projection = { partition: 1, owner: 1, lease_token: 1, lease_until: 1, changes: 1 } as const;
-  return partitions.find(stillMine(mine), { projection }).toArray();
+  return partitions.find(ownedFilter(leases), { projection }).toArray();
 }
 
-function stillMine({ owner, partitions, now }: Mine): mongo.Filter<PartitionDoc> {
+function ownedFilter({ owner, partitions, now }: Mine): mongo.Filter<PartitionDoc> {
   return { partition: { $in: [...partitions] }, owner, lease_until: { $gt: now } };
 }
 
-/** Partitions without an owner, or whose lease has run out. Looks at all partitions: only for a pod below its share. */
+/**
+ * Returns the partitions without a valid lease. Scans all partitions, so only a pod below its fair share calls this.
+ */
 export async function readFree({ partitions }: JobsCollections, now: Date): Promise<number[]> {
-  const rows = await partitions
+  const docs = await partitions
     .find({ $or: [{ owner: null }, { lease_until: { $lte: now } }] }, { projection: { _id: 0, partition: 1 } })
     .toArray();
-  return rows.map((row) => row.partition);
+  return docs.map((doc) => doc.partition);
 }
 
 /**
- * Takes free partitions under one new token, and reads back those that were won, with the marks of their last owners.
- * If two pods try the same partition, only one of them gets it.
+ * Acquires free partitions with one new fencing token. Returns those that were acquired, including the in-flight
+ * markers of their previous owners. If two pods race for a partition, only one gets it.
  */
 export async function takePartitions(
   collections: JobsCollections,
-  take: { partitions: number[]; owner: string; lease_token: string; now: Date; until: Date },
+  request: { partitions: number[]; owner: string; lease_token: string; now: Date; until: Date },
 ): Promise<PartitionDoc[]> {
-  const { owner, lease_token, now, until } = take;
-  await collections.writer.writeBatch(take.partitions, async (some, options) => {
+  const { owner, lease_token, now, until } = request;
+  await collections.writer.writeBatch(request.partitions, async (subset, options) => {
     const { matchedCount } = await collections.partitions.updateMany(
-      { partition: { $in: [...some] }, $or: [{ owner: null }, { lease_until: { $lte: now } }] },
+      { partition: { $in: [...subset] }, $or: [{ owner: null }, { lease_until: { $lte: now } }] },
       { $set: { owner, lease_token, lease_until: until } },
       options,
     );
     return matchedCount;
   });
-  return readTerm(collections, take);
+  return readTerm(collections, request);
 }
 
 /**
- * Gives back a partition whose cells are idle, and removes its marks, whose outcomes are all written. `unjudged`:
- * tokens of marks that the next owner has to judge; these stay.
+ * Releases an idle partition and removes its in-flight markers, whose outcomes are all written. Markers whose tokens
+ * are in `unrecovered` stay for the next owner to recover.
  */
 export async function releasePartition(
   { partitions, writer }: JobsCollections,
   term: Term,
-  unjudged: readonly string[],
+  unrecovered: readonly string[],
 ): Promise<boolean> {
   const update = {
     $set: { owner: null, lease_until: null },
     $unset: { lease_token: '' as const },
-    $pull: { inflight: { token: { $nin: [...unjudged] } } },
+    $pull: { inflight: { token: { $nin: [...unrecovered] } } },
   };
   crashPoint('before_release');
   const result = await writer.write((options) => partitions.updateOne({ ...term }, update, options));
@@ -96,36 +99,38 @@ export async function releasePartition(
   return result.matchedCount === 1;
 }
 
-/** Returns whether an admin has asked this pod to take no new work, or `undefined` if its document is locked. */
+/**
+ * Records the pod's heartbeat. Returns whether an admin is draining the pod, or `undefined` if its document is locked.
+ */
 export async function beatHeart(
   { workers, writer }: JobsCollections,
   worker: Omit<WorkerDoc, 'heartbeat_at' | 'quiet'>,
   now: Date,
 ): Promise<boolean | undefined> {
-  const { pod_id, ...facts } = worker;
+  const { pod_id, ...fields } = worker;
   const upsert = { upsert: true, returnDocument: 'after', projection: { quiet: 1 } } as const;
   return writer.writeUnlessLocked(async (options) => {
-    const row = await workers.findOneAndUpdate(
+    const doc = await workers.findOneAndUpdate(
       { pod_id },
-      { $set: { ...facts, heartbeat_at: now } },
+      { $set: { ...fields, heartbeat_at: now } },
       { ...upsert, ...options },
     );
-    return row?.quiet !== undefined;
+    return doc?.quiet !== undefined;
   });
 }
 
-/** Those that take new work. */
+/** Returns the ids of the live pods that accept new work in this lane. */
 export async function livePods({ workers }: JobsCollections, lane: JobLane, since: Date): Promise<string[]> {
-  const rows = await workers
+  const docs = await workers
     .find(
       { heartbeat_at: { $gt: since }, lanes: lane, quiet: { $exists: false } },
       { projection: { _id: 0, pod_id: 1 } },
     )
     .toArray();
-  return rows.map((row) => row.pod_id);
+  return docs.map((doc) => doc.pod_id);
 }
 
-/** The pod stays listed, and `livePods` leaves it out. */
+/** Excludes the pod from `livePods` but keeps its document. */
 export async function takeNoWork({ workers, writer }: JobsCollections, pod_id: string): Promise<void> {
   await writer.writeUnlessLocked((options) => workers.updateOne({ pod_id }, { $set: { lanes: [] } }, options));
 }
@@ -135,11 +140,11 @@ export async function removeWorker({ workers }: JobsCollections, pod_id: string,
   await workers.deleteMany({ $or: [{ pod_id }, { heartbeat_at: { $lt: deadSince } }] });
 }
 
-/** The partitions that `takePartitions` won, also if its reply was lost. */
+/** Reads the partitions held under a fencing token. Also works if the response to the acquisition was lost. */
 export async function readTerm(
   { partitions }: JobsCollections,
-  take: { partitions: readonly number[]; owner: string; lease_token: string },
+  request: { partitions: readonly number[]; owner: string; lease_token: string },
 ): Promise<PartitionDoc[]> {
-  const { owner, lease_token } = take;
-  return partitions.find({ partition: { $in: [...take.partitions] }, owner, lease_token }).toArray();
+  const { owner, lease_token } = request;
+  return partitions.find({ partition: { $in: [...request.partitions] }, owner, lease_token }).toArray();
 }

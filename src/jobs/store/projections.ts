@@ -1,6 +1,6 @@
 import type { JobDoc } from './jobs.schema.js';
 
-/** What fences the engine's writes, and says nothing to people. */
+/** Excludes the engine's internal bookkeeping fields, which are of no use to API clients. */
 export const INTERNAL = {
   'death.group': 0,
   claim_token: 0,
@@ -12,5 +12,5 @@ export const INTERNAL = {
 } as const;
 export const LISTED = { ...INTERNAL, payload: 0, history: 0, first_failure: 0, headers: 0 } as const;
 
-/** A job as lists show it. */
+/** The job fields that list queries return. */
 export type ListedJob = Omit<JobDoc, keyof typeof LISTED>;

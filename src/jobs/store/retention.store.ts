@@ -1,9 +1,9 @@
 /**
- * Deletes finished rows whose time is over (`keep_done_ms`, `keep_dead_ms`), in slices.
+ * Deletes finished jobs in batches after their retention period (`keep_done_ms`, `keep_dead_ms`).
  *
- * The server's TTL monitor and other pods may delete the same rows meanwhile, which does no harm. A DEAD row that an
- * admin retries between our read and our delete must stay: the delete asks once more for `expire_at`, which a retry
- * removes. If we die in between, the next pass deletes what is left.
+ * The server's TTL monitor and other pods may delete the same jobs concurrently, which is harmless. A dead job that an
+ * admin retries between the read and the delete must survive. So the delete checks `expire_at` again, which a retry
+ * removes. After a crash, the next pass deletes the rest.
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo } from 'mongoose';
@@ -13,35 +13,41 @@ import type { JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 
 function expired(now: Date): mongo.Filter<JobDoc> {
-  // `$exists` as in the index: without it the partial index does not apply.
+  // The partial index applies only if the filter repeats its `$exists` condition.
   return { expire_at: { $exists: true, $lte: now }, status: { $in: [JobStatus.done, JobStatus.dead] } };
 }
 
-/** Expired jobs, the longest expired first. */
+/** Returns expired jobs, earliest expiry first. */
 export async function findExpired({ jobs }: JobsCollections, now: Date, limit: number): Promise<JobKey[]> {
   const options = { projection: { target: 1 }, sort: { expire_at: 1 }, hint: 'expiry' } as const;
   return jobs.find(expired(now), { ...options, ...oneBatch(limit) }).toArray();
 }
 
-/** Most DEAD rows that one call removes. */
-const TRIMMED = 100;
+/** Maximum number of dead jobs that one `trimDead` call deletes. */
+const MAX_TRIMMED = 100;
 
 /**
- * Of a target's DEAD rows only the newest `keep` stay. Answers how many this call removed. Where somebody else's transaction
- * holds one of them, the rest is left to the next call: other schedules wait behind this one.
+ * Deletes a target's dead jobs except the newest `keep`, and returns the number deleted. If a job is locked, the rest
+ * is left to the next call, so that other schedules are not delayed.
  */
 export async function trimDead({ jobs, writer }: JobsCollections, target: string, keep: number): Promise<number> {
   const dead = { status: JobStatus.dead, target };
   const sort = { closed_at: -1, _id: -1 } as const;
-  const options = { projection: { _id: 1 }, sort, skip: keep, ...oneBatch(TRIMMED), hint: 'dead_by_target' } as const;
+  const options = {
+    projection: { _id: 1 },
+    sort,
+    skip: keep,
+    ...oneBatch(MAX_TRIMMED),
+    hint: 'dead_by_target',
+  } as const;
   const ids = (await jobs.find(dead, options).toArray()).map(({ _id }) => _id);
   if (ids.length === 0) return 0;
-  // One that an admin has brought back meanwhile is not DEAD any more.
+  // Check the status again, because an admin may have retried a job since the read.
   const filter = { _id: { $in: ids }, ...dead };
   return (await writer.writeUnlessLocked((timeout) => deleteJobs(jobs, [filter], timeout))) ?? 0;
 }
 
-/** Deletes those of `rows` that are still expired. Answers how many. */
-export async function deleteExpired({ jobs }: JobsCollections, rows: readonly JobKey[], now: Date): Promise<number> {
-  return deleteJobs(jobs, filtersByTarget(rows, expired(now)));
+/** Deletes the given jobs if they are still expired. Returns the number deleted. */
+export async function deleteExpired({ jobs }: JobsCollections, docs: readonly JobKey[], now: Date): Promise<number> {
+  return deleteJobs(jobs, filtersByTarget(docs, expired(now)));
 }

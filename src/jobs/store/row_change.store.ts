@@ -1,6 +1,6 @@
 /**
- * Changes of rows that the fast lane may be about to send, in a transaction that may stay open for a minute. It locks the
- * rows and nothing else, so the partition's owner has to be told (gates/row_changes.ts).
+ * Supports changing a waiting fast-lane job in a transaction that may stay open for a minute. The transaction locks
+ * only the job, so the partition's owner must be notified separately (gates/job_changes.ts).
  */
 import type { ClientSession, mongo } from 'mongoose';
 import type { WriteOptions } from '../../common/mongo/store_writer.js';
@@ -13,21 +13,24 @@ const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
 export type PlacedChange = RowChange & Pick<JobDoc, 'partition'>;
 
-/** Locks a waiting row until the transaction ends. False: it has changed since it was read. */
-export async function lockWaiting(session: ClientSession, { jobs }: HostCollections, row: JobKey): Promise<boolean> {
-  // By `$inc`: MongoDB does not write, nor lock, where an update changes nothing.
-  const locked = await jobs.updateOne({ ...keyOf(row), ...PENDING_FAST }, { $inc: { deferrals: 1 } }, { session });
+/** Locks a waiting job until the transaction ends. Returns false if it is no longer waiting in the fast lane. */
+export async function lockWaiting(session: ClientSession, { jobs }: HostCollections, doc: JobKey): Promise<boolean> {
+  // Uses `$inc`, because MongoDB takes no lock for an update that changes nothing.
+  const locked = await jobs.updateOne({ ...keyOf(doc), ...PENDING_FAST }, { $inc: { deferrals: 1 } }, { session });
   return locked.matchedCount === 1;
 }
 
-/** The batches that the partitions' owners are sending, or were when they died. */
+/** Reads the in-flight markers of these partitions, including those left by crashed owners. */
 export async function readMarks({ partitions }: JobsCollections, numbers: readonly number[]): Promise<InflightMark[]> {
   const filter = { partition: { $in: [...numbers] } };
-  const rows = await partitions.find(filter, { projection: { _id: 0, inflight: 1 } }).toArray();
-  return rows.flatMap(({ inflight }) => inflight);
+  const docs = await partitions.find(filter, { projection: { _id: 0, inflight: 1 } }).toArray();
+  return docs.flatMap(({ inflight }) => inflight);
 }
 
-/** From now on no page that was read before can be marked. If the reply is lost, the owner finds no lock, and goes on. */
+/**
+ * Stores the changes and increments `rev`, so that jobs read earlier can no longer be marked in flight. If the response
+ * is lost and the transaction aborts, the owner finds the job unlocked and continues.
+ */
 export async function announceChanges(
   { partitions, writer }: JobsCollections,
   changes: readonly PlacedChange[],
@@ -39,27 +42,29 @@ export async function announceChanges(
   const updates = [...byPartition].map(([partition, $each]): mongo.AnyBulkWriteOperation<PartitionDoc> => ({
     updateOne: { filter: { partition }, update: { $push: { changes: { $each } }, $inc: { rev: 1 } } },
   }));
-  // A repeated entry has the same token, and is removed together with the first.
+  // Safe to retry: a duplicate entry has the same token and is removed together with the first.
   await writer.write((options) => partitions.bulkWrite(updates, { ordered: false, ...options }));
 }
 
-/** Comes back once no open transaction has written any of these rows. */
-export async function waitForRows({ jobs, writer }: JobsCollections, rows: readonly JobKey[]): Promise<void> {
-  await writer.write((options) => touch(jobs, rows, options));
+/** Resolves when no open transaction locks any of these jobs. Throws after the lock timeout. */
+export async function waitForRows({ jobs, writer }: JobsCollections, docs: readonly JobKey[]): Promise<void> {
+  await writer.write((options) => touch(jobs, docs, options));
 }
 
-/** Returns those of the jobs that an open transaction holds. Only a write can find out. */
+/** Returns the jobs that an open transaction has locked. Only a write can detect a lock. */
 export async function findLockedAmong(
   { jobs, writer }: JobsCollections,
-  rows: readonly JobKey[],
+  docs: readonly JobKey[],
 ): Promise<readonly JobKey[]> {
-  return (await writer.writeEach(rows, (some, options) => touch(jobs, some, options), 'fail_fast')).locked;
+  return (await writer.writeEach(docs, (subset, options) => touch(jobs, subset, options), 'fail_fast')).locked;
 }
 
-const touch = (jobs: JobsCollections['jobs'], rows: readonly JobKey[], options: WriteOptions): Promise<number> =>
-  updateJobs(jobs, filtersByTarget(rows, {}), { $inc: { deferrals: 1 } }, options);
+const touch = (jobs: JobsCollections['jobs'], docs: readonly JobKey[], options: WriteOptions): Promise<number> =>
+  updateJobs(jobs, filtersByTarget(docs, {}), { $inc: { deferrals: 1 } }, options);
 
-/** Makes the followers due that waited for the row as it was. Where they have to wait for another one, they are deferred anew. */
+/**
+ * Makes the jobs that waited for the changed job due again. If another job blocks them, they are postponed again later.
+ */
 export async function releaseBehind(
   collections: JobsCollections,
   { _id, target, partition, order_key, version, next_run_at }: PlacedChange & { readonly next_run_at: Date },
@@ -70,9 +75,10 @@ export async function releaseBehind(
     { sort: { version: 1, _id: 1 }, projection: { version: 1, next_run_at: 1 }, hint: 'in_order' },
   );
   if (!head) return;
-  const isNotBehind =
+  const isSameOrEarlier =
     head.version < version || (head.version === version && head._id.toHexString() <= _id.toHexString());
-  if (isNotBehind && head.next_run_at.getTime() === next_run_at.getTime()) return; // it holds them until then
+  // The key's first job still blocks them until the same time.
+  if (isSameOrEarlier && head.next_run_at.getTime() === next_run_at.getTime()) return;
   await releaseFollowers(collections, [{ target, partition, order_key, next_run_at }], now);
 }
 

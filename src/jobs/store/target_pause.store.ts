@@ -1,14 +1,13 @@
 /**
- * Pauses, shared by all pods: one row of `job_targets` per target that is or was paused. A target without a row is
- * open.
+ * Stores the pause state that all pods share: one `job_targets` document per target that is or was paused.
  *
- * Pods and admins write the same row. Fences keep them apart:
- * - `token` is new whenever a run finds the target down. A probe opens or extends only the pause with the token it
- *   began under: no later finding, no admin's pause.
- * - `probe_by` and `probe_until` name one permit. There is no other before `probe_until`.
- * - The engine's writes ask for `by: 'engine'` or an open target, so they never change an admin's pause.
+ * Pods and admins write the same document, so the writes are fenced:
+ * - `token` changes whenever a run finds the target down. A probe can end or extend only the pause whose token it
+ *   started with, never a newer pause or an admin pause.
+ * - `probe_by` and `probe_until` identify the probe permit. No other permit is granted before `probe_until`.
+ * - The engine's writes require `by: 'engine'` or an unpaused target, so they never change an admin pause.
  *
- * A write that matches nothing is normal: the pod reads the row and follows it.
+ * A write that matches nothing is normal. The pod then reads the document and adopts its state.
  */
 import type { ClientSession, mongo } from 'mongoose';
 import { isDuplicateKey, labelTransient } from '../../common/mongo/write_errors.js';
@@ -27,7 +26,7 @@ export interface AdminWish {
 
 export type Change = 'changed' | 'unchanged';
 
-/** Every target that is or was paused, by name. Each pod asks once per heartbeat. */
+/** Lists every target that is or was paused, sorted by name. Each pod calls this once per heartbeat. */
 export async function listTargets({ targets }: JobsCollections): Promise<TargetDoc[]> {
   return targets.find({}, { sort: { _id: 1 } }).toArray();
 }
@@ -37,8 +36,8 @@ export async function readTarget({ targets }: JobsCollections, target: string): 
 }
 
 /**
- * Pauses the target until an admin resumes it. Replaces a pause of the engine, whose probe can then not open the target
- * any more. `unchanged`: an admin has paused it already, and that admin's reason stays.
+ * Pauses the target until an admin resumes it. Replaces an automatic pause, so that a probe can no longer resume the
+ * target. Returns `unchanged` and keeps the existing reason if an admin has already paused it.
  */
 export async function pauseByAdmin(
   session: ClientSession,
@@ -46,17 +45,17 @@ export async function pauseByAdmin(
   { target, actor, reason, now }: AdminWish,
 ): Promise<Change> {
   const paused = { state: 'paused', since: now, reason, by: 'admin', actor } as const;
-  const row = await targets.findOne({ _id: target }, { session });
-  if (row?.state === 'paused' && row.by === 'admin') return 'unchanged';
-  if (!row) return insertIn(session, targets, { _id: target, ...paused });
-  // A row that changed since the transaction's snapshot is a write conflict: the driver runs the whole attempt again.
+  const doc = await targets.findOne({ _id: target }, { session });
+  if (doc?.state === 'paused' && doc.by === 'admin') return 'unchanged';
+  if (!doc) return insertIn(session, targets, { _id: target, ...paused });
+  // If the document changed after the snapshot, this write conflicts and the driver retries the transaction.
   const result = await targets.updateOne({ _id: target }, { $set: paused, $unset: NO_PROBE }, { session });
   return result.matchedCount === 1 ? 'changed' : 'unchanged';
 }
 
 /**
- * Opens the target, whoever paused it. `since`: only the pause that began then; somebody may have put another in its place,
- * and have a reason for it. `unchanged`: there is no such pause.
+ * Ends an admin pause or an automatic pause. With `since`, ends only the pause that began at that time, so that a newer
+ * pause is not ended by mistake. Returns `unchanged` if no pause matches.
  */
 export async function resumeByAdmin(
   session: ClientSession,
@@ -64,12 +63,12 @@ export async function resumeByAdmin(
   { target, actor, reason, now, since }: AdminWish & { readonly since?: Date | undefined },
 ): Promise<Change> {
   const pause = { _id: target, state: 'paused', ...(since && { since }) } as const;
-  const row = await targets.findOne(pause, { session });
-  if (!row) return 'unchanged';
-  // An admin who opens a target that is still down excuses nothing: it has been down for as long as before.
-  const resumed = row.by === 'admin' && { resumed_at: now };
+  const doc = await targets.findOne(pause, { session });
+  if (!doc) return 'unchanged';
+  // Set `resumed_at` only for an admin pause. Ending an automatic pause must not reset how late the jobs are.
+  const resumed = doc.by === 'admin' && { resumed_at: now };
   const result = await targets.updateOne(
-    { ...pause, by: row.by },
+    { ...pause, by: doc.by },
     { $set: { state: 'open', since: now, reason, by: 'admin', actor, ...resumed }, $unset: NO_PROBE },
     { session },
   );
@@ -79,41 +78,40 @@ export async function resumeByAdmin(
 async function insertIn(
   session: ClientSession,
   targets: mongo.Collection<TargetDoc>,
-  row: TargetDoc,
+  doc: TargetDoc,
 ): Promise<'changed'> {
   try {
-    await targets.insertOne(row, { session });
+    await targets.insertOne(doc, { session });
     return 'changed';
   } catch (error) {
-    if (isDuplicateKey(error)) labelTransient(error); // the engine paused it between our look and our insert
+    if (isDuplicateKey(error)) labelTransient(error); // the engine paused the target since our read, so retry
     throw error;
   }
 }
 
-/** What is written when a run finds the target down. */
+/** The fields that are stored when a run finds the target down. */
 export interface Finding {
   readonly token: string;
   readonly reason: string;
-  /** Id of the row whose run it was. */
+  /** Id of the job that failed. */
   readonly cause: string;
   readonly now: Date;
   readonly probe_at: Date;
 }
 
 /**
- * Pauses a target that has been open since before the run began, which passed the gate at `passed`. `unchanged`: it is
- * paused already, by another pod, an admin, or this same call if its first reply was lost; or it was paused meanwhile,
- * and has come back.
+ * Pauses the target if it has been unpaused since `startedAt`, when the failed run began. Returns `unchanged` if it is
+ * already paused (by another pod, an admin, or an earlier try of this write), or was paused and resumed since.
  */
 export async function pauseByEngine(
   { targets }: JobsCollections,
   target: string,
-  passed: Date,
+  startedAt: Date,
   { token, reason, cause, now, probe_at }: Finding,
 ): Promise<Change> {
   try {
     const result = await targets.updateOne(
-      { _id: target, state: 'open', since: { $lte: passed } },
+      { _id: target, state: 'open', since: { $lte: startedAt } },
       {
         $set: { state: 'paused', since: now, reason, by: 'engine', token, cause, probe_at },
         $unset: { actor: '', probe_by: '', probe_until: '' },
@@ -122,41 +120,43 @@ export async function pauseByEngine(
     );
     return result.matchedCount + result.upsertedCount === 1 ? 'changed' : 'unchanged';
   } catch (error) {
-    if (isDuplicateKey(error)) return 'unchanged'; // the row is there, paused or open again
+    if (isDuplicateKey(error)) return 'unchanged'; // the document exists but does not match the filter
     throw error;
   }
 }
 
-/** The probe that began under the token `began` found the target still down: the next one waits until `probe_at`. */
+/**
+ * Records a failed probe and schedules the next one for `probe_at`. Applies only if the pause still has `probeToken`.
+ */
 export async function extendPause(
   { targets }: JobsCollections,
   target: string,
-  began: string,
+  probeToken: string,
   { token, reason, cause, probe_at }: Finding,
 ): Promise<Change> {
   const result = await targets.updateOne(
-    { _id: target, state: 'paused', by: 'engine', token: began },
+    { _id: target, state: 'paused', by: 'engine', token: probeToken },
     { $set: { token, reason, cause, probe_at }, $unset: { probe_by: '', probe_until: '' } },
   );
   return result.matchedCount === 1 ? 'changed' : 'unchanged';
 }
 
-/** The probe that began under the token `began` succeeded: opens the target, unless it was found down again since. */
+/** Resumes the target after a successful probe, unless a newer failure has replaced `probeToken`. */
 export async function openAfterProbe(
   { targets }: JobsCollections,
   target: string,
-  began: string,
+  probeToken: string,
   { reason, now }: { reason: string; now: Date },
 ): Promise<Change> {
   const result = await targets.updateOne(
-    { _id: target, state: 'paused', by: 'engine', token: began },
+    { _id: target, state: 'paused', by: 'engine', token: probeToken },
     { $set: { state: 'open', since: now, reason }, $unset: NO_PROBE },
   );
   return result.matchedCount === 1 ? 'changed' : 'unchanged';
 }
 
 /**
- * Takes the permit to probe; of all pods that ask, one gets it. If that pod dies, or the reply is lost, nobody probes
+ * Acquires the probe permit, which only one pod can hold. If that pod crashes or the response is lost, no pod probes
  * before `until`.
  */
 export async function takeProbe(
@@ -172,14 +172,14 @@ export async function takeProbe(
     probe_at: { $lte: now },
     $or: [{ probe_until: { $exists: false } }, { probe_until: { $lte: now } }],
   };
-  const row = await writer.write(
+  const doc = await writer.write(
     (options) => targets.findOneAndUpdate(filter, { $set: permit }, { ...options, returnDocument: 'after' }),
     { once: true },
   );
-  return row ?? undefined;
+  return doc ?? undefined;
 }
 
-/** The holder had nothing to run: gives the permit back, so that another pod may probe at once. */
+/** Releases the permit when its holder has no job to run, so that another pod can probe at once. */
 export async function giveBackProbe(
   { targets }: JobsCollections,
   target: string,

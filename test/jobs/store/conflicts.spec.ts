@@ -1,6 +1,6 @@
 /**
- * Writes whose purpose is a conflict with somebody else's transaction. MongoDB does not write an update that changes
- * nothing: each of them has to change its document, also when it comes again within the same millisecond.
+ * Tests the writes that exist to cause a write conflict with another transaction. MongoDB skips a no-op update, so each
+ * write must change its document, even when it is repeated within the same millisecond.
  */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import type { ClientSession } from 'mongoose';
@@ -19,17 +19,17 @@ type Write = (collections: HostCollections, session: ClientSession) => Promise<u
 
 it.each<[string, keyof HostCollections & ('jobs' | 'counters'), Write]>([
   [
-    'the look at heads whose followers were deferred',
+    'postponing the jobs behind a delayed job',
     'jobs',
     async (collections) => deferBehind(collections, await collections.jobs.find({}).toArray(), new Date(0)),
   ],
   [
-    'whoever is about to cancel a row',
+    'locking a job for a cancel',
     'jobs',
     async (collections, session) => lockWaiting(session, collections, (await collections.jobs.findOne())!),
   ],
-  ['the next number of a counter', 'counters', (collections, session) => bumpCounter(collections, 'orders', session)],
-])('%s changes what it writes, each time', async (_, name, write) => {
+  ['incrementing a counter', 'counters', (collections, session) => bumpCounter(collections, 'orders', session)],
+])('%s changes the document every time', async (_, name, write) => {
   const pod = await database.pod({ partitions: 1 }, [{ name: 'test:send', lane: 'fast', handler: async () => {} }]);
   await pod.sideEffect.enqueue('test:send', 1, { delay_ms: 60_000 });
   const seen = new Set<string>();

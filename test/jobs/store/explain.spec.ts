@@ -1,6 +1,6 @@
 /**
- * Every query of the engine follows its index and examines no more than it asks for, however many rows there are
- * (invariant 10): what `npm run explain` prints, and that it would tell the opposite.
+ * Checks that every engine query uses its index and examines a bounded number of documents (invariant 10). Also checks
+ * that `npm run explain` detects bad queries.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Connection } from 'mongoose';
@@ -16,29 +16,29 @@ const SOURCES = fileURLToPath(new URL('../../../src', import.meta.url));
 const LOAD_MS = 240_000;
 const database = new TestDatabase();
 let connection: Connection;
-let judged: Judged[];
+let results: Judged[];
 
 beforeAll(async () => {
   connection = await connect(database.uri, database.name);
-  judged = await explainEngine(database, connection);
+  results = await explainEngine(database, connection);
 }, LOAD_MS);
 afterAll(() => dropAndClose(connection));
 
-it('finds no fault with any query of the engine', () => {
-  expect(judged.length).toBeGreaterThan(100);
-  expect(judged.filter(({ faults }) => faults.length > 0)).toEqual([]);
+it('keeps every engine query within its budget', () => {
+  expect(results.length).toBeGreaterThan(100);
+  expect(results.filter(({ faults }) => faults.length > 0)).toEqual([]);
 });
 
-describe('finds fault with', () => {
+describe('the query plan check reports', () => {
   const cell = { target: 'orders:ship', lane: 'fast', status: 'PENDING', partition: 0 };
   const due = { ...cell, next_run_at: { $lte: new Date() } };
   it.each([
-    ['a scan of the collection', { filter: { 'payload.i': 7 } }, 'scans the collection'],
-    ['a sort in memory', { filter: due, hint: 'due_fast', sort: { version: 1 }, limit: 2 }, 'sorts in memory'],
-    ['another index than it should be', { filter: due, hint: 'in_order', limit: 2 }, 'reads index in_order'],
-    ['more examined than asked for', { filter: due, hint: 'due_fast' }, 'examines more than 2'],
-  ])('%s', async (_, asked, fault) => {
-    expect((await judge(connection, { find: 'jobs', ...asked })).faults).toContain(fault);
+    ['a collection scan', { filter: { 'payload.i': 7 } }, 'scans the collection'],
+    ['an in-memory sort', { filter: due, hint: 'due_fast', sort: { version: 1 }, limit: 2 }, 'sorts in memory'],
+    ['an unexpected index', { filter: due, hint: 'in_order', limit: 2 }, 'reads index in_order'],
+    ['too many examined documents', { filter: due, hint: 'due_fast' }, 'examines more than 2'],
+  ])('%s', async (_, query, problem) => {
+    expect((await judge(connection, { find: 'jobs', ...query })).faults).toContain(problem);
   });
 
   it.each([
@@ -50,13 +50,13 @@ describe('finds fault with', () => {
   });
 });
 
-it('misses the budget of a query, and the query of a budget', () => {
+it('reports a query without a budget, and a budget without a query', () => {
   const [first, ...others] = strayLines([{ find: 'jobs', filter: { bytes: 7 } }]);
   expect(first).toEqual({ query: 'find jobs bytes', faults: ['has no budget in budgets.ts'] });
   expect(others).toContainEqual({ query: 'find schedules target', faults: ['is in budgets.ts, and nobody sends it'] });
 });
 
-it('nothing but stores sends commands', () => {
+it('sends database commands only from store files', () => {
   const command =
     /\b(jobs|partitions|workers|meta|counters|targets|audit|rateLimits|schedules|collection)\s*\.(find|findOne|aggregate|distinct|countDocuments|estimatedDocumentCount|bulkWrite|(find|find_?one)?(AndUpdate|AndDelete|AndReplace)|(insert|update|delete|replace)(One|Many))\(\s*[[{]/i;
   const files = readdirSync(SOURCES, { recursive: true, encoding: 'utf8' });

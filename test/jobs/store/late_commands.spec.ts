@@ -1,4 +1,4 @@
-/** Commands that were given up, which the database carries out all the same, later (invariants 3 and 5). */
+/** Tests commands that time out on the client but that the database still applies later (invariants 3 and 5). */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { Cell } from '../../../src/jobs/fast_lane/cell.js';
@@ -14,13 +14,13 @@ const database = new TestDatabase();
 afterEach(() => database.reset());
 afterAll(() => database.drop());
 
-interface HeldBack {
+interface DelayedCommand {
   readonly sent: Promise<void>;
-  carryOut(): Promise<unknown>;
+  apply(): Promise<unknown>;
 }
 
-/** The next update of partitions never answers. */
-function holdBack({ collections: { partitions } }: TestPod): HeldBack {
+/** Makes the next update of the partitions hang. The test can apply it later. */
+function delayNextUpdate({ collections: { partitions } }: TestPod): DelayedCommand {
   const updateMany = partitions.updateMany.bind(partitions);
   let late: (() => Promise<unknown>) | undefined;
   const sent = new Promise<void>((resolve) => {
@@ -31,57 +31,57 @@ function holdBack({ collections: { partitions } }: TestPod): HeldBack {
       return new Promise(() => undefined);
     };
   });
-  return { sent, carryOut: () => late!() };
+  return { sent, apply: () => late!() };
 }
 
-const untilOf = async (pod: TestPod): Promise<number[]> =>
+const leaseExpiries = async (pod: TestPod): Promise<number[]> =>
   (await pod.collections.partitions.find().toArray()).map(({ lease_until }) => lease_until?.getTime() ?? 0);
 
-/** A heartbeat that waits for its answer for so long that it gives up. */
-async function givenUp(pod: TestPod, clock: FakeClock): Promise<HeldBack> {
-  const command = holdBack(pod);
+/** Runs a heartbeat until it times out, and returns its delayed write. */
+async function timeOutHeartbeat(pod: TestPod, clock: FakeClock): Promise<DelayedCommand> {
+  const command = delayNextUpdate(pod);
   const beat = pod.leases.heartbeat();
-  const rejected = expect(beat).rejects.toThrow('no answer to a heartbeat');
+  const rejected = expect(beat).rejects.toThrow('lease heartbeat timed out');
   await command.sent;
   clock.advance(10_000);
   await rejected;
   return command;
 }
 
-it('a renewal that is carried out late shortens no lease that was renewed since', async () => {
+it('does not shorten a lease when an older renewal is applied late', async () => {
   const clock = new FakeClock();
   const pod = await database.pod({}, [], clock);
   await pod.leases.heartbeat();
-  const renewal = await givenUp(pod, clock);
+  const renewal = await timeOutHeartbeat(pod, clock);
   await pod.leases.heartbeat();
-  const until = await untilOf(pod);
-  await renewal.carryOut();
-  expect(await untilOf(pod)).toEqual(until);
+  const until = await leaseExpiries(pod);
+  await renewal.apply();
+  expect(await leaseExpiries(pod)).toEqual(until);
   expect(until).toEqual(Array(4).fill(clock.now().getTime() + 30_000));
 });
 
-it('what a late take wins is served only when its lease was renewed', async () => {
+it('serves a partition from a late acquisition only after renewing its lease', async () => {
   const clock = new FakeClock();
   const pod = await database.pod({}, [], clock);
-  const take = await givenUp(pod, clock);
-  // Between the renewal of the next heartbeat and its look.
+  const acquisition = await timeOutHeartbeat(pod, clock);
+  // Apply the delayed acquisition during the next heartbeat.
   const { workers } = pod.collections;
   const updateOne = workers.updateOne.bind(workers);
   workers.updateOne = async (...sent) => {
     workers.updateOne = updateOne;
-    await take.carryOut();
+    await acquisition.apply();
     return updateOne(...sent);
   };
   await pod.leases.heartbeat();
   const trusted = pod.leases.readable().map(({ deadline }) => deadline - clock.monotonic());
-  const until = await untilOf(pod);
+  const until = await leaseExpiries(pod);
   for (const ms of trusted) expect(ms).toBeLessThanOrEqual(Math.min(...until) - clock.now().getTime());
   await pod.leases.heartbeat();
   expect(pod.leases.readable()).toHaveLength(4);
-  expect(await untilOf(pod)).toEqual(Array(4).fill(clock.now().getTime() + 30_000));
+  expect(await leaseExpiries(pod)).toEqual(Array(4).fill(clock.now().getTime() + 30_000));
 });
 
-describe('a mark of the fast lane', () => {
+describe('an in-flight marker', () => {
   const T = 'test:send';
   const handled: unknown[] = [];
   const target = (options: Partial<JobTargetOptions> = {}): JobTargetOptions =>
@@ -94,97 +94,104 @@ describe('a mark of the fast lane', () => {
 
   afterEach(() => void handled.splice(0));
 
-  async function owner(options: Partial<JobTargetOptions> = {}, clock = new FakeClock()): Promise<TestPod> {
+  async function startOwner(options: Partial<JobTargetOptions> = {}, clock = new FakeClock()): Promise<TestPod> {
     const pod = await database.pod({ partitions: 1, hints: 'off' }, [target(options)], clock);
     await pod.leases.heartbeat();
     return pod;
   }
 
-  const marksOf = async (pod: TestPod): Promise<string[]> =>
+  const markerTokensOf = async (pod: TestPod): Promise<string[]> =>
     (await pod.collections.partitions.findOne({}))!.inflight.map(({ token }) => token);
 
-  /** Marks for one cell of a pod, as its rounds ask for them. */
-  async function asker(): Promise<{ pod: TestPod; ask(token: string): () => Promise<Marked>; cell: Cell }> {
-    const pod = await owner();
+  /** Starts a pod. `prepare` builds a marker write as the worker does, and returns a function that sends it. */
+  async function startMarkerWriter(): Promise<{
+    pod: TestPod;
+    prepare(token: string): () => Promise<Marked>;
+    cell: Cell;
+  }> {
+    const pod = await startOwner();
     const [owned] = pod.leases.readable();
     const cell = new Cell(pod.module.get(JobTargetsRegistry).require(T), owned!, 100);
-    const ask = (token: string) => {
-      const mark = { target: T, mode: 'at_most_once' as const, token, ids: [], at: pod.now() };
-      const request = { term: owned!.term, rev: owned!.rev, mark, replaces: cell.willMark(token) };
+    const prepare = (token: string) => {
+      const marker = { target: T, mode: 'at_most_once' as const, token, ids: [], at: pod.now() };
+      const request = { term: owned!.term, rev: owned!.rev, mark: marker, replaces: cell.willMark(token) };
       return async () => (await markInflight(pod.collections, [request], pod.now()))[0]!;
     };
-    return { pod, ask, cell };
+    return { pod, prepare, cell };
   }
 
-  it('that is carried out late does not replace the one that was written since', async () => {
-    const { pod, ask, cell } = await asker();
-    expect(await ask('first')()).toEqual({ result: 'marked' });
+  it('does not replace a newer marker when it is applied late', async () => {
+    const { pod, prepare, cell } = await startMarkerWriter();
+    expect(await prepare('first')()).toEqual({ result: 'marked' });
     cell.hasMarked('first');
-    const late = ask('late');
-    expect(await ask('next')()).toEqual({ result: 'marked' });
+    const late = prepare('late');
+    expect(await prepare('next')()).toEqual({ result: 'marked' });
     cell.hasMarked('next');
     expect(await late()).toEqual({ result: 'occupied', by: 'next' });
-    expect(await marksOf(pod)).toEqual(['next']);
+    expect(await markerTokensOf(pod)).toEqual(['next']);
   });
 
-  it('that is carried out late does not come where none stood when it was asked for', async () => {
-    const { pod, ask } = await asker();
-    const late = ask('late');
-    expect(await ask('next')()).toEqual({ result: 'marked' });
+  it('does not replace a newer marker even if none existed when it was sent', async () => {
+    const { pod, prepare } = await startMarkerWriter();
+    const late = prepare('late');
+    expect(await prepare('next')()).toEqual({ result: 'marked' });
     await late();
-    expect(await marksOf(pod)).toEqual(['next']);
+    expect(await markerTokensOf(pod)).toEqual(['next']);
   });
 
-  it('replaces those before it whose answers were lost, whichever of them were written', async () => {
-    const { pod, ask, cell } = await asker();
-    await ask('first')();
+  it('replaces earlier markers with lost responses, whether or not they were written', async () => {
+    const { pod, prepare, cell } = await startMarkerWriter();
+    await prepare('first')();
     cell.hasMarked('first');
-    ask('never written');
-    await ask('written')();
-    expect(await ask('next')()).toEqual({ result: 'marked' });
-    expect(await marksOf(pod)).toEqual(['next']);
+    prepare('never written');
+    await prepare('written')();
+    expect(await prepare('next')()).toEqual({ result: 'marked' });
+    expect(await markerTokensOf(pod)).toEqual(['next']);
   });
 
-  it('names to the database the last one that was answered, and those asked for since', async () => {
-    const pod = await owner();
+  it('may replace only the last confirmed marker and those sent after it', async () => {
+    const pod = await startOwner();
     await pod.sideEffect.enqueueMany([1, 2, 3].map((version) => ({ target: T, payload: version, key: 'k', version })));
-    const named: number[] = [];
+    const replaceCounts: number[] = [];
     pod.connection.getClient().on('commandStarted', ({ command }) => {
       if (command['update'] !== 'job_partitions') return;
-      named.push(command['updates'][0].q.inflight.$not.$elemMatch.token.$nin.length);
-      if (named.length === 1) loseMark(pod, 'written');
+      replaceCounts.push(command['updates'][0].q.inflight.$not.$elemMatch.token.$nin.length);
+      if (replaceCounts.length === 1) loseMarkerResponse(pod, 'written');
     });
     await pod.lane.runOnce();
     await pod.drain();
     expect(handled).toEqual([1, 2, 3]);
-    expect(named).toEqual([0, 1, 2, 1]);
+    expect(replaceCounts).toEqual([0, 1, 2, 1]);
   });
 
-  it('stands while its batch runs, whatever comes late, and no cell is shut out by its own', async () => {
-    const fate = fc.constantFrom('answered', 'answer lost', 'late', 'never');
+  it('is never overwritten or blocked by delayed or lost writes of earlier markers', async () => {
+    const fate = fc.constantFrom('confirmed', 'response lost', 'late', 'never');
     const step = fc.record({ fate, delay: fc.nat({ max: 3 }) });
     const run = async (steps: { fate: string; delay: number }[]): Promise<void> => {
       await database.reset();
-      const { pod, ask, cell } = await asker();
+      const { pod, prepare, cell } = await startMarkerWriter();
       const late: { left: number; write(): Promise<Marked> }[] = [];
       for (const [index, { fate, delay }] of steps.entries()) {
         const token = `mark ${index}`;
-        const write = ask(token);
+        const write = prepare(token);
         if (fate === 'late') late.push({ left: delay, write });
-        if (fate === 'answer lost') await write();
-        if (fate === 'answered') {
+        if (fate === 'response lost') await write();
+        if (fate === 'confirmed') {
           expect(await write()).toEqual({ result: 'marked' });
           cell.hasMarked(token);
         }
         for (const each of late) if (each.left-- === 0) await each.write();
-        if (fate === 'answered') expect(await marksOf(pod)).toEqual([token]);
+        if (fate === 'confirmed') expect(await markerTokensOf(pod)).toEqual([token]);
       }
     };
     await fc.assert(fc.asyncProperty(fc.array(step, { minLength: 3, maxLength: 8 }), run), { numRuns: 20 });
   });
 
-  /** What becomes of the next mark of the pod; its answer is lost in any case. */
-  function loseMark({ collections: { partitions } }: TestPod, fate: 'written' | 'not written' | 'late'): HeldBack {
+  /** Loses the response to the pod's next marker write. `fate` decides whether and when the write is applied. */
+  function loseMarkerResponse(
+    { collections: { partitions } }: TestPod,
+    fate: 'written' | 'not written' | 'late',
+  ): DelayedCommand {
     const updateOne = partitions.updateOne.bind(partitions);
     let late: (() => Promise<unknown>) | undefined;
     const sent = new Promise<void>((resolve) => {
@@ -196,34 +203,37 @@ describe('a mark of the fast lane', () => {
         throw new Error('the connection is gone');
       };
     });
-    return { sent, carryOut: () => late!() };
+    return { sent, apply: () => late!() };
   }
 
-  it.each(['written', 'not written'] as const)('whose answer was lost, %s: its rows are sent once', async (fate) => {
-    const pod = await owner();
-    await pod.sideEffect.enqueueMany([1, 2].map((version) => ({ target: T, payload: version, key: 'k', version })));
-    loseMark(pod, fate);
-    await pod.lane.runOnce();
-    expect(pod.eventsOf('round_failed')).toHaveLength(1);
-    expect(handled).toEqual([]);
-    await pod.drain();
-    expect(handled).toEqual([1, 2]);
-    expect(await pod.jobs.countDocuments()).toBe(0);
-  });
+  it.each(['written', 'not written'] as const)(
+    'leads to one send per job if it is %s and the response is lost',
+    async (fate) => {
+      const pod = await startOwner();
+      await pod.sideEffect.enqueueMany([1, 2].map((version) => ({ target: T, payload: version, key: 'k', version })));
+      loseMarkerResponse(pod, fate);
+      await pod.lane.runOnce();
+      expect(pod.eventsOf('round_failed')).toHaveLength(1);
+      expect(handled).toEqual([]);
+      await pod.drain();
+      expect(handled).toEqual([1, 2]);
+      expect(await pod.jobs.countDocuments()).toBe(0);
+    },
+  );
 
-  it('that comes late does not hide from a takeover the rows that were sent meanwhile', async () => {
+  it('does not hide sent jobs from a takeover when it is applied late', async () => {
     const clock = new FakeClock();
-    const run: { late?: HeldBack; dead?: Promise<void>; inside?: () => void } = {};
+    const run: { late?: DelayedCommand; dead?: Promise<void>; inside?: () => void } = {};
     const inside = new Promise<void>((resolve) => void (run.inside = resolve));
     const handler = async ({ payload }: { payload: unknown }): Promise<void> => {
       handled.push(payload);
-      await run.late!.carryOut();
+      await run.late!.apply();
       run.inside!();
       await new Promise(() => undefined);
     };
-    const first = await owner({ handler } as Partial<JobTargetOptions>, clock);
+    const first = await startOwner({ handler } as Partial<JobTargetOptions>, clock);
     await first.sideEffect.enqueue(T, 'marked late', { key: 'b' });
-    run.late = loseMark(first, 'late');
+    run.late = loseMarkerResponse(first, 'late');
     await first.lane.runOnce();
     await first.sideEffect.enqueue(T, 'sent', { key: 'a' });
     void first.lane.runOnce();
@@ -231,23 +241,23 @@ describe('a mark of the fast lane', () => {
     expect(handled).toEqual(['sent']);
     await first.die();
     clock.advance(30_001);
-    const second = await owner({}, clock);
+    const second = await startOwner({}, clock);
     await second.drain();
     expect(handled).toEqual(['sent', 'marked late']);
     expect(await second.jobs.find({}).toArray()).toMatchObject([{ payload: 'sent', status: 'DEAD' }]);
   });
 
-  it('that somebody else wrote in the place of a cell ends the term, and is judged by the next', async () => {
+  it('from an unknown writer ends the lease term and is recovered in the next term', async () => {
     const clock = new FakeClock();
-    const pod = await owner({}, clock);
+    const pod = await startOwner({}, clock);
     await pod.sideEffect.enqueueMany(['a', 'b'].map((key) => ({ target: T, payload: key, key })));
     const ids = (await pod.jobs.find({ payload: 'a' }).toArray()).map(({ _id }) => _id);
-    const mark = { target: T, mode: 'at_most_once' as const, token: 'of somebody', ids, at: pod.now() };
-    await pod.collections.partitions.updateOne({}, { $set: { inflight: [mark] } });
+    const marker = { target: T, mode: 'at_most_once' as const, token: 'other-token', ids, at: pod.now() };
+    await pod.collections.partitions.updateOne({}, { $set: { inflight: [marker] } });
     for (let round = 0; round < 3; round++) await pod.lane.runOnce();
     expect(handled).toEqual([]);
     const [failed, ...more] = pod.eventsOf('round_failed');
-    expect(String(failed!.error)).toContain('the mark of somebody, which this cell did not write, stands in its place');
+    expect(String(failed!.error)).toContain('unexpected in-flight marker other-token');
     expect(more).toEqual([]);
     expect(pod.eventsOf('partitions_lost')).toHaveLength(1);
     clock.advance(30_001);
