@@ -1,9 +1,9 @@
 /**
- * Prepares the database before the engine runs: indexes, partitions, migrations, the clock. Every step
- * may be repeated, and may run on several pods at once.
+ * Prepares the database at startup: indexes, partitions, migrations and the clock. Every step is idempotent and safe to
+ * run on several pods concurrently.
  *
- * Mongoose makes the first connection, and tries for as long as `retryAttempts` and `retryDelay` of `MongooseModule`
- * say. If the database goes away after that (an election, a restart), the boot waits for it, up to `boot_wait_ms`.
+ * Mongoose makes the first connection, using the `retryAttempts` and `retryDelay` options of `MongooseModule`. If the
+ * database becomes unavailable after that (an election, a restart), startup waits up to `boot_wait_ms`.
  */
 import type { Connection, mongo } from 'mongoose';
 import { BootError } from '../common/errors.js';
@@ -28,10 +28,10 @@ import {
 const engines = new WeakSet<Connection>();
 
 const RETRY_MS = 1_000;
-/** With `lease.margin_ms: 0` no answer would be quick enough to set the clock by. */
-const LEAST_MARGIN_MS = 100;
+/** Lower bound of the margin for clock sync. With `lease.margin_ms: 0`, every reply would be rejected as too slow. */
+const MIN_MARGIN_MS = 100;
 
-const weakCommits = (cause: string): JobsEvent => ({
+const weakCommitsWarning = (cause: string): JobsEvent => ({
   type: 'setup_warned',
   code: 'weak_commits',
   off: cause,
@@ -39,7 +39,10 @@ const weakCommits = (cause: string): JobsEvent => ({
   cure: 'Add w=majority to the connection string, or use inTransaction()',
 });
 
-/** Throws a `BootError` that says what to do; then no lane starts. Indexes first: no row is written without them. */
+/**
+ * Checks and migrates the database, and creates the indexes before any job is written. A `BootError` aborts the
+ * startup.
+ */
 export async function prepareDatabase(
   connection: Connection,
   config: BootConfig,
@@ -48,7 +51,7 @@ export async function prepareDatabase(
   if (engines.has(connection)) {
     throw new BootError(
       'two_engines',
-      'two applications of this process share one Mongoose connection: its second engine would act as another pod. Give each application a connection of its own',
+      'two applications in this process share one Mongoose connection, so the second engine would act as another pod. Give each application its own connection',
     );
   }
   engines.add(connection);
@@ -69,12 +72,12 @@ export async function prepareDatabase(
         onStep: ({ id, format }) => events.emit({ type: 'migration_started', step: id, format }),
       });
       const cause = await collections.findWeakCommits();
-      if (cause) events.emit(weakCommits(cause));
+      if (cause) events.emit(weakCommitsWarning(cause));
     };
     await waitForDatabase(prepare, new DatabaseClock(collections.databaseTime), config, events);
     return collections;
   } catch (error) {
-    leaveConnection(connection); // otherwise a second try would fail with `two_engines`
+    leaveConnection(connection); // otherwise a second attempt would fail with `two_engines`
     throw error;
   }
 }
@@ -86,7 +89,8 @@ async function prepareCollections(collections: HostCollections, config: BootConf
 }
 
 /**
- * Connects the engine's own client. Not left to its first command: if that finds nobody, the driver never tries again.
+ * Connects the engine's own client explicitly. If an implicit connect on the first command fails, the driver never
+ * retries.
  */
 export async function openClient(
   connection: Connection,
@@ -104,8 +108,9 @@ export async function openClock(
   config: JobsConfig,
   events: JobsEvents,
 ): Promise<DatabaseClock> {
-  // Set by such an answer, the clock is off by the margin at most, and a pod gives its leases up that much earlier.
-  const clock = new DatabaseClock(databaseTime, undefined, 2 * Math.max(config.lease.margin_ms, LEAST_MARGIN_MS));
+  // Limit the round trip to twice the lease margin. The clock is then off by at most the margin, which leases allow
+  // for.
+  const clock = new DatabaseClock(databaseTime, undefined, 2 * Math.max(config.lease.margin_ms, MIN_MARGIN_MS));
   await waitForDatabase(() => clock.sync(), clock, config, events);
   return clock;
 }
@@ -114,7 +119,7 @@ export function leaveConnection(connection: Connection): void {
   engines.delete(connection);
 }
 
-/** Repeats `work` until the database is there, for `boot_wait_ms` at most. Every failed try is told as an event. */
+/** Retries `work` for up to `boot_wait_ms` while the database is unavailable. Emits `boot_waits` before each retry. */
 export function waitForDatabase<T>(
   work: () => Promise<T>,
   clock: Pick<Clock, 'monotonic'>,
@@ -123,8 +128,8 @@ export function waitForDatabase<T>(
 ): Promise<T> {
   return untilThere(work, {
     clock,
-    forMs: config.boot_wait_ms,
-    everyMs: RETRY_MS,
-    onAway: (error, left_ms) => events.emit({ type: 'boot_waits', error, left_ms }),
+    timeoutMs: config.boot_wait_ms,
+    intervalMs: RETRY_MS,
+    onUnavailable: (error, left_ms) => events.emit({ type: 'boot_waits', error, left_ms }),
   });
 }

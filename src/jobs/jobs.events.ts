@@ -1,6 +1,6 @@
 /**
- * What happens in the engine, as typed events for onlookers: logs, metrics, tests and hosts. Nothing in the engine
- * waits for a listener or depends on one; parts of the engine that steer each other use common/async/signal.ts.
+ * Typed engine events for logs, metrics, tests and the application. The engine never waits for a listener or depends on
+ * one. Internal notifications that affect behaviour use common/async/signal.ts instead.
  */
 import { Injectable } from '@nestjs/common';
 import { say } from '../common/host_log.js';
@@ -8,7 +8,7 @@ import type { JobLane } from './jobs.types.js';
 import { logText } from './policy/log_text.js';
 import type { JobDoc } from './store/jobs.schema.js';
 
-/** What events and logs say of a row: never its payload. */
+/** Identifies a job in events and logs. It never includes the payload. */
 export interface RowRef {
   id: string;
   target: string;
@@ -17,15 +17,15 @@ export interface RowRef {
   attempts: number;
 }
 
-/** `attempts`: to be given where they have changed since the row was read. */
+/** Pass `attempts` if the count has changed since the job was read. */
 export function rowRef(
-  row: Pick<JobDoc, '_id' | 'target' | 'code' | 'dedupe_key' | 'attempts'>,
-  attempts = row.attempts,
+  job: Pick<JobDoc, '_id' | 'target' | 'code' | 'dedupe_key' | 'attempts'>,
+  attempts = job.attempts,
 ): RowRef {
-  return { id: row._id.toHexString(), target: row.target, code: row.code, dedupe_key: row.dedupe_key, attempts };
+  return { id: job._id.toHexString(), target: job.target, code: job.code, dedupe_key: job.dedupe_key, attempts };
 }
 
-/** Rows of a target in one partition; the long lane ignores the partition. */
+/** A target and partition that may have due jobs. The long lane ignores the partition. */
 export interface HintedCell {
   target: string;
   partition: number;
@@ -35,11 +35,15 @@ export interface HintedCell {
 export const cellOf = ({ target, partition, lane }: HintedCell): HintedCell => ({ target, partition, lane });
 
 /**
- * Why a lossy job was dropped. `unreachable`, `login`, `full`, `refused`: Redis did not take it. `timeout`: Redis did
- * not answer in time (the job may still run), or has yet to answer an earlier job. `busy`: too many jobs are on their
- * way to Redis. `stopped`: the pod had stopped. `failed`: its one run failed. `stalled`: its pod died while it ran.
- * `unknown_target`, `malformed`: the pod that took it from the queue cannot run it. `evicted`: Redis had removed what
- * it held, to make room.
+ * Why a lossy (best-effort) job was dropped.
+ * - `unreachable`, `login`, `full`, `refused`: Redis did not accept the job.
+ * - `timeout`: Redis did not reply in time, so the job may still run. Or its reply to an earlier job is overdue.
+ * - `busy`: `lossy.max_in_flight` jobs were already being sent to Redis.
+ * - `stopped`: the pod had shut down.
+ * - `failed`: the job's only attempt failed.
+ * - `stalled`: the pod crashed while the job was running.
+ * - `unknown_target`, `malformed`: the pod that dequeued the job cannot run it.
+ * - `evicted`: Redis evicted the job's data to free memory.
  */
 export type LossyDropReason =
   | 'unreachable'
@@ -56,91 +60,101 @@ export type LossyDropReason =
   | 'evicted';
 
 /**
- * `no_owner`: due rows of a partition that no live pod owns. `unknown_target`: rows of a target or schedule that no
- * live pod knows. `loop_stalled`: a background loop only fails, or hangs. `event_loop_blocked`: the process could do
- * nothing for too long. `no_majority`: a MongoDB member answers, but no majority acknowledges writes.
+ * A problem that the health check reports.
+ * - `no_owner`: a partition has due jobs, but no live pod owns it.
+ * - `unknown_target`: jobs exist for a target or schedule that no live pod has registered.
+ * - `loop_stalled`: a background loop hangs or keeps failing.
+ * - `event_loop_blocked`: the event loop was blocked for longer than `health.blocked_ms`.
+ * - `database_unreachable`: MongoDB does not reply.
+ * - `no_majority`: a MongoDB member replies, but no majority acknowledges writes.
  */
 export type HealthProblem =
   'no_owner' | 'unknown_target' | 'loop_stalled' | 'event_loop_blocked' | 'database_unreachable' | 'no_majority';
 
+/** An event of this pod's engine. Subscribe with `JobsEvents.on`. The fields `row` and `rows` refer to jobs. */
 export type JobsEvent =
-  /** Callers' rows were committed. */
+  /** Enqueued jobs were committed. */
   | { type: 'enqueued'; rows: HintedCell[] }
-  /** This pod's lanes were told that these cells may have work, by a commit here or on another pod. */
+  /** This pod received a wake-up hint after a commit on any pod: these targets and partitions may have due jobs. */
   | { type: 'hinted'; cells: HintedCell[] | 'all' }
-  /** A hint of another pod could not be read, and was ignored. */
+  /** A malformed wake-up hint from another pod was ignored. */
   | { type: 'hint_ignored' }
-  /** Jobs of a lossy target that will not run, or whose one run failed. */
+  /** Lossy jobs were dropped, or their only attempt failed. */
   | { type: 'lossy_dropped'; target: string; count: number; reason: LossyDropReason }
-  /** The drops since the last such event, summed up; once a second at most. */
+  /** Totals of the lossy jobs dropped since the last event of this type. Emitted at most once per second. */
   | { type: 'lossy_drops_summed'; drops: { target: string; count: number; reason: LossyDropReason }[] }
-  /** Redis went up or down for one of its two uses. */
+  /** The Redis connection for lossy jobs or for wake-up hints went up or down. */
   | { type: 'redis_state'; use: 'lossy' | 'wake_up'; state: 'up' | 'down'; error?: unknown }
-  /** The memory of the Redis for lossy jobs is full: it takes none, and those that wait in it are run and removed. */
+  /** Redis is out of memory and rejects new lossy jobs. Jobs that are already queued still run and are removed. */
   | { type: 'redis_full'; state: 'began' | 'ended' }
-  /** Rows did not start because their rate limit was used up; they come due when tickets free. */
+  /** Jobs were delayed by their rate limit. They become due when the limit allows more starts. */
   | { type: 'rate_limited'; target: string; rows: number }
-  /** A handler was called with rows of its target: one, or a whole batch. */
+  /** A handler was called. `rows` is the number of jobs passed to it. */
   | { type: 'run_started'; target: string; rows: number }
-  /** `waited_ms`: how long the row had been due before. `error`: whatever the handler threw, where it failed. */
+  /** A run finished. `waited_ms` is how long the job was due before it started. `error` is what the handler threw. */
   | { type: 'run_ended'; row: RowRef; result: string; ms: number; waited_ms?: number; error?: unknown }
   /**
-   * Long lane: a handler was told that its time (`ms`) is up. It is waited for, because its target runs only so many
-   * rows of a code at once: until it ends, its place is taken.
+   * Long lane: a handler is still running after its timeout (`ms`). Its target has `max_running`, so the engine waits
+   * for the handler, which keeps its concurrency slot until it finishes.
    */
   | { type: 'run_over_time'; row: RowRef; ms: number }
+  /** A job became DEAD. */
   | { type: 'dead'; row: RowRef; reason: string }
-  /** A takeover had judged this row DEAD, because nobody knew its end. Its last pod did, and has removed it. */
+  /**
+   * A takeover made this job DEAD because its outcome was unknown. The previous owner then reported success and deleted
+   * it.
+   */
   | { type: 'delivered_after_all'; row: RowRef }
   /**
-   * A write that ends runs matched fewer rows than it named: somebody else had ended them. `partition` is missing where
-   * several cells shared the write.
+   * An outcome write matched `count` fewer jobs than expected, because another pod or an admin had already finalized
+   * them. `partition` is missing if the write was a batch for several partitions or targets.
    */
   | { type: 'outcome_lost'; target: string; partition?: number; count: number }
   /**
-   * An outcome could not be written: it is kept and tried again. Fast lane: nothing else of its cell runs before; where
-   * somebody else's transaction holds the row, nothing else of its key.
+   * An outcome write failed and will be retried. In the fast lane, the target's other jobs in this partition wait for
+   * it. If the cause is another transaction's lock, only jobs with the same key wait.
    */
   | { type: 'outcome_kept'; target: string; partition?: number; error: unknown }
-  /** Long lane: this pod lost its claims of rows that it runs or ran. Their late outcomes change nothing. */
+  /** Long lane: this pod lost its claim on jobs that it had started. Their outcomes are ignored. */
   | { type: 'claim_lost'; target: string; count: number; rows: RowRef[]; where: 'renewal' | 'outcome' }
-  /** Long lane: `rows` were claimed; `conflicts` were chosen too, but another pod won them or their code was busy. */
+  /**
+   * Long lane: this pod claimed `rows` jobs. `conflicts` counts claims that lost to another pod or hit `max_running`.
+   */
   | { type: 'claimed'; rows: number; conflicts: number }
-  /** Long lane: what became of rows whose lease had expired while they ran. */
+  /** Long lane: running jobs with an expired lease were recovered. Counts the requeued, dead and cancelled jobs. */
   | { type: 'reclaimed'; again: number; dead: number; cancelled: number }
   /**
-   * Long lane: this row's claim has expired, and this pod does not know its target. It no longer holds a place of its
-   * code, and waits for a pod that knows it or for an admin.
+   * Long lane: this job's claim has expired, but its target is not registered on this pod. Its concurrency slot was
+   * released. The job waits for an admin or for a pod that has the target.
    */
   | { type: 'left_behind'; row: RowRef }
-  /** A deploy moved this target into the other lane, and this pod brought its waiting rows along. */
+  /** A deployment changed this target's lane, and this pod moved the waiting jobs. `left` is the previous lane. */
   | { type: 'lane_changed'; target: string; left: JobLane; rows: number }
-  /** An admin cancelled this RUNNING row. */
+  /** An admin requested the cancellation of this running job. */
   | { type: 'cancel_requested'; id: string; actor: string }
-  /** DEAD rows were removed because an admin skipped them. */
+  /** An admin skipped these dead jobs, which deletes them. */
   | { type: 'skipped'; rows: RowRef[]; actor: string }
-  /** DEAD rows wait again, with all their attempts, because an admin or the application retried them. */
+  /** An admin or the application retried these dead jobs. They are waiting again, with the attempt count reset. */
   | { type: 'retried'; rows: RowRef[]; actor: string }
-  /** This pod removed rows whose `expire_at` was over. The database's TTL monitor removes some too, and tells nobody. */
+  /** This pod deleted jobs whose `expire_at` had passed. Deletions by MongoDB's TTL monitor emit no event. */
   | { type: 'expired'; rows: number }
-  /** A row was removed because it could not start before its `start_before`. */
+  /** A job was deleted because it missed its `start_before` deadline. */
   | { type: 'too_late'; row: RowRef }
-  /**
-   * A row was removed because an admin or the application cancelled it. `actor`: missing where it ran and its lane removed
-   * it.
-   */
+  /** A job was deleted because an admin or the application cancelled it. `actor` is missing if the job was running. */
   | { type: 'cancelled'; row: RowRef; actor?: string }
-  /** A target's `on_end` threw, did not come back or aborted its transaction: the row ended without it. */
+  /** A target's `on_end` hook threw, timed out or aborted its transaction. The job was finalized without the hook. */
   | { type: 'on_end_failed'; row: RowRef; error: unknown }
   /** @deprecated Use `on_end_failed`. Emitted in addition to it for targets that have `on_dead`. */
   | { type: 'on_dead_failed'; row: RowRef; error: unknown }
+  /** Fast lane: processing of this target and partition failed and will be retried. */
   | { type: 'round_failed'; target: string; partition: number; error: unknown }
+  /** One round of a background loop failed. The loop continues. */
   | { type: 'loop_failed'; loop: string; error: unknown }
-  /** The boot waits, for at most `left_ms` more: the database is unavailable, or an older pod blocks a migration. */
+  /** Startup waits up to `left_ms` longer, because the database is unavailable or an older pod blocks a migration. */
   | { type: 'boot_waits'; error: unknown; left_ms: number }
-  /** The boot started a migration step that leads to this format of stored data. */
+  /** A migration step started. `format` is the data format version that it produces. */
   | { type: 'migration_started'; step: string; format: number }
-  /** The engine works, but not as well as it could: what is `off`, what that `causes`, and the `cure`. Once per pod. */
+  /** A setup warning, emitted once per pod. `off` is the problem, `causes` is its effect, and `cure` is the fix. */
   | {
       type: 'setup_warned';
       code: 'weak_commits' | 'redis_evicts' | 'leases_held';
@@ -148,62 +162,74 @@ export type JobsEvent =
       causes: string;
       cure: string;
     }
-  /** At boot: these schedules name no time zone, and neither does the module: they are read in the default one. */
+  /** At startup: these schedules use the default time zone, because neither they nor `SchedulesModule` set one. */
   | { type: 'zone_assumed'; timezone: string; codes: readonly string[] }
+  /** This pod acquired the leases on these partitions. */
   | { type: 'partitions_taken'; partitions: number[] }
+  /** This pod released the leases on these partitions. */
   | { type: 'partitions_released'; partitions: number[] }
+  /** This pod lost the leases on these partitions. */
   | { type: 'partitions_lost'; partitions: number[] }
+  /** This pod recovered a previous owner's in-flight jobs: `dead` became DEAD, and `counted` had a crash recorded. */
   | { type: 'taken_over'; partition: number; target: string; dead: number; counted: number }
-  /** This pod found the target down, or learned of its pause. `ms`: until the next probe; not for an admin's pause. */
+  /**
+   * This pod paused a target or saw that it is paused. For an automatic pause, `ms` is the time until the next probe.
+   */
   | { type: 'target_paused'; target: string; by: 'engine' | 'admin'; reason: string; ms?: number }
+  /** A target's pause ended. */
   | { type: 'target_resumed'; target: string }
-  /** This pod got the permit to probe a paused target. */
+  /** This pod won the right to probe an automatically paused target, to test whether it has recovered. */
   | { type: 'target_probed'; target: string }
-  /** A target that is back may run more rows at once. `Infinity`: as many as its options allow. */
+  /** A recovered target's concurrency was raised to `places`. `Infinity` means that only its normal limits apply. */
   | { type: 'target_ramping'; target: string; places: number }
-  /** Told when a problem begins, every few minutes while it lasts, and when it is over. */
+  /** Emitted when a health problem begins, every `health.repeat_ms` while it lasts, and when it ends. */
   | { type: 'health_changed'; problem: HealthProblem; state: 'began' | 'lasts' | 'ended'; detail: string }
-  /** A slot of a schedule got no run: at the tick (nothing was enqueued) or at its run (the handler was not called). */
+  /**
+   * A schedule slot was skipped, either before its job was enqueued (`tick`) or before its handler was called (`run`).
+   */
   | {
       type: 'slot_skipped';
       target: string;
       code: string;
       slot: Date;
-      /** Where several slots were skipped at once: the oldest. `slot` is the newest. */
+      /** The oldest slot, if several slots were skipped together. `slot` is the newest. */
       first?: Date;
       at: 'tick' | 'run';
       reason: string;
     }
+  /** The job for a schedule slot was enqueued. */
   | { type: 'slot_enqueued'; target: string; code: string; slot: Date }
-  /** One schedule cannot be used (a bad stored expression or zone); the others go on. */
+  /** A schedule's stored cron expression or time zone is invalid. Other schedules are not affected. */
   | { type: 'schedule_broken'; target: string; code: string; error: unknown };
 
-/** An error of a listener is logged and changes nothing. */
+/** Receives engine events. The engine does not await the listener, and only logs its errors. */
 export type JobsListener = (event: JobsEvent) => unknown;
 
+/** The event stream of this pod's engine. Inject it to add your own logging, metrics or alerts. */
 @Injectable()
 export class JobsEvents {
   private readonly listeners = new Set<JobsListener>();
 
-  /** Returns the function that ends the subscription. */
+  /** Subscribes `listener` to all events. Returns a function that unsubscribes it. */
   on(listener: JobsListener): () => void {
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
   }
 
+  /** Calls every listener synchronously. Never throws. */
   emit(event: JobsEvent): void {
     for (const listener of this.listeners) {
       try {
-        const answer = listener(event);
-        // Unhandled, the rejection of an async listener would end the process.
-        if (answer instanceof Promise) answer.catch((error: unknown) => this.complain(event, error));
+        const result = listener(event);
+        // An unhandled rejection of an async listener would crash the process.
+        if (result instanceof Promise) result.catch((error: unknown) => this.logListenerError(event, error));
       } catch (error) {
-        this.complain(event, error);
+        this.logListenerError(event, error);
       }
     }
   }
 
-  private complain({ type }: JobsEvent, error: unknown): void {
+  private logListenerError({ type }: JobsEvent, error: unknown): void {
     say('error', `a listener of ${type} failed: ${logText(error)}`);
   }
 }

@@ -1,7 +1,3 @@
-/**
- * The engine: enqueue, targets, lanes. Global, so that business modules only inject `SideEffectService`. It may stand
- * anywhere in the host's `imports` (jobs_workers.ts).
- */
 import {
   Inject,
   Module,
@@ -83,7 +79,7 @@ import { JobTargetsExplorer } from './targets/job_targets.explorer.js';
 import { JobTargetsRegistry } from './targets/job_targets.registry.js';
 
 export const JOBS_CONNECTION = Symbol('sidelane.connection');
-/** The engine's own, beside the host's. */
+/** Injection token of the engine's own `MongoClient`, whose connection pool is separate from the application's. */
 export const ENGINE_CLIENT = Symbol('sidelane.client');
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE } =
@@ -91,12 +87,12 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE } =
     moduleName: 'Jobs',
   })
     .setClassMethodName('forRoot')
-    // Nest tells extras from options by the keys named here, also by one without a value.
+    // Nest separates extras from options by the keys of this object, so the key must exist even without a value.
     .setExtras<{ connectionName?: string | undefined }>({ connectionName: undefined }, (definition, extras) => {
       const connection: Provider = {
         provide: JOBS_CONNECTION,
         useFactory: (modules: ModulesContainer, found?: Connection) =>
-          onlyConnection(modules, found, extras.connectionName),
+          resolveConnection(modules, found, extras.connectionName),
         inject: [ModulesContainer, { token: getConnectionToken(extras.connectionName), optional: true }],
       };
       const providers = [...(definition.providers ?? []), connection];
@@ -104,27 +100,27 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE } =
     })
     .build();
 
-/** What the host gave to `forRoot`, or what its factory made. */
+/** Injection token of the raw options from `forRoot` or `forRootAsync`. */
 export const JOBS_OPTIONS = MODULE_OPTIONS_TOKEN;
 
-/** The connection that the engine runs on; throws where the host has none of that name, or would get a second engine. */
-function onlyConnection(modules: ModulesContainer, found: Connection | undefined, name = ''): Connection {
+/** Returns the engine's Mongoose connection. Throws if it does not exist, or if `JobsModule` is registered twice. */
+function resolveConnection(modules: ModulesContainer, found: Connection | undefined, name = ''): Connection {
   if ([...modules.values()].filter(({ metatype }) => metatype === JobsModule).length > 1) {
     throw new BootError(
       'two_engines',
-      'JobsModule.forRoot() was called twice: which engine a service gets would be chance. Import it once; where the application has several Mongoose connections, `connectionName` says which one its jobs and their transactions are on',
+      'JobsModule.forRoot() was called twice, so services could get either engine. Import it once. If the application has several Mongoose connections, use `connectionName` to choose the one for jobs and their transactions',
       'connectionName',
     );
   }
   if (found) return found;
   throw new BootError(
     'no_connection',
-    `the application has no Mongoose connection ${name === '' ? 'without a name' : `named ${name}`}: the engine has no database. Import MongooseModule.forRoot(uri), or say which one it shall use: JobsModule.forRoot({ connectionName: '…' })`,
+    `the application has no Mongoose connection ${name === '' ? 'without a name' : `named ${name}`}: the engine has no database. Import MongooseModule.forRoot(uri), or choose a connection with JobsModule.forRoot({ connectionName: '…' })`,
     'connectionName',
   );
 }
 
-const PARTS: Provider[] = [
+const PROVIDERS: Provider[] = [
   {
     provide: JOBS_CONFIG,
     useFactory: (raw: JobsModuleOptions) => resolveJobsOptions(raw),
@@ -133,7 +129,7 @@ const PARTS: Provider[] = [
   { provide: ID_SOURCE, useValue: systemIds },
   { provide: RANDOM, useValue: systemRandom },
   { provide: POD, useFactory: (ids: IdSource) => thisPod(ids), inject: [ID_SOURCE] },
-  // `JobsLog` is injected so that it can log when the boot waits for the database.
+  // `JobsLog` is injected so that it already exists and can log while startup waits for the database.
   {
     provide: HOST_COLLECTIONS,
     useFactory: prepareDatabase,
@@ -200,7 +196,11 @@ const PARTS: Provider[] = [
   RetentionWorker,
 ];
 
-@Module({ imports: [DiscoveryModule, WorkersModule], providers: PARTS, exports: [...PARTS, JOBS_OPTIONS] })
+/**
+ * The jobs engine. Import it once with `forRoot` or `forRootAsync`, at any position in `imports`. The module is global,
+ * so every provider can inject `SideEffectService`.
+ */
+@Module({ imports: [DiscoveryModule, WorkersModule], providers: PROVIDERS, exports: [...PROVIDERS, JOBS_OPTIONS] })
 export class JobsModule extends ConfigurableModuleClass implements OnModuleInit, OnApplicationShutdown {
   constructor(
     @Inject(JOBS_CONNECTION) private readonly connection: Connection,
@@ -211,37 +211,43 @@ export class JobsModule extends ConfigurableModuleClass implements OnModuleInit,
     super();
   }
 
+  /** Configures the engine. `connectionName` selects a named Mongoose connection instead of the default connection. */
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
     return super.forRoot(options);
   }
 
-  /** Now every connection and model of the host is known, also one that had to wait for something. */
+  /**
+   * Checks the application's models and watches its connections. By now all of them exist, including the async ones.
+   */
   onModuleInit(): void {
     refuseModels(this.connection, ownCollections(this.collections));
-    watchConnections((this.connection as unknown as { base: Base }).base);
+    watchConnections((this.connection as unknown as { base: MongooseInstance }).base);
   }
 
-  /** The lanes have written their last outcomes: they end before any connection does. */
+  /** Closes the engine's client. The workers have already stopped and written their last outcomes. */
   async onApplicationShutdown(): Promise<void> {
     leaveConnection(this.connection);
     await settlesWithin(this.clock, LAST_WORD_MS, this.client.close());
   }
 }
 
-/** Mongoose itself, which tells of its connections. */
-interface Base {
+/** The Mongoose instance, which lists its connections and emits an event for each new one. */
+interface MongooseInstance {
   readonly connections: readonly Connection[];
   readonly events: NodeJS.EventEmitter;
 }
 
-const watched = new WeakSet<Base>();
+const watched = new WeakSet<MongooseInstance>();
 
-/** A job cannot join a transaction of another client. It must say so there, not stay behind when that one aborts. */
-function watchConnections(base: Base): void {
+/**
+ * Watches transactions on every connection. An enqueue cannot join a transaction of another client. It must throw in
+ * that case, because its job would otherwise survive an abort.
+ */
+function watchConnections(base: MongooseInstance): void {
   for (const connection of base.connections) watchConnection(connection);
   if (watched.has(base)) return;
   watched.add(base);
-  base.events.on('createConnection', watchConnection); // one for each tenant, at its first request
+  base.events.on('createConnection', watchConnection); // for example, per-tenant connections opened on demand
 }
 
 function watchConnection(connection: Connection): void {

@@ -1,4 +1,4 @@
-/** The engine's options: types, defaults and rules. Code injects the resolved `JobsConfig`, never the raw options. */
+/** Types, defaults and validation of the engine's options. Services inject the resolved `JobsConfig`. */
 import { BootError } from '../common/errors.js';
 import type { ContextStore } from '../common/request_context.js';
 import { requestContext } from '../common/request_context.js';
@@ -11,115 +11,137 @@ import {
 } from '../compat/options.js';
 import { checkOptions, type Rules } from '../common/setup/options_check.js';
 
-/** `on`: loops run. `off`: this pod only enqueues. `manual`: nothing runs until `runOnce()` is called (tests). */
+/**
+ * `on`: this pod runs jobs. `off`: it only enqueues. `manual` (for tests): nothing runs until `runOnce()` is called.
+ */
 export type WorkersMode = 'on' | 'off' | 'manual';
 
+/** The options of `JobsModule` with all defaults applied. Options that end in `_ms` are in milliseconds. */
 export interface JobsConfig {
-  /** Default: the environment's `JOBS_WORKERS` (`off`), else `on`. */
+  /** Whether this pod runs jobs. Default: `on`, or `off` if the environment variable `JOBS_WORKERS` is `off`. */
   readonly workers: WorkersMode;
-  /** Number of fast-lane partitions. Stored in the database at the first boot; all pods must have the same. */
+  /**
+   * Number of fast-lane partitions. It is stored at the first startup and must be the same on all pods. Default: 64.
+   */
   readonly partitions: number;
-  /** Stands before the names of the engine's collections, `jobs`, `schedules`, …, where the host uses these itself. */
+  /** Prefix for the engine's collection names. Set it if you already use `jobs` or `schedules`. Default: none. */
   readonly collection_prefix: string;
-  /** Largest row, in bytes of BSON. */
+  /** Maximum BSON size of a job, including its payload, in bytes. Default: 1 MiB. */
   readonly max_payload_bytes: number;
-  /** Crashes that make a row DEAD: takeovers and expired leases that found it running. */
+  /** A job becomes DEAD after its pod has crashed or lost its lease this many times while running it. Default: 5. */
   readonly max_crashes: number;
-  /** How long running handlers may go on after a shutdown began, in ms. */
+  /** How long running handlers may continue during a graceful shutdown. Default: 25 s. */
   readonly shutdown_grace_ms: number;
-  /** `on`: SIGTERM and SIGINT stop the engine in order, also where the host does not listen to them. */
+  /** Whether SIGTERM and SIGINT stop the engine gracefully, even without Nest's shutdown hooks. Default: `on`. */
   readonly signals: 'on' | 'off';
-  /** How long a boot waits for a database that went away after Mongoose had connected, in ms. */
+  /** How long startup waits if the database becomes unavailable after Mongoose has connected. Default: 2 min. */
   readonly boot_wait_ms: number;
-  /** How long the engine waits for the reply to a command, in ms. Then the reply counts as lost. */
+  /** Timeout for each database command of the engine. A command that times out may still be applied. Default: 1 min. */
   readonly command_timeout_ms: number;
-  /** Failed runs that are kept in a row's `history`. */
+  /** Number of failed runs that are kept in a job's `history`. Default: 10. */
   readonly history_size: number;
+  /** The fast lane runs short jobs in order per key. */
   readonly fast_lane: {
-    /** Rows of one read, and of one send. */
+    /** Maximum number of jobs per read and per batch. Default: 100. */
     readonly batch_size: number;
-    /** Bytes of one batch; a single larger row still runs, alone. */
+    /** Maximum size of a batch in bytes. A larger job runs alone. Default: 4 MiB. */
     readonly batch_bytes: number;
-    /** Cells of one target that run side by side. */
+    /** Number of partitions per target that a pod processes concurrently. Default: 8. */
     readonly concurrency: number;
-    /** Longest run of a handler. A run starts only while its lease lasts at least this long. */
+    /** Handler timeout. A run starts only if the partition lease is valid for at least this long. Default: 15 s. */
     readonly timeout_ms: number;
-    /** Waits between searches for due rows, while they find none. */
+    /** Backoff between polls that find no due jobs. The last value repeats. Default: 1, 2 and 5 s. */
     readonly idle_poll_ms: readonly number[];
-    /** Wait after an error of the database. */
+    /** Delay before the next poll after a database error. Default: 1 s. */
     readonly error_poll_ms: number;
-    /** Most rows that such a search reads to find the cells that have work. */
+    /** Maximum number of jobs that a poll reads to find the targets and partitions with work. Default: 256. */
     readonly cold_check_limit: number;
-    /** Rows read longer ago than this are read again before they start. */
+    /** Jobs that were read longer ago than this are read again before they start. Default: 2 s. */
     readonly page_max_age_ms: number;
   };
+  /** The long lane runs slow jobs independently of each other. */
   readonly long_lane: DeprecatedLongLaneOptions & {
-    /** Rows this pod runs at once. */
+    /** Maximum number of long-lane jobs that this pod runs concurrently. Default: 10. */
     readonly concurrency: number;
-    /** How long a claim holds without a renewal. */
+    /** How long a pod's claim on a job stays valid without renewal. Default: 5 min. */
     readonly lease_ms: number;
-    /** Interval of the one update that renews every running row. */
+    /** Interval at which the claims of all running jobs are renewed. At most a third of `lease_ms`. Default: 1 min. */
     readonly renew_ms: number;
-    /** Longest run of a handler, where its target says nothing else. */
+    /** Handler timeout for targets that do not set their own. Default: 1 h. */
     readonly timeout_ms: number;
-    /** Waits between searches for due rows, while they find none. */
+    /** Backoff between polls that find no due jobs. The last value repeats. Default: 1, 2, 5 and 10 s. */
     readonly idle_poll_ms: readonly number[];
-    /** Wait after an error of the database. */
+    /** Delay before the next poll after a database error. Default: 1 s. */
     readonly error_poll_ms: number;
-    /** Interval of the search for rows whose lease expired. */
+    /** Interval between scans for running jobs whose claim has expired. Default: 30 s. */
     readonly sweep_ms: number;
-    /** Interval of the look for cancel requests, while something runs. */
+    /** Interval between checks for cancel requests while jobs are running. Default: 5 s. */
     readonly cancel_check_ms: number;
   };
+  /** Leases on fast-lane partitions, and pod heartbeats. */
   readonly lease: {
+    /** How long a partition lease stays valid without renewal. Default: 30 s. */
     readonly ttl_ms: number;
+    /** Interval at which a pod renews its leases. At most half of `ttl_ms`. Default: 10 s. */
     readonly heartbeat_ms: number;
-    /** A pod stops trusting its lease this much before the end, because its clock may be a little off. */
+    /** A pod treats its lease as expired this much earlier, to allow for clock error. Default: 1 s. */
     readonly margin_ms: number;
-    /** A pod counts as live while its heartbeat is newer than this. */
+    /** A pod counts as live for this long after its last heartbeat. Default: 30 s. */
     readonly worker_ttl_ms: number;
   };
+  /** The retry policy for targets that do not set their own. */
   readonly retry: {
-    /** Waits after the first, second, … answered failure. A failure after the last wait makes the row DEAD. */
+    /**
+     * Backoff after each failed attempt. When the list is used up, the next failure makes the job DEAD. Default: 1, 2,
+     * 4, 8 and 16 min.
+     */
     readonly delays_ms: readonly number[];
-    /** Share of the delay added at random, so that rows that failed together do not return together. */
+    /** Maximum random addition to each delay, as a fraction from 0 to 1. It spreads out retries. Default: 0.1. */
     readonly jitter: number;
   };
+  /** The circuit breaker, which automatically pauses unreachable targets. */
   readonly pause: {
-    /** How long an unreachable target rests before it is probed. */
+    /** How long an unreachable target stays paused before a trial run (probe). Default: 30 s. */
     readonly probe_ms: number;
   };
+  /** Limits for bulk actions and counts. */
   readonly admin: DeprecatedAdminOptions & {
-    /** Most rows one bulk action changes. */
+    /** Maximum number of jobs that one bulk action changes. Default: 10,000. */
     readonly bulk_limit: number;
-    /** Most rows that a count looks at. If there are more, it answers "at least" this many. */
+    /** Maximum number of jobs that a count scans. Larger counts are reported as "at least". Default: 10,000. */
     readonly count_limit: number;
   };
+  /** Intervals and thresholds of the health check. */
   readonly health: {
-    /** How often the health check asks the database, in ms. */
+    /** Interval at which the health check queries the database. Default: 1 min. */
     readonly check_ms: number;
-    /** A background loop without a successful round for this long has stalled. */
+    /** A background loop is reported as stalled if a successful round is overdue by this much. Default: 1 min. */
     readonly late_ms: number;
-    /** If the process can do nothing for this long, its event loop counts as blocked. */
+    /** The event loop is reported as blocked after a delay of this length. Default: 2 s. */
     readonly blocked_ms: number;
-    /** How often a problem that lasts is told again, in ms. */
+    /** Interval at which an ongoing problem is reported again. Default: 5 min. */
     readonly repeat_ms: number;
   };
+  /** Redis is optional. It carries wake-up hints between pods, and lossy jobs. */
   readonly redis: {
-    /** `redis[s]://user:password@host:port/db`. Default: the environment's `QUEUE_REDIS_URL`. Empty: no Redis. */
+    /**
+     * `redis[s]://user:password@host:port/db`, or empty for no Redis. Default: the environment variable
+     * `QUEUE_REDIS_URL`.
+     */
     readonly url: string;
   };
+  /** Lossy (best-effort) jobs, which are queued in Redis instead of MongoDB. */
   readonly lossy: {
-    /** How long a commit may wait for Redis to take all its lossy jobs. Jobs that are not taken by then are dropped. */
+    /** How long to wait after a commit for Redis to accept the lossy jobs. The rest are dropped. Default: 200 ms. */
     readonly handover_timeout_ms: number;
-    /** Most lossy jobs of this pod that are on their way to Redis at the same time. Further ones are dropped. */
+    /** Maximum number of jobs that this pod is sending to Redis at a time. Further jobs are dropped. Default: 1,000. */
     readonly max_in_flight: number;
-    /** Lossy jobs this pod runs at once. */
+    /** Maximum number of lossy jobs that this pod runs concurrently. Default: 10. */
     readonly concurrency: number;
   };
-  /** `off`: commits wake no lane, here or on other pods. Rows wait for the next poll (for tests and measurements). */
+  /** Whether a commit wakes up the workers. With `off` (for tests), jobs wait for the next poll. Default: `on`. */
   readonly hints: 'on' | 'off';
-  /** Where trace and actor come from. */
+  /** Provides the trace and actor that are stored with each job. Default: `requestContext`. */
   readonly context: ContextStore;
 }
 
@@ -131,16 +153,18 @@ type DeepPartial<T> = {
       : T[K];
 };
 
+/** The options of `JobsModule.forRoot()`. Every option has a default. */
 export type JobsModuleOptions = DeepPartial<JobsConfig>;
 
-/** With what is no option: only `sidelane/testing` sets it. */
+/** `JobsConfig` plus an internal setting that only `sidelane/testing` uses. */
 export interface BootConfig extends JobsConfig {
-  /** The clock of the server may be years ahead of the engine's: it must remove nothing. */
+  /** Disables TTL deletion, because the server's clock may be years ahead of a test's fake clock. */
   readonly expires?: 'never';
 }
 
 const MINUTE = 60_000;
 
+/** The default values of the `JobsModule` options. */
 export const JOBS_DEFAULTS: JobsConfig & DeprecatedDefaults = withDeprecatedDefaults<JobsConfig>({
   workers: 'on',
   partitions: 64,
@@ -233,7 +257,7 @@ const RULES: Rules = {
 
 export const JOBS_CONFIG = Symbol('sidelane.config');
 
-/** Fills in the defaults and checks everything. Throws `BootError('invalid_options')` that lists every fault. */
+/** Applies the defaults and validates the options. Throws one `BootError` (`invalid_options`) that lists all errors. */
 export function resolveJobsOptions(
   raw: JobsModuleOptions = {},
   env: Readonly<Record<string, string | undefined>> = process.env,
@@ -259,20 +283,20 @@ function crossFieldErrors({ lease, fast_lane, long_lane }: JobsConfig): string[]
       `jobs.lease.heartbeat_ms: expected at most half of lease.ttl_ms (${lease.ttl_ms / 2}), got ${lease.heartbeat_ms}`,
     );
   }
-  // A send starts only while its lease outlives it. Right before a heartbeat a healthy lease has ttl - heartbeat left.
-  const room = lease.ttl_ms - lease.heartbeat_ms - lease.margin_ms;
-  if (fast_lane.timeout_ms > room) {
+  // A run starts only if the lease outlasts its timeout. Just before a heartbeat, a lease has ttl - heartbeat left.
+  const maxTimeoutMs = lease.ttl_ms - lease.heartbeat_ms - lease.margin_ms;
+  if (fast_lane.timeout_ms > maxTimeoutMs) {
     errors.push(
-      `jobs.fast_lane.timeout_ms: expected at most lease.ttl_ms - lease.heartbeat_ms - lease.margin_ms (${room}), got ${fast_lane.timeout_ms}`,
+      `jobs.fast_lane.timeout_ms: expected at most lease.ttl_ms - lease.heartbeat_ms - lease.margin_ms (${maxTimeoutMs}), got ${fast_lane.timeout_ms}`,
     );
   }
-  // Two renewals in a row may fail before a claim is lost.
+  // A claim must survive two consecutive failed renewals.
   if (long_lane.renew_ms > long_lane.lease_ms / 3) {
     errors.push(
       `jobs.long_lane.renew_ms: expected at most a third of long_lane.lease_ms (${long_lane.lease_ms / 3}), got ${long_lane.renew_ms}`,
     );
   }
-  // A row starts only while its claim outlives the first renewal; a shorter lease could start none.
+  // A job starts only if its claim lasts until the first renewal, so no job could start with a shorter lease.
   if (long_lane.renew_ms + lease.margin_ms >= long_lane.lease_ms) {
     errors.push(
       `jobs.long_lane.lease_ms: expected more than long_lane.renew_ms + lease.margin_ms (${long_lane.renew_ms + lease.margin_ms}), got ${long_lane.lease_ms}`,

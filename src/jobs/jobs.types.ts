@@ -1,25 +1,31 @@
 import type { Tx } from '../common/transactions/transaction.js';
 
-/** The words that rows, handlers and callers share. */
+/** Public types shared by stored jobs, handlers and the enqueue API. */
 
-/** `DONE` exists only where a target keeps finished rows (`keep_done_ms`). */
+/** The stored status of a job. `DEAD` means dead-lettered. `DONE` occurs only for targets with `keep_done_ms`. */
 export const JobStatus = { pending: 'PENDING', running: 'RUNNING', dead: 'DEAD', done: 'DONE' } as const;
 export type JobStatus = (typeof JobStatus)[keyof typeof JobStatus];
 
-/** fast: short sends, in key order, through partitions. long: minutes of work, through row claims. */
+/** How a target's jobs are executed. `fast`: short jobs, in order per key. `long`: slow jobs, claimed individually. */
 export const JobLane = { fast: 'fast', long: 'long' } as const;
 export type JobLane = (typeof JobLane)[keyof typeof JobLane];
 
-/** Whether a row runs again if nobody knows how its last run ended. */
+/**
+ * What happens if a run's outcome is unknown, such as after a crash. With `at_most_once` the job becomes DEAD. With
+ * `at_least_once` it runs again, so the handler must be idempotent.
+ */
 export const DeliveryMode = { atMostOnce: 'at_most_once', atLeastOnce: 'at_least_once' } as const;
 export type DeliveryMode = (typeof DeliveryMode)[keyof typeof DeliveryMode];
 
-/** 1 low, 2 normal, 3 high; orders the long lane. */
+/** Priority of a long-lane job: 1 (low), 2 (normal) or 3 (high). */
 export type JobPriority = 1 | 2 | 3;
 
+/** Any value that JSON can represent. */
 export type JsonValue = string | number | boolean | null | JsonValue[] | { [key: string]: JsonValue };
 
-/** What JSON makes of a value, as handlers get it: a Date is a text, methods are gone. */
+/**
+ * The type of a value after JSON serialization, as handlers receive it: dates become strings, and methods are dropped.
+ */
 export type AsJson<T> = unknown extends T
   ? JsonValue
   : T extends string | number | boolean | null | undefined
@@ -31,107 +37,128 @@ export type AsJson<T> = unknown extends T
         : { [Key in keyof T as T[Key] extends Method ? never : Key]: AsJson<T[Key]> };
 type Method = (...parameters: never[]) => unknown;
 
-/** The job as its handler sees it. */
+/** The job that a handler receives. */
 export interface Job<Payload = JsonValue> {
-  /** Hex form of the row's id; the same for every run of the row. */
+  /** The job's ObjectId as a hex string. It is the same for every attempt. */
   readonly id: string;
+  /** The name of the job's target. */
   readonly target: string;
+  /** The job type. Defaults to the target's name. */
   readonly code: string;
-  /** Ordering key; rows of one key run in `version` order. */
+  /** Ordering key. In the fast lane, jobs with the same key run in `version` order. */
   readonly key?: string;
+  /** Sequence number within the key. */
   readonly version: number;
+  /** The enqueued payload after JSON serialization. */
   readonly payload: Payload;
+  /** Idempotency key, unique within the target. Generated if the enqueue did not set one. */
   readonly dedupe_key: string;
+  /** The headers passed to the enqueue. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Answered failures so far. */
+  /** Number of failed attempts so far. Crashes and an unreachable target do not count. */
   readonly attempts: number;
-  /** Pods that died, or stalled, while it ran. */
+  /** Number of times that a pod crashed or stalled while running the job. */
   readonly crashes: number;
-  /** When an admin last brought the job back from DEAD; missing if none did. */
+  /** When the job was last retried after being DEAD, if ever. */
   readonly retried_at?: Date;
   /**
-   * Long lane: when a run of this job last broke off and cost no attempt, because its pod died or stopped, or its target
-   * could not be reached. Missing if none did.
+   * Long lane only: when a run was last interrupted without counting as an attempt, if ever. The cause is a pod that
+   * crashed or shut down, or an unreachable target.
    */
   readonly interrupted_at?: Date;
+  /** The id of the trace in which the job was enqueued. */
   readonly trace_id?: string;
+  /** The W3C `traceparent` of the enqueue. */
   readonly traceparent?: string;
+  /** The user or service that enqueued the job, from the `RequestContext`. */
   readonly actor?: Readonly<Record<string, unknown>>;
+  /** When the job was enqueued. */
   readonly created_at: Date;
 }
 
 /**
- * How a job ended without a success, as `on_end` is told. A success is not told: its row goes in one command with many
- * others, and `ctx.complete` is there for what belongs to it.
+ * The argument of `on_end`: why a job became DEAD, was removed or was retried. The hook is not called on success,
+ * because successful jobs are deleted in bulk. Use `ctx.complete` to write data together with a success.
  */
 export interface JobEnd {
   /**
-   * What is left of the job. `dead`: it does not run any more, and is kept for a person to decide. `removed`: nothing.
-   * `waiting`: it was dead, and was brought back: it runs again, with all its attempts.
+   * The job's new state.
+   * - `dead`: the job no longer runs, and is kept so that an admin can retry or skip it.
+   * - `removed`: the job was deleted.
+   * - `waiting`: the dead job was retried, and runs again with its attempt count reset.
    */
   readonly state: 'dead' | 'removed' | 'waiting';
+  /** The reason for the new state. */
   readonly why: WhyEnded;
-  /** The text of its last failure; missing if it never failed. */
+  /** The last error message. Missing if the job never failed. */
   readonly error?: string;
-  /** Answered failures until then. */
+  /** Number of failed attempts before this state change. */
   readonly attempts: number;
-  /** Pods that died, or stalled, while it ran. */
+  /** Number of times that a pod crashed or stalled while running the job. */
   readonly crashes: number;
 }
 
+/** The reason for an `on_end` call. */
 export type WhyEnded =
-  /** `dead`: its last attempt failed as well. */
+  /** The job is dead because its last allowed attempt failed. */
   | 'attempts_used_up'
-  /** `dead`: its handler threw `JobRejected`. */
+  /** The job is dead because its handler threw `JobRejected`. */
   | 'rejected'
-  /** `dead`: it was sent at most once, and nobody knows whether it arrived. */
+  /** The at-most-once job is dead because it may or may not have been delivered. */
   | 'may_have_arrived'
-  /** `dead`: its last run took too long, and may have had its effect. */
+  /** The job is dead because its last run timed out. That run may have taken effect. */
   | 'timed_out'
-  /** `dead`: its pod died, or stalled, while it ran. It may have had its effect. */
+  /** The job is dead because its pod crashed or stalled during the run. That run may have taken effect. */
   | 'pod_died'
-  /** `removed`: an admin or your code cancelled it before it had succeeded. */
+  /** The job was removed because an admin or your code cancelled it. */
   | 'cancelled'
-  /** `removed`: it did not start before its `start_before`. */
+  /** The job was removed because it missed its `start_before` deadline. */
   | 'too_late'
-  /** `removed`: it was dead, and an admin gave it up. */
+  /** The dead job was removed because an admin skipped it. */
   | 'skipped'
-  /** `waiting`: an admin or your code wants it to run after all. */
+  /** The dead job is waiting again because an admin or your code retried it. */
   | 'retried';
 
-/** What a handler may use beside its job. */
+/** The second argument of a handler: the context of the current run. */
 export interface JobContext {
   /**
-   * Aborts when the handler has to stop: its time is up, an admin cancelled the job, the pod stops, or another pod may
-   * run the job by now. `signal.reason` says which.
+   * Aborted when the handler must stop: the run timed out, an admin cancelled the job, the pod is shutting down, or the
+   * pod lost its lease. `signal.reason` gives the cause.
    */
   readonly signal: AbortSignal;
-  /** 1 for the first run, and one more after each answered failure. */
+  /** The attempt number. Starts at 1 and increases after each failed attempt. */
   readonly attempt: number;
+  /** The trace id of this run. */
   readonly trace_id?: string;
+  /** The W3C `traceparent` to pass on to other services. */
   readonly traceparent?: string;
   /**
-   * Tells admins how far the run is: 0 to 100, and a few words. Long lane only. Written every few seconds, so calling
-   * it often costs nothing. Throws `invalid_progress` for anything but a number from 0 to 100.
+   * Long lane only: reports progress to the admin API and console, with an optional short note. Frequent calls are
+   * cheap, because progress is written only every few seconds. Throws `invalid_progress` unless `percent` is from 0 to
+   * 100.
    */
   progress(percent: number, note?: string): void;
   /**
-   * Runs `work` in the transaction that removes this row: both happen, or neither. A next step that `work` enqueues is
-   * thus enqueued exactly once. Throws `claim_lost`, and keeps nothing of `work`, if the row is no longer this run's.
-   * While the database is away it is tried again until the run's time is up, so `work` may be called several times.
-   * Once it has resolved, the job has succeeded, whatever its handler still does: of an exclusive code the next job may start.
-   * Not for batch handlers.
+   * Runs `work` and completes the job in one transaction, so a follow-up job that `work` enqueues is enqueued exactly
+   * once. If this run no longer owns the job, it rolls back and throws `ClaimLostError`.
+   *
+   * `work` may be called several times: while the database is unavailable, it is retried until the run's timeout.
+   *
+   * Once this resolves, the job has succeeded, whatever the handler does next. The next job of an `exclusive` target
+   * may then start. Not available in batch handlers.
    */
   complete(work: (tx: Tx) => Promise<unknown>): Promise<void>;
 }
 
 /**
- * A batch handler's answer: for each job, in order, `undefined` for success or an error. Nothing: all succeeded.
- * `SharedFailure` and `JobHeldBack` are errors for this answer only.
+ * The result of a batch handler: one entry per job, in order, with `undefined` for success or an error for failure.
+ * Return nothing if all jobs succeeded. `SharedFailure` and `JobHeldBack` have their special meaning only here.
  */
 export type BatchAnswer = readonly (Error | undefined)[] | void;
 
+/** Runs one job. The job succeeds if the promise resolves. An ordinary error counts as a failed attempt. */
 export type JobHandler<Payload = JsonValue> = (job: Job<Payload>, context: JobContext) => Promise<unknown>;
+/** Runs a batch of fast-lane jobs. Returns a result per job, or throws to fail the whole batch. */
 export type BatchJobHandler<Payload = JsonValue> = (
   jobs: readonly Job<Payload>[],
   context: JobContext,

@@ -1,7 +1,9 @@
 /**
- * The engine's loops. They start when all modules of the host are initialised, and stop before any other module does,
- * while everything that handlers need still exists. Nest calls the hooks only on `app.close()`, or on signals after
- * `app.enableShutdownHooks()`; else `pod/stop_on_signals.ts` stops the loops.
+ * Starts and stops the engine's background loops. They start after all application modules are initialized and stop
+ * before any other module, so the handlers' dependencies are always available.
+ *
+ * Nest calls shutdown hooks only on `app.close()`, or on signals after `app.enableShutdownHooks()`. Otherwise
+ * `pod/stop_on_signals.ts` stops the loops.
  */
 import { Inject, Injectable, Module, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
@@ -63,8 +65,8 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * Nothing new starts, running handlers may finish, their outcomes are written, then the partitions are given back.
-   * Whatever hangs, this ends within `shutdown_grace_ms` + 3 s (pod/shutdown.ts).
+   * Graceful shutdown: starts no new jobs, waits for running handlers, writes their outcomes, and releases the
+   * partitions. Finishes within `shutdown_grace_ms` + 3 s even if a step hangs (pod/shutdown.ts).
    */
   private stop(): Promise<void> {
     return (this.stopping ??= this.stopOnce());
@@ -75,7 +77,7 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
     this.wakeUp.deafen();
     const lanes = [this.fastLane.stop(grace), this.longLane.stop(grace), this.lossy.stop(grace)];
     const drained = Promise.all([this.health.stop(), this.retention.stop(), this.laneChange.stop(), ...lanes]);
-    // Last: it counts the runs that end meanwhile.
+    // Stop the history recorder last, so that it counts the runs that finish during the shutdown.
     const written = drained.then(() => settlesWithin(this.clock, LAST_WORD_MS, this.history.stop()));
     if (workers === 'off') return void (await written);
     await this.heartbeat.stop(settlesWithin(this.clock, grace + 2 * GIVE_UP_MS, drained));
@@ -84,8 +86,9 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
 }
 
 /**
- * Nest starts modules by their distance from the root, the farthest first, and stops them the other way round. The root
- * has 0 and `JobsModule`, being global, the largest: so the loops have a module of their own, nearer than the root.
+ * A separate module, so that the workers start last and stop first. Nest starts the modules with the greatest distance
+ * from the root first, and stops them in reverse order. The global `JobsModule` has the greatest distance and the root
+ * has 0, so this module sets its own distance to -1.
  */
 @Module({ providers: [StopOnSignals, JobsWorkers] })
 export class WorkersModule {
@@ -94,18 +97,18 @@ export class WorkersModule {
   }
 }
 
-interface Placed {
+interface ModuleWithDistance {
   readonly metatype: unknown;
   distance: number;
 }
 
-/** Works until the first hook runs. A Nest that orders its modules by something else must not boot. */
-export function startLast(module: unknown, modules: ReadonlyMap<string, Placed>): void {
+/** Must be called before the first lifecycle hook. Throws if this Nest version does not order modules by `distance`. */
+export function startLast(module: unknown, modules: ReadonlyMap<string, ModuleWithDistance>): void {
   const all = [...modules.values()];
   for (const own of all.filter(({ metatype }) => metatype === module)) own.distance = -1;
   if (all.every(({ metatype, distance }) => distance >= 0 || (metatype === module && distance === -1))) return;
   throw new BootError(
     'unknown_nest',
-    'this version of @nestjs/core does not order its modules as Sidelane expects, so jobs could run while what they need is not there yet, or no longer: use a version that the peerDependencies of sidelane name',
+    'this version of @nestjs/core does not order its modules as Sidelane expects, so jobs could run while their dependencies are unavailable: use a version listed in the peerDependencies of sidelane',
   );
 }

@@ -1,6 +1,6 @@
 /**
- * Makes the row of one enqueued job. Throws for invalid input, and names the field. Runs for every row inside the
- * caller's transaction, so it must be quick.
+ * Validates the input of an enqueue and builds the job document. This code runs for every job inside the caller's
+ * transaction, so it must be fast.
  */
 import { hash } from 'node:crypto';
 import mongoose, { type Types } from 'mongoose';
@@ -12,47 +12,53 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { parsePayload } from '../targets/payload_schema.js';
 
 /**
- * While a job of this key waits, it takes over the next enqueue with it, instead of a second row: the newest payload, and all
- * else that the caller gave. It then runs no earlier than that enqueue asks, but at most `max_wait_ms` after the first one.
- * A job that runs takes over nothing: one more follows it.
+ * Debounces enqueues. While a job with this key is waiting, a new enqueue replaces that job's payload and options
+ * instead of inserting a second job. The job then runs no earlier than the new enqueue requests, but at most
+ * `max_wait_ms` after the first enqueue. A running job is never changed: the enqueue inserts a new job.
  */
 export interface Debounce {
-  /** Counted per target. */
+  /** Enqueues with the same target and key are merged. */
   key: string;
+  /** Enqueues are merged only while the job is waiting. This is the only supported value. */
   while: 'waiting';
-  /** Default: each enqueue may put the job off again. */
+  /** Maximum delay since the first enqueue, in ms. Default: no limit, so each enqueue can delay the job again. */
   max_wait_ms?: number;
 }
 
+/** Options for one enqueued job. */
 export interface EnqueueOptions {
-  /** Business name of the job; default: the target's name. */
+  /** The job type, for targets that handle several kinds of job. Default: the target's name. */
   code?: string;
-  /** Ordering key, and the Kafka message key. */
+  /**
+   * Ordering key. In the fast lane, jobs with the same target and key run in `version` order. Also used as the Kafka
+   * message key. Default: none, so the job is unordered.
+   */
   key?: string;
   /**
-   * Order inside the key; default 0. Rows of the same version run in the order of their enqueues, which over several pods is as exact
-   * as their clocks: a few milliseconds. `nextVersion` has no such doubt.
+   * Sequence number within the key. Default: 0. Jobs with the same version run in enqueue order, which across pods is
+   * only accurate to a few milliseconds. Use `nextVersion` for an exact order.
    */
   version?: number;
-  /** Idempotency key: no second job of the target is written while one with this key exists. Default: a new key for every row. */
+  /** Idempotency key. The enqueue is ignored while the target has a job with this key. Default: a new unique key. */
   dedupe_key?: string;
-  /** Long lane: one job for many triggers. Not together with `dedupe_key`. */
+  /** Long lane only: merges repeated enqueues into one waiting job. Cannot be combined with `dedupe_key`. */
   dedupe?: Debounce;
+  /** Passed to the handler as `job.headers`. Kafka targets send them as message headers. */
   headers?: Record<string, string>;
-  /** Not before this time. Not together with `delay_ms`. */
+  /** Earliest start time. Default: now. Cannot be combined with `delay_ms`. */
   run_at?: Date;
-  /** Not before this many milliseconds from now. */
+  /** Delay before the job may start, in ms. Default: 0. Cannot be combined with `run_at`. */
   delay_ms?: number;
   /**
-   * No run starts from this time on: the job is removed instead, and `on_end` is told `too_late`. For what is worse late
-   * than never, as a one-time password.
+   * Start deadline, for jobs that are useless when late, such as sending a one-time password. From this time on no
+   * attempt starts: the job is deleted, and `on_end` is called with `too_late`. Default: no deadline.
    */
   start_before?: Date;
-  /** 1 low, 2 normal, 3 high; orders the long lane. */
+  /** Long lane only: 1 (low), 2 (normal) or 3 (high). Default: 2. */
   priority?: JobPriority;
 }
 
-/** What the rows of one call have in common. */
+/** Values shared by all jobs of one enqueue call. */
 export interface CallFacts {
   readonly now: Date;
   readonly partitions: number;
@@ -60,15 +66,15 @@ export interface CallFacts {
   readonly trace_id: string;
   readonly traceparent?: string | undefined;
   readonly actor?: Record<string, unknown> | undefined;
-  /** Makes the `_id` of a row: rows of one key and version run in its order. */
+  /** Generates a job's `_id`. Jobs with the same key and version run in `_id` order. */
   rowId(at: Date): Types.ObjectId;
-  /** Makes the `dedupe_key` of a row whose caller gave none. */
+  /** Generates the `dedupe_key` if the caller passed none. */
   sortable(): string;
 }
 
 /**
- * `field`: where the item stands in the caller's list. Copies everything, because the caller may change its objects
- * before the row is written or handed to Redis.
+ * `field` is the item's path for error messages, such as `items[2]`. The input is copied, because the caller may change
+ * its objects before the job is written or sent to Redis.
  */
 export function toRow(
   target: RegisteredTarget,
@@ -79,13 +85,13 @@ export function toRow(
   checkEnqueueOptions(item, field, call.now);
   if (target.lossy) checkLossyOptions(item, field);
   if (item.dedupe !== undefined) checkDebounce(target, item, field);
-  const sent = toJsonValue(item.payload, `${field}.payload`);
-  const payload = target.schema ? parsePayload(target.name, target.schema, sent, `${field}.payload`) : sent;
+  const json = toJsonValue(item.payload, `${field}.payload`);
+  const payload = target.schema ? parsePayload(target.name, target.schema, json, `${field}.payload`) : json;
   const { now } = call;
   const dedupe_key = item.dedupe_key ?? call.sortable();
   const order_key = item.key ?? dedupe_key;
   const run_at = new Date(item.run_at ?? now.getTime() + (item.delay_ms ?? 0));
-  const row: JobDoc = {
+  const job: JobDoc = {
     _id: call.rowId(now),
     code: item.code ?? target.name,
     target: target.name,
@@ -106,29 +112,29 @@ export function toRow(
     created_at: now,
     updated_at: now,
   };
-  if (item.key !== undefined) row.key = item.key;
-  if (item.dedupe_key === undefined) row.generated_key = true;
-  if (item.dedupe !== undefined) row.waiting_key = waitingKeyOf(target.name, item.dedupe.key);
-  if (target.running_per === 'key') row.turn_key = item.key ?? '';
-  if (item.start_before !== undefined) row.start_before = new Date(item.start_before);
-  if (call.traceparent) row.traceparent = call.traceparent;
-  if (call.actor) row.actor = call.actor;
-  if (item.headers) row.headers = { ...item.headers };
-  row.bytes = measured(row, call.max_payload_bytes, field);
-  return row;
+  if (item.key !== undefined) job.key = item.key;
+  if (item.dedupe_key === undefined) job.generated_key = true;
+  if (item.dedupe !== undefined) job.waiting_key = waitingKeyOf(target.name, item.dedupe.key);
+  if (target.running_per === 'key') job.turn_key = item.key ?? '';
+  if (item.start_before !== undefined) job.start_before = new Date(item.start_before);
+  if (call.traceparent) job.traceparent = call.traceparent;
+  if (call.actor) job.actor = call.actor;
+  if (item.headers) job.headers = { ...item.headers };
+  job.bytes = measureSize(job, call.max_payload_bytes, field);
+  return job;
 }
 
-/** Names of targets hold no blank. */
+/** A space is a safe separator, because target names cannot contain whitespace. */
 export const waitingKeyOf = (target: string, key: string): string => `${target} ${key}`;
 
 /**
- * `md5(order_key) mod count`, over all 128 bits. Must never change: waiting and new rows of one key would be in
- * different partitions, and run out of order.
+ * Computes `md5(order_key) mod count` over all 128 bits. This function must never change. Otherwise existing and new
+ * jobs with the same key would be in different partitions and run out of order.
  */
 export function partitionOf(orderKey: string, count: number): number {
   const digits = hash('md5', orderKey, 'hex');
   let rest = 0;
-  // Eight digits at a time: exact for any count below 2 ** 21.
+  // Process eight hex digits at a time. This stays within safe integers for any count below 2 ** 21.
   for (let at = 0; at < digits.length; at += 8) {
     rest = (rest * 2 ** 32 + parseInt(digits.slice(at, at + 8), 16)) % count;
   }
@@ -137,19 +143,20 @@ export function partitionOf(orderKey: string, count: number): number {
 
 const { calculateObjectSize } = mongoose.mongo.BSON;
 
-/** Assumed size of everything in a row but its payload, headers and actor. */
-const PLAIN_BYTES = 1_500;
+/** Estimated size of a job document without its payload, headers and actor. */
+const BASE_BYTES = 1_500;
 
 /**
- * Size of a row in bytes of BSON. Measures only what may be large, and adds a constant for the rest: measuring each
- * whole row would cost as much as writing it. A row that seems too large is measured exactly.
+ * Estimates a job's BSON size in bytes, and throws if it exceeds `limit`. Only the fields that can be large are
+ * measured, because measuring a whole document costs as much as writing it. If the estimate exceeds the limit, the
+ * exact size is used.
  */
-function measured(row: JobDoc, limit: number, field: string): number {
-  const { payload, headers, actor } = row;
-  let bytes = PLAIN_BYTES + calculateObjectSize({ payload, headers, actor });
-  if (bytes > limit) bytes = calculateObjectSize(row);
+function measureSize(job: JobDoc, limit: number, field: string): number {
+  const { payload, headers, actor } = job;
+  let bytes = BASE_BYTES + calculateObjectSize({ payload, headers, actor });
+  if (bytes > limit) bytes = calculateObjectSize(job);
   if (bytes <= limit) return bytes;
-  const message = `${field}.payload: the row has ${bytes} bytes, at most ${limit} are allowed`;
+  const message = `${field}.payload: the job has ${bytes} bytes, at most ${limit} are allowed (max_payload_bytes)`;
   throw new InvalidInputError('payload_too_large', message, `${field}.payload`);
 }
 
@@ -165,76 +172,91 @@ const OPTIONS = [
   'start_before',
   'priority',
 ];
-const KNOWN = new Set([...OPTIONS, 'target', 'payload']);
-/** `code`, `key` and `dedupe_key` stand in indexes, which longer values would bloat. */
+const KNOWN_FIELDS = new Set([...OPTIONS, 'target', 'payload']);
+/** `code`, `key` and `dedupe_key` are indexed, and longer values would bloat the indexes. */
 const MAX_KEY_CHARS = 500;
 const MAX_DELAY_MS = 10 * 365 * 24 * 3600 * 1000;
 
-/** Also takes an item of `enqueueMany`, which has its target and payload beside the options. */
+/**
+ * Throws `invalid_options` for an invalid or unknown option. Allows the `target` and `payload` of an `enqueueMany`
+ * item.
+ */
 export function checkEnqueueOptions(options: EnqueueOptions, field: string, now: Date): void {
-  for (const name of Object.keys(options)) if (!KNOWN.has(name)) throw fault(field, name, 'unknown option');
+  for (const name of Object.keys(options))
+    if (!KNOWN_FIELDS.has(name)) throw invalidOption(field, name, 'unknown option');
   for (const name of ['code', 'key', 'dedupe_key'] as const) {
     const value: unknown = options[name];
     if (value !== undefined && !isKey(value))
-      throw fault(field, name, `expected a string of 1 to ${MAX_KEY_CHARS} characters without NUL`);
+      throw invalidOption(field, name, `expected a string of 1 to ${MAX_KEY_CHARS} characters without NUL`);
   }
   const { version, run_at, delay_ms, start_before, priority, headers } = options;
-  if (version !== undefined && !Number.isSafeInteger(version)) throw fault(field, 'version', 'expected a whole number');
+  if (version !== undefined && !Number.isSafeInteger(version))
+    throw invalidOption(field, 'version', 'expected a whole number');
   for (const [name, time] of Object.entries({ run_at, start_before }))
     if (time !== undefined) checkTime(time, field, name, now);
   if (delay_ms !== undefined && !(Number.isSafeInteger(delay_ms) && delay_ms >= 0 && delay_ms <= MAX_DELAY_MS))
-    throw fault(field, 'delay_ms', `expected a whole number from 0 to ${MAX_DELAY_MS}`);
+    throw invalidOption(field, 'delay_ms', `expected a whole number from 0 to ${MAX_DELAY_MS}`);
   if (run_at !== undefined && delay_ms !== undefined)
-    throw fault(field, 'delay_ms', 'expected either run_at or delay_ms');
-  // Of now nobody can say whether it is over: a caller may be slow. What asks for the impossible is a mistake.
+    throw invalidOption(field, 'delay_ms', 'expected either run_at or delay_ms');
+  // Reject a delayed job whose deadline is before its start time. An immediate job with a past deadline is accepted,
+  // because the caller may just have been slow.
   const earliest = run_at?.getTime() ?? now.getTime() + (delay_ms ?? 0);
   if (start_before !== undefined && earliest > now.getTime() && start_before.getTime() <= earliest)
-    throw fault(field, 'start_before', 'expected a time after run_at');
-  if (priority !== undefined && ![1, 2, 3].includes(priority)) throw fault(field, 'priority', 'expected 1, 2 or 3');
+    throw invalidOption(field, 'start_before', 'expected a time after run_at');
+  if (priority !== undefined && ![1, 2, 3].includes(priority))
+    throw invalidOption(field, 'priority', 'expected 1, 2 or 3');
   if (headers !== undefined) checkHeaders(headers, field);
 }
 
 function checkTime(time: unknown, field: string, name: string, now: Date): void {
   // bson stores an invalid Date as 1970, which would mean "run now".
-  if (!(time instanceof Date && Number.isFinite(time.getTime()))) throw fault(field, name, 'expected a valid Date');
-  // Most likely a time in the wrong unit: the row would wait for ever.
+  if (!(time instanceof Date && Number.isFinite(time.getTime())))
+    throw invalidOption(field, name, 'expected a valid Date');
+  // This is probably a timestamp in the wrong unit, and the job would wait forever.
   if (time.getTime() > now.getTime() + MAX_DELAY_MS)
-    throw fault(field, name, `expected a time within ten years from now, got ${time.toISOString()}`);
+    throw invalidOption(field, name, `expected a time within ten years from now, got ${time.toISOString()}`);
 }
 
 function checkDebounce(target: RegisteredTarget, { dedupe, dedupe_key }: EnqueueOptions, field: string): void {
-  if (typeof dedupe !== 'object' || dedupe === null) throw fault(field, 'dedupe', 'expected {key, while}');
+  if (typeof dedupe !== 'object' || dedupe === null) throw invalidOption(field, 'dedupe', 'expected {key, while}');
   const { key, while: until, max_wait_ms, ...rest } = dedupe;
   const unknown = Object.keys(rest)[0];
-  if (unknown !== undefined) throw fault(field, `dedupe.${unknown}`, 'unknown option');
+  if (unknown !== undefined) throw invalidOption(field, `dedupe.${unknown}`, 'unknown option');
   if (!isKey(key))
-    throw fault(field, 'dedupe.key', `expected a string of 1 to ${MAX_KEY_CHARS} characters without NUL`);
-  if (until !== 'waiting') throw fault(field, 'dedupe.while', 'expected waiting');
+    throw invalidOption(field, 'dedupe.key', `expected a string of 1 to ${MAX_KEY_CHARS} characters without NUL`);
+  if (until !== 'waiting') throw invalidOption(field, 'dedupe.while', 'expected waiting');
   if (
     max_wait_ms !== undefined &&
     !(Number.isSafeInteger(max_wait_ms) && max_wait_ms >= 0 && max_wait_ms <= MAX_DELAY_MS)
   )
-    throw fault(field, 'dedupe.max_wait_ms', `expected a whole number from 0 to ${MAX_DELAY_MS}`);
-  if (dedupe_key !== undefined) throw fault(field, 'dedupe', 'expected either dedupe or dedupe_key');
-  // A row of the fast lane does not say whether it is being sent: it might take over what then is never sent.
+    throw invalidOption(field, 'dedupe.max_wait_ms', `expected a whole number from 0 to ${MAX_DELAY_MS}`);
+  if (dedupe_key !== undefined) throw invalidOption(field, 'dedupe', 'expected either dedupe or dedupe_key');
+  // A fast-lane job document does not show whether the job is running. A payload merged into a running job would be
+  // lost.
   if (target.lossy || target.lane !== JobLane.long)
-    throw fault(field, 'dedupe', 'only jobs of the long lane can wait for more');
+    throw invalidOption(field, 'dedupe', 'only long-lane targets that are not lossy support debouncing');
 }
 
-/** Redis hands out lossy jobs at once and in no order: options that would have no effect are refused. */
+/** Lossy jobs run immediately and in any order, so timing and priority options are rejected. */
 function checkLossyOptions(options: EnqueueOptions, field: string): void {
   for (const name of ['run_at', 'delay_ms', 'start_before', 'priority'] as const) {
-    if (options[name] !== undefined) throw fault(field, name, 'a lossy target runs its jobs at once, in no order');
+    if (options[name] !== undefined)
+      throw invalidOption(
+        field,
+        name,
+        'not supported for lossy targets, which run their jobs immediately and in any order',
+      );
   }
 }
 
 function checkHeaders(headers: unknown, field: string): void {
   if (typeof headers !== 'object' || headers === null || Array.isArray(headers))
-    throw fault(field, 'headers', 'expected an object of strings');
+    throw invalidOption(field, 'headers', 'expected an object of strings');
   for (const [name, value] of Object.entries(headers)) {
     if (['', '__proto__', '_bsontype'].includes(name) || name.includes('\0') || !name.isWellFormed())
-      throw fault(field, 'headers', `the name ${JSON.stringify(name)} cannot be stored`);
-    if (typeof value !== 'string' || !value.isWellFormed()) throw fault(field, `headers.${name}`, 'expected a string');
+      throw invalidOption(field, 'headers', `the name ${JSON.stringify(name)} cannot be stored`);
+    if (typeof value !== 'string' || !value.isWellFormed())
+      throw invalidOption(field, `headers.${name}`, 'expected a string');
   }
 }
 
@@ -248,6 +270,6 @@ function isKey(value: unknown): boolean {
   );
 }
 
-function fault(field: string, name: string, reason: string): InvalidInputError {
+function invalidOption(field: string, name: string, reason: string): InvalidInputError {
   return new InvalidInputError('invalid_options', `${field}.${name}: ${reason}`, `${field}.${name}`);
 }

@@ -1,7 +1,4 @@
-/**
- * The enqueue API. A row exists if and only if the transaction it was enqueued in committed (invariant 1). Invalid
- * input throws before anything is written, and the error names the field.
- */
+/** The enqueue API. A job exists if and only if the transaction that enqueued it committed (invariant 1). */
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -26,9 +23,11 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import type { JobTargetRef } from '../targets/target_ref.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
-/** `target`: a name, or a reference that knows its payload's type (`defineTarget`). */
+/** One job for `enqueueMany`, with its options. */
 export interface EnqueueItem<Payload = unknown> extends EnqueueOptions {
+  /** A target name, or a typed target from `defineTarget`. */
   target: string | JobTargetRef<Payload>;
+  /** The handler's input. It is stored as JSON. */
   payload: NoInfer<Payload>;
 }
 
@@ -37,16 +36,20 @@ type EnqueueItems<Payloads extends readonly unknown[]> = {
   readonly [Index in keyof Payloads]: EnqueueItem<Payloads[Index]>;
 };
 
+/** The result of enqueueing one job. */
 export interface EnqueueResult {
   /**
-   * False when a row of its target with this `dedupe_key` exists already (nothing was written), when a job that waits has taken this one
-   * over (`dedupe`), and always for lossy targets.
+   * Whether a new job was inserted. False if the target already has a job with this `dedupe_key`, if the enqueue was
+   * merged into a waiting job (`dedupe`), or if the target is lossy.
    */
   inserted: boolean;
-  /** The target is lossy: the job is handed to Redis after the commit, or dropped. */
+  /**
+   * Whether the target is lossy (best-effort). If so, the job is sent to Redis after the commit, and may be dropped.
+   */
   lossy: boolean;
 }
 
+/** Enqueues jobs. A job that is enqueued in a transaction exists only if that transaction commits. */
 @Injectable()
 export class SideEffectService {
   private readonly knownKeys = new KnownKeys();
@@ -63,6 +66,13 @@ export class SideEffectService {
     @Inject(LossyCommits) private readonly lossyCommits: LossyCommits,
   ) {}
 
+  /**
+   * Enqueues one job. Invalid input throws `InvalidInputError` before anything is written.
+   *
+   * @param target A target name, or a typed target from `defineTarget`.
+   * @param payload The handler's input. It is stored as JSON.
+   * @param tx The transaction to join, or `null` for none. Default: the transaction that the calling code runs in.
+   */
   async enqueue<Payload = unknown>(
     target: string | JobTargetRef<Payload>,
     payload: NoInfer<Payload>,
@@ -73,7 +83,10 @@ export class SideEffectService {
     return result!;
   }
 
-  /** One write for all items. Of two items of a target with the same `dedupe_key` the first is kept. Results are in item order. */
+  /**
+   * Enqueues several jobs in one write, and returns the results in item order. If two items have the same target and
+   * `dedupe_key`, the first is kept. `tx` works as in `enqueue`.
+   */
   async enqueueMany<Payloads extends readonly unknown[]>(
     items: EnqueueItems<Payloads>,
     tx?: TxArgument,
@@ -84,56 +97,60 @@ export class SideEffectService {
   private enqueueAll(items: readonly EnqueueItem[], tx?: TxArgument): Promise<EnqueueResult[]> {
     const targets = items.map(({ target }) => nameOf(target));
     const request = this.config.context.current();
-    return inEnqueueSpan(targets, request, (carried) => {
-      // Without a trace to continue, all rows of the call share a new one.
-      const { trace_id = this.ids.token().replaceAll('-', ''), traceparent } = carried; // as W3C has it: digits only
+    return inEnqueueSpan(targets, request, (trace) => {
+      // If there is no current trace, all jobs of this call share a new trace id.
+      const { trace_id = this.ids.token().replaceAll('-', ''), traceparent } = trace; // W3C trace ids have no dashes
       return this.enqueueTraced(items, { trace_id, traceparent }, tx);
     });
   }
 
   private async enqueueTraced(
     items: readonly EnqueueItem[],
-    carried: TraceIds & { trace_id: string },
+    trace: TraceIds & { trace_id: string },
     tx: TxArgument,
   ): Promise<EnqueueResult[]> {
-    const made = this.makeRows(items, carried);
+    const prepared = this.prepareJobs(items, trace);
     const transaction = openTransaction(tx);
-    const lossy = firstOfEachKey(made.filter(isLossy)).map(({ row, item }) => toLossyJob(row, item));
-    // Registered before the first `await`: a caller that does not await this enqueue may end its transaction meanwhile,
-    // which then takes no more hooks.
+    const lossy = firstOfEachKey(prepared.filter(isLossy)).map(({ job, item }) => toLossyJob(job, item));
+    // Register the hook before the first `await`. If the caller does not await this enqueue, the transaction may end in
+    // the meantime and accept no more hooks.
     if (transaction && lossy.length > 0) this.lossyCommits.add(transaction, lossy);
-    const unique = firstOfEachKey(lossy.length > 0 ? made.filter((one) => !isLossy(one)) : made);
+    const unique = firstOfEachKey(lossy.length > 0 ? prepared.filter((entry) => !isLossy(entry)) : prepared);
     const written: JobDoc[] = [];
     if (unique.length > 0) {
-      // Registered early for the same reason. The commit waits for the write, so the hook finds `written` filled.
-      if (transaction) afterCommit(transaction, () => this.announce(written));
+      // Register this hook before the first `await` too. The commit waits for the write, so `written` is filled in
+      // time.
+      if (transaction) afterCommit(transaction, () => this.notifyCommitted(written));
       written.push(...(await this.writeAll(unique, transaction)));
-      if (!transaction) outsideTransaction(() => this.announce(written));
+      if (!transaction) outsideTransaction(() => this.notifyCommitted(written));
     }
     if (!transaction && lossy.length > 0) await this.lossyLane.handOver(lossy);
     const kept = new Set(written);
-    return made.map((one) => ({ inserted: kept.has(one.row), lossy: isLossy(one) }));
+    return prepared.map((entry) => ({ inserted: kept.has(entry.job), lossy: isLossy(entry) }));
   }
 
-  private makeRows(items: readonly EnqueueItem[], carried: TraceIds & { trace_id: string }): Made[] {
+  private prepareJobs(items: readonly EnqueueItem[], trace: TraceIds & { trace_id: string }): PreparedJob[] {
     const { partitions, max_payload_bytes, context } = this.config;
-    const facts: CallFacts = {
+    const call: CallFacts = {
       now: this.clock.now(),
       partitions,
       max_payload_bytes,
-      trace_id: carried.trace_id,
-      traceparent: carried.traceparent,
+      trace_id: trace.trace_id,
+      traceparent: trace.traceparent,
       actor: context.current()?.actor,
       rowId: (at) => this.ids.row(at),
       sortable: () => this.ids.sortable(),
     };
     return items.map((item, index) => {
       const target = this.targets.require(nameOf(item.target), `items[${index}].target`);
-      return { item, target, row: toRow(target, item, facts, `items[${index}]`) };
+      return { item, target, job: toRow(target, item, call, `items[${index}]`) };
     });
   }
 
-  /** A number for `version` that grows per key, in commit order. Needs a transaction: without one no order is kept. */
+  /**
+   * Returns the next sequence number of `key`, for the `version` option. The numbers increase in commit order. Throws
+   * `transaction_required` outside of a transaction.
+   */
   async nextVersion(key: string, tx?: Tx | ForeignTx): Promise<number> {
     const transaction = openTransaction(tx);
     if (!transaction) throw new InvalidInputError('transaction_required', 'nextVersion: expected a transaction', 'tx');
@@ -142,64 +159,69 @@ export class SideEffectService {
     return inSession(transaction, () => bumpCounter(this.collections, key, transaction.session));
   }
 
-  /** Answers the rows that were inserted. */
-  private async writeAll(made: readonly Made[], tx: Tx | ForeignTx | undefined): Promise<JobDoc[]> {
-    const waiting = made.filter(({ row }) => row.waiting_key !== undefined);
-    const plain = (waiting.length > 0 ? made.filter((one) => !waiting.includes(one)) : made).map(({ row }) => row);
+  /** Returns the jobs that were inserted. */
+  private async writeAll(prepared: readonly PreparedJob[], tx: Tx | ForeignTx | undefined): Promise<JobDoc[]> {
+    const debounced = prepared.filter(({ job }) => job.waiting_key !== undefined);
+    const plain = (debounced.length > 0 ? prepared.filter((entry) => !debounced.includes(entry)) : prepared).map(
+      ({ job }) => job,
+    );
     const inserted = plain.length > 0 ? await this.write(plain, tx) : [];
     const written = plain.filter((_, index) => inserted[index]);
-    for (const { row, item } of waiting) {
+    for (const { job, item } of debounced) {
       const write = ({ session }: Tx | ForeignTx): Promise<boolean> =>
-        insertOrTakeOver(this.collections, row, item.dedupe?.max_wait_ms, session);
-      const alone = (): Promise<boolean> => outsideTransaction(() => this.collections.inTransaction(write));
-      if (await (tx ? inSession(tx, () => write(tx)) : alone())) written.push(row);
+        insertOrTakeOver(this.collections, job, item.dedupe?.max_wait_ms, session);
+      const writeInOwnTransaction = (): Promise<boolean> =>
+        outsideTransaction(() => this.collections.inTransaction(write));
+      if (await (tx ? inSession(tx, () => write(tx)) : writeInOwnTransaction())) written.push(job);
     }
     return written;
   }
 
-  private async write(rows: JobDoc[], tx: Tx | ForeignTx | undefined): Promise<boolean[]> {
+  private async write(jobs: JobDoc[], tx: Tx | ForeignTx | undefined): Promise<boolean[]> {
     crashPoint('before_insert');
-    const inserted = tx ? await this.writeIn(tx, rows) : await insertAlone(this.collections, rows);
+    const inserted = tx ? await this.writeInTransaction(tx, jobs) : await insertAlone(this.collections, jobs);
     crashPoint('after_insert');
     return inserted;
   }
 
-  private async writeIn(tx: Tx | ForeignTx, rows: JobDoc[]): Promise<boolean[]> {
-    const given = rows.filter((row) => !row.generated_key);
-    const keys = given.map((row) => row.dedupe_key);
-    const targets = new Set(given.map((row) => row.target));
-    // Without a look first, a known key aborts the attempt. The engine cannot run a foreign transaction again, and its
-    // own must not fail twice for this reason: both always look. Otherwise `knownKeys` decides.
-    const look = !(tx instanceof Tx) || tx.careful || this.knownKeys.expected(targets);
-    const inserted = await inSession(tx, () => insertInTransaction(this.collections, rows, keys, tx.session, look));
+  private async writeInTransaction(tx: Tx | ForeignTx, jobs: JobDoc[]): Promise<boolean[]> {
+    const withExplicitKey = jobs.filter((job) => !job.generated_key);
+    const keys = withExplicitKey.map((job) => job.dedupe_key);
+    const targets = new Set(withExplicitKey.map((job) => job.target));
+    // Inserting an existing dedupe key aborts the transaction attempt. Always check the keys first if the engine cannot
+    // retry the transaction, or is already retrying it. Otherwise check only if these targets had duplicates recently.
+    const shouldPrecheck = !(tx instanceof Tx) || tx.careful || this.knownKeys.expected(targets);
+    const inserted = await inSession(tx, () =>
+      insertInTransaction(this.collections, jobs, keys, tx.session, shouldPrecheck),
+    );
     if (inserted.includes(false)) this.knownKeys.met(targets);
-    else if (rows.length > 1) this.knownKeys.metNone(targets);
+    else if (jobs.length > 1) this.knownKeys.metNone(targets);
     return inserted;
   }
 
-  private announce(rows: readonly JobDoc[]): void {
-    if (rows.length === 0) return;
-    this.events.emit({ type: 'enqueued', rows: rows.map(cellOf) });
-    this.wakeUp.committed(rows);
+  private notifyCommitted(jobs: readonly JobDoc[]): void {
+    if (jobs.length === 0) return;
+    this.events.emit({ type: 'enqueued', rows: jobs.map(cellOf) });
+    this.wakeUp.committed(jobs);
   }
 }
 
-/** An item and the row it became. */
-interface Made {
+/** An enqueue item and the job document built from it. */
+interface PreparedJob {
   readonly item: EnqueueItem;
   readonly target: RegisteredTarget;
-  readonly row: JobDoc;
+  readonly job: JobDoc;
 }
 
-const isLossy = ({ target }: Made): boolean => target.lossy === true;
+const isLossy = ({ target }: PreparedJob): boolean => target.lossy === true;
 
 function nameOf(target: string | JobTargetRef): string {
   return typeof target === 'object' && target !== null ? target.name : target;
 }
 
-function firstOfEachKey(made: readonly Made[]): readonly Made[] {
-  if (made.length < 2) return made;
-  const seen = new Map<string, Made>();
-  for (const one of made) if (!seen.has(placeOfKey(one.row))) seen.set(placeOfKey(one.row), one);
+function firstOfEachKey(prepared: readonly PreparedJob[]): readonly PreparedJob[] {
+  if (prepared.length < 2) return prepared;
+  const seen = new Map<string, PreparedJob>();
+  for (const entry of prepared) if (!seen.has(placeOfKey(entry.job))) seen.set(placeOfKey(entry.job), entry);
   return [...seen.values()];
 }

@@ -1,4 +1,4 @@
-/** Registers the methods marked with `@JobTarget` or `@BatchTarget`, before the first loop starts. */
+/** Registers the methods decorated with `@JobTarget` or `@BatchTarget`, before the workers start. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { declareMethods } from '../../common/setup/decorated_methods.js';

@@ -1,22 +1,22 @@
 /**
- * Finds places of a schema that ask for a Date and would refuse every payload: schemas see JSON, where a Date is a text.
- * Libraries that do not show what a schema is made of say so at the first enqueue.
+ * Detects payload schemas that require a `Date`. Such a schema would reject every payload, because it receives JSON, in
+ * which dates are strings. Only zod and class-validator schemas can be inspected. Others fail at the first enqueue.
  */
 import { transformer, validator } from './class_libraries.js';
 
-const IS_TEXT = 'payloads are JSON, where a Date is a text';
+const DATES_ARE_STRINGS = 'payloads are JSON, where a Date is a string';
 
-/** What is wrong, in words; nothing when no payload is refused for its dates. */
+/** Returns an error message if the schema requires a `Date`, otherwise `undefined`. */
 export function dateFault(schema: unknown): string | undefined {
-  const zodPlace = zodDate(schema, 'payload', new Set());
-  if (zodPlace) return `${zodPlace}: ${IS_TEXT}: use z.coerce.date() or z.iso.datetime() in place of z.date()`;
-  const property = typeof schema === 'function' && classDate(schema);
+  const zodPath = findZodDate(schema, 'payload', new Set());
+  if (zodPath) return `${zodPath}: ${DATES_ARE_STRINGS}: use z.coerce.date() or z.iso.datetime() instead of z.date()`;
+  const property = typeof schema === 'function' && findClassDate(schema);
   return property
-    ? `payload.${property}: ${IS_TEXT}: put @Type(() => Date) beside @IsDate(), or use @IsISO8601()`
+    ? `payload.${property}: ${DATES_ARE_STRINGS}: put @Type(() => Date) next to @IsDate(), or use @IsISO8601()`
     : undefined;
 }
 
-/** What zod tells of a schema: its own kind, and the schemas that every value must pass. */
+/** The part of zod's internal schema definition that is needed here: the type and the nested schemas. */
 interface ZodDef {
   readonly type: string;
   readonly coerce?: boolean;
@@ -27,31 +27,31 @@ interface ZodDef {
   readonly valueType?: unknown;
 }
 
-function zodDate(schema: unknown, place: string, seen: Set<unknown>): string | undefined {
+function findZodDate(schema: unknown, path: string, seen: Set<unknown>): string | undefined {
   const def = (schema as { _zod?: { def?: ZodDef } } | null | undefined)?._zod?.def;
-  if (!def || seen.has(schema)) return undefined; // schemas may contain themselves
+  if (!def || seen.has(schema)) return undefined; // schemas can be recursive
   seen.add(schema);
-  if (def.type === 'date') return def.coerce ? undefined : place;
+  if (def.type === 'date') return def.coerce ? undefined : path;
   const inner = [
-    ...Object.entries(def.shape ?? {}).map(([key, value]) => [value, `${place}.${key}`] as const),
-    ...[def.element, def.valueType].map((value) => [value, `${place}[]`] as const),
-    ...[def.innerType, def.in].map((value) => [value, place] as const),
+    ...Object.entries(def.shape ?? {}).map(([key, value]) => [value, `${path}.${key}`] as const),
+    ...[def.element, def.valueType].map((value) => [value, `${path}[]`] as const),
+    ...[def.innerType, def.in].map((value) => [value, path] as const),
   ];
-  for (const [value, at] of inner) {
-    const found = zodDate(value, at, seen);
+  for (const [value, innerPath] of inner) {
+    const found = findZodDate(value, innerPath, seen);
     if (found) return found;
   }
   return undefined;
 }
 
-/** A property with `@IsDate()` that no `@Type` or `@Transform` turns into a Date. */
-function classDate(schema: Function): string | undefined {
+/** Finds a property with `@IsDate()` that no `@Type` or `@Transform` converts to a `Date`. */
+function findClassDate(schema: Function): string | undefined {
   const rules = validator().getMetadataStorage().getTargetValidationMetadatas(schema, '', true, false);
   return rules.find(({ name, propertyName }) => name === 'isDate' && !becomesDate(schema, propertyName))?.propertyName;
 }
 
 function becomesDate(schema: Function, property: string): boolean {
   const sample = { [property]: '2026-01-05T06:30:00.000Z' };
-  const made = transformer().plainToInstance(schema as new () => Record<string, unknown>, sample);
-  return made[property] instanceof Date;
+  const instance = transformer().plainToInstance(schema as new () => Record<string, unknown>, sample);
+  return instance[property] instanceof Date;
 }

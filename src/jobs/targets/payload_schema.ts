@@ -1,8 +1,8 @@
 /**
- * Payload schemas of targets, checked at every enqueue before anything is written.
+ * Validates a payload against its target's schema at every enqueue, before anything is written.
  *
- * A schema sees the payload as JSON. What it makes of it, with its defaults, is stored, again as JSON. Schemas of zod and
- * the like are known by their methods, so none of these libraries has to be installed.
+ * The schema receives the payload as JSON. Its output, including defaults, is stored as JSON. Schemas of zod and
+ * similar libraries are recognized by their methods, so Sidelane does not depend on these libraries.
  */
 import type { ValidationError } from 'class-validator';
 import { errorText, InvalidInputError, SidelaneError } from '../../common/errors.js';
@@ -11,10 +11,10 @@ import { toJsonValue } from '../policy/payload.js';
 import { transformer, validator } from './class_libraries.js';
 import { dateFault } from './payload_dates.js';
 
-/** A class whose properties carry class-validator decorators; `@Type` of class-transformer leads into nested ones. */
+/** A class with class-validator decorators. Use class-transformer's `@Type` for nested classes. */
 export type PayloadClass<Payload = unknown> = new (...args: never[]) => Payload;
 
-/** zod and others: answers `success`, or an `error` with its issues. */
+/** A zod-style schema: `safeParse` returns `{ success, data }` or `{ success, error: { issues } }`. */
 export interface SafeParseSchema {
   safeParse(value: unknown): unknown;
 }
@@ -27,107 +27,110 @@ export interface StandardSchema<Input = unknown, Output = unknown> {
   };
 }
 
-/** Synchronous only: an enqueue must not wait for anything but its database. */
+/** A schema that validates payloads. It must be synchronous, so that an enqueue waits only for the database. */
 export type PayloadSchema = PayloadClass | StandardSchema | SafeParseSchema;
 
-/** What a caller may send: the input of a schema, the instance of a class. */
+/** The payload type that `enqueue` accepts: the schema's input type, or an instance of the class. */
 export type SchemaInput<Schema> = Schema extends StandardSchema
   ? NonNullable<Schema['~standard']['types']>['input']
   : Schema extends PayloadClass<infer Payload>
     ? Payload
     : unknown;
 
-/** What a schema makes of it. */
+/** The payload type after the schema has parsed it. */
 export type SchemaOutput<Schema> = Schema extends StandardSchema
   ? NonNullable<Schema['~standard']['types']>['output']
   : SchemaInput<Schema>;
 
-/** What is wrong with one place of a payload. */
+/** A validation error at one path of a payload. */
 interface Issue {
   readonly path: readonly (string | number)[];
   readonly message: string;
 }
 
-/** Issues that one error names; the rest is counted. */
+/** Maximum number of issues listed in an error message. Further issues are only counted. */
 const MAX_ISSUES = 5;
 
-/** What is wrong with a declared schema, in words; nothing when it can be used. */
+/** Returns an error message if the schema cannot be used, otherwise `undefined`. */
 export function payloadSchemaFault(schema: unknown): string | undefined {
   if (isSafeParse(schema) || isStandard(schema)) return dateFault(schema);
   if (typeof schema !== 'function' || typeof schema.prototype !== 'object') {
     return 'expected a class with class-validator decorators, or a schema with safeParse() or "~standard"';
   }
   if (constraintsOf(schema).length === 0) return `class ${schema.name} has no class-validator decorators`;
-  return asyncFault(schema) ?? dateFault(schema);
+  return findAsyncRuleError(schema) ?? dateFault(schema);
 }
 
 /**
- * What the schema makes of the payload, as JSON. Throws `invalid_payload` with the path of the first fault, or
- * `schema_failed` when the schema could not judge: it threw, or it is asynchronous.
+ * Returns the schema's output as JSON. Throws `invalid_payload` with the path of the first issue, or `schema_failed` if
+ * the schema throws or is asynchronous.
  */
 export function parsePayload(target: string, schema: PayloadSchema, payload: JsonValue, field: string): JsonValue {
-  const verdict = judge(target, schema, payload, field);
-  if (!('issues' in verdict)) return toJsonValue(verdict.value, field);
-  const { issues } = verdict;
-  const places = issues.map(({ path, message }) => `${field}${pathText(path)}: ${message}${dateHint(payload, path)}`);
+  const result = validate(target, schema, payload, field);
+  if (!('issues' in result)) return toJsonValue(result.value, field);
+  const { issues } = result;
+  const messages = issues.map(
+    ({ path, message }) => `${field}${formatPath(path)}: ${message}${dateHint(payload, path)}`,
+  );
   const more = issues.length > MAX_ISSUES ? ` (and ${issues.length - MAX_ISSUES} more)` : '';
-  // No cause: the libraries' own errors carry the payload, which would then stand in the host's logs.
+  // Do not set `cause`. The libraries' errors contain the payload, which would end up in the application's logs.
   throw new InvalidInputError(
     'invalid_payload',
-    `${places.slice(0, MAX_ISSUES).join('; ')}${more} (schema of target ${target})`,
-    `${field}${pathText(issues[0]!.path)}`,
+    `${messages.slice(0, MAX_ISSUES).join('; ')}${more} (schema of target ${target})`,
+    `${field}${formatPath(issues[0]!.path)}`,
   );
 }
 
-/** For libraries that tell nothing of their schemas before one is used. */
+/**
+ * Adds a hint if the rejected value is a serialized `Date`. It helps with schemas that cannot be inspected at startup.
+ */
 function dateHint(payload: JsonValue, path: Issue['path']): string {
   const value = path.reduce<unknown>((at, step) => (at as Record<string, unknown> | undefined)?.[step], payload);
   const isDate = typeof value === 'string' && /^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(value);
-  return isDate ? ' (payloads are JSON: a Date arrives as this text)' : '';
+  return isDate ? ' (payloads are JSON: a Date arrives as an ISO string)' : '';
 }
 
-/** What a schema answers: what it makes of the value, or what is wrong with it. */
-type Verdict = { readonly value: unknown } | { readonly issues: readonly Issue[] };
+type ValidationResult = { readonly value: unknown } | { readonly issues: readonly Issue[] };
 
-function judge(target: string, schema: PayloadSchema, payload: JsonValue, field: string): Verdict {
+function validate(target: string, schema: PayloadSchema, payload: JsonValue, field: string): ValidationResult {
   try {
-    // A copy: libraries may change what they check.
+    // Validate a copy, because libraries may mutate their input.
     const copy = structuredClone(payload);
-    // safeParse first: zod's "~standard" would start an asynchronous schema over again instead of refusing it.
-    if (isSafeParse(schema)) return parseVerdict(synchronous(schema.safeParse(copy)), payload);
-    if (isStandard(schema)) return standardVerdict(synchronous(schema['~standard'].validate(copy)));
-    return classVerdict(schema, copy);
+    // Prefer safeParse. zod's "~standard" would run an asynchronous schema a second time instead of rejecting it.
+    if (isSafeParse(schema)) return fromSafeParse(assertSynchronous(schema.safeParse(copy)), payload);
+    if (isStandard(schema)) return fromStandardSchema(assertSynchronous(schema['~standard'].validate(copy)));
+    return validateWithClass(schema, copy);
   } catch (error) {
     const message = `${field}: the schema of target ${target} failed (it must be synchronous and must not throw): ${errorText(error)}`;
     throw new SidelaneError('schema_failed', message, field, { cause: error });
   }
 }
 
-function synchronous(answer: unknown): unknown {
-  if (typeof (answer as PromiseLike<unknown> | undefined)?.then !== 'function') return answer;
-  // Nobody waits for this promise: if it failed unhandled, it would end the process.
-  (answer as PromiseLike<unknown>).then(undefined, () => undefined);
-  throw new Error('it answered with a promise');
+function assertSynchronous(result: unknown): unknown {
+  if (typeof (result as PromiseLike<unknown> | undefined)?.then !== 'function') return result;
+  // The promise is never awaited, and an unhandled rejection would crash the process.
+  (result as PromiseLike<unknown>).then(undefined, () => undefined);
+  throw new Error('it returned a promise');
 }
 
-/** A check written by hand may answer `success` alone: then the payload stays as it is. */
-function parseVerdict(answer: unknown, payload: JsonValue): Verdict {
-  const { success, data = payload, error } = answer as ParseAnswer;
+/** A custom `safeParse` may return `success` without `data`. The payload then stays unchanged. */
+function fromSafeParse(result: unknown, payload: JsonValue): ValidationResult {
+  const { success, data = payload, error } = result as SafeParseResult;
   return success ? { value: data } : { issues: readIssues(error?.issues, error?.message) };
 }
 
-interface ParseAnswer {
+interface SafeParseResult {
   readonly success: boolean;
   readonly data?: unknown;
   readonly error?: { readonly issues?: unknown; readonly message?: string };
 }
 
-function standardVerdict(answer: unknown): Verdict {
-  const { issues, value } = answer as { issues?: unknown; value?: unknown };
+function fromStandardSchema(result: unknown): ValidationResult {
+  const { issues, value } = result as { issues?: unknown; value?: unknown };
   return issues === undefined ? { value } : { issues: readIssues(issues) };
 }
 
-/** A refusal without any issue is still a refusal. */
+/** Always returns at least one issue, even if the schema rejected the payload without listing any. */
 function readIssues(issues: unknown, fallback = 'refused'): Issue[] {
   const list = Array.isArray(issues) ? (issues as { message?: string; path?: unknown[] }[]) : [];
   const read = list.map(({ message = fallback, path = [] }) => ({ message, path: path.map(pathStep) }));
@@ -139,25 +142,24 @@ function pathStep(step: unknown): string | number {
   return typeof key === 'number' ? key : String(key);
 }
 
-function pathText(path: readonly (string | number)[]): string {
+function formatPath(path: readonly (string | number)[]): string {
   return path.map((step) => (typeof step === 'number' ? `[${step}]` : `.${step}`)).join('');
 }
 
-function classVerdict(schema: PayloadClass, payload: JsonValue): Verdict {
+function validateWithClass(schema: PayloadClass, payload: JsonValue): ValidationResult {
   if (typeof payload !== 'object' || payload === null || Array.isArray(payload)) {
     return { issues: [{ path: [], message: `expected an object (${schema.name})` }] };
   }
   const path = findConstructor(payload, []);
-  if (path) return { issues: [{ path, message: 'a value with this name cannot be checked by a class' }] };
+  if (path) return { issues: [{ path, message: 'a class schema cannot validate a field with this name' }] };
   const instance = transformer().plainToInstance(schema, payload) as object;
-  refuseAsyncClasses(instance);
+  assertNoAsyncRules(instance);
   const issues = flatten(validator().validateSync(instance, { forbidUnknownValues: true }), []);
   return issues.length > 0 ? { issues } : { value: instance };
 }
 
 /**
- * Finds a field named `constructor`: the libraries read a value's class from it, so a payload could claim another
- * class.
+ * Finds a field named `constructor`. The libraries read an object's class from it, so a payload could fake its class.
  */
 function findConstructor(value: JsonValue, path: readonly (string | number)[]): (string | number)[] | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
@@ -178,22 +180,24 @@ function flatten(errors: readonly ValidationError[], parents: readonly (string |
   });
 }
 
-/** A validator that runs synchronously leaves out asynchronous rules silently: the payload would pass unchecked. */
-function refuseAsyncClasses(value: unknown): void {
+/**
+ * Throws if a class has asynchronous rules. `validateSync` silently skips them, so the payload would pass unchecked.
+ */
+function assertNoAsyncRules(value: unknown): void {
   if (typeof value !== 'object' || value === null) return;
-  const fault = asyncFault(value.constructor);
-  if (fault) throw new Error(fault);
-  for (const item of Object.values(value)) refuseAsyncClasses(item);
+  const message = findAsyncRuleError(value.constructor);
+  if (message) throw new Error(message);
+  for (const item of Object.values(value)) assertNoAsyncRules(item);
 }
 
-function asyncFault(schema: Function): string | undefined {
-  const slow = constraintsOf(schema).find(({ constraintCls }) =>
+function findAsyncRuleError(schema: Function): string | undefined {
+  const asyncRule = constraintsOf(schema).find(({ constraintCls }) =>
     validator()
       .getMetadataStorage()
       .getTargetValidatorConstraints(constraintCls)
       .some((constraint) => constraint.async || isAsyncFunction(constraint.instance.validate)),
   );
-  return slow && `class ${schema.name}: the rule on ${slow.propertyName} is asynchronous`;
+  return asyncRule && `class ${schema.name}: the rule on ${asyncRule.propertyName} is asynchronous`;
 }
 
 function constraintsOf(schema: Function): { constraintCls: Function; propertyName: string }[] {

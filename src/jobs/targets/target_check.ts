@@ -1,4 +1,4 @@
-/** Checks what a target declares, and fills in the defaults. */
+/** Validates a target's options and applies the defaults. */
 import { BootError, InvalidInputError } from '../../common/errors.js';
 import { didYouMean } from '../../common/setup/did_you_mean.js';
 import { withOnDead } from '../../compat/on_dead.js';
@@ -12,8 +12,11 @@ import type { JobTargetOptions, RegisteredTarget } from './target_options.js';
 
 const DAY_MS = 24 * 3600 * 1000;
 
-/** Beyond these a row's dates would be invalid, which BSON stores as 1970, or the list of a code's places too long. */
-const MOST: Readonly<Partial<Record<keyof RegisteredTarget, number>>> = {
+/**
+ * Upper limits. Huge durations would produce invalid dates, which BSON stores as 1970. A huge `max_running` would make
+ * the list of concurrency slots too long.
+ */
+const MAX_VALUES: Readonly<Partial<Record<keyof RegisteredTarget, number>>> = {
   timeout_ms: 30 * DAY_MS,
   max_running: 10_000,
   max_crashes: 100,
@@ -21,8 +24,8 @@ const MOST: Readonly<Partial<Record<keyof RegisteredTarget, number>>> = {
   keep_dead_ms: 3650 * DAY_MS,
 };
 
-/** A misspelt option would silently have no effect where no compiler checks it. */
-const KNOWN: Readonly<Record<keyof JobTargetOptions, true>> = {
+/** Unknown options are rejected. Without type checking, a misspelled option would be silently ignored. */
+const KNOWN_OPTIONS: Readonly<Record<keyof JobTargetOptions, true>> = {
   name: true,
   lane: true,
   handler: true,
@@ -80,19 +83,19 @@ const NOT_FOR_LOSSY = [
   'rate_limit',
 ] as const;
 
-/** Throws `invalid_target` with the field at fault. */
+/** Returns the target with defaults applied. Throws `invalid_target` with the name of the invalid option. */
 export function checkedTarget(options: JobTargetOptions, config: JobsConfig): RegisteredTarget {
   const { name } = options;
   if (typeof name !== 'string' || !/^[^\s$\0]{1,200}$/.test(name)) {
     throw new InvalidInputError(
       'invalid_target',
-      `target name ${JSON.stringify(name)}: expected 1 to 200 characters without blanks or "$"`,
+      `target name ${JSON.stringify(name)}: expected 1 to 200 characters without whitespace or "$"`,
       'name',
     );
   }
   for (const option of Object.keys(options)) {
-    if (!Object.hasOwn(KNOWN, option))
-      throw invalid(name, option, `unknown option${didYouMean(option, Object.keys(KNOWN))}`);
+    if (!Object.hasOwn(KNOWN_OPTIONS, option))
+      throw invalid(name, option, `unknown option${didYouMean(option, Object.keys(KNOWN_OPTIONS))}`);
   }
   if (!options.handler === !options.batch_handler) {
     throw invalid(name, 'handler', 'expected exactly one of handler and batch_handler');
@@ -108,20 +111,20 @@ export function checkedTarget(options: JobTargetOptions, config: JobsConfig): Re
 function withDefaults({ exclusive, ...options }: JobTargetOptions, config: JobsConfig): RegisteredTarget {
   const { fast_lane, long_lane, retry } = config;
   const lane = options.lane ?? JobLane.fast;
-  const fast = lane === JobLane.fast;
-  const mode = options.delivery_mode ?? (fast ? DeliveryMode.atMostOnce : DeliveryMode.atLeastOnce);
-  const own = options.retry ?? retry;
+  const isFast = lane === JobLane.fast;
+  const mode = options.delivery_mode ?? (isFast ? DeliveryMode.atMostOnce : DeliveryMode.atLeastOnce);
+  const retryPolicy = options.retry ?? retry;
   return {
     ...options,
     lane,
     delivery_mode: mode,
     max_in_flight: options.max_in_flight ?? (mode === DeliveryMode.atMostOnce ? 1 : fast_lane.batch_size),
-    concurrency: options.concurrency ?? (fast ? fast_lane.concurrency : long_lane.concurrency),
+    concurrency: options.concurrency ?? (isFast ? fast_lane.concurrency : long_lane.concurrency),
     batch_bytes: options.batch_bytes ?? fast_lane.batch_bytes,
-    timeout_ms: options.timeout_ms ?? (fast ? fast_lane : long_lane).timeout_ms,
-    max_attempts: options.max_attempts ?? ('delays_ms' in own ? own : retry).delays_ms.length + 1,
+    timeout_ms: options.timeout_ms ?? (isFast ? fast_lane : long_lane).timeout_ms,
+    max_attempts: options.max_attempts ?? ('delays_ms' in retryPolicy ? retryPolicy : retry).delays_ms.length + 1,
     max_crashes: options.max_crashes ?? config.max_crashes,
-    retry: own,
+    retry: retryPolicy,
     codes: options.codes ?? {},
     redact: options.redact ?? [],
     redact_headers: options.redact_headers ?? [],
@@ -129,13 +132,17 @@ function withDefaults({ exclusive, ...options }: JobTargetOptions, config: JobsC
   };
 }
 
-/** A lossy job gets one try and leaves no row: options about retries, counts and kept rows cannot work. */
+/** A lossy job gets one attempt and is not stored in MongoDB, so retry, limit and retention options are rejected. */
 function checkLossy(options: JobTargetOptions, { redis }: JobsConfig): void {
   if (options.delivery_mode === DeliveryMode.atLeastOnce)
-    throw invalid(options.name, 'delivery_mode', 'a lossy target has one try');
+    throw invalid(options.name, 'delivery_mode', 'expected at_most_once, because a lossy job gets only one attempt');
   for (const field of NOT_FOR_LOSSY) {
     if (options[field] !== undefined && options[field] !== false)
-      throw invalid(options.name, field, 'a lossy target cannot have it: its jobs get one try and leave no row');
+      throw invalid(
+        options.name,
+        field,
+        'not supported for lossy targets, whose jobs get one attempt and are not stored in MongoDB',
+      );
   }
   if (!redis.url) {
     throw new BootError(
@@ -155,22 +162,26 @@ function checkRules(target: RegisteredTarget): void {
     throw invalid(name, 'delivery_mode', `expected ${modes.join(' or ')}, got ${String(delivery_mode)}`);
   for (const field of WHOLE_NUMBERS) {
     const value = target[field];
-    const most = MOST[field];
-    if (value !== undefined && (!Number.isSafeInteger(value) || value < 1 || value > (most ?? value))) {
-      throw invalid(name, field, `expected a whole number from 1${most ? ` to ${most}` : ''}, got ${value}`);
+    const max = MAX_VALUES[field];
+    if (value !== undefined && (!Number.isSafeInteger(value) || value < 1 || value > (max ?? value))) {
+      throw invalid(name, field, `expected a whole number from 1${max ? ` to ${max}` : ''}, got ${value}`);
     }
   }
   const { after_dead } = target;
   if (after_dead !== undefined && after_dead !== 'continue' && after_dead !== 'block')
     throw invalid(name, 'after_dead', `expected continue or block, got ${String(after_dead)}`);
   if (after_dead === 'block' && target.keep_dead_ms !== undefined)
-    throw invalid(name, 'keep_dead_ms', 'a dead job that expires would let those go that wait behind it');
-  const fault = retryPolicyFault(target.retry);
-  if (fault) throw invalid(name, 'retry', fault);
-  const limitFault = target.rate_limit !== undefined && rateLimitFault(target.rate_limit);
-  if (limitFault) throw invalid(name, 'rate_limit', limitFault);
-  const schemaFault = target.schema !== undefined && payloadSchemaFault(target.schema);
-  if (schemaFault) throw invalid(name, 'schema', schemaFault);
+    throw invalid(
+      name,
+      'keep_dead_ms',
+      "cannot be combined with after_dead: 'block', because an expiring dead job would unblock its key",
+    );
+  const retryError = retryPolicyFault(target.retry);
+  if (retryError) throw invalid(name, 'retry', retryError);
+  const limitError = target.rate_limit !== undefined && rateLimitFault(target.rate_limit);
+  if (limitError) throw invalid(name, 'rate_limit', limitError);
+  const schemaError = target.schema !== undefined && payloadSchemaFault(target.schema);
+  if (schemaError) throw invalid(name, 'schema', schemaError);
   for (const [code, rules] of Object.entries(target.codes)) checkCode(name, code, rules);
 }
 
@@ -180,21 +191,21 @@ function checkCode(target: string, code: string, { max_attempts, retry, ...rest 
   if (max_attempts !== undefined && (!Number.isSafeInteger(max_attempts) || max_attempts < 1)) {
     throw invalid(target, `codes.${code}.max_attempts`, `expected a whole number from 1, got ${max_attempts}`);
   }
-  const fault = retry && retryPolicyFault(retry);
-  if (fault) throw invalid(target, `codes.${code}.retry`, fault);
+  const retryError = retry && retryPolicyFault(retry);
+  if (retryError) throw invalid(target, `codes.${code}.retry`, retryError);
 }
 
 function checkFast(target: RegisteredTarget, { exclusive }: JobTargetOptions, { fast_lane }: JobsConfig): void {
   const { name, timeout_ms } = target;
-  // A send starts only while its lease lasts longer than `timeout_ms` (invariant 5): with more it could never start.
-  const most = fast_lane.timeout_ms;
-  if (timeout_ms > most)
-    throw invalid(name, 'timeout_ms', `expected at most fast_lane.timeout_ms (${most}), got ${timeout_ms}`);
+  // A run starts only if the lease outlasts `timeout_ms` (invariant 5), so with a longer timeout it might never start.
+  const max = fast_lane.timeout_ms;
+  if (timeout_ms > max)
+    throw invalid(name, 'timeout_ms', `expected at most fast_lane.timeout_ms (${max}), got ${timeout_ms}`);
   if (target.max_running !== undefined || target.running_per !== undefined) {
     throw invalid(
       name,
       exclusive ? 'exclusive' : target.max_running !== undefined ? 'max_running' : 'running_per',
-      'only the long lane counts running rows; the fast lane has keys',
+      "only supported in the long lane; set lane: 'long', or use a key to run fast-lane jobs one at a time",
     );
   }
 }
@@ -203,25 +214,27 @@ function checkLong(
   { name, batch_handler, after_dead, running_per }: RegisteredTarget,
   { exclusive, max_running }: JobTargetOptions,
 ): void {
-  if (batch_handler) throw invalid(name, 'batch_handler', 'the long lane runs row by row');
-  if (after_dead === 'block') throw invalid(name, 'after_dead', 'the long lane knows no order');
+  if (batch_handler)
+    throw invalid(name, 'batch_handler', 'only supported in the fast lane; the long lane runs each job separately');
+  if (after_dead === 'block')
+    throw invalid(name, 'after_dead', "'block' is only supported in the fast lane; long-lane jobs are not ordered");
   if (running_per !== undefined && running_per !== 'code' && running_per !== 'key')
     throw invalid(name, 'running_per', `expected code or key, got ${String(running_per)}`);
   if (running_per !== undefined && !exclusive && max_running === undefined)
-    throw invalid(name, 'running_per', 'expected max_running or exclusive beside it');
+    throw invalid(name, 'running_per', 'requires max_running or exclusive');
   if (exclusive && max_running !== undefined && max_running !== 1)
     throw invalid(name, 'max_running', 'expected either exclusive or max_running');
 }
 
-/** Tickets that are shared can only be counted in one way. */
+/** Targets that share a rate-limit scope must have the same `limit` and `window_ms`. */
 export function checkScope({ name, rate_limit }: RegisteredTarget, others: Iterable<RegisteredTarget>): void {
   if (rate_limit?.scope === undefined) return;
   const { scope, limit, window_ms } = rate_limit;
   for (const other of others) {
     const known = other.rate_limit;
     if (known?.scope !== scope || (known.limit === limit && known.window_ms === window_ms)) continue;
-    const has = `${known.limit} in ${known.window_ms} ms`;
-    throw invalid(name, 'rate_limit', `scope ${scope}: expected ${has}, as target ${other.name} has it`);
+    const expected = `${known.limit} in ${known.window_ms} ms`;
+    throw invalid(name, 'rate_limit', `scope ${scope}: expected ${expected}, the same as target ${other.name}`);
   }
 }
 

@@ -1,13 +1,15 @@
 /**
- * What a handler throws to say more than "it failed". Any other error is an answered failure; its `retry_after_ms`, where
- * it has one, says when the job runs again, up to a day later, in place of the target's `retry`.
+ * Errors that a handler throws to control what happens to its job. An ordinary error counts as a failed attempt. If it
+ * has a `retry_after_ms` field, that delay (at most one day) replaces the target's backoff.
  */
 import { errorText, InvalidInputError } from '../../common/errors.js';
 import { isDelay } from '../policy/retry.js';
 
 /**
- * Nothing reached the target: it is paused, and the job spends no attempt. Where others get through, only this job waits.
- * At least once, throw it as well where nobody knows, if the job cannot be the reason.
+ * Throw this if the request never reached the target. It does not count as an attempt, and the target is paused
+ * automatically. If the target's other jobs succeed, only this job is delayed.
+ *
+ * At-least-once handlers can also throw it for an unknown outcome, if the job itself cannot be the cause.
  */
 export class TargetUnreachable extends Error {
   constructor(message: string, options?: ErrorOptions & { retry_after_ms?: number }) {
@@ -15,13 +17,14 @@ export class TargetUnreachable extends Error {
     this.name = 'TargetUnreachable';
     this.retry_after_ms = options?.retry_after_ms;
   }
-  /** How long the target asks to be left alone, in ms. */
+  /** How long to wait before trying the target again, in ms. */
   readonly retry_after_ms?: number;
 }
 
 /**
- * The send may have arrived: at most once, the job is DEAD. At least once, it waits as after `TargetUnreachable`, but spends
- * an attempt where others get through: it may be what silences the target.
+ * Throw this if the request may have reached the target. An at-most-once job becomes DEAD. An at-least-once job waits
+ * as after `TargetUnreachable`, but uses an attempt if the target's other jobs succeed, because this job may be the
+ * cause.
  */
 export class TargetOutcomeUnknown extends Error {
   constructor(message: string, options?: ErrorOptions & { target_up?: boolean }) {
@@ -29,13 +32,13 @@ export class TargetOutcomeUnknown extends Error {
     this.name = 'TargetOutcomeUnknown';
     this.target_up = options?.target_up ?? false;
   }
-  /** True: the target itself answered. Then an at-most-once row's unknown end does not pause it. */
+  /** True if the target did respond. An at-most-once target is then not paused. Default: false. */
   readonly target_up: boolean;
 }
 
 /**
- * In a batch handler's answer: the target refused several rows at once, and nobody knows which of them is at fault.
- * None is charged; next time each runs alone.
+ * Return this in a batch result if the target rejected several jobs together and you cannot tell which job caused it.
+ * It does not count as an attempt, and each job is retried in its own batch.
  */
 export class SharedFailure extends Error {
   constructor(override readonly cause: unknown) {
@@ -45,8 +48,9 @@ export class SharedFailure extends Error {
 }
 
 /**
- * In a batch handler's answer: the row was not sent, because one before it of the same key failed. It runs after that
- * row and spends no attempt. For the first row of a key in the batch this is an answered failure.
+ * Return this in a batch result for a job that was not sent because an earlier job with the same key failed. The job
+ * runs after the earlier job and uses no attempt. For the first job of a key in the batch, it counts as a failed
+ * attempt.
  */
 export class JobHeldBack extends Error {
   constructor(message: string, options?: ErrorOptions) {
@@ -56,8 +60,8 @@ export class JobHeldBack extends Error {
 }
 
 /**
- * The job is to run again in `delay_ms`, and spends no attempt: what it waits for is not there yet. On the fast lane the
- * later jobs of its key wait with it. Throw it only while nothing was done that must not be done twice.
+ * Throw this to run the job again after `delay_ms` without using an attempt, for example if its input is not ready. In
+ * the fast lane, later jobs with the same key wait too. Throw it only before any work that is not idempotent.
  */
 export class JobPostponed extends Error {
   constructor({ delay_ms }: { delay_ms: number }) {
@@ -69,10 +73,14 @@ export class JobPostponed extends Error {
     this.name = 'JobPostponed';
     this.delay_ms = delay_ms;
   }
+  /** Delay before the next run, from 1 ms to one year. */
   readonly delay_ms: number;
 }
 
-/** The job can never succeed: its row goes DEAD at once. Any error with `dead_now: true` does the same. */
+/**
+ * Throw this if the job can never succeed. It becomes DEAD without retries, as with any error that has `dead_now:
+ * true`.
+ */
 export class JobRejected extends Error {
   readonly dead_now = true;
   constructor(message: string, options?: ErrorOptions) {
@@ -81,7 +89,7 @@ export class JobRejected extends Error {
   }
 }
 
-/** The engine's own, of a schedule's slot that came too late: the job is over, and its handler was not called. */
+/** Internal: finishes a schedule slot's job without calling its handler, because the slot is too late. */
 export class SlotSkipped extends Error {
   constructor(reason: string) {
     super(reason);

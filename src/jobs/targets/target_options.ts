@@ -1,4 +1,3 @@
-/** What a target may declare, and what the engine makes of it. */
 import type { Tx } from '../../common/transactions/transaction.js';
 import type { BatchJobHandler, DeliveryMode, Job, JobEnd, JobHandler, JobLane, JsonValue } from '../jobs.types.js';
 import type { RateLimit } from '../policy/rate_limit.js';
@@ -6,87 +5,102 @@ import type { RetryPolicy } from '../policy/retry.js';
 import type { CodeRules } from '../policy/outcome.js';
 import type { PayloadSchema } from './payload_schema.js';
 
-/** `Payload`: as handlers get it. */
+/** The options of a target, which is a named queue with a handler. `Payload` is the type that the handler receives. */
 export interface JobTargetOptions<Payload = JsonValue> {
-  /** `<area>:<thing>`, such as `orders:announce`: 1 to 200 characters without blanks or "$". */
+  /**
+   * Unique name, by convention `<area>:<action>`, such as `orders:announce`. 1 to 200 characters, no whitespace or "$".
+   */
   name: string;
-  /** Default `fast`. */
+  /** `fast` for short jobs that run in order per key, `long` for slow, independent jobs. Default: `fast`. */
   lane?: JobLane;
-  /** Runs one job. Give either this or `batch_handler`. On the fast lane, jobs of one key run one after the other. */
+  /** Runs one job. Set either this or `batch_handler`. In the fast lane, jobs with the same key run sequentially. */
   handler?: JobHandler<Payload>;
-  /** Fast lane: runs a whole batch, with the jobs of each key in order. Answers per job, or throws for all. */
+  /** Fast lane only: runs a batch, ordered within each key. Returns a result per job, or throws to fail all jobs. */
   batch_handler?: BatchJobHandler<Payload>;
-  /** Default `at_most_once` on the fast lane, `at_least_once` on the long lane. */
+  /**
+   * Whether a job with an unknown outcome becomes DEAD (`at_most_once`) or runs again (`at_least_once`). Default:
+   * `at_most_once` in the fast lane, `at_least_once` in the long lane.
+   */
   delivery_mode?: DeliveryMode;
   /**
-   * Fast lane: most rows that are sent at once. If the pod dies meanwhile, nobody knows which of them arrived. Default:
-   * 1 for `at_most_once`, else `fast_lane.batch_size`.
+   * Fast lane only: maximum number of jobs in flight per partition. If the pod crashes, all of them have an unknown
+   * outcome. Default: 1 for `at_most_once`, otherwise `fast_lane.batch_size`.
    */
   max_in_flight?: number;
-  /** Partitions (fast lane) or rows (long lane) of this target that a pod runs side by side. Default: the lane's. */
+  /**
+   * Number of partitions (fast lane) or jobs (long lane) of this target that one pod processes concurrently. Default:
+   * the lane's `concurrency`.
+   */
   concurrency?: number;
-  /** Fast lane: bytes of one batch. Default `fast_lane.batch_bytes`. */
+  /** Fast lane only: maximum size of a batch in bytes. Default: `fast_lane.batch_bytes`. */
   batch_bytes?: number;
-  /** Longest run, in ms. Default: the lane's `timeout_ms`. At most that on the fast lane, 30 days on the long lane. */
+  /**
+   * Handler timeout in ms. Default: the lane's `timeout_ms`. Maximum: `fast_lane.timeout_ms` in the fast lane, 30 days
+   * in the long lane.
+   */
   timeout_ms?: number;
-  /** Answered failures that make a row DEAD. Default: one more than there are retry delays. */
+  /** A job becomes DEAD after this many failed attempts. Default: the number of retry delays plus one. */
   max_attempts?: number;
-  /** Crashes that make a row DEAD: takeovers and expired leases that found it running. Default: the option `max_crashes`. */
+  /**
+   * A job becomes DEAD after its pod has crashed or lost its lease this many times while running it. Default: the
+   * module's `max_crashes`.
+   */
   max_crashes?: number;
-  /** Waits after answered failures. Default: the option `retry`. */
+  /** Backoff after failed attempts. Default: the module's `retry`. */
   retry?: RetryPolicy;
-  /** Other attempts and waits for jobs of some codes. */
+  /** Overrides `max_attempts` and `retry` per job `code`. */
   codes?: Readonly<Record<string, CodeRules>>;
   /**
-   * Jobs may be lost: they get no row, are handed to Redis after the commit, and are tried once, in no order. Needs the
-   * option `redis.url`. Rows that were enqueued before the target became lossy still run in their lane.
+   * Makes the jobs best-effort. They are not stored in MongoDB: they are sent to Redis after the commit, get one
+   * attempt, run in any order, and may be lost. Requires `redis.url`. Jobs that were enqueued before the target became
+   * lossy still run in their lane. Default: false.
    */
   lossy?: boolean;
-  /** Long lane: at most one RUNNING row per code, over all pods. The same as `max_running: 1`. */
+  /** Long lane only: at most one running job per `code` across all pods, like `max_running: 1`. Default: false. */
   exclusive?: boolean;
   /**
-   * Long lane: at most this many RUNNING rows per code, over all pods; 1 to 10,000. A handler holds its place until it has
-   * ended, also beyond `timeout_ms`.
+   * Long lane only: maximum number of running jobs per `code` across all pods, from 1 to 10,000. A handler keeps its
+   * concurrency slot until it returns, even after `timeout_ms`. Default: no limit.
    */
   max_running?: number;
   /**
-   * What `max_running` counts by: the jobs' code (the default), or their `key`, such as a tenant. Then keys take turns: the
-   * one of which the fewest jobs run comes first, however many others wait.
+   * Whether `max_running` applies per job `code` or per `key`, such as a tenant. With `key`, the key with the fewest
+   * running jobs goes first, regardless of how many jobs are waiting. Default: `code`.
    */
   running_per?: 'code' | 'key';
-  /** Limits the starts per rate key, over all pods. Jobs beyond the limit wait and spend no attempt. */
+  /** Limits job starts per rate-limit key across all pods. Excess jobs wait without using an attempt. Default: none. */
   rate_limit?: RateLimit<Payload>;
   /**
-   * Keeps finished rows as DONE for this long (in ms, up to 10 years), so that their `dedupe_key` goes on rejecting
-   * replays. Default: they are deleted.
+   * Keeps successful jobs as DONE for this long (in ms, up to 10 years), so that their `dedupe_key` still rejects
+   * duplicates. Default: they are deleted immediately.
    */
   keep_done_ms?: number;
-  /** Deletes DEAD rows after this long (in ms, up to 10 years). Default: they stay for ever. */
+  /** Deletes dead jobs after this long (in ms, up to 10 years). Default: they are kept forever. */
   keep_dead_ms?: number;
   /**
-   * Told how a job ended without a success, in the transaction that ends it: what it writes or enqueues with `tx` exists if
-   * and only if the job has ended so. Also called when an admin or your code cancels, skips or retries the job. It may be
-   * called again, when the transaction runs again.
+   * Called when a job becomes DEAD, misses `start_before`, or is cancelled, skipped or retried. It runs in the same
+   * transaction as that change, so writes and enqueues with `tx` are atomic with it. It is called again if the
+   * transaction is retried.
    *
-   * Nothing keeps a job alive: if this throws, needs more than 20 calls or 10 s for one job, or has ended the process of
-   * three pods, the error is logged and the job ends without it. Only where your own transaction ends the job
-   * (`JobControl`), that one fails.
+   * The hook cannot block the change. If it throws, needs more than 20 calls or 10 s for one job, or has crashed three
+   * pods, the error is logged and the change is made without the hook. The exception is a `JobControl` call in your own
+   * transaction: then your transaction fails.
    */
   on_end?(job: Job<Payload>, end: JobEnd, tx: Tx): Promise<unknown>;
   /** @deprecated Use `on_end`, and check that `end.state` is `'dead'`. */
   on_dead?(job: Job<Payload>, tx: Tx): Promise<unknown>;
   /**
-   * Fast lane: what a job that failed for good means for the later ones of its key. `continue` (the default): they run.
-   * `block`: they wait until a person has it retried or skipped.
+   * Fast lane only: what happens to later jobs with the same key when a job becomes DEAD. With `continue` they run.
+   * With `block` they wait until the dead job is retried or skipped. Default: `continue`.
    */
   after_dead?: 'continue' | 'block';
-  /** Paths of the payload that the admin API masks: `card.number`, `items.*.secret`. */
+  /** Payload paths that the admin API masks, such as `card.number` or `items.*.secret`. Default: none. */
   redact?: readonly string[];
-  /** Names of the headers that the admin API masks; `*`: all. */
+  /** Header names that the admin API masks, or `*` for all headers. Default: none. */
   redact_headers?: readonly string[];
   /**
-   * Checks every payload at enqueue, before anything is written. What it makes of the payload is stored, as JSON, with its
-   * defaults. Must be synchronous.
+   * Validates each payload at enqueue, before anything is written. The schema's output, including its defaults, is
+   * stored as JSON. The schema must be synchronous.
    */
   schema?: PayloadSchema;
 }
@@ -105,7 +119,7 @@ type WithDefaults =
   | 'redact'
   | 'redact_headers';
 
-/** A target as the engine uses it: defaults filled in, `exclusive` turned into `max_running: 1`. */
+/** A validated target, with defaults applied and `exclusive` converted to `max_running: 1`. */
 export type RegisteredTarget = Readonly<
   Omit<JobTargetOptions, WithDefaults | 'exclusive'> & Required<Pick<JobTargetOptions, WithDefaults>>
 >;
