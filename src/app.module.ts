@@ -1,4 +1,4 @@
-/** The sample host. */
+/** The root module of the sample application. */
 import { Module } from '@nestjs/common';
 import { MongooseModule } from '@nestjs/mongoose';
 import { JobsAdminModule } from './entries/admin.js';
@@ -14,7 +14,7 @@ import { JOBS_DEFAULTS, JobsHealthModule, JobsModule } from './index.js';
 
 function mongoUri(): string {
   const uri = process.env['MONGO_URI'];
-  if (!uri) throw new Error('MONGO_URI is not set: it names the MongoDB replica set');
+  if (!uri) throw new Error('MONGO_URI is not set: set it to the connection string of a MongoDB replica set');
   return uri;
 }
 
@@ -22,7 +22,7 @@ function mongoUri(): string {
   imports: [
     MongooseModule.forRootAsync({ useFactory: () => ({ uri: mongoUri() }) }),
     JobsModule.forRoot({
-      hints: (process.env['JOBS_HINTS'] || 'on') as 'on' | 'off', // the engine refuses any other word
+      hints: (process.env['JOBS_HINTS'] || 'on') as 'on' | 'off', // JobsModule validates the value
       shutdown_grace_ms: Number(process.env['SHUTDOWN_GRACE_MS'] || JOBS_DEFAULTS.shutdown_grace_ms),
     }),
     SchedulesModule.forRoot({ timezone: '+07:00' }),

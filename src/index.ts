@@ -1,4 +1,4 @@
-/** `sidelane`: the engine. What only some hosts need has entries of its own (entries/). */
+/** The main entry point, `sidelane`. Optional features have their own entry points in entries/. */
 export {
   SidelaneError,
   InvalidInputError,

@@ -1,8 +1,10 @@
 /**
- * One pod of the sample. Environment: `MONGO_URI`, `KAFKA_BROKERS`, `KAFKA_TARGET_TOPICS`, `QUEUE_REDIS_URL` (wakes the
- * other pods; may be missing), `JOBS_HINTS`, `JOBS_WORKERS`, `SHUTDOWN_GRACE_MS`, `ADMIN_TOKENS`, `HOST`, `PORT` (0:
- * any free one). Prints `listening <port>` once requests are answered; ends in order on SIGTERM, with exit code 0.
- * With `EVENTS_URL` the events go to that HTTP endpoint instead of Kafka.
+ * Starts one pod of the sample application. Prints `listening <port>` when it accepts requests. On SIGTERM it shuts
+ * down gracefully with exit code 0.
+ *
+ * Environment: `MONGO_URI`, `KAFKA_BROKERS`, `KAFKA_TARGET_TOPICS`, `QUEUE_REDIS_URL` (optional, wakes up other pods),
+ * `JOBS_HINTS`, `JOBS_WORKERS`, `SHUTDOWN_GRACE_MS`, `ADMIN_TOKENS`, `HOST` and `PORT` (0 picks a free port). If
+ * `EVENTS_URL` is set, events go to that HTTP endpoint instead of Kafka.
  */
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';

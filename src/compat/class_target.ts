@@ -1,4 +1,4 @@
-/** `@JobTarget` on a class, as in release 3b865df. */
+/** Backward compatibility with release 3b865df: supports `@JobTarget` as a class decorator. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { BootError } from '../common/errors.js';

@@ -1,4 +1,4 @@
-/** Emits the event names of release 3b865df in addition to the current ones. */
+/** Emits the deprecated event names of release 3b865df in addition to the current names. */
 import { Inject, Injectable } from '@nestjs/common';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';

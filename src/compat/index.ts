@@ -1,6 +1,6 @@
 /**
- * The root exports of release 3b865df that moved or were replaced. None of these files loads an optional peer on import.
- * They are the same classes as in the other entries, so both imports name the same injection token.
+ * Deprecated exports of the package root, kept for code written against release 3b865df. Importing these files loads no
+ * optional peer dependency. Moved classes are re-exported, so the old and the new import give the same injection token.
  */
 export type { JobTargetProvider } from './class_target.js';
 export { JobsAdminModule } from './jobs_admin.module.js';

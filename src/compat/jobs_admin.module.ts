@@ -1,6 +1,6 @@
 /**
- * `JobsAdminModule` as the root entry exports it. The admin code needs optional peers as soon as it is imported, so it
- * loads only when Nest reads this module's metadata.
+ * The deprecated `JobsAdminModule` of the package root. Importing the admin code requires optional peer dependencies,
+ * so it is loaded lazily, when Nest reads this module's metadata.
  */
 import { Module, type DynamicModule } from '@nestjs/common';
 import { createRequire } from 'node:module';

@@ -1,8 +1,8 @@
-/** The metric names of release 3b865df, so that existing alerts keep firing. */
+/** Keeps the deprecated metric names of release 3b865df, so that existing alerts still work. */
 import type { JobsEvents } from '../jobs/jobs.events.js';
 import { promClient, type Registry } from '../jobs/observability/prom_client.js';
 
-/** `labelsOf` maps a target name to its label, whose values are bounded. */
+/** `labelsOf` maps a target name to its metric label and limits the label's cardinality. */
 export function registerDeprecatedMetrics(
   registry: Registry,
   events: JobsEvents,

@@ -1,4 +1,4 @@
-/** The target option `on_dead` of release 3b865df. */
+/** Backward compatibility with release 3b865df: supports the deprecated target option `on_dead`. */
 import type { JobTargetOptions } from '../jobs/targets/target_options.js';
 
 /** Calls `on_dead` from `on_end`. If a target has both hooks, both run in the same transaction. */

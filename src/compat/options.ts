@@ -1,4 +1,6 @@
-/** The `JobsModule` options of release 3b865df: `long_lane.slots` and `admin.guards`. */
+/**
+ * Backward compatibility with release 3b865df: supports the deprecated options `long_lane.slots` and `admin.guards`.
+ */
 import type { CanActivate, Type } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
 
@@ -22,7 +24,7 @@ interface Options {
   readonly admin?: object;
 }
 
-/** Not enumerable: `{ ...JOBS_DEFAULTS.long_lane, concurrency: 3 }` must not set `slots`. */
+/** Adds non-enumerable defaults, so that `{ ...JOBS_DEFAULTS.long_lane, concurrency: 3 }` does not also set `slots`. */
 export function withDeprecatedDefaults<Config extends Required<Options>>(
   defaults: Config,
 ): Config & DeprecatedDefaults {
@@ -31,7 +33,9 @@ export function withDeprecatedDefaults<Config extends Required<Options>>(
   return defaults as Config & DeprecatedDefaults;
 }
 
-/** Returns the options under their current names. Values are validated afterwards, and `guards` by the admin module. */
+/**
+ * Returns the options under their current names. The caller validates the values. The admin module validates `guards`.
+ */
 export function withoutDeprecatedOptions(raw: Options | null, defaults: DeprecatedDefaults): unknown {
   let options = raw;
   if (has(options?.admin, 'guards')) {

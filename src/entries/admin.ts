@@ -1,4 +1,4 @@
-/** `sidelane/admin` */
+/** The package entry point `sidelane/admin`. */
 import './admin.needs.js';
 
 export { ADMIN_SECURITY } from '../admin/http/admin_api.decorator.js';

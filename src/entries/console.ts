@@ -1,3 +1,3 @@
-/** `sidelane/console` */
+/** The package entry point `sidelane/console`. */
 export { ConsoleModule } from '../console/console.module.js';
 export type { ConsoleModuleOptions } from '../console/console.options.js';

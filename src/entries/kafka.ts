@@ -1,4 +1,4 @@
-/** `sidelane/kafka` */
+/** The package entry point `sidelane/kafka`. */
 import './kafka.needs.js';
 
 export { KafkaModule } from '../kafka/kafka.module.js';

@@ -1,4 +1,4 @@
-/** `sidelane/lossy` */
+/** The package entry point `sidelane/lossy`. */
 import './lossy.needs.js';
 
 export { LossyModule } from '../jobs/lossy/lossy.module.js';

@@ -1,4 +1,4 @@
-/** `sidelane/metrics` */
+/** The package entry point `sidelane/metrics`. */
 import './metrics.needs.js';
 
 export { JobsMetrics } from '../jobs/observability/jobs.metrics.js';

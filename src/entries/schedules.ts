@@ -1,4 +1,4 @@
-/** `sidelane/schedules` */
+/** The package entry point `sidelane/schedules`. */
 export { SchedulesModule } from '../schedules/schedules.module.js';
 export { SchedulesService } from '../schedules/schedules.service.js';
 export { Schedule } from '../schedules/schedule.decorator.js';

@@ -1,4 +1,4 @@
-/** `sidelane/testing` */
+/** The package entry point `sidelane/testing`. */
 import './testing.needs.js';
 
 export * from '../testing/index.js';
