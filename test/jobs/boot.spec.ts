@@ -1,6 +1,6 @@
 /**
- * The boot, on databases in every state: away, empty with many pods at once, with indexes that conflict or cannot be
- * built, prepared by a pod that was configured otherwise.
+ * Tests startup with an unavailable database, with many pods on an empty database, with conflicting indexes, and with a
+ * database that was set up with different options.
  */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Global, Module, type INestApplicationContext, type Type } from '@nestjs/common';
@@ -35,15 +35,15 @@ let db: string;
 let connection: Connection;
 const opened: { close(): Promise<unknown> }[] = [];
 
-function hostModule(options: JobsModuleOptions = {}, uri = process.env['MONGO_URI']!, mongooseOptions = {}): Type {
+function appModule(options: JobsModuleOptions = {}, uri = process.env['MONGO_URI']!, mongooseOptions = {}): Type {
   @Module({
     imports: [
       MongooseModule.forRoot(uri, { dbName: db, retryAttempts: 1, ...mongooseOptions }),
       JobsModule.forRoot({ partitions: PARTITIONS, workers: 'manual', ...options }),
     ],
   })
-  class HostModule {}
-  return HostModule;
+  class AppModule {}
+  return AppModule;
 }
 
 async function boot(module: Type): Promise<INestApplicationContext> {
@@ -55,7 +55,7 @@ async function boot(module: Type): Promise<INestApplicationContext> {
 const indexNames = async (): Promise<string[]> =>
   (await connection.collection('jobs').listIndexes().toArray()).map(({ name }) => name as string).sort();
 const mongoPort = (): number => Number(/:(\d+)/.exec(process.env['MONGO_URI']!.replace('mongodb:', ''))![1]);
-const through = (proxy: TcpProxy): string => `mongodb://127.0.0.1:${proxy.port}/?directConnection=true`;
+const proxyUri = (proxy: TcpProxy): string => `mongodb://127.0.0.1:${proxy.port}/?directConnection=true`;
 
 async function openProxy(network: 'pass' | 'refuse'): Promise<TcpProxy> {
   const proxy = await TcpProxy.open(mongoPort(), network);
@@ -76,33 +76,33 @@ afterEach(async () => {
 });
 afterAll(() => admin.close());
 
-describe('a boot while the database is away', () => {
-  it('says so, tries again, and serves when it is back: nobody has to start the pod again', async () => {
+describe('startup while the database is unavailable', () => {
+  it('logs, retries, and runs jobs once the database is back, without a restart', async () => {
     openDatabase();
     const proxy = await openProxy('refuse');
     const host = Host.start({
       db,
-      uri: through(proxy),
+      uri: proxyUri(proxy),
       mongoose: { serverSelectionTimeoutMS: 300, retryDelay: 200, retryAttempts: 300 },
     });
     opened.push({ close: () => host.kill() });
     await host.child.said('Unable to connect to the database. Retrying (3)');
     proxy.become('pass');
-    const answer = await fetch(`${await host.up()}/jobs`, {
+    const response = await fetch(`${await host.up()}/jobs`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ target: 'fast:at_least_once', dedupe_key: 'one' }),
     });
-    expect(answer.status).toBe(201);
-    await waitFor('the row run', () => host.said('ended').length === 1, 20_000);
+    expect(response.status).toBe(201);
+    await waitFor('the job has run', () => host.said('ended').length === 1, 20_000);
     expect(host.said('UNHANDLED')).toEqual([]);
   }, 60_000);
 
-  it('goes away in the middle of it: says so, waits, and goes on', async () => {
+  it('logs, waits and continues after an outage during index creation', async () => {
     openDatabase();
     const proxy = await openProxy('pass');
     const lost = proxy.becomeAt('createIndexes\0', 'refuse');
-    const host = Host.start({ db, uri: through(proxy), mongoose: { serverSelectionTimeoutMS: 300 } });
+    const host = Host.start({ db, uri: proxyUri(proxy), mongoose: { serverSelectionTimeoutMS: 300 } });
     opened.push({ close: () => host.kill() });
     await lost;
     await host.child.said('boot waits for the database');
@@ -113,17 +113,17 @@ describe('a boot while the database is away', () => {
   }, 60_000);
 
   it.each([
-    ['indexes of the schedules are made', 'createIndexes\0\x0a\0\0\0schedules\0'],
+    ['schedule indexes are created', 'createIndexes\0\x0a\0\0\0schedules\0'],
     ['schedules are synced', 'insert\0\x0a\0\0\0schedules\0'],
   ])(
-    'goes away while the %s: says so, waits, and goes on',
+    'logs, waits and continues after an outage while the %s',
     async (_, command) => {
       openDatabase();
       const proxy = await openProxy('pass');
       const lost = proxy.becomeAt(command, 'refuse');
       const mongooseOptions = { serverSelectionTimeoutMS: 300 };
       const env = { SCHEDULE: '0 0 * * *' };
-      const host = Host.start({ db, uri: through(proxy), mongoose: mongooseOptions, env });
+      const host = Host.start({ db, uri: proxyUri(proxy), mongoose: mongooseOptions, env });
       opened.push({ close: () => host.kill() });
       await lost;
       await host.child.said('boot waits for the database');
@@ -135,15 +135,20 @@ describe('a boot while the database is away', () => {
     60_000,
   );
 
-  it('goes away before the engine has connections of its own: says so, waits, and goes on', async () => {
+  it("reports, waits and continues after an outage before the engine's client connects", async () => {
     openDatabase();
     const proxy = await openProxy('pass');
     const mongooseOptions = { dbName: db, serverSelectionTimeoutMS: 300 };
     const config = { ...JOBS_DEFAULTS, partitions: PARTITIONS };
-    const patience = { clock: await realClock(), forMs: 30_000, everyMs: 20, onAway: () => undefined };
+    const retryOptions = {
+      clock: await realClock(),
+      timeoutMs: 30_000,
+      intervalMs: 20,
+      onUnavailable: () => undefined,
+    };
     const host = await untilThere(
-      () => mongoose.createConnection(through(proxy), mongooseOptions).asPromise(),
-      patience, // on a busy machine 300 ms may be too little
+      () => mongoose.createConnection(proxyUri(proxy), mongooseOptions).asPromise(),
+      retryOptions, // on a busy machine, connecting can take more than 300 ms
     );
     opened.push(host);
     const events = new JobsEvents();
@@ -155,7 +160,7 @@ describe('a boot while the database is away', () => {
     expect(await client.db(db).collection('job_partitions').countDocuments()).toBe(PARTITIONS);
   });
 
-  it('of schedules, that failed, may be tried again on the same connection', async () => {
+  it('can be retried on the same connection after SchedulesModule failed to start', async () => {
     openDatabase();
     const shared = await mongoose.createConnection(process.env['MONGO_URI']!, { dbName: db }).asPromise();
     opened.push(shared);
@@ -169,21 +174,21 @@ describe('a boot while the database is away', () => {
         SchedulesModule.forRoot(),
       ],
     })
-    class HostModule {}
+    class AppModule {}
     await connection.collection('schedules').createIndex({ next_run_at: 1 }, { name: 'code' });
-    await expect(boot(HostModule)).rejects.toMatchObject({ code: 'index_conflict' });
+    await expect(boot(AppModule)).rejects.toMatchObject({ code: 'index_conflict' });
     await connection.collection('schedules').dropIndexes();
-    leaveConnection(shared); // what of the engine had come up
-    await boot(HostModule);
+    leaveConnection(shared); // JobsModule had already started on this connection
+    await boot(AppModule);
   });
 
-  it('for longer than boot_wait_ms: the boot fails with the error of the database', async () => {
+  it('fails with the database error after boot_wait_ms', async () => {
     openDatabase();
     const proxy = await openProxy('pass');
     const lost = proxy.becomeAt('createIndexes\0', 'refuse');
-    // On a busy machine the first connection may need a few of these.
-    const impatient = { serverSelectionTimeoutMS: 300, retryAttempts: 300, retryDelay: 50 };
-    const failed = boot(hostModule({ boot_wait_ms: 1_500 }, through(proxy), impatient)).then(
+    // On a busy machine, the first connection may need several attempts.
+    const fastRetries = { serverSelectionTimeoutMS: 300, retryAttempts: 300, retryDelay: 50 };
+    const failed = boot(appModule({ boot_wait_ms: 1_500 }, proxyUri(proxy), fastRetries)).then(
       () => 'booted',
       (error: unknown) => error,
     );
@@ -193,41 +198,46 @@ describe('a boot while the database is away', () => {
     expect(error).not.toBeInstanceOf(BootError);
   }, 60_000);
 
-  it('waits for no other error, and not beyond its time', async () => {
+  it('does not retry other errors, and stops retrying after the timeout', async () => {
     openDatabase();
     const clock = new DatabaseClock(async () => new Date());
-    const told: number[] = [];
-    const patience = { clock, forMs: 100, everyMs: 20, onAway: (_: unknown, left: number) => void told.push(left) };
+    const retries: number[] = [];
+    const retryOptions = {
+      clock,
+      timeoutMs: 100,
+      intervalMs: 20,
+      onUnavailable: (_: unknown, left: number) => void retries.push(left),
+    };
     const conflict = Object.assign(new Error('conflict'), { code: 85 });
-    await expect(untilThere(() => Promise.reject(conflict), patience)).rejects.toBe(conflict);
-    expect(told).toEqual([]);
-    const away = Object.assign(new Error('stepped down'), { code: 10107 });
-    await expect(untilThere(() => Promise.reject(away), patience)).rejects.toBe(away);
-    expect(told.length).toBeGreaterThanOrEqual(1);
-    expect(told.length).toBeLessThanOrEqual(5);
+    await expect(untilThere(() => Promise.reject(conflict), retryOptions)).rejects.toBe(conflict);
+    expect(retries).toEqual([]);
+    const unavailable = Object.assign(new Error('stepped down'), { code: 10107 });
+    await expect(untilThere(() => Promise.reject(unavailable), retryOptions)).rejects.toBe(unavailable);
+    expect(retries.length).toBeGreaterThanOrEqual(1);
+    expect(retries.length).toBeLessThanOrEqual(5);
   });
 });
 
-describe('eight pods at once on an empty database', () => {
-  it('all come up, and there is one of everything', async () => {
+describe('eight pods that start concurrently on an empty database', () => {
+  it('all start, and create each index and partition once', async () => {
     openDatabase();
-    const apps = await Promise.all(Array.from({ length: 8 }, () => boot(hostModule())));
+    const apps = await Promise.all(Array.from({ length: 8 }, () => boot(appModule())));
     expect(apps).toHaveLength(8);
     expect(await indexNames()).toEqual(['_id_', ...JOB_INDEXES.map(({ name }) => name)].sort());
-    const rows = await connection.collection('job_partitions').find().toArray();
-    expect(rows.map((row) => row['partition'] as number).sort((a, b) => a - b)).toEqual([...Array(PARTITIONS).keys()]);
+    const docs = await connection.collection('job_partitions').find().toArray();
+    expect(docs.map((doc) => doc['partition'] as number).sort((a, b) => a - b)).toEqual([...Array(PARTITIONS).keys()]);
     expect(await connection.collection('job_meta').countDocuments()).toBe(1);
   }, 60_000);
 });
 
-describe('a boot that cannot trust the database', () => {
-  /** Nothing of the engine runs, and the message says what to do. */
-  async function expectRefused(
+describe('startup with an unsuitable database', () => {
+  /** Asserts that startup fails with this error, and that the pod neither registers nor takes a partition. */
+  async function expectBootError(
     error: { code: string; message: RegExp },
     options: JobsModuleOptions = {},
     uri?: string,
   ): Promise<void> {
-    const failed = await boot(hostModule({ workers: 'on', ...options }, uri)).catch((thrown: unknown) => thrown);
+    const failed = await boot(appModule({ workers: 'on', ...options }, uri)).catch((thrown: unknown) => thrown);
     expect(failed).toBeInstanceOf(BootError);
     expect(failed).toMatchObject({ code: error.code });
     expect((failed as Error).message).toMatch(error.message);
@@ -235,7 +245,7 @@ describe('a boot that cannot trust the database', () => {
     expect(await connection.collection('job_partitions').countDocuments({ owner: { $ne: null } })).toBe(0);
   }
 
-  it('a server without a replica set: it has no transactions, and the message says how to make it one', async () => {
+  it('rejects a standalone server and explains how to create a replica set', async () => {
     openDatabase();
     const proxy = await openProxy('pass');
     const hello = Buffer.from('setName\0');
@@ -245,76 +255,82 @@ describe('a boot that cannot trust the database', () => {
       return chunk;
     };
     const message = /no transactions: [^]+mongod --replSet rs0[^]+docker run .+ --replSet rs0[^]+rs\.initiate\(/;
-    await expectRefused({ code: 'no_replica_set', message }, {}, through(proxy));
+    await expectBootError({ code: 'no_replica_set', message }, {}, proxyUri(proxy));
     expect(await connection.listCollections()).toEqual([]);
   });
 
-  it('an index of our name with other keys: it is named, with what to do', async () => {
+  it('rejects an index with an engine index name but different keys', async () => {
     openDatabase();
     await connection.collection('jobs').createIndex({ target: 1 }, { name: 'due_fast' });
-    await expectRefused({ code: 'index_conflict', message: /jobs: index due_fast: .*Drop it/ });
+    await expectBootError({ code: 'index_conflict', message: /jobs: index due_fast: .*Drop the conflicting index/ });
   });
 
   it.each([
-    ['other keys', { created_at: 1 }],
-    ['another delay', { expire_at: 1 }],
-  ] as const)('a TTL index of our name with %s: it stays as it is, or documents would go', async (_, key) => {
-    openDatabase();
-    const history = connection.collection('job_history');
-    await history.createIndex(key, { name: 'expiry', expireAfterSeconds: 3_600 });
-    await expectRefused({ code: 'index_conflict', message: /job_history: index expiry: .*Drop it/ });
-    expect(await history.listIndexes().toArray()).toContainEqual(
-      expect.objectContaining({ name: 'expiry', key, expireAfterSeconds: 3_600 }),
-    );
-  });
+    ['different keys', { created_at: 1 }],
+    ['a different expiry', { expire_at: 1 }],
+  ] as const)(
+    'rejects a TTL index with %s and leaves it unchanged, so that no documents are deleted',
+    async (_, key) => {
+      openDatabase();
+      const history = connection.collection('job_history');
+      await history.createIndex(key, { name: 'expiry', expireAfterSeconds: 3_600 });
+      await expectBootError({
+        code: 'index_conflict',
+        message: /job_history: index expiry: .*Drop the conflicting index/,
+      });
+      expect(await history.listIndexes().toArray()).toContainEqual(
+        expect.objectContaining({ name: 'expiry', key, expireAfterSeconds: 3_600 }),
+      );
+    },
+  );
 
-  it('a unique index that is not unique', async () => {
+  it('rejects a non-unique index that must be unique', async () => {
     openDatabase();
     await connection.collection('jobs').createIndex({ dedupe_key: 1, target: 1 }, { name: 'dedupe' });
-    await expectRefused({
+    await expectBootError({
       code: 'index_conflict',
       message: /jobs: index dedupe: unique is false, expected true/,
     });
   });
 
-  it('our keys under another name', async () => {
+  it('rejects an index with the same keys but a different name', async () => {
     openDatabase();
     await connection.collection('jobs').createIndex({ status: 1, _id: -1 }, { name: 'somebody_else' });
-    await expectRefused({
+    await expectBootError({
       code: 'index_conflict',
-      message: /jobs: index admin: its keys are taken by index somebody_else\. Drop it/,
+      message: /jobs: index admin: its keys are taken by index somebody_else\. Drop the conflicting index/,
     });
   });
 
-  it('rows that break a unique index: it cannot be built, and the rows are told', async () => {
+  it('reports duplicates that prevent a unique index', async () => {
     openDatabase();
-    const row = { target: 't', lane: 'fast', partition: 0, dedupe_key: 'twice' };
-    await connection.collection('jobs').insertMany([{ ...row }, { ...row }]);
-    await expectRefused({
+    const doc = { target: 't', lane: 'fast', partition: 0, dedupe_key: 'twice' };
+    await connection.collection('jobs').insertMany([{ ...doc }, { ...doc }]);
+    await expectBootError({
       code: 'index_duplicates',
-      message: /jobs: rows that are already there break a unique index/,
+      message: /jobs: cannot create a unique index because the collection contains duplicates/,
     });
   });
 
-  it('prepared with another partition count: a pod that is configured otherwise does not start', async () => {
+  it('rejects a partition count that differs from the stored count', async () => {
     openDatabase();
-    await (await boot(hostModule())).close();
+    await (await boot(appModule())).close();
     opened.length = 0;
     const error = { code: 'partition_count', message: /set up with 8 partitions, this pod is configured with 16/ };
-    await expectRefused(error, { partitions: 16 });
+    await expectBootError(error, { partitions: 16 });
   });
 
-  it('after what was wrong is put right, the same process can boot', async () => {
+  it('succeeds in the same process after the problem is fixed', async () => {
     openDatabase();
     await connection.collection('jobs').createIndex({ target: 1 }, { name: 'due_fast' });
-    await expectRefused({ code: 'index_conflict', message: /due_fast/ });
+    await expectBootError({ code: 'index_conflict', message: /due_fast/ });
     await connection.collection('jobs').dropIndex('due_fast');
-    const app = await boot(hostModule());
+    const app = await boot(appModule());
     expect(app.get(JobsEvents)).toBeDefined();
   });
 });
 
-describe('a database in which `testJobs` has put off what expires', () => {
+describe('a database in which `testJobs` has disabled TTL deletion', () => {
   const expiries = async (): Promise<unknown[]> => {
     const names = ['jobs', 'job_debounces', 'job_history', 'job_rate_limits'];
     const indexes = await Promise.all(names.map((name) => connection.collection(name).listIndexes().toArray()));
@@ -322,44 +338,44 @@ describe('a database in which `testJobs` has put off what expires', () => {
   };
   beforeEach(async () => {
     openDatabase();
-    await (await testJobs(Test.createTestingModule({ imports: [hostModule()] }))).close();
+    await (await testJobs(Test.createTestingModule({ imports: [appModule()] }))).close();
   });
 
-  it('is set right by the next boots, however many at once', async () => {
+  it('gets its TTL indexes restored, even by concurrent startups', async () => {
     expect(await expiries()).not.toContain(0);
-    await Promise.all(Array.from({ length: 4 }, () => boot(hostModule())));
+    await Promise.all(Array.from({ length: 4 }, () => boot(appModule())));
     expect(await expiries()).toEqual([0, 0, 0, 0]);
   });
 
-  it('while somebody’s transaction holds its jobs: the boot ends soon, and says which index it is', async () => {
+  it('fails the startup quickly and names the index if a transaction locks the collection', async () => {
     const client = await new mongoose.mongo.MongoClient(process.env['MONGO_URI']!).connect();
     opened.push(client);
     const session = client.startSession();
     session.startTransaction();
     await client.db(db).collection('jobs').insertOne({ dedupe_key: 'one' }, { session });
-    await expect(boot(hostModule())).rejects.toMatchObject({
+    await expect(boot(appModule())).rejects.toMatchObject({
       code: 'index_conflict',
       message: expect.stringContaining('jobs: index expiry'),
     });
-    await session.commitTransaction(); // it was not the server that ended it, after a minute
+    await session.commitTransaction(); // proves that startup did not wait for the server to abort this transaction
   });
 });
 
-describe('two forRoot()', () => {
-  it('on one connection are one too many: the second is refused, wherever it was imported', async () => {
+describe('calling forRoot() twice', () => {
+  it('fails with two_engines, even from a different module', async () => {
     openDatabase();
-    @Module({ imports: [hostModule(), JobsModule.forRoot({ partitions: PARTITIONS, workers: 'off' })] })
+    @Module({ imports: [appModule(), JobsModule.forRoot({ partitions: PARTITIONS, workers: 'off' })] })
     class Twice {}
     await expect(boot(Twice)).rejects.toMatchObject({ code: 'two_engines' });
   });
 });
 
-describe("a host's connection string", () => {
+describe("the application's connection string", () => {
   beforeEach(openDatabase);
   const uriWith = (options: string): string => `${process.env['MONGO_URI']}&${options}`;
 
-  it('that reads from secondaries has no say in its transactions: jobs with dedupe keys join them', async () => {
-    const app = await boot(hostModule({}, uriWith('readPreference=secondaryPreferred')));
+  it('may prefer secondaries without breaking transactional enqueues with dedupe keys', async () => {
+    const app = await boot(appModule({}, uriWith('readPreference=secondaryPreferred')));
     app.get(JobTargetsRegistry).register({ name: 't:t', lane: 'fast', handler: async () => undefined });
     const items = ['a', 'b'].map((dedupe_key) => ({ target: 't:t', payload: 1, dedupe_key }));
     const host = app.get<Connection>(getConnectionToken());
@@ -370,11 +386,11 @@ describe("a host's connection string", () => {
   it.each([
     ['w=1', 1],
     ['w=majority', 0],
-  ])('with %s is warned of %i thing', async (options, times) => {
+  ])('with %s causes %i weak_commits warnings', async (options, times) => {
     const warned: string[] = [];
     const silent = (): void => undefined;
     const logger = { log: silent, error: silent, warn: (line: string) => void warned.push(line) };
-    const app = await NestFactory.createApplicationContext(hostModule({}, uriWith(options)), { logger });
+    const app = await NestFactory.createApplicationContext(appModule({}, uriWith(options)), { logger });
     opened.push(app);
     expect(warned.filter((line) => line.includes('"code":"weak_commits"'))).toHaveLength(times);
   });

@@ -1,7 +1,7 @@
 /**
- * The engine against a model of it in forty lines: random sequences of what callers, admins, targets and crashes do to the
- * jobs of a few keys. After each step both must have run the same jobs in the same order, and keep the same ones. Where they
- * differ, fast-check tells the shortest such sequence, and its seed.
+ * Model-based test: applies random sequences of enqueues, failures, admin actions and crashes to the engine and to a
+ * small in-memory model. After each step, both must have run the same jobs in the same order and must hold the same
+ * jobs. On a difference, fast-check prints the shortest failing sequence and its seed.
  */
 import { afterAll, expect, it } from '@jest/globals';
 import fc from 'fast-check';
@@ -15,10 +15,10 @@ import { sized } from '../support/size.js';
 const T = 'model:send';
 const BACKOFF_MS = 5_000;
 const MAX_ATTEMPTS = 2;
-/** Longer than every lease. */
+/** Advancing the clock by this much expires every partition lease. */
 const LEASE_MS = 31_000;
 const KEYS = ['a', 'b'] as const;
-/** `MODEL_RUNS` and `MODEL_SEED` choose more sequences, or other ones. */
+/** Set `MODEL_RUNS` to run more sequences, and `MODEL_SEED` to run different ones. */
 const RUNS = Number(process.env['MODEL_RUNS'] ?? sized(25, 250));
 const SEED = Number(process.env['MODEL_SEED'] ?? 1);
 /** Timeout per sequence. Reaching it fails the test. */
@@ -27,7 +27,7 @@ const RUN_MS = 8_000;
 type Step =
   | { do: 'enqueue'; key: string; fails: number }
   | { do: 'run' | 'pause' | 'resume' | 'wait' }
-  /** The pod dies while it sends the next job, if one is due. */
+  /** The pod crashes while it runs the next due job, if there is one. */
   | { do: 'crash' }
   | { do: 'cancel' | 'retry' | 'skip'; which: number };
 
@@ -48,13 +48,13 @@ class Model {
 
   constructor(private readonly blocks: boolean) {}
 
-  /** The next job to start: within a key in order, and of several keys the first by name. */
+  /** Returns the next job to start. Keys are sorted by name, and the jobs of a key keep their order. */
   next(): ModelJob | undefined {
-    const inTurn = [...this.jobs].sort((a, b) => a.key.localeCompare(b.key));
-    return inTurn.find((job) => {
+    const sorted = [...this.jobs].sort((a, b) => a.key.localeCompare(b.key));
+    return sorted.find((job) => {
       const before = this.jobs.slice(0, this.jobs.indexOf(job)).filter(({ key }) => key === job.key);
-      const held = before.some(({ state }) => state === 'waiting' || this.blocks);
-      return job.state === 'waiting' && job.due <= this.now && !held;
+      const isBlocked = before.some(({ state }) => state === 'waiting' || this.blocks);
+      return job.state === 'waiting' && job.due <= this.now && !isBlocked;
     });
   }
 
@@ -73,7 +73,7 @@ class Model {
   }
 }
 
-/** The same steps for the engine: one pod after the other, on a real database. */
+/** Applies the steps to the real engine and database. A new pod replaces each crashed pod. */
 class Engine {
   readonly ran: string[] = [];
   readonly fails = new Map<string, number>();
@@ -106,7 +106,7 @@ class Engine {
   async run(): Promise<void> {
     const { pod } = this.admin;
     await pod.pause.refresh();
-    // As the loops of a pod do: a round that failed, because a busy database was slow, is tried again.
+    // Retry rounds that failed because of a slow database, as a pod's background loop would.
     for (let failed = -1; failed < pod.eventsOf('round_failed').length;) {
       failed = pod.eventsOf('round_failed').length;
       await pod.drain();
@@ -131,30 +131,30 @@ class Engine {
   }
 
   async decide(action: 'skip' | 'retry', name: string): Promise<void> {
-    const row = await this.admin.pod.jobs.findOne({ dedupe_key: name });
-    await this.admin.post(`/jobs/${row!._id.toHexString()}/${action}`, {}).expect(200);
+    const doc = await this.admin.pod.jobs.findOne({ dedupe_key: name });
+    await this.admin.post(`/jobs/${doc!._id.toHexString()}/${action}`, {}).expect(200);
   }
 }
 
-/** Keys owe each other no order. */
+/** Groups the runs by key, because order is only guaranteed within a key. */
 const byKey = (ran: readonly string[]): string[][] => KEYS.map((key) => ran.filter((name) => name.startsWith(key)));
 
-async function tell(db: TestDatabase, after_dead: 'block' | 'continue', steps: readonly Step[]): Promise<void> {
+async function runSequence(db: TestDatabase, after_dead: 'block' | 'continue', steps: readonly Step[]): Promise<void> {
   await db.reset();
   const model = new Model(after_dead === 'block');
   const engine = new Engine(db, after_dead);
   await engine.boot();
   const pick = (which: number, state: ModelJob['state']): ModelJob | undefined => {
-    const some = model.jobs.filter((job) => job.state === state);
-    return some[which % Math.max(1, some.length)];
+    const candidates = model.jobs.filter((job) => job.state === state);
+    return candidates[which % Math.max(1, candidates.length)];
   };
   for (const [number, step] of steps.entries()) {
-    // No two retries are due at the very same time.
+    // Advance by 1 ms per step, so that no two retries are due at the same time.
     model.now += 1;
     engine.admin.clock.advance(1);
-    await play(step, number);
-    const rows = await engine.admin.pod.jobs.find({}, { sort: { version: 1 } }).toArray();
-    const kept = rows.map((row) => [row.dedupe_key, row.status === 'DEAD' ? 'dead' : 'waiting', row.attempts]);
+    await applyStep(step, number);
+    const docs = await engine.admin.pod.jobs.find({}, { sort: { version: 1 } }).toArray();
+    const kept = docs.map((doc) => [doc.dedupe_key, doc.status === 'DEAD' ? 'dead' : 'waiting', doc.attempts]);
     expect({ step, ran: byKey(engine.ran), kept }).toEqual({
       step,
       ran: byKey(model.ran),
@@ -163,7 +163,7 @@ async function tell(db: TestDatabase, after_dead: 'block' | 'continue', steps: r
   }
   await engine.admin.close();
 
-  async function play(step: Step, number: number): Promise<void> {
+  async function applyStep(step: Step, number: number): Promise<void> {
     const { pod } = engine.admin;
     const control = pod.module.get(JobControl);
     switch (step.do) {
@@ -190,7 +190,7 @@ async function tell(db: TestDatabase, after_dead: 'block' | 'continue', steps: r
       case 'crash': {
         const sent = model.paused ? undefined : model.next();
         if (sent) model.ran.push(sent.name);
-        if (sent) sent.state = 'dead'; // at most once: it may have arrived
+        if (sent) sent.state = 'dead'; // the at-most-once job may have been delivered
         model.now += LEASE_MS;
         return engine.crash();
       }
@@ -237,13 +237,13 @@ const db = new TestDatabase();
 afterAll(() => db.drop());
 
 it(
-  'does what its model does, whatever happens to its jobs',
+  'behaves like the model for random sequences of actions',
   async () => {
-    const story = fc.array(step, { minLength: 5, maxLength: 25, size: 'max' });
+    const sequence = fc.array(step, { minLength: 5, maxLength: 25, size: 'max' });
     const property = fc.asyncProperty(
       fc.constantFrom('block' as const, 'continue' as const),
-      story,
-      (after_dead, steps) => tell(db, after_dead, steps),
+      sequence,
+      (after_dead, steps) => runSequence(db, after_dead, steps),
     );
     await fc.assert(property, {
       numRuns: RUNS,

@@ -5,7 +5,7 @@ import { JobsEvents, type JobsEvent } from '../../src/jobs/jobs.events.js';
 
 const EVENT: JobsEvent = { type: 'hint_ignored' };
 
-describe('a listener of events', () => {
+describe('an event listener', () => {
   const error = jest.spyOn(Logger.prototype, 'error').mockImplementation(() => undefined);
   afterEach(() => void error.mockReset());
 
@@ -17,19 +17,19 @@ describe('a listener of events', () => {
       },
     ],
     ['rejects', () => Promise.reject(new Error('no disk'))],
-  ] as const)('that %s is logged, and the others hear the event', async (_, listener) => {
+  ] as const)('that %s is logged, and other listeners still receive the event', async (_, listener) => {
     // prettier-ignore
     const events = new JobsEvents();
-    const heard: string[] = [];
+    const received: string[] = [];
     events.on(listener);
-    events.on(({ type }) => heard.push(type));
+    events.on(({ type }) => received.push(type));
     events.emit(EVENT);
-    await new Promise((resolve) => setImmediate(resolve)); // an unhandled rejection would end the process here
-    expect(heard).toEqual(['hint_ignored']);
+    await new Promise((resolve) => setImmediate(resolve)); // an unhandled rejection would crash the process here
+    expect(received).toEqual(['hint_ignored']);
     expect(error).toHaveBeenCalledWith('a listener of hint_ignored failed: no disk');
   });
 
-  it('that throws harms nobody even where the logger throws, too', () => {
+  it('that throws does not fail emit(), even if the logger also throws', () => {
     error.mockImplementation(() => { throw new Error('no logger'); }); // prettier-ignore
     const events = new JobsEvents();
     events.on(() => { throw new Error('no disk'); }); // prettier-ignore
@@ -38,16 +38,16 @@ describe('a listener of events', () => {
 });
 
 describe('a signal', () => {
-  it('reaches every receiver; what one throws is told to its owner, not to who sent it', () => {
-    const faults: unknown[] = [];
-    const heard: number[] = [];
-    const signal = new Signal<number>((fault) => faults.push(fault));
+  it('calls every receiver and passes their errors to onError, not to the sender', () => {
+    const errors: unknown[] = [];
+    const received: number[] = [];
+    const signal = new Signal<number>((thrown) => errors.push(thrown));
     signal.on(() => { throw new Error('broken'); }); // prettier-ignore
-    const off = signal.on((value) => heard.push(value));
+    const off = signal.on((value) => received.push(value));
     signal.send(1);
     off();
     signal.send(2);
-    expect(heard).toEqual([1]);
-    expect(faults).toHaveLength(2);
+    expect(received).toEqual([1]);
+    expect(errors).toHaveLength(2);
   });
 });

@@ -1,4 +1,4 @@
-/** A host whose own commands keep every connection of its pool: leases and outcomes do not wait for one of them. */
+/** Tests that lease renewals and outcome writes continue while the application's connection pool is exhausted. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type ClientSession, type Connection } from 'mongoose';
 import type { Job } from '../../src/jobs/jobs.types.js';
@@ -8,22 +8,22 @@ import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
 import { waitFor } from '../support/wait_for.js';
 
-/** As `TestDatabase` opens them. */
-const POOL = 20;
+/** The pool size that `TestDatabase` uses. */
+const POOL_SIZE = 20;
 const db = new TestDatabase();
 const hot = { _id: 'hot' as never };
-let others: Connection;
+let otherConnection: Connection;
 let lock: ClientSession;
 let waiting: Promise<unknown>[];
 
 beforeEach(async () => {
-  others = await mongoose.createConnection(db.uri, { dbName: db.name }).asPromise();
-  await others.collection('accounts').insertOne({ ...hot, n: 0 });
-  lock = await others.startSession();
+  otherConnection = await mongoose.createConnection(db.uri, { dbName: db.name }).asPromise();
+  await otherConnection.collection('accounts').insertOne({ ...hot, n: 0 });
+  lock = await otherConnection.startSession();
 });
 afterEach(async () => {
   await freePool();
-  await others.close();
+  await otherConnection.close();
   await db.reset();
 });
 afterAll(() => db.drop());
@@ -33,15 +33,15 @@ async function fillPool({ connection }: TestPod): Promise<void> {
   connection.getClient().on('connectionCheckedOut', () => taken++);
   connection.getClient().on('connectionCheckedIn', () => taken--);
   lock.startTransaction();
-  await others.collection('accounts').updateOne(hot, { $inc: { n: 1 } }, { session: lock });
+  await otherConnection.collection('accounts').updateOne(hot, { $inc: { n: 1 } }, { session: lock });
   const accounts = connection.collection('accounts');
   const update = async (): Promise<void> => {
-    // Again: on a slow machine some give up before the pool has opened all of its connections.
+    // Retry, because on a slow machine some updates fail before the pool has opened all its connections.
     while (lock.inTransaction()) await accounts.updateOne(hot, { $inc: { n: 1 } }).catch(() => undefined);
   };
-  waiting = Array.from({ length: POOL + 5 }, update);
-  await waitFor('a full pool', () => taken === POOL);
-  // Only now: it counts for opening a connection as well, and that may take long on a busy machine.
+  waiting = Array.from({ length: POOL_SIZE + 5 }, update);
+  await waitFor('a full pool', () => taken === POOL_SIZE);
+  // Set the timeout only now. It also applies to opening a connection, which can be slow on a busy machine.
   Object.assign(connection.getClient().options, { waitQueueTimeoutMS: 500 });
 }
 
@@ -50,7 +50,7 @@ async function freePool(): Promise<void> {
   await Promise.all(waiting);
 }
 
-it('both lanes claim, send and write their outcomes, and keep their leases', async () => {
+it('both lanes run jobs, write outcomes and keep their leases while the pool is exhausted', async () => {
   const clock = new FakeClock();
   const ran: string[] = [];
   const handler = async ({ target }: Job): Promise<void> => void ran.push(target);
@@ -72,57 +72,54 @@ it('both lanes claim, send and write their outcomes, and keep their leases', asy
   expect(pod.eventsOf('partitions_lost')).toEqual([]);
   await pod.drain();
   expect(ran.sort()).toEqual(['pay:once', 'pay:report']);
-  expect(await others.collection('jobs').countDocuments()).toBe(0);
+  expect(await otherConnection.collection('jobs').countDocuments()).toBe(0);
 }, 30_000);
 
-describe.each(['fast', 'long'] as const)(
-  'where the driver waits for a connection only so long, on the %s lane',
-  (lane) => {
-    it('ctx.complete tries again until there is one: the handler has done its work', async () => {
-      const clock = new FakeClock();
-      let calls = 0;
-      const handler: JobTargetOptions['handler'] = async (_, ctx) => {
-        calls++;
-        await fillPool(pod);
-        await ctx.complete(() => Promise.resolve());
-      };
-      const pod: TestPod = await db.pod({}, [{ name: 'pay:card', lane, handler, max_attempts: 1 }], clock);
-      await pod.leases.heartbeat();
-      await pod.sideEffect.enqueue('pay:card', {});
-      const drained = pod.drain();
-      await Promise.race([drained, clock.armed(1_000)]);
-      await freePool();
-      clock.advance(1_000);
-      await drained;
-      expect(calls).toBe(1);
-      expect(pod.eventsOf('dead')).toEqual([]);
-      expect(await others.collection('jobs').countDocuments()).toBe(0);
-    });
+describe.each(['fast', 'long'] as const)('with a wait queue timeout, in the %s lane', (lane) => {
+  it('retries ctx.complete until a connection is free, without running the handler again', async () => {
+    const clock = new FakeClock();
+    let calls = 0;
+    const handler: JobTargetOptions['handler'] = async (_, ctx) => {
+      calls++;
+      await fillPool(pod);
+      await ctx.complete(() => Promise.resolve());
+    };
+    const pod: TestPod = await db.pod({}, [{ name: 'pay:card', lane, handler, max_attempts: 1 }], clock);
+    await pod.leases.heartbeat();
+    await pod.sideEffect.enqueue('pay:card', {});
+    const drained = pod.drain();
+    await Promise.race([drained, clock.armed(1_000)]);
+    await freePool();
+    clock.advance(1_000);
+    await drained;
+    expect(calls).toBe(1);
+    expect(pod.eventsOf('dead')).toEqual([]);
+    expect(await otherConnection.collection('jobs').countDocuments()).toBe(0);
+  });
 
-    it('an on_end hook whose write finds none is called again', async () => {
-      let calls = 0;
-      const on_end: JobTargetOptions['on_end'] = async ({ id }, _, { session }) => {
-        if (++calls === 1) await fillPool(pod);
-        try {
-          await pod.connection.collection('mourned').insertOne({ id }, { session });
-        } finally {
-          await freePool();
-        }
-      };
-      const handler = (): Promise<never> => Promise.reject(new JobRejected('never'));
-      const pod: TestPod = await db.pod({}, [{ name: 'pay:card', lane, handler, on_end }]);
-      await pod.connection.createCollection('mourned');
-      await pod.leases.heartbeat();
-      await pod.sideEffect.enqueue('pay:card', {});
-      await pod.drain();
-      expect(calls).toBe(2);
-      expect(pod.eventsOf('on_end_failed')).toEqual([]);
-      expect(await others.collection('mourned').countDocuments()).toBe(1);
-    });
-  },
-);
+  it('retries an on_end hook whose write gets no connection', async () => {
+    let calls = 0;
+    const on_end: JobTargetOptions['on_end'] = async ({ id }, _, { session }) => {
+      if (++calls === 1) await fillPool(pod);
+      try {
+        await pod.connection.collection('hook_writes').insertOne({ id }, { session });
+      } finally {
+        await freePool();
+      }
+    };
+    const handler = (): Promise<never> => Promise.reject(new JobRejected('never'));
+    const pod: TestPod = await db.pod({}, [{ name: 'pay:card', lane, handler, on_end }]);
+    await pod.connection.createCollection('hook_writes');
+    await pod.leases.heartbeat();
+    await pod.sideEffect.enqueue('pay:card', {});
+    await pod.drain();
+    expect(calls).toBe(2);
+    expect(pod.eventsOf('on_end_failed')).toEqual([]);
+    expect(await otherConnection.collection('hook_writes').countDocuments()).toBe(1);
+  });
+});
 
-it('the sweep leaves a row whose on_end hook needs a connection, and makes those behind it due again', async () => {
+it('the sweep defers a job whose on_end hook needs a connection, and requeues the other jobs', async () => {
   const clock = new FakeClock();
   const ended: string[] = [];
   const targets: JobTargetOptions[] = [
@@ -141,21 +138,23 @@ it('the sweep leaves a row whose on_end hook needs a connection, and makes those
     await dying.longLane.startOnce();
     clock.advance(1_000);
   }
-  expect(await others.collection('jobs').countDocuments({ status: 'RUNNING' })).toBe(2);
+  expect(await otherConnection.collection('jobs').countDocuments({ status: 'RUNNING' })).toBe(2);
   await dying.die();
   const pod = await db.pod({}, targets, clock);
   clock.advance(5 * 60_000);
   await fillPool(pod);
-  // A server that is busy with the updates may take too long for one write: the next sweep finds the row again.
-  await waitFor('a row that is due again', async () => (await pod.sweeper.sweep()) === 1);
-  expect(await others.collection('jobs').findOne({ target: 'pay:report' })).toMatchObject({ status: 'PENDING' });
+  // A write can time out on the busy server. The next sweep then finds the job again.
+  await waitFor('a job is requeued', async () => (await pod.sweeper.sweep()) === 1);
+  expect(await otherConnection.collection('jobs').findOne({ target: 'pay:report' })).toMatchObject({
+    status: 'PENDING',
+  });
   await freePool();
   clock.advance(5 * 60_000);
-  await waitFor('its end', async () => (await pod.sweeper.sweep()) === 1);
+  await waitFor('the job is finalized', async () => (await pod.sweeper.sweep()) === 1);
   expect(ended).toEqual(['pay:card']);
 });
 
-it('a row whose hook found no connection on pod after pod is none that kills its pods', async () => {
+it('does not treat a hook that gets no connection on several pods as a hook that crashes pods', async () => {
   const clock = new FakeClock();
   const ended: string[] = [];
   const card: JobTargetOptions = {
@@ -179,6 +178,6 @@ it('a row whose hook found no connection on pod after pod is none that kills its
   expect(ended).toEqual([]);
   const free = await db.pod({}, [card], clock);
   clock.advance(5 * 60_000);
-  await waitFor('its end', async () => (await free.sweeper.sweep()) === 1);
+  await waitFor('the job is finalized', async () => (await free.sweeper.sweep()) === 1);
   expect(ended).toEqual(['pay:card']);
 });

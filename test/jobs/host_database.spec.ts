@@ -1,4 +1,4 @@
-/** The engine in a host's database: on which of its connections it runs, and beside which collections. */
+/** Tests how the engine shares the application's database: the choice of connection, and collection name conflicts. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Module, type INestApplicationContext, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -35,8 +35,8 @@ afterAll(() => admin.close());
 
 async function boot(imports: ModuleMetadata['imports'], providers: ModuleMetadata['providers'] = []) {
   @Module({ imports: imports!, providers })
-  class HostModule {}
-  const app = await NestFactory.createApplicationContext(HostModule, { logger: false, abortOnError: false });
+  class AppModule {}
+  const app = await NestFactory.createApplicationContext(AppModule, { logger: false, abortOnError: false });
   opened.push(app);
   return app;
 }
@@ -44,12 +44,12 @@ async function boot(imports: ModuleMetadata['imports'], providers: ModuleMetadat
 const collectionsOf = async (db: string): Promise<string[]> =>
   (await admin.useDb(db, { useCache: true }).listCollections()).map((each) => each.name).sort();
 
-describe('on the second of two connections', () => {
+describe('with connectionName', () => {
   const engine = { workers: 'manual', partitions: 2 } as const;
   it.each([
     ['forRoot', () => JobsModule.forRoot({ connectionName: 'second', ...engine })],
     ['forRootAsync', () => JobsModule.forRootAsync({ connectionName: 'second', useFactory: () => engine })],
-  ])('%s puts jobs and schedules there, in its transactions, and nothing on the first', async (_, jobsModule) => {
+  ])('%s stores jobs and schedules only on the named connection, and joins its transactions', async (_, jobsModule) => {
     const nightly = { code: 'nightly', cron: '0 1 * * *', handler: async () => undefined };
     const app = await boot(
       [
@@ -78,12 +78,12 @@ describe('on the second of two connections', () => {
   });
 });
 
-describe('of two connections', () => {
+describe('with two connections', () => {
   const first = () => MongooseModule.forRoot(uri, { dbName: name });
   const second = () => MongooseModule.forRoot(uri, { dbName: `${name}_2`, connectionName: 'second' });
   const engine = { workers: 'manual', partitions: 2 } as const;
 
-  it('a transaction on the other one takes no job, and the error names `connectionName`', async () => {
+  it('rejects an enqueue in a transaction on the other connection, and names `connectionName`', async () => {
     const app = await boot([first(), second(), JobsModule.forRoot(engine)]);
     app.get(JobTargetsRegistry).register({ name: 'orders:announce', lane: 'fast', handler: async () => undefined });
     const enqueue = () => app.get(SideEffectService).enqueue('orders:announce', 1);
@@ -97,7 +97,7 @@ describe('of two connections', () => {
     expect(await app.get<Connection>(getConnectionToken()).collection('jobs').countDocuments()).toBe(0);
   });
 
-  it('a transaction on one that is opened later takes no job either', async () => {
+  it('rejects an enqueue in a transaction on a connection that is opened later', async () => {
     const app = await boot([first(), JobsModule.forRoot(engine)]);
     app.get(JobTargetsRegistry).register({ name: 'orders:announce', lane: 'fast', handler: async () => undefined });
     const tenant = await mongoose.createConnection(uri, { dbName: `${name}_2` }).asPromise();
@@ -107,37 +107,34 @@ describe('of two connections', () => {
     expect(await app.get<Connection>(getConnectionToken()).collection('jobs').countDocuments()).toBe(0);
   });
 
-  it('a model of the other one names a collection of the engine in the same database: the boot is refused', async () => {
+  it('fails to start if a model on the other connection uses an engine collection', async () => {
     const connection = MongooseModule.forRoot(uri, { dbName: name, connectionName: 'engine' });
     const vacancies = MongooseModule.forFeature([{ name: 'Job', schema: new mongoose.Schema({ title: String }) }]);
     const jobs = JobsModule.forRoot({ connectionName: 'engine', ...engine });
     await expect(boot([first(), connection, vacancies, jobs])).rejects.toMatchObject({ code: 'collection_taken' });
   });
 
-  it('each with an engine: the boot is refused, and names `connectionName`', async () => {
+  it('fails to start with an engine on each connection, and names `connectionName`', async () => {
     const engines = [JobsModule.forRoot(engine), JobsModule.forRoot({ connectionName: 'second', ...engine })];
     await expect(boot([first(), second(), ...engines])).rejects.toMatchObject({
       code: 'two_engines',
-      message: expect.stringContaining('`connectionName` says which one'),
+      message: expect.stringContaining('use `connectionName` to choose'),
     });
   });
 
   it.each([
     [undefined, 'no Mongoose connection without a name'],
     ['third', 'no Mongoose connection named third'],
-  ])(
-    'none is the one that the engine shall run on (%s): the boot says which, and how to name it',
-    async (...wanted) => {
-      const [connectionName, message] = wanted;
-      await expect(boot([second(), JobsModule.forRoot({ connectionName, ...engine })])).rejects.toMatchObject({
-        code: 'no_connection',
-        message: expect.stringMatching(new RegExp(`${message}: .*JobsModule\\.forRoot\\(\\{ connectionName: `)),
-      });
-    },
-  );
+  ])('fails to start if the requested connection (%s) does not exist, and explains the option', async (...wanted) => {
+    const [connectionName, message] = wanted;
+    await expect(boot([second(), JobsModule.forRoot({ connectionName, ...engine })])).rejects.toMatchObject({
+      code: 'no_connection',
+      message: expect.stringMatching(new RegExp(`${message}: .*JobsModule\\.forRoot\\(\\{ connectionName: `)),
+    });
+  });
 });
 
-describe('beside collections of the host', () => {
+describe('with application collections that have the same names', () => {
   const vacancies = new mongoose.Schema({ title: String, status: String });
   const shifts = new mongoose.Schema({ who: String });
   const engine = (options: JobsModuleOptions = {}): NonNullable<ModuleMetadata['imports']> => [
@@ -152,29 +149,37 @@ describe('beside collections of the host', () => {
       : [];
     return found.map((index) => index['name'] as string).filter((index) => index !== '_id_');
   };
-  async function expectRefused(imports: ModuleMetadata['imports'], collection: string, sign: string): Promise<void> {
+  async function expectCollectionTaken(
+    imports: ModuleMetadata['imports'],
+    collection: string,
+    evidence: string,
+  ): Promise<void> {
     const failed = await boot(imports).catch((error: unknown) => error);
     expect(failed).toBeInstanceOf(BootError);
     expect(failed).toMatchObject({ code: 'collection_taken', field: 'jobs.collection_prefix' });
     expect((failed as Error).message).toContain(`jobs.collection_prefix: the collection ${collection} `);
-    expect((failed as Error).message).toContain(sign);
+    expect((failed as Error).message).toContain(evidence);
   }
 
   it.each([
     ['jobs', 'Job', vacancies],
     ['schedules', 'Schedule', shifts],
   ])(
-    '%s, still empty, of a model: the boot is refused before it makes an index there',
+    'fails to start before creating indexes if a model uses the empty collection %s',
     async (collection, model, schema) => {
       const models = MongooseModule.forFeature([{ name: model, schema }]);
-      await expectRefused([...engine(), models], collection, `the Mongoose model ${model} uses it`);
+      await expectCollectionTaken([...engine(), models], collection, `the Mongoose model ${model} uses it`);
       expect(await indexesOf(collection)).toEqual([]);
     },
   );
 
-  it('of a model that is registered late: nothing of the engine starts', async () => {
+  it('starts no worker if a conflicting model is registered asynchronously', async () => {
     const late = { name: 'Job', useFactory: () => setTimeout(1_000, vacancies) };
-    await expectRefused([...engine({ workers: 'on' }), MongooseModule.forFeatureAsync([late])], 'jobs', 'model Job');
+    await expectCollectionTaken(
+      [...engine({ workers: 'on' }), MongooseModule.forFeatureAsync([late])],
+      'jobs',
+      'model Job',
+    );
     expect(await database().collection('job_workers').countDocuments()).toBe(0);
   });
 
@@ -182,15 +187,18 @@ describe('beside collections of the host', () => {
     ['jobs', { title: 'Nurse', status: 'open' }, 'without the field target'],
     ['schedules', { who: 'Ann' }, 'without the field code'],
     ['job_targets', { _id: 'Berlin', wanted: 3 }, 'without the field state'],
-  ])('%s, with a document that no model tells of: refused as well', async (collection, document, sign) => {
-    await database()
-      .collection(collection)
-      .insertOne(document as object);
-    await expectRefused(engine(), collection, sign);
-    expect(await indexesOf(collection)).toEqual([]);
-  });
+  ])(
+    'fails to start if %s contains an application document, even without a model',
+    async (collection, document, evidence) => {
+      await database()
+        .collection(collection)
+        .insertOne(document as object);
+      await expectCollectionTaken(engine(), collection, evidence);
+      expect(await indexesOf(collection)).toEqual([]);
+    },
+  );
 
-  it('a prefix gives the engine collections of its own, and the host keeps its documents', async () => {
+  it("uses separate collections with a prefix, and leaves the application's collections unchanged", async () => {
     const models = [
       { name: 'Job', schema: vacancies },
       { name: 'Schedule', schema: shifts },
@@ -213,13 +221,13 @@ describe('beside collections of the host', () => {
     expect([await indexesOf('jobs'), await indexesOf('schedules')]).toEqual([[], []]);
   });
 
-  it('rows of the engine are never taken for the host’s, in any state', async () => {
+  it('recognizes its own documents in every state', async () => {
     const at = new Date(0);
-    const waits = { target: 't', lane: 'fast', partition: 0, code: 't', version: 0, payload: null, attempts: 0 };
+    const job = { target: 't', lane: 'fast', partition: 0, code: 't', version: 0, payload: null, attempts: 0 };
     const states = ['PENDING', 'RUNNING', 'DEAD', 'DONE'];
     await database()
       .collection('jobs')
-      .insertMany(states.map((status) => ({ ...waits, status, dedupe_key: status, next_run_at: at })));
+      .insertMany(states.map((status) => ({ ...job, status, dedupe_key: status, next_run_at: at })));
     await database().collection('job_partitions').insertOne({ partition: 0, owner: null, inflight: [], rev: 0 });
     await database().collection('schedules').insertOne({ code: 'nightly', cron: '0 1 * * *', enabled: false });
     await expect(boot(engine())).resolves.toBeDefined();

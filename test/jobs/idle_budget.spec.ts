@@ -8,8 +8,8 @@ import { Traffic } from '../support/traffic.js';
 
 const MINUTE = 60_000;
 
-/** Due once a year, so that no slot comes due meanwhile. */
-class Quiet {
+/** Declares 20 yearly schedules, so that none becomes due during the test. */
+class YearlySchedules {
   constructor(schedules: SchedulesService) {
     for (let index = 0; index < 20; index++) {
       schedules.declare({ code: `quiet_${index}`, cron: '0 0 1 6 *', handler: async () => undefined });
@@ -21,7 +21,7 @@ describe('an idle pod with its loops running, 10 targets and 20 schedules', () =
   const db = new TestDatabase();
   afterAll(() => db.drop());
 
-  it('sends under one command a second, everything together', async () => {
+  it('sends less than one database command per second in total', async () => {
     const clock = new FakeClock();
     const targets = Array.from({ length: 10 }, (_, index): JobTargetOptions => {
       return { name: `idle:${index}`, lane: index % 2 ? 'long' : 'fast', handler: async () => undefined };
@@ -30,19 +30,19 @@ describe('an idle pod with its loops running, 10 targets and 20 schedules', () =
       imports: [SchedulesModule.forRoot({})],
       providers: [
         {
-          provide: Quiet,
-          useFactory: (schedules: SchedulesService) => new Quiet(schedules),
+          provide: YearlySchedules,
+          useFactory: (schedules: SchedulesService) => new YearlySchedules(schedules),
           inject: [SchedulesService],
         },
       ],
     });
     const traffic = new Traffic(pod);
-    await traffic.pass(clock, MINUTE); // partitions are taken, waits have grown
+    await traffic.pass(clock, MINUTE); // let the pod acquire its partitions and reach its longest poll interval
     expect(pod.leases.readable()).toHaveLength(64);
     traffic.names.length = 0;
     const syncs = clock.syncs;
     await traffic.pass(clock, 2 * MINUTE);
-    expect(traffic.names.length).toBeGreaterThan(60); // the loops did run
+    expect(traffic.names.length).toBeGreaterThan(60); // proves that the loops were running
     expect(traffic.names.length + clock.syncs - syncs).toBeLessThan(120);
   }, 60_000);
 });
@@ -52,14 +52,14 @@ describe('a lane that was idle', () => {
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  const LATE = 100;
+  const TOLERANCE_MS = 100;
 
   it.each([
     ['fast', 8_500],
     ['fast', 300],
     ['long', 8_500],
     ['long', 3_300],
-  ] as const)('starts a row when it comes due: %s lane, after %i ms, and its retry too', async (lane, delay_ms) => {
+  ] as const)('starts a delayed job and its retry on time (%s lane, delay %i ms)', async (lane, delay_ms) => {
     const clock = new FakeClock();
     const starts: number[] = [];
     const handler = async (): Promise<void> => {
@@ -72,40 +72,44 @@ describe('a lane that was idle', () => {
       clock,
     );
     const traffic = new Traffic(pod);
-    await traffic.pass(clock, MINUTE); // the waits have grown
+    await traffic.pass(clock, MINUTE); // let the lane reach its longest poll interval
     const enqueued = clock.monotonic();
     await pod.sideEffect.enqueue('test:late', 1, { delay_ms });
     await traffic.settled();
-    await traffic.pass(clock, 2 * delay_ms + 10_000, LATE);
+    await traffic.pass(clock, 2 * delay_ms + 10_000, TOLERANCE_MS);
     expect(starts).toHaveLength(2);
-    expect(starts[0]! - enqueued - delay_ms).toBeLessThanOrEqual(LATE);
-    expect(starts[1]! - starts[0]! - 4_300).toBeLessThanOrEqual(LATE);
+    expect(starts[0]! - enqueued - delay_ms).toBeLessThanOrEqual(TOLERANCE_MS);
+    expect(starts[1]! - starts[0]! - 4_300).toBeLessThanOrEqual(TOLERANCE_MS);
   });
 
-  it.each([1_500, 3_400])('is on time beside a target whose places are all taken: after %i ms', async (delay_ms) => {
-    const clock = new FakeClock();
-    let end = (): void => undefined;
-    const ended = new Promise<void>((resolve) => (end = resolve));
-    let started = Infinity;
-    const full: JobTargetOptions = { name: 'test:full', lane: 'long', concurrency: 1, handler: () => ended };
-    const quick: JobTargetOptions = {
-      name: 'test:quick',
-      lane: 'long',
-      handler: async () => void (started = clock.monotonic()),
-    };
-    const pod = await db.pod({ workers: 'on' }, [full, quick], clock);
-    const traffic = new Traffic(pod);
-    await pod.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: full.name, payload })));
-    await traffic.pass(clock, 500, LATE);
-    const enqueued = clock.monotonic();
-    await pod.sideEffect.enqueue(quick.name, 1, { delay_ms });
-    await traffic.settled();
-    await traffic.pass(clock, 10_000, LATE);
-    end();
-    expect(started - enqueued - delay_ms).toBeLessThanOrEqual(1_000); // beside a backlog it looks once a second
-  });
+  it.each([1_500, 3_400])(
+    'starts a job on time while another target is at its concurrency limit (delay %i ms)',
+    async (delay_ms) => {
+      const clock = new FakeClock();
+      let end = (): void => undefined;
+      const ended = new Promise<void>((resolve) => (end = resolve));
+      let started = Infinity;
+      const full: JobTargetOptions = { name: 'test:full', lane: 'long', concurrency: 1, handler: () => ended };
+      const quick: JobTargetOptions = {
+        name: 'test:quick',
+        lane: 'long',
+        handler: async () => void (started = clock.monotonic()),
+      };
+      const pod = await db.pod({ workers: 'on' }, [full, quick], clock);
+      const traffic = new Traffic(pod);
+      await pod.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: full.name, payload })));
+      await traffic.pass(clock, 500, TOLERANCE_MS);
+      const enqueued = clock.monotonic();
+      await pod.sideEffect.enqueue(quick.name, 1, { delay_ms });
+      await traffic.settled();
+      await traffic.pass(clock, 10_000, TOLERANCE_MS);
+      end();
+      // While another target has a backlog, the lane polls once per second.
+      expect(started - enqueued - delay_ms).toBeLessThanOrEqual(1_000);
+    },
+  );
 
-  it.each(['fast', 'long'] as const)('%s lane: many rows that come due soon hide none that is due', async (lane) => {
+  it.each(['fast', 'long'] as const)('finds due jobs among many jobs that are due soon (%s lane)', async (lane) => {
     const clock = new FakeClock();
     const seen: unknown[] = [];
     const handler = async ({ payload }: Job): Promise<void> => void seen.push(payload);
@@ -126,24 +130,21 @@ describe('a lane that was idle', () => {
     expect(new Set(seen)).toEqual(new Set(['due', 'low']));
   });
 
-  it.each(['fast', 'long'] as const)(
-    '%s lane: many rows that come due later hide none that is sooner',
-    async (lane) => {
-      const clock = new FakeClock();
-      let started = Infinity;
-      const later: JobTargetOptions = { name: 'a:later', lane, handler: async () => undefined };
-      const sooner = { ...later, name: 'b:sooner', handler: async () => void (started = clock.monotonic()) };
-      const pod = await db.pod({ workers: 'on', partitions: 1, hints: 'off' }, [later, sooner], clock);
-      const traffic = new Traffic(pod);
-      await traffic.pass(clock, MINUTE); // the waits have grown
-      const enqueued = clock.monotonic();
-      await pod.sideEffect.enqueueMany([
-        ...Array.from({ length: 300 }, () => ({ target: later.name, payload: 1, delay_ms: 4_900 })),
-        { target: sooner.name, payload: 1, delay_ms: 2_500 },
-      ]);
-      (lane === 'fast' ? pod.lane : pod.longLane).loop.wake();
-      await traffic.pass(clock, 4_000, LATE);
-      expect(started - enqueued - 2_500).toBeLessThanOrEqual(1_000);
-    },
-  );
+  it.each(['fast', 'long'] as const)('wakes up for the earliest job among many later jobs (%s lane)', async (lane) => {
+    const clock = new FakeClock();
+    let started = Infinity;
+    const later: JobTargetOptions = { name: 'a:later', lane, handler: async () => undefined };
+    const sooner = { ...later, name: 'b:sooner', handler: async () => void (started = clock.monotonic()) };
+    const pod = await db.pod({ workers: 'on', partitions: 1, hints: 'off' }, [later, sooner], clock);
+    const traffic = new Traffic(pod);
+    await traffic.pass(clock, MINUTE); // let the lane reach its longest poll interval
+    const enqueued = clock.monotonic();
+    await pod.sideEffect.enqueueMany([
+      ...Array.from({ length: 300 }, () => ({ target: later.name, payload: 1, delay_ms: 4_900 })),
+      { target: sooner.name, payload: 1, delay_ms: 2_500 },
+    ]);
+    (lane === 'fast' ? pod.lane : pod.longLane).loop.wake();
+    await traffic.pass(clock, 4_000, TOLERANCE_MS);
+    expect(started - enqueued - 2_500).toBeLessThanOrEqual(1_000);
+  });
 });

@@ -10,10 +10,10 @@ import { TestDatabase } from '../support/pod.js';
 const db = new TestDatabase();
 const log: string[] = [];
 
-/** A class of the host that tells when Nest starts and stops it. */
-function witness(name: string): Type {
+/** Creates a provider that logs when Nest starts and stops it. */
+function lifecycleLogger(name: string): Type {
   @Injectable()
-  class Witness {
+  class LifecycleLogger {
     onApplicationBootstrap(): void {
       log.push(`${name} starts`);
     }
@@ -22,23 +22,23 @@ function witness(name: string): Type {
       log.push(`${name} stops`);
     }
   }
-  return Witness;
+  return LifecycleLogger;
 }
 
 @Global()
-@Module({ providers: [witness('global')] })
+@Module({ providers: [lifecycleLogger('global')] })
 class GlobalModule {}
 
-@Module({ providers: [witness('inner')] })
+@Module({ providers: [lifecycleLogger('inner')] })
 class InnerModule {}
 
-@Module({ imports: [InnerModule], providers: [witness('feature')] })
+@Module({ imports: [InnerModule], providers: [lifecycleLogger('feature')] })
 class FeatureModule {}
 
 const jobs = (): DynamicModule => JobsModule.forRoot({ partitions: 2 });
-const jobsLater = (): DynamicModule => JobsModule.forRootAsync({ useFactory: async () => ({ partitions: 2 }) });
+const jobsAsync = (): DynamicModule => JobsModule.forRootAsync({ useFactory: async () => ({ partitions: 2 }) });
 const database = MongooseModule.forRoot(db.uri, { dbName: db.name });
-const host = [GlobalModule, FeatureModule];
+const appModules = [GlobalModule, FeatureModule];
 
 describe('the workers', () => {
   beforeEach(() => {
@@ -60,14 +60,14 @@ describe('the workers', () => {
   afterAll(() => db.drop());
 
   it.each([
-    ['first', () => [jobs(), database, ...host, SchedulesModule.forRoot()]],
+    ['first', () => [jobs(), database, ...appModules, SchedulesModule.forRoot()]],
     ['in the middle', () => [database, GlobalModule, jobs(), FeatureModule]],
-    ['last', () => [...host, SchedulesModule.forRoot(), database, jobs()]],
-    ['last, with options that come later', () => [...host, database, jobsLater()]],
-  ])('start last and have stopped before all others, with JobsModule %s', async (_, imports) => {
-    @Module({ imports: imports(), providers: [witness('root')] })
-    class Host {}
-    const app = await NestFactory.createApplicationContext(Host, { logger: false, abortOnError: false });
+    ['last', () => [...appModules, SchedulesModule.forRoot(), database, jobs()]],
+    ['last, with async options', () => [...appModules, database, jobsAsync()]],
+  ])('start last and stop first if JobsModule is imported %s', async (_, imports) => {
+    @Module({ imports: imports(), providers: [lifecycleLogger('root')] })
+    class AppModule {}
+    const app = await NestFactory.createApplicationContext(AppModule, { logger: false, abortOnError: false });
     const started = log.splice(0);
     await app.close();
     expect(started.at(-1)).toBe('workers start');
@@ -82,15 +82,15 @@ describe('the workers', () => {
     expect(log).toHaveLength(5);
   });
 
-  it('a Nest that orders its modules otherwise does not boot', () => {
+  it('fail to start if Nest does not order modules by distance', () => {
     const module = (metatype: unknown, distance: unknown) => ({ metatype, distance: distance as number });
     const map = (...modules: ReturnType<typeof module>[]) =>
       new Map(modules.entries()) as unknown as Map<string, never>;
-    const place = (modules: Map<string, never>) => () => startLast(WorkersModule, modules);
-    expect(place(map(module(FeatureModule, 1), module(WorkersModule, 3)))).not.toThrow();
+    const reorder = (modules: Map<string, never>) => () => startLast(WorkersModule, modules);
+    expect(reorder(map(module(FeatureModule, 1), module(WorkersModule, 3)))).not.toThrow();
     const renamed = map(module(FeatureModule, undefined), module(WorkersModule, undefined));
-    expect(place(renamed)).toThrow(expect.objectContaining({ code: 'unknown_nest' }));
+    expect(reorder(renamed)).toThrow(expect.objectContaining({ code: 'unknown_nest' }));
     const fixed = Object.freeze(module(WorkersModule, 3));
-    expect(place(map(fixed))).toThrow();
+    expect(reorder(map(fixed))).toThrow();
   });
 });

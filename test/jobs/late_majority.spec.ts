@@ -1,6 +1,6 @@
 /**
- * A secondary that is behind: each write waits longer for the majority than it may wait for a lock. Everything is slower,
- * and nothing stands still.
+ * Tests with a lagging secondary, so that each write waits longer for the majority than its lock timeout allows. The
+ * engine may slow down, but must not stall.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { RowLockedError, UnacknowledgedWriteError } from '../../src/common/errors.js';
@@ -24,7 +24,7 @@ afterAll(async () => {
   await servers?.stop();
 });
 
-it.each(['fast', 'long'] as const)('%s lane: jobs run and end, with and without a rate limit', async (lane) => {
+it.each(['fast', 'long'] as const)('runs and completes jobs with and without a rate limit (%s lane)', async (lane) => {
   const seen: unknown[] = [];
   const target = { lane, handler: async ({ payload }: Job) => void seen.push(payload) };
   const rate_limit = { key: () => 'k', limit: 9, window_ms: 60_000 };
@@ -49,28 +49,28 @@ it.each(['fast', 'long'] as const)('%s lane: jobs run and end, with and without 
 
 const mark = { $set: { marked: true } };
 
-async function lateRows() {
+async function setUpLaggingCollection() {
   const { connection } = await db.pod();
   const open = () => engineDatabase(connection, 60_000);
-  const rows = (await open()).collection<{ _id: number; marked?: boolean }>('late_rows');
-  await rows.insertMany([{ _id: 1 }, { _id: 2 }]);
+  const docs = (await open()).collection<{ _id: number; marked?: boolean }>('late_rows');
+  await docs.insertMany([{ _id: 1 }, { _id: 2 }]);
   await servers.lag(LAG_S);
   /** Each call has a new writer, which does not know the lag yet. */
   const write = async <T>(send: (options: WriteOptions) => Promise<T>, policy?: WritePolicy) =>
     (await open()).writer.write(send, policy).catch((error: unknown) => error);
-  return { connection, rows, write };
+  return { connection, docs, write };
 }
 
-it('every kind of write tells lag from a lock, and returns only an acknowledged result', async () => {
-  const { connection, rows, write } = await lateRows();
+it('distinguishes lag from a lock for every kind of write, and returns only acknowledged results', async () => {
+  const { connection, docs, write } = await setUpLaggingCollection();
   const session = connection.getClient().startSession();
   session.startTransaction();
-  await rows.updateOne({ _id: 2 }, mark, { session });
+  await docs.updateOne({ _id: 2 }, mark, { session });
   const writeAll = (_id: number, policy?: WritePolicy) =>
     Promise.all([
-      write((options) => rows.updateMany({ _id: { $lte: _id } }, mark, options), policy),
-      write((options) => rows.bulkWrite([{ updateOne: { filter: { _id }, update: mark } }], options), policy),
-      write((options) => rows.findOneAndUpdate({ _id }, mark, { ...options, returnDocument: 'after' }), policy),
+      write((options) => docs.updateMany({ _id: { $lte: _id } }, mark, options), policy),
+      write((options) => docs.bulkWrite([{ updateOne: { filter: { _id }, update: mark } }], options), policy),
+      write((options) => docs.findOneAndUpdate({ _id }, mark, { ...options, returnDocument: 'after' }), policy),
     ]);
   const [repeated, once, locked] = await Promise.all([writeAll(1), writeAll(1, { once: true }), writeAll(2)]);
   expect(repeated).toMatchObject([{ matchedCount: 1 }, { matchedCount: 1 }, { marked: true }]);

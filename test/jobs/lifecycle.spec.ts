@@ -30,24 +30,24 @@ class Mailer {
   }
 }
 
-function host(provider: Type, options: JobsModuleOptions = {}): Type {
+function appModule(provider: Type, options: JobsModuleOptions = {}): Type {
   @Module({
     imports: [MongooseModule.forRoot(db.uri, { dbName: db.name }), JobsModule.forRoot({ partitions: 2, ...options })],
     providers: [provider],
   })
-  class Host {}
-  return Host;
+  class AppModule {}
+  return AppModule;
 }
 
 const boot = (module: Type): Promise<Awaited<ReturnType<typeof NestFactory.createApplicationContext>>> =>
   NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
 
-describe('a Nest application with its loops on', () => {
+describe('a Nest application with JobsModule', () => {
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  it('delivers what was enqueued to a decorated method, and closes cleanly', async () => {
-    const app = await boot(host(Mailer));
+  it('delivers an enqueued job to a decorated method and shuts down gracefully', async () => {
+    const app = await boot(appModule(Mailer));
     const ended = new Promise<JobsEvent>((done) => {
       app.get(JobsEvents).on((event) => void (event.type === 'run_ended' && done(event)));
     });
@@ -57,8 +57,8 @@ describe('a Nest application with its loops on', () => {
     await app.close();
   });
 
-  it('with workers off it only enqueues: no partition, no liveness row, no run', async () => {
-    const app = await boot(host(Mailer, { workers: 'off' }));
+  it('only enqueues with workers off: it takes no partition, sends no heartbeat and runs no job', async () => {
+    const app = await boot(appModule(Mailer, { workers: 'off' }));
     await app.get(SideEffectService).enqueue('mail:send', 1);
     const { partitions, workers, jobs } = app.get<JobsCollections>(JOBS_COLLECTIONS);
     await app.close();
@@ -69,8 +69,8 @@ describe('a Nest application with its loops on', () => {
     await connection.close();
   });
 
-  it('refuses a second JobsModule.forRoot() on one connection', async () => {
-    @Module({ imports: [JobsModule.forRoot({ partitions: 2 }), host(Mailer)] })
+  it('rejects a second JobsModule.forRoot() on one connection', async () => {
+    @Module({ imports: [JobsModule.forRoot({ partitions: 2 }), appModule(Mailer)] })
     class Twice {}
     await expect(boot(Twice)).rejects.toMatchObject({ code: 'two_engines' });
   });

@@ -1,12 +1,12 @@
-/** What a host may put into the engine's options, and what it is told when it may not. */
+/** Tests the defaults, validation and error messages of the module options. */
 import { describe, expect, it } from '@jest/globals';
 import { BootError } from '../../src/common/errors.js';
 import { checkOptions } from '../../src/common/setup/options_check.js';
 import { resolveAdminOptions, type JobsAdminModuleOptions } from '../../src/admin/jobs_admin.options.js';
 import { JOBS_DEFAULTS, resolveJobsOptions, type JobsModuleOptions } from '../../src/jobs/jobs.options.js';
 
-/** Options as a host without types would write them. */
-function faultsOf(raw: unknown): { lines: string[]; error: BootError } {
+/** Validates untyped options that must be invalid. Returns the error and the lines of its message. */
+function errorsOf(raw: unknown): { lines: string[]; error: BootError } {
   try {
     resolveJobsOptions(raw as JobsModuleOptions, {});
   } catch (error) {
@@ -30,24 +30,24 @@ describe('the defaults', () => {
     expect(config.pause.probe_ms).toBe(30_000);
   });
 
-  it('are all there when no options are given at all', () => {
+  it('apply if no options are given', () => {
     expect(resolveJobsOptions(undefined, {})).toEqual(JOBS_DEFAULTS);
   });
 
-  it('stay as they are beside a value that was given in the same group, and an undefined one changes nothing', () => {
+  it('apply to missing and undefined options within a group', () => {
     const { lease } = resolveJobsOptions({ lease: { ttl_ms: 40_000, heartbeat_ms: undefined } }, {});
     expect(lease).toEqual({ ...JOBS_DEFAULTS.lease, ttl_ms: 40_000 });
     expect(JOBS_DEFAULTS.lease.ttl_ms).toBe(30_000);
   });
 });
 
-describe('an option that cannot be used', () => {
+describe('option validation', () => {
   it.each([
     [{ partitons: 8 }, 'jobs.partitons: unknown option, did you mean partitions?'],
     [{ lease: { heartbeat: 1 } }, 'jobs.lease.heartbeat: unknown option, did you mean lease.heartbeat_ms?'],
     [{ colour: 'blue' }, 'jobs.colour: unknown option'],
-  ])('that nobody knows (%j) is refused, with a hint when one is near', (raw, line) => {
-    expect(faultsOf(raw).lines).toEqual([line]);
+  ])('rejects the unknown option %j and suggests a similar name if there is one', (raw, line) => {
+    expect(errorsOf(raw).lines).toEqual([line]);
   });
 
   it.each([
@@ -70,12 +70,12 @@ describe('an option that cannot be used', () => {
     [{ lease: null }, 'jobs.lease: expected an object, got null'],
     [{ lease: [] }, 'jobs.lease: expected an object, got []'],
     ['fast', 'jobs: expected an object, got "fast"'],
-  ])('because of its value (case %#) is refused by its path, with what was expected and what came', (raw, line) => {
-    expect(faultsOf(raw).lines).toEqual([line]);
+  ])('reports the path, the expected value and the actual value (case %#)', (raw, line) => {
+    expect(errorsOf(raw).lines).toEqual([line]);
   });
 
-  it('is one of a list: every fault is told at once, and the error names the first', () => {
-    const { lines, error } = faultsOf({
+  it('reports all errors together and sets `field` to the first', () => {
+    const { lines, error } = errorsOf({
       partitions: 0,
       fast_lane: { batch_size: -1, batchsize: 3 },
       retry: { jitter: 2 },
@@ -97,43 +97,45 @@ it.each<[JobsAdminModuleOptions, string]>([
     'admin.origins: expected a list of origins such as https://ops.example.com, got ["ops.example.com"]',
   ],
   [{ gards: [] } as object, 'admin.gards: unknown option, did you mean guards?'],
-])('an option of the admin module that cannot be used is refused as well: %#', (raw, message) => {
+])('rejects an invalid option of the admin module: %#', (raw, message) => {
   expect(() => resolveAdminOptions(raw)).toThrow(expect.objectContaining({ code: 'invalid_options', message }));
 });
 
 describe('options that contradict each other', () => {
-  it('a heartbeat of exactly half the lease is the slowest allowed', () => {
-    const at = (heartbeat_ms: number): JobsModuleOptions => ({
+  it('limits the heartbeat interval to half of the lease', () => {
+    const optionsWith = (heartbeat_ms: number): JobsModuleOptions => ({
       lease: { ttl_ms: 30_000, heartbeat_ms, margin_ms: 0 },
       fast_lane: { timeout_ms: 1_000 },
     });
-    expect(resolveJobsOptions(at(15_000), {}).lease.heartbeat_ms).toBe(15_000);
-    expect(faultsOf(at(15_001)).lines).toEqual([
+    expect(resolveJobsOptions(optionsWith(15_000), {}).lease.heartbeat_ms).toBe(15_000);
+    expect(errorsOf(optionsWith(15_001)).lines).toEqual([
       'jobs.lease.heartbeat_ms: expected at most half of lease.ttl_ms (15000), got 15001',
     ]);
   });
 
-  it('a handler may run as long as a lease lives right before its heartbeat, less the margin, and no longer', () => {
-    const at = (timeout_ms: number): JobsModuleOptions => ({ fast_lane: { timeout_ms } });
-    expect(resolveJobsOptions(at(19_000), {}).fast_lane.timeout_ms).toBe(19_000);
-    expect(faultsOf(at(19_001)).lines).toEqual([
+  it('limits the handler timeout to the lease minus the heartbeat interval and the margin', () => {
+    const optionsWith = (timeout_ms: number): JobsModuleOptions => ({ fast_lane: { timeout_ms } });
+    expect(resolveJobsOptions(optionsWith(19_000), {}).fast_lane.timeout_ms).toBe(19_000);
+    expect(errorsOf(optionsWith(19_001)).lines).toEqual([
       'jobs.fast_lane.timeout_ms: expected at most lease.ttl_ms - lease.heartbeat_ms - lease.margin_ms (19000), got 19001',
     ]);
   });
 
-  it('a claim outlives its first renewal, which comes before a third of the lease is over', () => {
-    const at = (lease_ms: number, renew_ms: number): JobsModuleOptions => ({ long_lane: { lease_ms, renew_ms } });
-    expect(resolveJobsOptions(at(3_000, 1_000), {}).long_lane.renew_ms).toBe(1_000);
-    expect(faultsOf(at(3_000, 1_001)).lines).toEqual([
+  it('limits the renewal interval to a third of the lease, which must outlast the first renewal', () => {
+    const optionsWith = (lease_ms: number, renew_ms: number): JobsModuleOptions => ({
+      long_lane: { lease_ms, renew_ms },
+    });
+    expect(resolveJobsOptions(optionsWith(3_000, 1_000), {}).long_lane.renew_ms).toBe(1_000);
+    expect(errorsOf(optionsWith(3_000, 1_001)).lines).toEqual([
       'jobs.long_lane.renew_ms: expected at most a third of long_lane.lease_ms (1000), got 1001',
     ]);
-    expect(faultsOf(at(1_200, 200)).lines).toEqual([
+    expect(errorsOf(optionsWith(1_200, 200)).lines).toEqual([
       'jobs.long_lane.lease_ms: expected more than long_lane.renew_ms + lease.margin_ms (1200), got 1200',
     ]);
   });
 
-  it('both contradictions are told at once', () => {
-    expect(faultsOf({ lease: { ttl_ms: 10_000, heartbeat_ms: 9_000 } }).lines).toHaveLength(2);
+  it('reports several conflicts together', () => {
+    expect(errorsOf({ lease: { ttl_ms: 10_000, heartbeat_ms: 9_000 } }).lines).toHaveLength(2);
   });
 });
 
@@ -146,24 +148,24 @@ describe('the environment', () => {
     expect(resolveJobsOptions({}, { JOBS_WORKERS: value }).workers).toBe('on');
   });
 
-  it('gives way to an option set in code', () => {
+  it('is overridden by an option set in code', () => {
     expect(resolveJobsOptions({ workers: 'manual' }, { JOBS_WORKERS: 'off' }).workers).toBe('manual');
     expect(resolveJobsOptions({ workers: undefined }, { JOBS_WORKERS: 'off' }).workers).toBe('off');
   });
 });
 
-describe('a table of rules of somebody else', () => {
+describe('checkOptions with custom rules', () => {
   const rules = { loud: { boolean: true }, 'group.size': { int: [1, 9] } } as const;
   const defaults = { loud: false, group: { size: 1 } };
 
-  it('is checked under the name it was given', () => {
+  it('prefixes errors with the given name', () => {
     expect(checkOptions('kafka', { loud: 1, group: { size: 10 } }, defaults, rules).errors).toEqual([
       'kafka.loud: expected true or false, got 1',
       'kafka.group.size: expected a whole number from 1 to 9, got 10',
     ]);
   });
 
-  it('gives a value of its own: neither the defaults nor the raw options are changed', () => {
+  it('returns a copy that is independent of the defaults and the input', () => {
     const raw = { group: { size: 5 } };
     const { value } = checkOptions('kafka', raw, defaults, rules);
     value.group.size = 7;
@@ -177,8 +179,8 @@ describe('names that every object inherits', () => {
   });
 });
 
-describe('the address of Redis', () => {
-  it('comes from the environment, and an empty one means there is none', () => {
+describe('the Redis URL', () => {
+  it('defaults to the environment variable, and an empty string disables Redis', () => {
     const env = { QUEUE_REDIS_URL: 'redis://127.0.0.1:6379' };
     expect(resolveJobsOptions({}, env).redis.url).toBe('redis://127.0.0.1:6379');
     expect(resolveJobsOptions({ redis: { url: '' } }, env).redis.url).toBe('');
@@ -186,9 +188,9 @@ describe('the address of Redis', () => {
   });
 
   it.each([{ redis: { url: 'http://:geheim@h' } }, { redis: { url: 'geheim' } }, { redis: 'redis://:geheim@h' }])(
-    'that cannot be used is refused without being repeated: it may hold a password',
+    'is not shown in the error if it is invalid, because it may contain a password',
     (raw) => {
-      const { lines } = faultsOf(raw);
+      const { lines } = errorsOf(raw);
       expect(lines[0]).toMatch(/^jobs\.redis/);
       expect(lines.join()).not.toContain('geheim');
     },

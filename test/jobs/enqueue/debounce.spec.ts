@@ -1,4 +1,4 @@
-/** `dedupe: { key, while: 'waiting' }`: one more run after the last trigger, never two at once. */
+/** Tests debouncing with `dedupe: { key, while: 'waiting' }`. The last enqueue must always be followed by a run. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { partitionOf, type EnqueueOptions } from '../../../src/jobs/enqueue/enqueue_row.js';
@@ -11,7 +11,7 @@ import { TestDatabase, type TestPod } from '../../support/pod.js';
 const T = 'search:index';
 const MINUTE = 60_000;
 
-describe('enqueues that a waiting job takes over', () => {
+describe('a debounced enqueue', () => {
   const db = new TestDatabase();
   let clock: FakeClock;
   const ran: unknown[] = [];
@@ -22,7 +22,7 @@ describe('enqueues that a waiting job takes over', () => {
   });
   afterAll(() => db.drop());
 
-  const podOf = (options: Partial<JobTargetOptions> = {}): Promise<TestPod> => {
+  const startPod = (options: Partial<JobTargetOptions> = {}): Promise<TestPod> => {
     const handler: JobTargetOptions['handler'] = async ({ payload }) => void ran.push(payload);
     return db.pod({}, [{ name: T, lane: 'long', handler, ...options }], clock);
   };
@@ -35,22 +35,22 @@ describe('enqueues that a waiting job takes over', () => {
     return pod.sideEffect.enqueue(T, payload, { dedupe, ...options });
   };
 
-  it('run once, with the newest payload and what else its caller gave', async () => {
-    const pod = await podOf();
+  it('runs once, with the newest payload and options', async () => {
+    const pod = await startPod();
     expect(await trigger(pod, { $n: 1 }, { headers: { a: 'b' }, key: 'K' })).toMatchObject({ inserted: true });
     expect(await trigger(pod, { $n: 2 }, { priority: 3 })).toMatchObject({ inserted: false });
     await pod.sideEffect.enqueue(T, 'another', { dedupe: { key: '18', while: 'waiting' } });
-    const [row] = await pod.jobs.find().toArray();
-    expect(row).toMatchObject({ payload: { $n: 2 }, priority: 3 });
-    expect(row).not.toHaveProperty('headers');
-    expect(row).not.toHaveProperty('key');
-    expect(row).toMatchObject({ order_key: row!.dedupe_key, partition: partitionOf(row!.dedupe_key, 4) });
+    const [job] = await pod.jobs.find().toArray();
+    expect(job).toMatchObject({ payload: { $n: 2 }, priority: 3 });
+    expect(job).not.toHaveProperty('headers');
+    expect(job).not.toHaveProperty('key');
+    expect(job).toMatchObject({ order_key: job!.dedupe_key, partition: partitionOf(job!.dedupe_key, 4) });
     await pod.drain();
     expect(ran).toEqual([{ $n: 2 }, 'another']);
   });
 
-  it('stay when the transaction around them aborts, if they asked to stand outside of it', async () => {
-    const pod = await podOf();
+  it('survives an abort of the enclosing transaction with `tx: null`', async () => {
+    const pod = await startPod();
     const business = inTransaction(pod.connection, async () => {
       await pod.sideEffect.enqueue(T, 1, { dedupe: { key: '17', while: 'waiting' } }, null);
       throw new Error('no');
@@ -60,13 +60,13 @@ describe('enqueues that a waiting job takes over', () => {
     expect(ran).toEqual([1]);
   });
 
-  it('lose no run to a limit that is shorter than the retry they wait for', async () => {
+  it('still runs if its start_before is earlier than the pending retry that it is merged into', async () => {
     let fail = true;
     const handler: JobTargetOptions['handler'] = async ({ payload }) => {
       if (fail) throw new Error('no');
       ran.push(payload);
     };
-    const pod = await podOf({ handler, retry: { delays_ms: [10 * MINUTE], jitter: 0 } });
+    const pod = await startPod({ handler, retry: { delays_ms: [10 * MINUTE], jitter: 0 } });
     await trigger(pod, 1);
     await pod.drain();
     fail = false;
@@ -76,13 +76,13 @@ describe('enqueues that a waiting job takes over', () => {
     expect(ran).toEqual([2]);
   });
 
-  it('need a ticket of their own, though the one that they go into has had one', async () => {
+  it('needs a new rate-limit ticket even if the waiting job already had one', async () => {
     const handler: JobTargetOptions['handler'] = async ({ payload }) => {
       ran.push(payload);
       if (payload === 'a') throw new Error('no');
     };
     const rate_limit = { key: ({ payload }: Job) => payload as string, limit: 1, window_ms: 60 * MINUTE, per: 'job' } as const; // prettier-ignore
-    const pod = await podOf({ handler, rate_limit, retry: { delays_ms: [MINUTE], jitter: 0 } });
+    const pod = await startPod({ handler, rate_limit, retry: { delays_ms: [MINUTE], jitter: 0 } });
     await trigger(pod, 'a');
     await pod.sideEffect.enqueue(T, 'b');
     await pod.drain();
@@ -92,8 +92,8 @@ describe('enqueues that a waiting job takes over', () => {
     expect(ran).toEqual(['a', 'b']);
   });
 
-  it('wait for the last trigger, but no longer than the first one allows', async () => {
-    const pod = await podOf();
+  it('delays the job with each enqueue, up to max_wait_ms', async () => {
+    const pod = await startPod();
     for (let minute = 0; minute < 5; minute++) {
       await trigger(pod, minute, { delay_ms: 2 * MINUTE, max_wait_ms: 5 * MINUTE });
       await pod.drain();
@@ -104,11 +104,11 @@ describe('enqueues that a waiting job takes over', () => {
     expect(ran).toEqual([4]);
   });
 
-  it('never come due earlier than the retry of the job that took them over', async () => {
+  it('does not shorten the backoff of the waiting job', async () => {
     const handler: JobTargetOptions['handler'] = async ({ payload }) => {
       if (ran.push(payload) === 1) throw new Error('no');
     };
-    const pod = await podOf({ handler, retry: { delays_ms: [MINUTE], jitter: 0 } });
+    const pod = await startPod({ handler, retry: { delays_ms: [MINUTE], jitter: 0 } });
     await trigger(pod, 'old');
     await pod.drain();
     await trigger(pod, 'new');
@@ -119,14 +119,14 @@ describe('enqueues that a waiting job takes over', () => {
     expect(ran).toEqual(['old', 'new']);
   });
 
-  it('while it runs make one more job, which waits for its end', async () => {
+  it('creates one follow-up job while the first job is running', async () => {
     let end = (): void => undefined;
     const ended = new Promise<void>((resolve) => (end = resolve));
     const handler: JobTargetOptions['handler'] = async ({ payload }) => {
       ran.push(payload);
       await ended;
     };
-    const pod = await podOf({ handler, exclusive: true, running_per: 'key' });
+    const pod = await startPod({ handler, exclusive: true, running_per: 'key' });
     await trigger(pod, 1, { key: '17' });
     await pod.longLane.startOnce();
     for (const payload of [2, 3]) await trigger(pod, payload, { key: '17' });
@@ -140,14 +140,14 @@ describe('enqueues that a waiting job takes over', () => {
   it.each([
     ['key', { running_per: 'key' }],
     ['code', {}],
-  ] as const)('with another %s while a claim is at it do not run in the place of the old one', async (name, per) => {
+  ] as const)('that changes the %s during a claim does not use the old concurrency slot', async (name, per) => {
     let end = (): void => undefined;
     const ended = new Promise<void>((resolve) => (end = resolve));
     const handler: JobTargetOptions['handler'] = async ({ payload }) => {
       ran.push(payload);
       await ended;
     };
-    const pod = await podOf({ handler, exclusive: true, ...per });
+    const pod = await startPod({ handler, exclusive: true, ...per });
     await pod.sideEffect.enqueue(T, 'of B', { [name]: 'B' });
     await pod.longLane.startOnce();
     await trigger(pod, 'of A', { [name]: 'A' });
@@ -167,8 +167,8 @@ describe('enqueues that a waiting job takes over', () => {
     expect(ran).toEqual(['of B', 'of B as well']);
   });
 
-  it('by several at once are one job', async () => {
-    const pod = await podOf();
+  it('creates one job for concurrent transactions', async () => {
+    const pod = await startPod();
     const results = await Promise.all(
       Array.from({ length: 5 }, (_, i) => inTransaction(pod.connection, () => trigger(pod, i))),
     );
@@ -176,8 +176,8 @@ describe('enqueues that a waiting job takes over', () => {
     expect(await pod.jobs.countDocuments()).toBe(1);
   });
 
-  it('of one call go into each other, and into nothing if it aborts', async () => {
-    const pod = await podOf();
+  it('merges the items of one call, and writes nothing if the transaction aborts', async () => {
+    const pod = await startPod();
     const dedupe = { key: '17', while: 'waiting' } as const;
     const items = [1, 2].map((payload) => ({ target: T, payload, dedupe }));
     const aborted = inTransaction(pod.connection, async () => {
@@ -191,8 +191,8 @@ describe('enqueues that a waiting job takes over', () => {
     expect(new Set(ran)).toEqual(new Set([2, 'plain']));
   });
 
-  it('in a transaction that stays open cost no other job its claim, and are not lost', async () => {
-    const pod = await podOf();
+  it('in a long transaction does not block the claims of other jobs, and runs after the commit', async () => {
+    const pod = await startPod();
     await trigger(pod, 'old');
     await pod.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: T, payload })));
     await inTransaction(pod.connection, async () => {
@@ -208,18 +208,18 @@ describe('enqueues that a waiting job takes over', () => {
     expect(ran).toEqual(['new']);
   });
 
-  it('race with claims: after each trigger a run begins that knows of it, and never two at once', async () => {
-    let known = 0;
+  it('that races with claims runs the last payload and never overlaps runs', async () => {
+    let latestPayload = 0;
     let running = 0;
     const overlaps: unknown[] = [];
     const handler: JobTargetOptions['handler'] = async ({ payload }) => {
       if (++running > 1) overlaps.push(payload);
-      known = Math.max(known, payload as number);
+      latestPayload = Math.max(latestPayload, payload as number);
       await new Promise((resolve) => setImmediate(resolve));
       running--;
     };
     const limits = { handler, exclusive: true, running_per: 'key' } as const;
-    const pods = [await podOf(limits), await podOf(limits)];
+    const pods = [await startPod(limits), await startPod(limits)];
     const triggers = 60;
     let done = false;
     const run = async (pod: TestPod): Promise<void> => {
@@ -230,19 +230,24 @@ describe('enqueues that a waiting job takes over', () => {
     done = true;
     await Promise.all(lanes);
     await pods[0]!.drain();
-    expect([known, overlaps, await pods[0]!.jobs.countDocuments()]).toEqual([triggers, [], 0]);
+    expect([latestPayload, overlaps, await pods[0]!.jobs.countDocuments()]).toEqual([triggers, [], 0]);
   }, 120_000);
 
   it.each([
-    ['the fast lane', { dedupe: { key: '17', while: 'waiting' } }, 'dedupe', 'fast'],
-    ['a dedupe_key beside it', { dedupe: { key: '17', while: 'waiting' }, dedupe_key: 'x' }, 'dedupe', 'long'],
+    ['a fast-lane target', { dedupe: { key: '17', while: 'waiting' } }, 'dedupe', 'fast'],
+    ['a dedupe_key', { dedupe: { key: '17', while: 'waiting' }, dedupe_key: 'x' }, 'dedupe', 'long'],
     ['no key', { dedupe: { while: 'waiting' } }, 'dedupe.key', 'long'],
-    ['another while', { dedupe: { key: '17', while: 'running' } }, 'dedupe.while', 'long'],
-    ['a bad bound', { dedupe: { key: '17', while: 'waiting', max_wait_ms: -1 } }, 'dedupe.max_wait_ms', 'long'],
+    ['an invalid `while`', { dedupe: { key: '17', while: 'running' } }, 'dedupe.while', 'long'],
+    [
+      'a negative max_wait_ms',
+      { dedupe: { key: '17', while: 'waiting', max_wait_ms: -1 } },
+      'dedupe.max_wait_ms',
+      'long',
+    ],
     ['an unknown option', { dedupe: { key: '17', while: 'waiting', wait: 1 } }, 'dedupe.wait', 'long'],
-    ['a text', { dedupe: '17' }, 'dedupe', 'long'],
-  ] as const)('with %s are refused', async (_, options, field, lane) => {
-    const pod = await podOf({ lane });
+    ['a string instead of an object', { dedupe: '17' }, 'dedupe', 'long'],
+  ] as const)('is rejected with %s', async (_, options, field, lane) => {
+    const pod = await startPod({ lane });
     const enqueued = pod.sideEffect.enqueue(T, 1, options as unknown as EnqueueOptions);
     await expect(enqueued).rejects.toMatchObject({ code: 'invalid_options', field: `items[0].${field}` });
     expect(await pod.jobs.countDocuments()).toBe(0);

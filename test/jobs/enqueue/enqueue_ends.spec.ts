@@ -1,6 +1,6 @@
 /**
- * Enqueues around the end of a transaction (invariant 1): what is queued, forgotten or left over when an attempt ends
- * is part of its commit or is refused, and never a write of its own.
+ * Tests enqueues that race with a commit or abort (invariant 1). An enqueue that is still pending when its attempt ends
+ * must be part of the commit or be rejected. It must never be written outside of the transaction.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
@@ -10,7 +10,12 @@ import { once } from 'node:events';
 import { createConnection, createServer, type AddressInfo, type Socket } from 'node:net';
 import { TransactionEndedError } from '../../../src/common/errors.js';
 import { systemTime } from '../../../src/common/ports/clock.js';
-import { ambientTx, inTransaction, queueOnSession, type ForeignTx } from '../../../src/common/transactions/transaction.js';
+import {
+  ambientTx,
+  inTransaction,
+  queueOnSession,
+  type ForeignTx,
+} from '../../../src/common/transactions/transaction.js';
 import { JobRejected, outsideTransaction } from '../../../src/index.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 import { realClock } from '../../support/real_clock.js';
@@ -18,7 +23,7 @@ import { waitFor } from '../../support/wait_for.js';
 
 const TARGET = 'test:send';
 
-/** What a write conflict of the caller's own looks like. */
+/** Simulates a write conflict in the application's own query. */
 function conflict(): Error {
   const error = new mongoose.mongo.MongoServerError({ message: 'a write conflict', code: 112 });
   error.addErrorLabel('TransientTransactionError');
@@ -36,16 +41,16 @@ beforeEach(async () => {
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-describe.each([['inTransaction', true] as const, ['connection.transaction of somebody else', false] as const])(
-  'enqueues side by side in %s, one of whose operations fails',
-  (_, ours) => {
+describe.each([['inTransaction', true] as const, ['connection.transaction', false] as const])(
+  'concurrent enqueues in %s, when another operation fails',
+  (_, usesInTransaction) => {
     const transaction = (work: (tx: ForeignTx) => Promise<void>): Promise<void> =>
-      ours
+      usesInTransaction
         ? inTransaction(pod.connection, work)
         : pod.connection.transaction((session) => work({ session })).then(() => undefined);
     const many = (tx: ForeignTx): Promise<unknown>[] =>
       Array.from({ length: 10 }, (__, index) =>
-        // Two writes for some: a look for the keys, then the insert.
+        // Items with a dedupe_key need two commands: the check for duplicates, then the insert.
         pod.sideEffect.enqueueMany(
           [
             { target: TARGET, payload: index, ...(index % 2 === 0 && { dedupe_key: `d ${index}` }) },
@@ -70,7 +75,7 @@ describe.each([['inTransaction', true] as const, ['connection.transaction of som
       expect(await count()).toBe(20);
     });
 
-    it('leave nothing when the next attempt says no', async () => {
+    it('leave no job if the retry fails', async () => {
       let attempts = 0;
       const stray: Promise<unknown>[] = [];
       const work = transaction(async (tx) => {
@@ -80,37 +85,37 @@ describe.each([['inTransaction', true] as const, ['connection.transaction of som
         await Promise.all([bump, ...stray]);
       });
       await expect(work).rejects.toThrow('business said no');
-      const ends = await Promise.allSettled(stray);
-      // One was under way when the attempt failed; its write went with it.
-      expect(ends.filter(({ status }) => status === 'rejected').length).toBeGreaterThanOrEqual(ends.length - 1);
+      const results = await Promise.allSettled(stray);
+      // One enqueue may have been running when the attempt failed. Its write was rolled back.
+      expect(results.filter(({ status }) => status === 'rejected').length).toBeGreaterThanOrEqual(results.length - 1);
       expect(await count()).toBe(0);
     });
   },
 );
 
-describe('a look for known keys, in a transaction that its owner ends meanwhile', () => {
+describe('a check for duplicates during which the application aborts the transaction', () => {
   it('is not followed by an insert', async () => {
     const session = await pod.connection.startSession();
     session.startTransaction();
-    const rows = [1, 2].map((payload) => ({ target: TARGET, payload, dedupe_key: `d ${payload}` }));
+    const jobs = [1, 2].map((payload) => ({ target: TARGET, payload, dedupe_key: `d ${payload}` }));
     const find = pod.host.jobs.find.bind(pod.host.jobs);
-    const looked = (...args: Parameters<typeof find>): { toArray(): Promise<unknown> } => ({
+    const findThenAbort = (...args: Parameters<typeof find>): { toArray(): Promise<unknown> } => ({
       toArray: async () => {
-        const rows = await find(...args).toArray();
-        await session.abortTransaction(); // when the answer is there, and before anybody has read it
-        return rows;
+        const jobs = await find(...args).toArray();
+        await session.abortTransaction(); // abort after the reply arrives, but before the engine sees it
+        return jobs;
       },
     });
-    Object.assign(pod.host.jobs, { find: looked });
-    const enqueued = pod.sideEffect.enqueueMany(rows, { session });
+    Object.assign(pod.host.jobs, { find: findThenAbort });
+    const enqueued = pod.sideEffect.enqueueMany(jobs, { session });
     await expect(enqueued).rejects.toThrow(TransactionEndedError);
     await session.endSession();
     expect(await count()).toBe(0);
   });
 });
 
-describe('an enqueue that nobody awaited', () => {
-  it('is committed, announced, and resolves', async () => {
+describe('an enqueue that is not awaited', () => {
+  it('is committed, emits its event, and resolves', async () => {
     let enqueued: Promise<unknown> | undefined;
     await inTransaction(pod.connection, async () => {
       enqueued = pod.sideEffect.enqueue(TARGET, 1);
@@ -122,7 +127,7 @@ describe('an enqueue that nobody awaited', () => {
 });
 
 describe('work that outlived its transaction', () => {
-  it.each(['committed', 'aborted'])('cannot open another one in its place (%s)', async (end) => {
+  it.each(['committed', 'aborted'])('cannot start a new transaction (%s)', async (end) => {
     let finish = (): void => undefined;
     const ended = new Promise<void>((resolve) => void (finish = resolve));
     let late: Promise<unknown> | undefined;
@@ -139,14 +144,14 @@ describe('work that outlived its transaction', () => {
   });
 });
 
-/** The ways in which a host runs a transaction without the engine. */
-const HOSTS_OWN: [string, (work: () => Promise<unknown>) => Promise<unknown>][] = [
+/** The ways in which an application can run a transaction without `inTransaction`. */
+const APPLICATION_TRANSACTIONS: [string, (work: () => Promise<unknown>) => Promise<unknown>][] = [
   ['connection.transaction()', (work) => pod.connection.transaction(work)],
   ['session.withTransaction()', (work) => pod.connection.withSession((session) => session.withTransaction(work))],
 ];
 
-describe.each(HOSTS_OWN)('an enqueue in a %s whose session nobody passed on', (_, transaction) => {
-  it('is gone when it aborts', async () => {
+describe.each(APPLICATION_TRANSACTIONS)('an enqueue without `tx` inside %s', (_, transaction) => {
+  it('is rolled back when the transaction aborts', async () => {
     const work = transaction(async () => {
       await pod.sideEffect.enqueue(TARGET, 1);
       throw new Error('business said no');
@@ -155,7 +160,7 @@ describe.each(HOSTS_OWN)('an enqueue in a %s whose session nobody passed on', (_
     expect(await count()).toBe(0);
   });
 
-  it('is there, and announced, once it has committed, also where nobody awaited it', async () => {
+  it('is stored and emits its event after the commit, even if it is not awaited', async () => {
     await transaction(async () => {
       void pod.sideEffect.enqueue(TARGET, 1);
       await pod.sideEffect.enqueueMany(
@@ -166,7 +171,7 @@ describe.each(HOSTS_OWN)('an enqueue in a %s whose session nobody passed on', (_
     expect([await count(), pod.eventsOf('enqueued')]).toMatchObject([3, [{ rows: [{}] }, { rows: [{}, {}] }]]);
   });
 
-  it('that a service of its own wraps in inTransaction() is a part of it', async () => {
+  it('joins the transaction through a nested inTransaction()', async () => {
     const work = transaction(async () => {
       await inTransaction(pod.connection, (tx) => pod.sideEffect.enqueue(TARGET, 1, {}, tx));
       throw new Error('business said no');
@@ -177,13 +182,13 @@ describe.each(HOSTS_OWN)('an enqueue in a %s whose session nobody passed on', (_
     expect([await count(), pod.eventsOf('enqueued')]).toMatchObject([1, [{ rows: [{}] }]]);
   });
 
-  it('fails with a part of it, though its caller swallows the error', async () => {
+  it('is rolled back if a nested inTransaction() fails, even if the error is caught', async () => {
     const work = transaction(async () => {
-      const part = inTransaction(pod.connection, async () => {
+      const nested = inTransaction(pod.connection, async () => {
         await pod.sideEffect.enqueue(TARGET, 1);
         throw new Error('half of it');
       });
-      await part.catch(() => undefined);
+      await nested.catch(() => undefined);
     });
     await expect(work).rejects.toThrow('half of it');
     expect(await count()).toBe(0);
@@ -198,15 +203,15 @@ describe.each(HOSTS_OWN)('an enqueue in a %s whose session nobody passed on', (_
     expect(await count()).toBe(1);
   });
 
-  it('is refused where an aborted attempt left it running: the next attempt makes its own', async () => {
+  it('is rejected if an aborted attempt left it running', async () => {
     const late: Promise<unknown>[] = [];
     let finish = (): void => undefined;
     const ended = new Promise<void>((resolve) => void (finish = resolve));
-    const straggle = (): Promise<unknown> => pod.sideEffect.enqueue(TARGET, 'late').catch((error: unknown) => error);
+    const enqueueLate = (): Promise<unknown> => pod.sideEffect.enqueue(TARGET, 'late').catch((error: unknown) => error);
     let attempts = 0;
     await transaction(async () => {
       if (++attempts === 1) {
-        late.push(ended.then(straggle));
+        late.push(ended.then(enqueueLate));
         throw conflict();
       }
       await pod.sideEffect.enqueue(TARGET, 'in time');
@@ -216,20 +221,21 @@ describe.each(HOSTS_OWN)('an enqueue in a %s whose session nobody passed on', (_
     expect((await pod.jobs.find().toArray()).map(({ payload }) => payload)).toEqual(['in time']);
   });
 
-  it('is written on its own where a socket that was opened inside calls it after the commit', async () => {
+  it('is written independently if a callback from the transaction calls it after the commit', async () => {
     let tick = (): void => undefined;
     const ticked = new Promise<void>((resolve) => void (tick = resolve));
-    let heard: Promise<unknown> | undefined;
-    await transaction(async () => void (heard = ticked.then(() => pod.sideEffect.enqueue(TARGET, 1))));
+    let enqueued: Promise<unknown> | undefined;
+    await transaction(async () => void (enqueued = ticked.then(() => pod.sideEffect.enqueue(TARGET, 1))));
     tick();
-    expect(await heard).toMatchObject({ inserted: true });
+    expect(await enqueued).toMatchObject({ inserted: true });
     expect(await count()).toBe(1);
   });
 
-  it('is written so as well, some minutes after the transaction has failed', async () => {
+  it('is rejected right after an abort, but written independently minutes later', async () => {
     let call = (): Promise<unknown> => Promise.resolve();
     const work = transaction(async () => {
-      const inside = AsyncResource.bind(() => pod.sideEffect.enqueue(TARGET, 1)); // as a socket does with its listeners
+      // Capture the async context, as a socket does for its listeners.
+      const inside = AsyncResource.bind(() => pod.sideEffect.enqueue(TARGET, 1));
       call = () => inside().catch((error: unknown) => error);
       throw new Error('business said no');
     });
@@ -241,7 +247,7 @@ describe.each(HOSTS_OWN)('an enqueue in a %s whose session nobody passed on', (_
     later.mockRestore();
   });
 
-  it('joins it, not the inTransaction around it', async () => {
+  it('joins that transaction instead of an enclosing inTransaction()', async () => {
     const work = inTransaction(pod.connection, async () => {
       await transaction(() => pod.sideEffect.enqueue(TARGET, 1));
       throw new Error('the outer one said no');
@@ -256,15 +262,15 @@ it.each([
   ['connection.transaction()', (work: Work) => pod.connection.transaction(work)],
   ['inTransaction()', (work: Work) => inTransaction(pod.connection, ({ session }) => work(session))],
 ])(
-  'what an aborted attempt of %s left running is refused within the next one, though it names their session',
+  'rejects an enqueue left over from an aborted attempt of %s, although the retry uses the same session',
   async (_, run) => {
     let finish = (): void => undefined;
     const ended = new Promise<void>((resolve) => void (finish = resolve));
     let late: Promise<unknown> | undefined;
     await run(async (session) => {
       if (!late) {
-        const straggle = () => pod.sideEffect.enqueue(TARGET, 'late', {}, { session });
-        late = ended.then(straggle).catch((error: unknown) => error);
+        const enqueueLate = () => pod.sideEffect.enqueue(TARGET, 'late', {}, { session });
+        late = ended.then(enqueueLate).catch((error: unknown) => error);
         throw conflict();
       }
       await pod.sideEffect.enqueue(TARGET, 'in time', {}, { session });
@@ -275,9 +281,9 @@ it.each([
   },
 );
 
-it('an enqueue beside a transaction that was begun by hand says so, once', async () => {
+it('warns once about an enqueue that does not join a manually started transaction', async () => {
   const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
-  const beside = async (tx?: null): Promise<unknown[]> => {
+  const collectWarnings = async (tx?: null): Promise<unknown[]> => {
     warn.mockClear();
     const session = await pod.connection.startSession();
     session.startTransaction();
@@ -289,9 +295,9 @@ it('an enqueue beside a transaction that was begun by hand says so, once', async
     await pod.sideEffect.enqueue(TARGET, 1);
     return warn.mock.calls.map(([line]) => line);
   };
-  expect(await beside(null)).toEqual([]);
-  expect(await beside()).toEqual([expect.stringMatching(/startTransaction\(\).*`{ session }`/)]);
-  expect(await beside()).toEqual([]);
+  expect(await collectWarnings(null)).toEqual([]);
+  expect(await collectWarnings()).toEqual([expect.stringMatching(/startTransaction\(\).*`{ session }`/)]);
+  expect(await collectWarnings()).toEqual([]);
   warn.mockRestore();
 });
 
@@ -301,19 +307,19 @@ describe('a client that was first used inside inTransaction', () => {
     await once(server, 'listening');
     let client: Socket | undefined;
     const accepted = once(server, 'connection') as Promise<[Socket]>;
-    const heard = new Promise((resolve) => {
+    const enqueued = new Promise((resolve) => {
       const enqueue = (): void => void pod.sideEffect.enqueue(TARGET, 1).then(resolve, resolve);
       const connect = (): void =>
         void (client = createConnection((server.address() as AddressInfo).port).on('data', enqueue));
       void inTransaction(pod.connection, async () => open(connect)).then(async () => (await accepted)[0].write('tick'));
     });
-    const result = await heard;
+    const result = await enqueued;
     client?.destroy();
     server.close();
     return result;
   };
 
-  it('is told what to do', async () => {
+  it('gets an error that recommends outsideTransaction()', async () => {
     const refused = await listen((connect) => connect());
     expect(refused).toMatchObject({
       code: 'transaction_ended',
@@ -326,7 +332,7 @@ describe('a client that was first used inside inTransaction', () => {
     expect(await count()).toBe(1);
   });
 
-  it("leaves Mongoose's own context there, too", async () => {
+  it("also leaves Mongoose's transaction context within outsideTransaction()", async () => {
     mongoose.set('transactionAsyncLocalStorage', true);
     try {
       const Order = pod.connection.model('Order', new mongoose.Schema({ no: Number }));
@@ -346,8 +352,8 @@ describe('a client that was first used inside inTransaction', () => {
   });
 });
 
-describe('what the caller passed', () => {
-  it('is taken as it was at the call, however long the write waits', async () => {
+describe('enqueue arguments', () => {
+  it('are copied at the time of the call, even if the write is queued', async () => {
     const headers = { event_id: '' };
     const run_at = new Date(pod.now().getTime() + 60_000);
     await inTransaction(pod.connection, async (tx) => {
@@ -358,18 +364,18 @@ describe('what the caller passed', () => {
       run_at.setTime(0);
       await Promise.all(all);
     });
-    const rows = await pod.jobs.find().toArray();
-    expect(rows.map((row) => `${JSON.stringify(row.payload)} ${row.headers!['event_id']}`).sort()).toEqual([
+    const jobs = await pod.jobs.find().toArray();
+    expect(jobs.map((job) => `${JSON.stringify(job.payload)} ${job.headers!['event_id']}`).sort()).toEqual([
       '"a" a',
       '"b" b',
       '"c" c',
     ]);
-    expect(rows.every((row) => row.run_at.getTime() === pod.now().getTime() + 60_000)).toBe(true);
+    expect(jobs.every((job) => job.run_at.getTime() === pod.now().getTime() + 60_000)).toBe(true);
   });
 });
 
-describe('a row enqueued outside of the open transaction', () => {
-  it('runs and ends outside of it, too', async () => {
+describe('a job enqueued with `tx: null` during a transaction', () => {
+  it('runs and is finalized outside of that transaction', async () => {
     let runs = 0;
     const seen: unknown[] = [];
     const live = await db.pod(
@@ -389,12 +395,12 @@ describe('a row enqueued outside of the open transaction', () => {
       await realClock(),
     );
     let outer: unknown;
-    await waitFor('it owns partitions', () => live.leases.readable().length === 4);
+    await waitFor('the pod owns all partitions', () => live.leases.readable().length === 4);
     const work = inTransaction(live.connection, async (tx) => {
       outer = tx.session;
       await live.host.jobs.findOne({}, { session: tx.session });
       await live.sideEffect.enqueue('test:rejects', 1, {}, null);
-      await waitFor('it is dead', () => live.eventsOf('dead').length === 1);
+      await waitFor('the job is dead', () => live.eventsOf('dead').length === 1);
       expect(ambientTx()).toBe(tx);
       throw new Error('business said no');
     });

@@ -1,4 +1,4 @@
-/** How often a row is tried: its code's rules before its target's. */
+/** Tests that the retry rules for a job code override those of its target. */
 import { describe, expect, it } from '@jest/globals';
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
@@ -13,12 +13,12 @@ function attempts(own: CodeRules): number {
   return rulesFor(registry.require('t'), 'own').max_attempts;
 }
 
-describe('the attempts of a code', () => {
+describe('max_attempts of a job code', () => {
   it.each<[condition: string, own: CodeRules, expected: number]>([
-    ['with a list of ten delays are eleven', { retry: TEN }, 11],
-    ['are what it says itself', { retry: TEN, max_attempts: 3 }, 3],
-    ["with delays that double are its target's", { retry: { base_ms: 10, cap_ms: 100 } }, 4],
-    ["without rules of its own are its target's", {}, 4],
+    ['is eleven for a list of ten delays', { retry: TEN }, 11],
+    ["uses the code's explicit value", { retry: TEN, max_attempts: 3 }, 3],
+    ["falls back to the target's value with exponential backoff", { retry: { base_ms: 10, cap_ms: 100 } }, 4],
+    ["falls back to the target's value if the code has no rules", {}, 4],
   ])('%s', (_, own, expected) => {
     expect(attempts(own)).toBe(expected);
   });

@@ -43,7 +43,7 @@ async function boot(...providers: Provider[]): Promise<{ registry: JobTargetsReg
 }
 
 describe('@JobTarget', () => {
-  it('makes methods the handlers of their targets, several in one class', async () => {
+  it('registers several methods of one class as handlers', async () => {
     const { registry, get } = await boot(Orders);
     expect(registry.all()).toMatchObject([
       { name: 'orders:announce', lane: 'fast' },
@@ -57,7 +57,7 @@ describe('@JobTarget', () => {
     expect(get(Orders).done).toEqual(['announced A1', 'archived', 'indexed 2']);
   });
 
-  it('below a decorator that wraps the method is found, and calls what that one made of it', async () => {
+  it('calls the wrapper if another decorator wraps the method', async () => {
     const calls: string[] = [];
     const Traced = (_: object, name: string, descriptor: PropertyDescriptor): void => {
       const method = descriptor.value as (...given: unknown[]) => unknown;
@@ -73,15 +73,15 @@ describe('@JobTarget', () => {
         calls.push('run');
       }
     }
-    class Silent extends Wrapped {
+    class Undecorated extends Wrapped {
       override async run(): Promise<void> {}
     }
-    const { registry } = await boot(Wrapped, Silent);
+    const { registry } = await boot(Wrapped, Undecorated);
     await registry.require('orders:announce').handler!({} as Job, {} as never);
     expect(calls).toEqual(['traced run', 'run']);
   });
 
-  it('on a transient provider fails the boot', async () => {
+  it('fails the startup on a transient provider', async () => {
     @Injectable({ scope: Scope.TRANSIENT })
     class Transient {
       @JobTarget(announce)
@@ -92,7 +92,7 @@ describe('@JobTarget', () => {
     });
   });
 
-  it('on a request-scoped provider fails the boot', async () => {
+  it('fails the startup on a request-scoped provider', async () => {
     @Injectable({ scope: Scope.REQUEST })
     class Scoped {
       @JobTarget(announce)
@@ -104,7 +104,7 @@ describe('@JobTarget', () => {
     });
   });
 
-  it('twice on one method fails the boot', async () => {
+  it('fails the startup if one method has two targets', async () => {
     class Both {
       @JobTarget(announce)
       @BatchTarget(index)
@@ -116,19 +116,19 @@ describe('@JobTarget', () => {
     });
   });
 
-  it('for a target that has a handler fails the boot, and names both places', async () => {
-    class Again {
+  it('fails the startup if a target has two handlers, and names both', async () => {
+    class Duplicate {
       @JobTarget(announce)
       async run(): Promise<void> {}
     }
-    await expect(boot(Orders, Again)).rejects.toMatchObject({
+    await expect(boot(Orders, Duplicate)).rejects.toMatchObject({
       code: 'duplicate_target',
       message:
-        '@JobTarget on Again.run: target orders:announce is registered twice: by Orders.announce, and by Again.run',
+        '@JobTarget on Duplicate.run: target orders:announce is registered twice: by Orders.announce, and by Duplicate.run',
     });
   });
 
-  it('refuses @BatchTarget on a class at run time, for code that is not type-checked', () => {
+  it('rejects @BatchTarget on a class at run time, for code that is not type-checked', () => {
     const decorate = BatchTarget(announce) as unknown as (type: Type) => void;
     expect(() => decorate(Orders)).toThrow('@BatchTarget(orders:announce) can only decorate a method');
   });
@@ -137,26 +137,26 @@ describe('@JobTarget', () => {
 describe('register', () => {
   const handler = async (): Promise<void> => {};
 
-  it('of a name that is taken names both places', async () => {
+  it('rejects a duplicate name and reports both call sites', async () => {
     const { registry } = await boot(Orders);
     const register = () => registry.register({ ...announce, handler });
     expect(register).toThrow(/registered twice: by Orders.announce, and at test\/jobs\/targets\/.*\.ts:\d+$/);
   });
 
-  it('takes the fast lane where a target names none', async () => {
+  it('defaults to the fast lane', async () => {
     const { registry } = await boot();
     registry.register({ name: 'a:b', handler });
     expect(registry.require('a:b')).toMatchObject({ lane: 'fast', timeout_ms: 15_000, delivery_mode: 'at_most_once' });
   });
 
-  it('an unknown target names the known ones, the most similar first', async () => {
+  it('lists the most similar names for an unknown target', async () => {
     const { registry } = await boot(Orders);
     for (let n = 0; n < 5; n++) registry.register({ name: `mail:send_${n}`, handler });
     expect(() => registry.require('orders:anounce')).toThrow(
       expect.objectContaining({
         code: 'unknown_target',
         message: expect.stringMatching(
-          /^target "orders:anounce" is not registered on this pod: it knows orders:announce, orders:\w+, .* and 3 more$/,
+          /^target "orders:anounce" is not registered on this pod; available: orders:announce, orders:\w+, .* and 3 more$/,
         ),
       }),
     );
@@ -166,7 +166,7 @@ describe('register', () => {
     ['timeout', 'timeout: unknown option, did you mean timeout_ms?'],
     ['max_atempts', 'max_atempts: unknown option, did you mean max_attempts?'],
     ['colour', 'colour: unknown option'],
-  ])('refuses the misspelt option %s', async (option, message) => {
+  ])('rejects the misspelled option %s', async (option, message) => {
     const { registry } = await boot();
     const options = { name: 'a:b', handler, [option]: 5 } as JobTargetOptions;
     expect(() => registry.register(options)).toThrow(
@@ -175,7 +175,7 @@ describe('register', () => {
   });
 });
 
-/** Never run: `npm run types` compiles it, and each line that must not compile says so. */
+/** Type tests. `npm run types` compiles this class, and it is never run. */
 export class Types {
   @JobTarget(announce)
   async fits(job: Job<Order>): Promise<string> {
@@ -186,17 +186,17 @@ export class Types {
   @JobTarget(announce)
   async other(_job: Job<{ total: number }>): Promise<void> {}
 
-  // @ts-expect-error one job, not a batch
+  // @ts-expect-error a @JobTarget method takes one job
   @JobTarget(announce)
   async batch(_jobs: readonly Job<Order>[]): Promise<void> {}
 
-  // @ts-expect-error a batch, not one job
+  // @ts-expect-error a @BatchTarget method takes an array of jobs
   @BatchTarget(index)
   async single(_job: Job<Order>): Promise<void> {}
 
-  // @ts-expect-error nobody would wait for it
+  // @ts-expect-error a handler must return a promise
   @JobTarget(announce)
-  forgetful(_job: Job<Order>): void {}
+  synchronous(_job: Job<Order>): void {}
 
   @JobTarget(defineTarget('any:thing'))
   async untyped(job: Job): Promise<unknown> {

@@ -1,4 +1,4 @@
-/** Payload schemas against the database: a refused payload writes nothing, an accepted one is stored as the schema returns it. */
+/** Tests payload schemas with a database. An invalid payload writes nothing, and a valid one is stored as parsed. */
 import 'reflect-metadata';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { IsInt, IsString } from 'class-validator';
@@ -36,13 +36,13 @@ describe('an enqueue to a target with a schema', () => {
     return open;
   }
 
-  it('stores and runs what the schema makes of the payload: defaults, conversions, and nothing that it drops', async () => {
+  it("stores and runs the schema's output, with defaults and conversions applied", async () => {
     const seen: Job[] = [];
     const { sideEffect, jobs, drain } = bound(await pod(seen));
     const customer = { id: 'c', tier: 3 };
     await sideEffect.enqueue(byZod, { customer, at: '2030-01-01' });
     await sideEffect.enqueue('parcel:send', { id: 'p', more: true });
-    const stored = (await jobs.find({}).toArray()).map((row) => row.payload);
+    const stored = (await jobs.find({}).toArray()).map((job) => job.payload);
     expect(stored).toEqual([
       { customer: { id: 'c' }, count: 1, at: '2030-01-01T00:00:00.000Z' },
       { id: 'p', weight: 1, more: true },
@@ -51,27 +51,27 @@ describe('an enqueue to a target with a schema', () => {
     expect(seen.map((job) => job.payload)).toEqual(expect.arrayContaining(stored));
   });
 
-  it('judges the JSON value, not the object it was made from', async () => {
+  it('validates the JSON value, not the original object', async () => {
     const { sideEffect, jobs } = bound(await pod());
     const id = { toJSON: () => 'p' };
     await sideEffect.enqueue('parcel:send', { id, weight: new Number(2) });
     expect((await jobs.findOne({}))?.payload).toEqual({ id: 'p', weight: 2 });
   });
 
-  it('refuses by name as by reference, with the path, before anything is written', async () => {
+  it('rejects an invalid payload with its path before any write, for a target name or reference', async () => {
     const { sideEffect, jobs, commandsOf } = bound(await pod());
-    const fault = { code: 'invalid_payload', field: 'items[0].payload.customer.id' };
+    const expectedError = { code: 'invalid_payload', field: 'items[0].payload.customer.id' };
     const bad = { customer: { id: 7 }, at: '2030-01-01' };
     const commands = await commandsOf(async () => {
-      await expect(sideEffect.enqueue(byZod.name, bad)).rejects.toMatchObject(fault);
-      // @ts-expect-error the compiler says so too
-      await expect(sideEffect.enqueue(byZod, bad)).rejects.toMatchObject(fault);
+      await expect(sideEffect.enqueue(byZod.name, bad)).rejects.toMatchObject(expectedError);
+      // @ts-expect-error the compiler also rejects this payload
+      await expect(sideEffect.enqueue(byZod, bad)).rejects.toMatchObject(expectedError);
     });
     expect(commands).toEqual([]);
     expect(await jobs.countDocuments()).toBe(0);
   });
 
-  it('one bad item of many keeps all of them out, and names itself', async () => {
+  it('writes no item if one is invalid, and names that item', async () => {
     const { sideEffect, jobs } = bound(await pod());
     const many = sideEffect.enqueueMany([
       { target: free, payload: { id: 1 } },
@@ -84,7 +84,7 @@ describe('an enqueue to a target with a schema', () => {
     expect(await jobs.countDocuments()).toBe(0);
   });
 
-  it('a refusal leaves the caller’s transaction usable', async () => {
+  it('leaves the transaction usable after a validation error', async () => {
     const { sideEffect, jobs, connection } = bound(await pod());
     await inTransaction(connection, async (tx) => {
       await sideEffect.enqueue('parcel:send', {}, {}, tx).catch(() => undefined);
@@ -93,10 +93,10 @@ describe('an enqueue to a target with a schema', () => {
     expect(await jobs.distinct('target')).toEqual(['free:send']);
   });
 
-  it('a reference to a target this pod does not know is an unknown target', async () => {
+  it('throws unknown_target for a reference to an unregistered target', async () => {
     const { sideEffect } = bound(await pod());
-    const stranger = defineTarget<number>('nobody:knows');
-    await expect(sideEffect.enqueue(stranger, 1)).rejects.toMatchObject({ code: 'unknown_target' });
+    const unregistered = defineTarget<number>('nobody:knows');
+    await expect(sideEffect.enqueue(unregistered, 1)).rejects.toMatchObject({ code: 'unknown_target' });
     await expect(sideEffect.enqueue(null as unknown as string, 1)).rejects.toMatchObject({ code: 'unknown_target' });
   });
 });

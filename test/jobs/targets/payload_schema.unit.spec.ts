@@ -1,4 +1,4 @@
-/** What a schema may be, what it answers, and what the compiler makes of it. */
+/** Tests the supported kinds of payload schema, their errors, and the types inferred from them. */
 import 'reflect-metadata';
 import { describe, expect, it } from '@jest/globals';
 import { Type } from 'class-transformer';
@@ -36,31 +36,31 @@ class Order {
 }
 
 @ValidatorConstraint({ async: true })
-class AskSomebody implements ValidatorConstraintInterface {
+class AsyncRule implements ValidatorConstraintInterface {
   validate(): Promise<boolean> {
     return Promise.resolve(false);
   }
 }
 
 @ValidatorConstraint()
-class AskQuietly implements ValidatorConstraintInterface {
+class UndeclaredAsyncRule implements ValidatorConstraintInterface {
   async validate(): Promise<boolean> {
     await Promise.resolve();
     return false;
   }
 }
 
-class Slow {
-  @Validate(AskSomebody) name: string;
+class WithAsyncRule {
+  @Validate(AsyncRule) name: string;
 }
 
-class Quiet {
-  @Validate(AskQuietly) name: string;
+class WithUndeclaredAsyncRule {
+  @Validate(UndeclaredAsyncRule) name: string;
 }
 
-class SlowInside {
+class WithNestedAsyncRule {
   @IsString() title: string;
-  @ValidateNested() @Type(() => Slow) slow: Slow;
+  @ValidateNested() @Type(() => WithAsyncRule) slow: WithAsyncRule;
 }
 
 class Bare {
@@ -79,7 +79,7 @@ class Parcel {
 
 const zodParcel = z.object({ id: z.string(), weight: z.int().default(1), at: z.coerce.date() });
 
-/** Contains itself, and what becomes a Date. */
+/** A recursive schema that converts a string to a Date. */
 const zodTree = z.object({
   at: z.preprocess((text) => new Date(text as string), z.date()),
   get children() {
@@ -93,10 +93,10 @@ const zodOrder = z.object({
   note: z.string().optional(),
 });
 
-/** Only the standard's own property, as other libraries have it. */
+/** Has only the `~standard` property and no `safeParse`, like the schemas of other libraries. */
 const standardOrder = { '~standard': zodOrder['~standard'] };
 
-function refusal(schema: PayloadSchema, payload: JsonValue): SidelaneError | undefined {
+function errorOf(schema: PayloadSchema, payload: JsonValue): SidelaneError | undefined {
   try {
     parsePayload('t:x', schema, payload, 'items[0].payload');
     return undefined;
@@ -113,127 +113,127 @@ const SCHEMAS: [string, PayloadSchema][] = [
 ];
 
 describe.each(SCHEMAS)('%s as a payload schema', (_, schema) => {
-  it('lets a fitting payload pass, with what it does not know', () => {
-    expect(refusal(schema, GOOD)).toBeUndefined();
-    expect(refusal(schema, { ...(GOOD as object), more: [1] })).toBeUndefined();
+  it('accepts a valid payload, even with unknown fields', () => {
+    expect(errorOf(schema, GOOD)).toBeUndefined();
+    expect(errorOf(schema, { ...(GOOD as object), more: [1] })).toBeUndefined();
   });
 
   it.each<[string, JsonValue, string]>([
-    ['a nested value', { customer: { id: 7 }, lines: [] }, 'items[0].payload.customer.id'],
+    ['an invalid nested value', { customer: { id: 7 }, lines: [] }, 'items[0].payload.customer.id'],
     [
-      'an item of a list',
+      'an invalid array item',
       { customer: { id: 'c' }, lines: [{ qty: 1 }, { qty: 'x' }] },
       'items[0].payload.lines[1].qty',
     ],
-    ['a property', { ...(GOOD as object), note: 1 }, 'items[0].payload.note'],
-    ['a text in place of an object', 'x', 'items[0].payload'],
-    ['a list in place of an object', [GOOD], 'items[0].payload'],
-    ['nothing in place of an object', null, 'items[0].payload'],
-  ])('refuses %s with its path', (_case, payload, field) => {
-    const error = refusal(schema, payload);
+    ['an invalid property', { ...(GOOD as object), note: 1 }, 'items[0].payload.note'],
+    ['a string instead of an object', 'x', 'items[0].payload'],
+    ['an array instead of an object', [GOOD], 'items[0].payload'],
+    ['null instead of an object', null, 'items[0].payload'],
+  ])('rejects %s and reports its path', (_case, payload, field) => {
+    const error = errorOf(schema, payload);
     expect(error).toBeInstanceOf(InvalidInputError);
     expect(error).toMatchObject({ code: 'invalid_payload', field });
     expect(error?.message).toContain(`${field}: `);
     expect(error?.message).toContain('t:x');
   });
 
-  it('names every place, and counts those beyond five', () => {
+  it('lists five issues and counts the rest', () => {
     const lines = Array.from({ length: 7 }, () => ({ qty: 'x' }));
-    const message = refusal(schema, { customer: { id: 'c' }, lines })!.message;
+    const message = errorOf(schema, { customer: { id: 'c' }, lines })!.message;
     expect(message.match(/lines\[\d\]/g)).toHaveLength(5);
     expect(message).toContain('(and 2 more)');
   });
 
   it('keeps the payload out of the error, its cause included', () => {
-    const error = refusal(schema, { customer: { id: 7, secret: 'tell nobody' }, lines: [] });
+    const error = errorOf(schema, { customer: { id: 7, secret: 'tell nobody' }, lines: [] });
     expect(error?.cause).toBeUndefined();
     expect(error?.message).not.toContain('tell nobody');
   });
 });
 
-describe('what a schema makes of a payload', () => {
+describe('the output of a schema', () => {
   it.each<[string, PayloadSchema]>([
     ['a class', Parcel],
     ['zod', zodParcel],
     ['a standard schema', { '~standard': zodParcel['~standard'] }],
-  ])('is its JSON, with the defaults: %s', (_, schema) => {
+  ])('is JSON with defaults applied: %s', (_, schema) => {
     const at = '2026-01-05T06:30:00.000Z';
     expect(parsePayload('t:x', schema, { id: 'p', at }, 'payload')).toStrictEqual({ id: 'p', weight: 1, at });
   });
 
-  it('must have a JSON form', () => {
+  it('must be serializable as JSON', () => {
     const schema = z.object({ n: z.string().transform(BigInt) });
-    expect(refusal(schema, { n: '1' })).toMatchObject({ code: 'invalid_payload', field: 'items[0].payload.n' });
+    expect(errorOf(schema, { n: '1' })).toMatchObject({ code: 'invalid_payload', field: 'items[0].payload.n' });
   });
 
-  it('a schema that refuses the text of a Date says why, where it could not be told before', () => {
+  it('includes a hint if the schema rejects a serialized Date', () => {
     const schema = { '~standard': z.object({ at: z.date() })['~standard'] };
-    expect(refusal(schema, { at: '2026-01-05T06:30:00.000Z' })?.message).toContain('a Date arrives as this text');
+    expect(errorOf(schema, { at: '2026-01-05T06:30:00.000Z' })?.message).toContain('a Date arrives as an ISO string');
   });
 });
 
-describe('a class', () => {
+describe('a class schema', () => {
   it.each<[JsonValue, string]>([
     [{ ...(GOOD as object), constructor: 'Line' }, '.constructor'],
     [{ ...(GOOD as object), more: [{ constructor: { name: 'Line' } }] }, '.more[0].constructor'],
-  ])('is not talked round by a payload that names its own class: %#', (payload, path) => {
-    expect(refusal(Order, payload)).toMatchObject({ code: 'invalid_payload', field: `items[0].payload${path}` });
+  ])('rejects a payload with a `constructor` field: %#', (payload, path) => {
+    expect(errorOf(Order, payload)).toMatchObject({ code: 'invalid_payload', field: `items[0].payload${path}` });
   });
 });
 
-describe('a schema that cannot judge', () => {
-  const late = z.string().refine(async () => Promise.resolve(false));
+describe('a schema that is asynchronous or throws', () => {
+  const asyncSchema = z.string().refine(async () => Promise.resolve(false));
   it.each<[string, PayloadSchema, JsonValue]>([
-    ['zod with an asynchronous refinement', late, 'x'],
-    ['a standard schema that answers with a promise', { '~standard': late['~standard'] }, 'x'],
-    ['a safeParse that answers with a promise', { safeParse: () => Promise.resolve({ success: true }) }, 'x'],
+    ['zod with an asynchronous refinement', asyncSchema, 'x'],
+    ['a standard schema that returns a promise', { '~standard': asyncSchema['~standard'] }, 'x'],
+    ['a safeParse that returns a promise', { safeParse: () => Promise.resolve({ success: true }) }, 'x'],
     ['a promise that fails later', { safeParse: () => Promise.reject(new Error('late')) }, 'x'],
     ['a schema that throws', { safeParse: () => { throw new Error('broken'); } }, 'x'], // prettier-ignore
-    ['a class with an asynchronous rule inside', SlowInside, { title: 't', slow: { name: 'n' } }],
-  ])('%s fails the enqueue, and is never taken for a yes', async (_, schema, payload) => {
-    expect(refusal(schema, payload)).toMatchObject({ code: 'schema_failed', field: 'items[0].payload' });
-    await new Promise(setImmediate); // an unhandled rejection would end this process here
+    ['a class with an asynchronous rule inside', WithNestedAsyncRule, { title: 't', slow: { name: 'n' } }],
+  ])('fails with schema_failed for %s', async (_, schema, payload) => {
+    expect(errorOf(schema, payload)).toMatchObject({ code: 'schema_failed', field: 'items[0].payload' });
+    await new Promise(setImmediate); // an unhandled rejection would crash the process here
   });
 });
 
-describe('a schema and the value', () => {
-  it('that throws says so itself, and is asked once', () => {
-    let asked = 0;
+describe('parsePayload', () => {
+  it('reports the error of a schema that throws, and calls the schema once', () => {
+    let calls = 0;
     const schema = z.string().refine(() => {
-      asked++;
+      calls++;
       throw new Error('broken');
     });
-    expect(refusal(schema, 'x')?.message).toContain('broken');
-    expect(asked).toBe(1);
+    expect(errorOf(schema, 'x')?.message).toContain('broken');
+    expect(calls).toBe(1);
   });
 
-  it('that writes into what it checks does not change what is stored', () => {
+  it('is not affected by a schema that mutates its input', () => {
     const payload = { a: 1 };
-    const meddler: PayloadSchema = {
+    const mutating: PayloadSchema = {
       safeParse: (value) => {
         (value as { a: number }).a = 2;
         return { success: true };
       },
     };
-    expect(parsePayload('t:x', meddler, payload, 'payload')).toEqual({ a: 1 });
+    expect(parsePayload('t:x', mutating, payload, 'payload')).toEqual({ a: 1 });
   });
 
-  it('that refuses without a word refuses all the same', () => {
-    expect(refusal({ safeParse: () => ({ success: false }) }, 1)).toMatchObject({ code: 'invalid_payload' });
-    expect(refusal({ '~standard': { validate: () => ({ issues: [] }) } }, 1)).toMatchObject({
+  it('rejects the payload if the schema fails without listing issues', () => {
+    expect(errorOf({ safeParse: () => ({ success: false }) }, 1)).toMatchObject({ code: 'invalid_payload' });
+    expect(errorOf({ '~standard': { validate: () => ({ issues: [] }) } }, 1)).toMatchObject({
       code: 'invalid_payload',
     });
   });
 
-  it('path steps may be objects with a key', () => {
+  it('accepts path segments of the form { key }', () => {
     const schema = {
       '~standard': { validate: () => ({ issues: [{ message: 'no', path: [{ key: 'a' }, { key: 3 }] }] }) },
     };
-    expect(refusal(schema, {})).toMatchObject({ field: 'items[0].payload.a[3]' });
+    expect(errorOf(schema, {})).toMatchObject({ field: 'items[0].payload.a[3]' });
   });
 });
 
-describe('the declaration of a schema', () => {
+describe('registering a schema', () => {
   const register = (schema: unknown): void =>
     new JobTargetsRegistry(resolveJobsOptions({}, {})).register({
       name: 't:x',
@@ -248,12 +248,12 @@ describe('the declaration of a schema', () => {
     zodParcel,
     zodTree,
     { safeParse: () => ({ success: true }) },
-  ])('is taken: %#', (schema) => expect(() => register(schema)).not.toThrow());
+  ])('accepts a valid schema: %#', (schema) => expect(() => register(schema)).not.toThrow());
 
   it.each<[string, unknown, RegExp]>([
     ['a class without decorators', Bare, /class Bare has no class-validator decorators/],
-    ['a class with an asynchronous rule', Slow, /the rule on name is asynchronous/],
-    ['a rule that is asynchronous without saying so', Quiet, /the rule on name is asynchronous/],
+    ['a class with an asynchronous rule', WithAsyncRule, /the rule on name is asynchronous/],
+    ['an asynchronous rule without `async: true`', WithUndeclaredAsyncRule, /the rule on name is asynchronous/],
     ['a class with a Date', Dated, /payload\.at: payloads are JSON, .* @Type\(\(\) => Date\)/],
     ['zod with a Date', z.object({ at: z.date() }), /payload\.at: payloads are JSON, .* z\.coerce\.date\(\)/],
     [
@@ -264,15 +264,15 @@ describe('the declaration of a schema', () => {
     ['an arrow function', () => true, /expected a class/],
     ['an object', {}, /expected a class/],
     ['null', null, /expected a class/],
-    ['a text', 'Order', /expected a class/],
-  ])('is refused: %s', (_, schema, message) => {
+    ['a string', 'Order', /expected a class/],
+  ])('rejects %s', (_, schema, message) => {
     expect(() => register(schema)).toThrow(
       expect.objectContaining({ code: 'invalid_target', field: 'schema', message: expect.stringMatching(message) }),
     );
   });
 });
 
-/** Never run: `npm run types` compiles it, and each line that must not compile says so. */
+/** Type tests. `npm run types` compiles this function, and it is never run. */
 export async function types(sideEffect: SideEffectService, registry: JobTargetsRegistry): Promise<void> {
   const byZod = defineTarget('t:zod', { schema: zodOrder });
   const byClass = defineTarget('t:class', { lane: 'long', schema: Order });
@@ -298,22 +298,22 @@ export async function types(sideEffect: SideEffectService, registry: JobTargetsR
   registry.register({ ...byType, batch_handler: async (jobs) => void jobs.map(({ payload }) => payload.a + 1) });
   registry.register({ name: 'plain', handler: async (job: Job) => job.payload });
   registry.register({ ...byClass, handler: async (job: JobOf<typeof byClass>) => job.payload.lines[0]!.qty + 1 });
-  // @ts-expect-error a Date has become a text
+  // @ts-expect-error handlers receive a Date as a string
   registry.register({ ...converts, handler: async (job: Job<{ at: Date }>) => job });
-  // @ts-expect-error a is a number
+  // @ts-expect-error `a` must be a number
   registry.register({ ...byType, handler: async (job: Job<{ a: string }>) => job });
-  // @ts-expect-error the count is always there, and a number
+  // @ts-expect-error `count` has a default, so it is never undefined
   received.count = undefined;
 
-  // @ts-expect-error the id is a text
+  // @ts-expect-error `id` must be a string
   await sideEffect.enqueue(byZod, { customer: { id: 7 }, lines: [] });
   // @ts-expect-error the lines are missing
   await sideEffect.enqueue(byClass, { customer: { id: 'c' } });
-  // @ts-expect-error qty is a number
+  // @ts-expect-error `qty` must be a number
   await sideEffect.enqueue(byStandard, { customer: { id: 'c' }, lines: [{ qty: '1' }] });
-  // @ts-expect-error a is a number
+  // @ts-expect-error `a` must be a number
   await sideEffect.enqueue(byType, { a: 'x' });
-  // @ts-expect-error what the schema makes of it is not what is sent
+  // @ts-expect-error enqueue takes the schema's input type, not its output type
   await sideEffect.enqueue(converts, { at: new Date(0) });
 
   await sideEffect.enqueueMany([

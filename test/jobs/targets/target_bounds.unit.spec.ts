@@ -1,4 +1,6 @@
-/** Numbers of a target that no date or list could hold are refused when it is registered, not when its first row ends. */
+/**
+ * Tests that target options with excessive values are rejected at registration, instead of failing when a job finishes.
+ */
 import { describe, expect, it } from '@jest/globals';
 import { resolveJobsOptions } from '../../../src/jobs/jobs.options.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
@@ -11,7 +13,7 @@ function register(options: Partial<JobTargetOptions>): void {
   registry.register({ name: 'test:work', lane: 'long', handler: async () => undefined, ...options });
 }
 
-describe('a target', () => {
+describe('registering a target', () => {
   it.each([
     ['keep_dead_ms', Number.MAX_SAFE_INTEGER],
     ['keep_dead_ms', 3650 * DAY + 1],
@@ -20,7 +22,7 @@ describe('a target', () => {
     ['timeout_ms', 30 * DAY + 1],
     ['max_running', Number.MAX_SAFE_INTEGER],
     ['max_running', 10_001],
-  ] as const)('is refused with %s: %d, before a row could end by it', (field, value) => {
+  ] as const)('rejects %s: %d', (field, value) => {
     expect(() => register({ [field]: value })).toThrow(
       expect.objectContaining({
         code: 'invalid_target',
@@ -35,7 +37,7 @@ describe('a target', () => {
     ['keep_done_ms', 3650 * DAY],
     ['timeout_ms', 30 * DAY],
     ['max_running', 10_000],
-  ] as const)('may have %s: %d', (field, value) => {
+  ] as const)('accepts %s: %d', (field, value) => {
     expect(() => register({ [field]: value })).not.toThrow();
   });
 });
