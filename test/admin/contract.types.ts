@@ -1,52 +1,80 @@
 /**
- * The page describes the answers of the admin API in types of its own, because it runs elsewhere. Here the compiler compares
- * them with what the services answer: a field that is named otherwise there, or may be missing, fails to compile.
+ * Checks that each response DTO has exactly the fields of its contract type, at every depth. `implements` alone would
+ * allow a DTO to add a field or omit an optional one. `npm run types` runs this check and names the mismatched field.
  */
-import type { Types } from 'mongoose';
-import type * as Page from '../../src/admin/contract/index.js';
-import type { AdminList } from '../../src/admin/http/list.dto.js';
-import type { BlockedKeyDto, DeadGroupDto, FoundDto, RunningJobDto } from '../../src/admin/dto/job_queries.dto.js';
-import type { AuditRowDto } from '../../src/admin/dto/engine_state.dto.js';
-import type { BulkCancelAnswerDto } from '../../src/admin/dto/jobs_bulk.dto.js';
-import type { JobDetailDto, JobDto } from '../../src/admin/dto/jobs.dto.js';
-import type { Overview } from '../../src/admin/services/status/overview.service.js';
-import type { HistoryAnswer } from '../../src/admin/services/status/history.service.js';
-import type { Stats, TargetState } from '../../src/admin/services/status/target_states.service.js';
-import type { TargetDetail } from '../../src/admin/services/status/target_detail.service.js';
-import type { ReasonCounts } from '../../src/admin/services/jobs/wait_reasons.service.js';
-import type { ScheduleView } from '../../src/admin/services/schedules_admin.service.js';
+import type * as Api from '../../src/admin/contract/index.js';
+import type { MeDto, PulseDto } from '../../src/admin/controllers/session.controller.js';
+import type * as engine from '../../src/admin/dto/engine_state.dto.js';
+import type { HistoryDto } from '../../src/admin/dto/history.dto.js';
+import type * as queries from '../../src/admin/dto/job_queries.dto.js';
+import type * as jobs from '../../src/admin/dto/jobs.dto.js';
+import type * as bulk from '../../src/admin/dto/jobs_bulk.dto.js';
+import type { MatterDto, OverviewDto } from '../../src/admin/dto/overview.dto.js';
+import type * as schedules from '../../src/admin/dto/schedules.dto.js';
+import type * as targets from '../../src/admin/dto/targets.dto.js';
+import type { AdminErrorBody } from '../../src/admin/http/error.dto.js';
+import type { AdminRole } from '../../src/admin/http/role.js';
+import type { JobLane, JobStatus } from '../../src/jobs/jobs.types.js';
+import type { DeathClass } from '../../src/jobs/policy/deaths.js';
+import type { Matter } from '../../src/jobs/policy/needs.js';
+import type { SkipReason } from '../../src/schedules/schedule_rules.js';
 
-/** What is left of it in JSON. */
-type Wire<T> = T extends Date | Types.ObjectId
-  ? string
-  : T extends string | number | boolean | null | undefined
-    ? T extends string
-      ? `${T}`
-      : T
-    : T extends readonly (infer Item)[]
-      ? Wire<Item>[]
-      : T extends object
-        ? { [Key in keyof T]: Wire<T[Key]> }
-        : T;
+/** The dotted paths of all fields of `T`, such as `'head' | 'head.code'`. */
+type Paths<T> = T extends Date
+  ? never
+  : T extends readonly (infer Item)[]
+    ? Paths<Item>
+    : T extends object
+      ? { [Key in keyof T & string]: Key | `${Key}.${Paths<T[Key]>}` }[keyof T & string]
+      : never;
 
-/** Compiles where the page can read what the API answers. */
-type Fits<Answer extends Wanted, Wanted> = Answer;
+type Difference<A, B> = Exclude<A, B> | Exclude<B, A>;
+type MismatchedFields<A, B> = Difference<Paths<A>, Paths<B>>;
+type ExpectNone<T extends never> = T;
 
-/** Checked by `npm run types`. */
-export type All = [
-  Fits<Wire<Overview>, Page.Overview>,
-  Fits<Wire<JobDto>, Page.Job>,
-  Fits<Wire<JobDetailDto>, Page.JobDetail>,
-  Fits<Wire<AdminList<DeadGroupDto>>, Page.List<Page.DeadGroup>>,
-  Fits<Wire<BlockedKeyDto>, Page.BlockedKey>,
-  Fits<Wire<RunningJobDto>, Page.RunningJob>,
-  Fits<Wire<FoundDto>, Page.Found>,
-  Fits<Wire<Stats>, Page.Stats>,
-  Fits<Wire<ReasonCounts>, Page.WaitReasons>,
-  Fits<Wire<TargetState>, Page.Target>,
-  Fits<Wire<TargetDetail>, Page.TargetDetail>,
-  Fits<Wire<ScheduleView>, Page.Schedule>,
-  Fits<Wire<HistoryAnswer>, Page.History>,
-  Fits<Wire<AuditRowDto>, Page.AuditRow>,
-  Fits<Wire<BulkCancelAnswerDto>, Page.BulkAnswer>,
+export type DtoChecks = [
+  ExpectNone<MismatchedFields<AdminErrorBody, Api.ErrorBody>>,
+  ExpectNone<MismatchedFields<MeDto, Api.Me>>,
+  ExpectNone<MismatchedFields<PulseDto, Api.Pulse>>,
+  ExpectNone<MismatchedFields<HistoryDto, Api.History>>,
+  ExpectNone<MismatchedFields<OverviewDto, Api.Overview>>,
+  ExpectNone<MismatchedFields<MatterDto, Api.Matter>>,
+  ExpectNone<MismatchedFields<engine.PartitionDto, Api.PartitionState>>,
+  ExpectNone<MismatchedFields<engine.PodDto, Api.PodState>>,
+  ExpectNone<MismatchedFields<engine.AuditRowDto, Api.AuditRow>>,
+  ExpectNone<MismatchedFields<engine.OutcomeDto, Api.ActionOutcome>>,
+  ExpectNone<MismatchedFields<queries.WaitReasonsDto, Api.WaitReasons>>,
+  ExpectNone<MismatchedFields<queries.BlockedKeyDto, Api.BlockedKey>>,
+  ExpectNone<MismatchedFields<queries.DeadGroupDto, Api.DeadGroup>>,
+  ExpectNone<MismatchedFields<queries.RunningJobDto, Api.RunningJob>>,
+  ExpectNone<MismatchedFields<queries.FoundDto, Api.Found>>,
+  ExpectNone<MismatchedFields<jobs.JobPageDto, Api.JobPage>>,
+  ExpectNone<MismatchedFields<jobs.JobDetailDto, Api.JobDetail>>,
+  ExpectNone<MismatchedFields<jobs.SkippedDto, Api.Skipped>>,
+  ExpectNone<MismatchedFields<jobs.CancelledDto, Api.Cancelled>>,
+  ExpectNone<MismatchedFields<bulk.BulkAnswerDto, Api.DeadJobsBulkResult>>,
+  ExpectNone<MismatchedFields<bulk.BulkCancelAnswerDto, Api.BulkCancelResult>>,
+  ExpectNone<MismatchedFields<schedules.ScheduleBody, Api.Schedule>>,
+  ExpectNone<MismatchedFields<schedules.ScheduleRunsBody, Api.ScheduleRuns>>,
+  ExpectNone<MismatchedFields<schedules.RunNowBody, Api.ManualRun>>,
+  ExpectNone<MismatchedFields<schedules.PreviewBody, Api.SchedulePreview>>,
+  ExpectNone<MismatchedFields<targets.StatsDto, Api.Stats>>,
+  ExpectNone<MismatchedFields<targets.TargetDto, Api.Target>>,
+  ExpectNone<MismatchedFields<targets.TargetDetailDto, Api.TargetDetail>>,
 ];
+
+/** The contract cannot import server code, so it repeats these types. */
+export type ServerTypeChecks = [
+  ExpectNone<Difference<AdminRole, Api.Role>>,
+  ExpectNone<Difference<JobStatus, Api.Status>>,
+  ExpectNone<Difference<JobLane, Api.Lane>>,
+  ExpectNone<Difference<DeathClass, Api.DeathClass>>,
+  ExpectNone<Difference<SkipReason, Api.SkipReason>>,
+  ExpectNone<Difference<Matter, Api.Matter<Date>>>,
+  ExpectNone<MismatchedFields<Matter, Api.Matter>>,
+];
+
+// @ts-expect-error the first type has an extra nested field
+export type DetectsExtraField = ExpectNone<MismatchedFields<{ list: { a: 1; b?: 1 }[] }, { list: { a: 1 }[] }>>;
+// @ts-expect-error the first type lacks an optional nested field
+export type DetectsMissingField = ExpectNone<MismatchedFields<{ item?: { a: 1 } }, { item?: { a: 1; b?: 1 } }>>;

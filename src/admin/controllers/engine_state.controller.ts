@@ -1,15 +1,16 @@
 /** Admin routes for the engine's own state: `/partitions`, `/pods` and `/audit`. */
 import { Get, HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import type { Types } from 'mongoose';
+import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
-import { ListOf, whole, type AdminList } from '../http/list.dto.js';
+import { ListOf, whole } from '../http/list.dto.js';
 import { Needs } from '../http/role.js';
-import type { AuditDoc } from '../../jobs/store/jobs.schema.js';
 import * as dto from '../dto/engine_state.dto.js';
-import { EngineState, type PartitionState, type PodState } from '../services/status/engine_state.service.js';
-import { Outcomes, type ActionOutcome } from '../services/jobs/action_results.service.js';
+import { EngineState } from '../services/status/engine_state.service.js';
+import { Outcomes } from '../services/jobs/action_results.service.js';
 
 @AdminApi({ path: 'partitions', tag: 'engine' })
 export class PartitionsController {
@@ -18,7 +19,7 @@ export class PartitionsController {
   @Get()
   @ApiOperation({ summary: 'List the fast-lane partitions with their owner, lease and in-flight jobs' })
   @ApiOkResponse({ type: ListOf(dto.PartitionDto), example: whole([dto.PARTITION_EXAMPLE]) })
-  async list(): Promise<AdminList<PartitionState>> {
+  async list(): Promise<Api.List<Api.PartitionState<Date>>> {
     return whole(await this.state.partitions());
   }
 }
@@ -30,7 +31,7 @@ export class PodsController {
   @Get()
   @ApiOperation({ summary: 'List the worker pods, most recent heartbeat first' })
   @ApiOkResponse({ type: ListOf(dto.PodDto), example: whole([dto.POD_EXAMPLE]) })
-  async list(): Promise<AdminList<PodState>> {
+  async list(): Promise<Api.List<Api.PodState<Date>>> {
     return whole(await this.state.pods());
   }
 
@@ -47,7 +48,7 @@ export class PodsController {
     @AdminParam('pod', { example: dto.POD_EXAMPLE.pod }) pod: string,
     @AdminBody(dto.QuietBody) { quiet, reason }: dto.QuietBody,
     @AdminActor() actor: string,
-  ): Promise<PodState> {
+  ): Promise<Api.PodState<Date>> {
     return this.state.quiet({ pod, quiet, actor, reason });
   }
 }
@@ -62,7 +63,9 @@ export class AuditController {
   @Get()
   @ApiOperation({ summary: 'List the audit log of admin actions, newest first' })
   @ApiOkResponse({ type: ListOf(dto.AuditRowDto), example: whole([dto.AUDIT_EXAMPLE]) })
-  async list(@AdminQuery(dto.AuditQueryDto) query: dto.AuditQueryDto): Promise<AdminList<AuditDoc>> {
+  async list(
+    @AdminQuery(dto.AuditQueryDto) query: dto.AuditQueryDto,
+  ): Promise<Api.List<Api.AuditRow<Date, Types.ObjectId>>> {
     return this.state.changes(query);
   }
 
@@ -75,7 +78,7 @@ export class AuditController {
   @ApiUnknown('No audit entry has this id')
   async outcome(
     @AdminParam('id', { pattern: /^[0-9a-f]{24}$/i, example: dto.AUDIT_EXAMPLE._id }) id: string,
-  ): Promise<ActionOutcome> {
+  ): Promise<Api.ActionOutcome> {
     return this.actionResults.of(id);
   }
 }

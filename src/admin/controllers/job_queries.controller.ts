@@ -4,21 +4,23 @@
  */
 import { Get, Inject } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import type { Types } from 'mongoose';
+import type * as Api from '../contract/index.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { AdminQuery } from '../http/input.js';
-import { ListOf, whole, type AdminList } from '../http/list.dto.js';
+import { ListOf, whole } from '../http/list.dto.js';
 import { TargetPagingDto } from '../http/paging.dto.js';
-import { BlockedKeys, type BlockedKey } from '../services/jobs/blocked_keys.service.js';
-import { DeadGroups, type DeadGroup } from '../services/jobs/dead_groups.service.js';
+import { BlockedKeys } from '../services/jobs/blocked_keys.service.js';
+import { DeadGroups } from '../services/jobs/dead_groups.service.js';
 import * as dto from '../dto/job_queries.dto.js';
 import { HISTORY_EXAMPLE, HistoryDto, HistoryQueryDto } from '../dto/history.dto.js';
-import { Recent, type HistoryAnswer } from '../services/status/history.service.js';
-import { RunningJobs, type RunningJob } from '../services/jobs/running_jobs.service.js';
-import { Search, type FoundJobs } from '../services/jobs/search.service.js';
+import { Recent } from '../services/status/history.service.js';
+import { RunningJobs } from '../services/jobs/running_jobs.service.js';
+import { Search } from '../services/jobs/search.service.js';
 import { Shared } from './response_cache.js';
 import { STATS_EXAMPLE, StatsDto } from '../dto/targets.dto.js';
-import { TargetStates, type Stats } from '../services/status/target_states.service.js';
-import { WaitReasons, type ReasonCounts } from '../services/jobs/wait_reasons.service.js';
+import { TargetStates } from '../services/status/target_states.service.js';
+import { WaitReasons } from '../services/jobs/wait_reasons.service.js';
 
 @AdminApi({ path: 'jobs', tag: 'jobs' })
 export class JobsOverviewController {
@@ -34,7 +36,7 @@ export class JobsOverviewController {
   @Shared()
   @ApiOperation({ summary: 'Count jobs by status and target. `at_least` is set on a count that reached its limit' })
   @ApiOkResponse({ type: StatsDto, example: STATS_EXAMPLE })
-  async stats(): Promise<Stats> {
+  async stats(): Promise<Api.Stats<Date>> {
     return this.targets.stats();
   }
 
@@ -42,7 +44,7 @@ export class JobsOverviewController {
   @Shared()
   @ApiOperation({ summary: 'Count waiting jobs by the reason why they wait' })
   @ApiOkResponse({ type: dto.WaitReasonsDto, example: dto.WAIT_REASONS_EXAMPLE })
-  async waiting(@AdminQuery(dto.OneTargetDto) { target }: dto.OneTargetDto): Promise<ReasonCounts> {
+  async waiting(@AdminQuery(dto.OneTargetDto) { target }: dto.OneTargetDto): Promise<Api.WaitReasons<Date>> {
     return this.reasons.count(target);
   }
 
@@ -50,7 +52,9 @@ export class JobsOverviewController {
   @Shared()
   @ApiOperation({ summary: 'List the ordering keys that are blocked because their first job is delayed or dead' })
   @ApiOkResponse({ type: ListOf(dto.BlockedKeyDto), example: whole([dto.BLOCKED_EXAMPLE]) })
-  async blocked(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<AdminList<BlockedKey>> {
+  async blocked(
+    @AdminQuery(TargetPagingDto) query: TargetPagingDto,
+  ): Promise<Api.List<Api.BlockedKey<Date, Types.ObjectId>>> {
     return this.keys.list(query);
   }
 
@@ -58,7 +62,7 @@ export class JobsOverviewController {
   @Shared()
   @ApiOperation({ summary: 'List dead jobs, grouped by target, code, failure class and error' })
   @ApiOkResponse({ type: ListOf(dto.DeadGroupDto), example: whole([dto.DEAD_GROUP_EXAMPLE]) })
-  async dead(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<AdminList<DeadGroup>> {
+  async dead(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<Api.List<Api.DeadGroup<Date>>> {
     return this.groups.list(query);
   }
 
@@ -66,7 +70,9 @@ export class JobsOverviewController {
   @Shared()
   @ApiOperation({ summary: 'List the running jobs of both lanes, longest-running first' })
   @ApiOkResponse({ type: ListOf(dto.RunningJobDto), example: whole([dto.RUNNING_EXAMPLE]) })
-  async runs(@AdminQuery(dto.RunningQueryDto) query: dto.RunningQueryDto): Promise<AdminList<RunningJob>> {
+  async runs(
+    @AdminQuery(dto.RunningQueryDto) query: dto.RunningQueryDto,
+  ): Promise<Api.List<Api.RunningJob<Date, Types.ObjectId>>> {
     return this.running.list(query);
   }
 }
@@ -78,7 +84,7 @@ export class SearchController {
   @Get()
   @ApiOperation({ summary: 'Find jobs by id, key, dedupe key, trace id or code' })
   @ApiOkResponse({ type: dto.FoundDto, example: dto.FOUND_EXAMPLE })
-  async find(@AdminQuery(dto.SearchDto) { q }: dto.SearchDto): Promise<FoundJobs> {
+  async find(@AdminQuery(dto.SearchDto) { q }: dto.SearchDto): Promise<Api.Found<Date, Types.ObjectId>> {
     return this.search.find(q);
   }
 }
@@ -92,7 +98,7 @@ export class HistoryController {
     summary: 'Get time series of enqueued, succeeded, failed and dead jobs, with histograms of run and wait times',
   })
   @ApiOkResponse({ type: HistoryDto, example: HISTORY_EXAMPLE })
-  async history(@AdminQuery(HistoryQueryDto) query: HistoryQueryDto): Promise<HistoryAnswer> {
+  async history(@AdminQuery(HistoryQueryDto) query: HistoryQueryDto): Promise<Api.History<Date>> {
     return this.historyReader.history(query);
   }
 }

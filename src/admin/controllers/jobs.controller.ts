@@ -1,12 +1,13 @@
 /** Admin routes under `/jobs`: list jobs, and show, run, retry, skip or cancel a single job. */
 import { Get, HttpCode, Inject, Post, Res } from '@nestjs/common';
 import { ApiAcceptedResponse, ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import type { Types } from 'mongoose';
+import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
 import { Needs } from '../http/role.js';
 import { ReasonDto } from '../http/reason.dto.js';
-import type { ListedJob } from '../../jobs/store/projections.js';
 import {
   CancelledDto,
   DeadJobBody,
@@ -18,8 +19,8 @@ import {
   JobsQueryDto,
   SkippedDto,
 } from '../dto/jobs.dto.js';
-import { JobsAdminService, type Cancelled } from '../services/jobs/jobs_admin.service.js';
-import { JobsReader, type JobDetail, type JobPage, type WaitingJob } from '../services/jobs/jobs_reader.service.js';
+import { JobsAdminService } from '../services/jobs/jobs_admin.service.js';
+import { JobsReader } from '../services/jobs/jobs_reader.service.js';
 import { Shared } from './response_cache.js';
 import { WaitReasons } from '../services/jobs/wait_reasons.service.js';
 
@@ -46,7 +47,7 @@ export class JobsController {
   })
   async list(
     @AdminQuery(JobsQueryDto) { page, cursor, limit, class: deathClass, ...filter }: JobsQueryDto,
-  ): Promise<JobPage> {
+  ): Promise<Api.JobPage<Date, Types.ObjectId>> {
     return this.reader.list({ ...filter, classes: deathClass && [deathClass] }, { page, cursor, limit });
   }
 
@@ -54,7 +55,7 @@ export class JobsController {
   @ApiOperation({ summary: 'Get a job with its redacted payload, headers, progress and run history' })
   @ApiOkResponse({ type: JobDetailDto, example: { ...JOB_EXAMPLE, payload: { delivery_no: 'DO-0001' }, history: [] } })
   @ApiUnknown(NO_SUCH_JOB)
-  async detail(@Id() id: string): Promise<JobDetail> {
+  async detail(@Id() id: string): Promise<Api.JobDetail<Date, Types.ObjectId>> {
     return this.reader.detail(id);
   }
 
@@ -71,7 +72,7 @@ export class JobsController {
     @Id() id: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
     @AdminActor() actor: string,
-  ): Promise<WaitingJob> {
+  ): Promise<Api.Job<Date, Types.ObjectId>> {
     const [job] = await this.reasons.mark([await this.service.runNow({ id, actor, reason })]);
     return job!;
   }
@@ -87,7 +88,7 @@ export class JobsController {
     @Id() id: string,
     @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
     @AdminActor() actor: string,
-  ): Promise<ListedJob> {
+  ): Promise<Api.Job<Date, Types.ObjectId>> {
     return this.service.retry({ id, actor, reason, closed_at });
   }
 
@@ -102,7 +103,7 @@ export class JobsController {
     @Id() id: string,
     @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
     @AdminActor() actor: string,
-  ): Promise<{ _id: unknown; skipped: true }> {
+  ): Promise<Api.Skipped<Types.ObjectId>> {
     return this.service.skip({ id, actor, reason, closed_at });
   }
 
@@ -129,7 +130,7 @@ export class JobsController {
     @AdminBody(ReasonDto) { reason }: ReasonDto,
     @AdminActor() actor: string,
     @Res({ passthrough: true }) response: { status(code: number): unknown },
-  ): Promise<Cancelled> {
+  ): Promise<Api.Cancelled<Types.ObjectId>> {
     const cancelled = await this.service.cancel({ id, actor, reason });
     if (cancelled.state === 'cancel_requested') response.status(202);
     return cancelled;

@@ -4,13 +4,14 @@
  */
 import { HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { AdminBody } from '../http/input.js';
 import { Needs } from '../http/role.js';
 import { BulkAnswerDto, BulkCancelAnswerDto, BulkCancelDto, BulkDto, BulkRetryDto } from '../dto/jobs_bulk.dto.js';
-import { JobsBulkCancel, type BulkCancelAnswer } from '../services/jobs/jobs_bulk_cancel.service.js';
-import { JobsBulkService, type BulkAnswer } from '../services/jobs/jobs_bulk.service.js';
+import { JobsBulkCancel } from '../services/jobs/jobs_bulk_cancel.service.js';
+import { JobsBulkService } from '../services/jobs/jobs_bulk.service.js';
 
 const EXAMPLE = { changed: 500, remaining: 1200, remaining_at_least: false, dry_run: false };
 const RETRY_EXAMPLE = { ...EXAMPLE, left_out: { count: 12, at_least: false } };
@@ -29,7 +30,10 @@ export class JobsBulkController {
     summary: 'Retry dead jobs, up to a limit per request. By default, excludes jobs that may have been delivered',
   })
   @ApiOkResponse({ type: BulkAnswerDto, example: RETRY_EXAMPLE })
-  async retry(@AdminBody(BulkRetryDto) body: BulkRetryDto, @AdminActor() actor: string): Promise<BulkAnswer> {
+  async retry(
+    @AdminBody(BulkRetryDto) body: BulkRetryDto,
+    @AdminActor() actor: string,
+  ): Promise<Api.DeadJobsBulkResult<Date>> {
     return this.service.run('retry', body, actor);
   }
 
@@ -38,7 +42,7 @@ export class JobsBulkController {
   @Needs('admin')
   @ApiOperation({ summary: 'Skip (delete) dead jobs, up to a limit per request. Repeat the request while jobs remain' })
   @ApiOkResponse({ type: BulkAnswerDto, example: EXAMPLE })
-  async skip(@AdminBody(BulkDto) body: BulkDto, @AdminActor() actor: string): Promise<BulkAnswer> {
+  async skip(@AdminBody(BulkDto) body: BulkDto, @AdminActor() actor: string): Promise<Api.DeadJobsBulkResult<Date>> {
     return this.service.run('skip', body, actor);
   }
 
@@ -49,7 +53,10 @@ export class JobsBulkController {
     summary: 'Cancel the waiting jobs of a target, up to a limit per request. Running jobs are not affected',
   })
   @ApiOkResponse({ type: BulkCancelAnswerDto, example: { ...EXAMPLE, in_flight: 1 } })
-  async cancel(@AdminBody(BulkCancelDto) body: BulkCancelDto, @AdminActor() actor: string): Promise<BulkCancelAnswer> {
+  async cancel(
+    @AdminBody(BulkCancelDto) body: BulkCancelDto,
+    @AdminActor() actor: string,
+  ): Promise<Api.BulkCancelResult> {
     return this.bulkCancel.run(body, actor);
   }
 }

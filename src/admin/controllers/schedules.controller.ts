@@ -1,17 +1,19 @@
 /** Admin routes under `/schedules`. The logic is in `SchedulesAdmin`. */
 import { Delete, Get, HttpCode, Inject, Post, Put } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import type { Types } from 'mongoose';
+import type * as Api from '../contract/index.js';
 import { notFound } from '../http/error.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
-import { ListOf, pageOf, whole, type AdminList } from '../http/list.dto.js';
+import { ListOf, pageOf, whole } from '../http/list.dto.js';
 import { invalidCursor, TargetPagingDto } from '../http/paging.dto.js';
 import { ReasonDto } from '../http/reason.dto.js';
 import { Needs } from '../http/role.js';
 import { CronOverrideBody, PREVIEW_EXAMPLE, PreviewBody, PreviewQuery } from '../dto/schedules.dto.js';
 import { RUN_NOW_EXAMPLE, RunNowBody, SCHEDULE_EXAMPLE, ScheduleBody, ScheduleRunsBody } from '../dto/schedules.dto.js';
-import { SchedulesAdmin, type ScheduleRuns, type ScheduleView } from '../services/schedules_admin.service.js';
+import { SchedulesAdmin } from '../services/schedules_admin.service.js';
 
 const CODE = { description: 'Code of the schedule', example: 'nightly_report' };
 const NO_SUCH_SCHEDULE = 'No schedule has this code';
@@ -35,7 +37,7 @@ export class SchedulesController {
   @ApiUnknown('This application does not import SchedulesModule')
   async list(
     @AdminQuery(TargetPagingDto) { target, cursor, limit }: TargetPagingDto,
-  ): Promise<AdminList<ScheduleView>> {
+  ): Promise<Api.List<Api.Schedule<Date, Types.ObjectId>>> {
     if (target === undefined) return whole(await this.admin.list());
     const data = await this.admin.listOf(target, { after: cursor && decodeScheduleCursor(cursor, target), limit });
     const last = data.length === limit ? data.at(-1) : undefined;
@@ -46,7 +48,7 @@ export class SchedulesController {
   @ApiOperation({ summary: 'Get a declared or dynamic schedule' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
   @ApiUnknown(NO_SUCH_SCHEDULE)
-  one(@AdminParam('code', CODE) code: string): Promise<ScheduleView> {
+  one(@AdminParam('code', CODE) code: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.admin.one(code);
   }
 
@@ -56,7 +58,7 @@ export class SchedulesController {
   })
   @ApiOkResponse({ type: ScheduleRunsBody, example: { code: SCHEDULE_EXAMPLE.code, data: SCHEDULE_EXAMPLE.runs } })
   @ApiUnknown(NO_SUCH_SCHEDULE)
-  runs(@AdminParam('code', CODE) code: string): Promise<ScheduleRuns> {
+  runs(@AdminParam('code', CODE) code: string): Promise<Api.ScheduleRuns<Date>> {
     return this.admin.runs(code);
   }
 
@@ -71,7 +73,7 @@ export class SchedulesController {
     @AdminParam('code', CODE) code: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
     @AdminActor() actor: string,
-  ): Promise<ScheduleView> {
+  ): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.admin.enable(code, actor, reason);
   }
 
@@ -86,7 +88,7 @@ export class SchedulesController {
     @AdminParam('code', CODE) code: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
     @AdminActor() actor: string,
-  ): Promise<ScheduleView> {
+  ): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.admin.disable(code, actor, reason);
   }
 
@@ -100,7 +102,7 @@ export class SchedulesController {
     @AdminParam('code', CODE) code: string,
     @AdminBody(CronOverrideBody) { cron_override, reason }: CronOverrideBody,
     @AdminActor() actor: string,
-  ): Promise<ScheduleView> {
+  ): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.admin.override(code, cron_override, actor, reason);
   }
 
@@ -114,7 +116,7 @@ export class SchedulesController {
     @AdminParam('code', CODE) code: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
     @AdminActor() actor: string,
-  ): Promise<ScheduleView> {
+  ): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.admin.clearOverride(code, actor, reason);
   }
 
@@ -132,7 +134,7 @@ export class SchedulesController {
     @AdminParam('code', CODE) code: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,
     @AdminActor() actor: string,
-  ): Promise<RunNowBody> {
+  ): Promise<Api.ManualRun<Date>> {
     return this.admin.runNow(code, actor, reason);
   }
 
@@ -143,7 +145,7 @@ export class SchedulesController {
   preview(
     @AdminParam('code', CODE) code: string,
     @AdminQuery(PreviewQuery) { count }: PreviewQuery,
-  ): Promise<PreviewBody> {
+  ): Promise<Api.SchedulePreview<Date>> {
     return this.admin.preview(code, count);
   }
 }

@@ -5,19 +5,20 @@
 import { Get, Inject, Sse } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation, ApiProduces, ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import type { Observable } from 'rxjs';
+import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { ADMIN_ROLES, AdminRoleOf, type AdminRole } from '../http/role.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOB_ID } from '../dto/jobs.dto.js';
 import { OVERVIEW_EXAMPLE, OverviewDto } from '../dto/overview.dto.js';
-import { OverviewReader, type Overview } from '../services/status/overview.service.js';
+import { OverviewReader } from '../services/status/overview.service.js';
 import { Pulse, type PulseEvent } from '../services/status/change_feed.service.js';
 import { Shared } from './response_cache.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';
 
-class MeDto {
+export class MeDto implements Api.Me<Date> {
   @ApiProperty({ type: String, description: "The caller's name in the audit log", example: 'ada' })
   actor: string;
 
@@ -32,7 +33,7 @@ class MeDto {
   at: Date;
 }
 
-class PulseDto {
+export class PulseDto implements Api.Pulse<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -57,7 +58,7 @@ export class MeController {
   @Get()
   @ApiOperation({ summary: "Get the caller's name and role" })
   @ApiOkResponse({ type: MeDto, example: { actor: 'ada', role: 'operate', at: TIME } })
-  me(@AdminActor() actor: string, @AdminRoleOf() role: AdminRole): MeDto {
+  me(@AdminActor() actor: string, @AdminRoleOf() role: AdminRole): Api.Me<Date> {
     return { actor, role, at: this.clock.now() };
   }
 }
@@ -71,7 +72,7 @@ export class OverviewController {
   @Shared({ fresh_ms: 5_000, idle_ms: 15_000 })
   @ApiOperation({ summary: 'Get the current issues and a summary of targets, pods and partitions' })
   @ApiOkResponse({ type: OverviewDto, example: OVERVIEW_EXAMPLE })
-  async now(): Promise<Overview> {
+  async now(): Promise<Api.Overview<Date>> {
     return this.overview.read();
   }
 }

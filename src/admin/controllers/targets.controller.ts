@@ -1,16 +1,17 @@
 /** Admin routes that list, pause and resume targets. Clients must percent-encode colons and slashes in target names. */
 import { Get, HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
+import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam } from '../http/input.js';
-import { ListOf, whole, type AdminList } from '../http/list.dto.js';
+import { ListOf, whole } from '../http/list.dto.js';
 import { RequiredReasonDto } from '../http/reason.dto.js';
 import { Needs } from '../http/role.js';
 import { Shared } from './response_cache.js';
 import { ResumeBody, TARGET_DETAIL_EXAMPLE, TARGET_EXAMPLE, TargetDetailDto, TargetDto } from '../dto/targets.dto.js';
-import { TargetDetails, type TargetDetail } from '../services/status/target_detail.service.js';
-import { TargetStates, type TargetState } from '../services/status/target_states.service.js';
+import { TargetDetails } from '../services/status/target_detail.service.js';
+import { TargetStates } from '../services/status/target_states.service.js';
 
 const NO_SUCH_TARGET = 'No target has this name';
 const Name = (): ParameterDecorator => AdminParam('name', { example: TARGET_EXAMPLE.name });
@@ -26,7 +27,7 @@ export class TargetsController {
   @Shared()
   @ApiOperation({ summary: 'List targets with their pause state and job counts' })
   @ApiOkResponse({ type: ListOf(TargetDto), example: whole([TARGET_EXAMPLE]) })
-  async list(): Promise<AdminList<TargetState>> {
+  async list(): Promise<Api.List<Api.Target<Date>>> {
     return whole(await this.targets.list());
   }
 
@@ -35,7 +36,7 @@ export class TargetsController {
   @ApiOperation({ summary: 'Get a target with its state, settings, pods, wait reasons and totals for the last hour' })
   @ApiOkResponse({ type: TargetDetailDto, example: TARGET_DETAIL_EXAMPLE })
   @ApiUnknown(NO_SUCH_TARGET)
-  async detail(@Name() target: string): Promise<TargetDetail> {
+  async detail(@Name() target: string): Promise<Api.TargetDetail<Date>> {
     return this.details.of(target);
   }
 
@@ -50,7 +51,7 @@ export class TargetsController {
     @Name() target: string,
     @AdminBody(RequiredReasonDto) { reason }: RequiredReasonDto,
     @AdminActor() actor: string,
-  ): Promise<TargetState> {
+  ): Promise<Api.Target<Date>> {
     return this.targets.pause({ target, actor, reason });
   }
 
@@ -65,7 +66,7 @@ export class TargetsController {
     @Name() target: string,
     @AdminBody(ResumeBody) { reason, since }: ResumeBody,
     @AdminActor() actor: string,
-  ): Promise<TargetState> {
+  ): Promise<Api.Target<Date>> {
     return this.targets.resume({ target, actor, reason, since });
   }
 }

@@ -1,8 +1,9 @@
 /** OpenAPI schemas of the job counts that several admin routes return. */
 import { ApiProperty } from '@nestjs/swagger';
-import { WAIT_REASONS, type WaitReason } from '../policy/wait_reason.js';
+import type * as Api from '../contract/index.js';
+import { WAIT_REASONS } from '../contract/index.js';
 
-export class CountDto {
+export class CountDto implements Api.Count {
   @ApiProperty({ type: 'integer', example: 12 })
   count: number;
 
@@ -14,7 +15,7 @@ export class CountDto {
   at_least: boolean;
 }
 
-export class StatusCountsDto {
+export class StatusCountsDto implements Api.StatusCounts {
   @ApiProperty({ type: CountDto })
   PENDING: CountDto;
 
@@ -28,7 +29,7 @@ export class StatusCountsDto {
   DONE: CountDto;
 }
 
-export class ReasonCountsDto implements Record<WaitReason, CountDto> {
+export class ReasonCountsDto implements Api.WaitReasonCounts {
   @ApiProperty({ type: CountDto })
   due: CountDto;
 

@@ -1,6 +1,7 @@
 /** Request and response schemas of `/partitions`, `/pods` and `/audit`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsBoolean, IsOptional } from 'class-validator';
+import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
 import { PagingDto } from '../http/paging.dto.js';
 import { ReasonDto } from '../http/reason.dto.js';
@@ -11,7 +12,7 @@ const TIME = '2026-01-31T08:00:00.000Z';
 const POD = 'host-1:4242:1b9d6bcd';
 const TARGET = 'kafka:delivery-orders-retail';
 
-export class InflightDto {
+export class InflightDto implements Api.InflightBatch<Date> {
   @ApiProperty({ type: String, example: 'kafka:delivery-orders-retail' })
   target: string;
 
@@ -29,7 +30,7 @@ export class InflightDto {
   at: Date;
 }
 
-export class PartitionDto {
+export class PartitionDto implements Api.PartitionState<Date> {
   @ApiProperty({ type: 'integer', example: 17 })
   partition: number;
 
@@ -46,7 +47,7 @@ export class PartitionDto {
   inflight: InflightDto[];
 }
 
-export class QuietDto {
+export class QuietDto implements Api.Attribution<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -57,7 +58,7 @@ export class QuietDto {
   reason?: string;
 }
 
-export class PodDto {
+export class PodDto implements Api.PodState<Date> {
   @ApiProperty({ type: String, example: POD })
   pod: string;
 
@@ -105,7 +106,7 @@ export class QuietBody extends ReasonDto {
   quiet: boolean = true;
 }
 
-export class AuditedJobDto {
+export class AuditedJobDto implements Api.AuditedJob<Date> {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 
@@ -134,7 +135,7 @@ export class AuditedJobDto {
   last_error?: string;
 }
 
-export class AuditRowDto {
+export class AuditRowDto implements Api.AuditRow<Date> {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 
@@ -216,7 +217,7 @@ export class AuditQueryDto extends PagingDto {
   to?: Date;
 }
 
-export class OutcomeDto {
+export class OutcomeDto implements Api.ActionOutcome {
   @ApiProperty({ type: 'integer', example: 3 })
   waiting: number;
 

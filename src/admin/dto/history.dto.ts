@@ -1,6 +1,7 @@
 /** Request and response schemas of `/stats/history`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsIn, IsOptional } from 'class-validator';
+import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
 import { HISTORY_BOUNDS_MS, nothing } from '../../jobs/policy/history.js';
 import type { HistoryStep } from '../../jobs/store/jobs.schema.js';
@@ -46,7 +47,7 @@ export class HistoryQueryDto {
 
 const BUCKETS = { type: 'integer', isArray: true } as const;
 
-export class HistoryPointDto {
+export class HistoryPointDto implements Api.HistoryBin<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -78,7 +79,7 @@ export class HistoryPointDto {
   wait_ms: number[];
 }
 
-export class HistoryDto {
+export class HistoryDto implements Api.History<Date> {
   @ApiProperty({ enum: STEPS, example: 'minute' })
   step: HistoryStep;
 

@@ -4,9 +4,10 @@
  */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
+import type * as Api from '../contract/index.js';
+import { WAIT_REASONS, FOUND_BY } from '../contract/index.js';
 import { IsPlainText, IsWholeNumber } from '../http/field_validators.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/deaths.js';
-import { WAIT_REASONS, type WaitReason } from '../policy/wait_reason.js';
 import { CountDto, ReasonCountsDto, REASONS_EXAMPLE } from './counts.dto.js';
 import { CancelRequestDto, JOB_EXAMPLE, JOB_ID, JobDto, ProgressDto } from './jobs.dto.js';
 
@@ -27,7 +28,7 @@ export class RunningQueryDto extends OneTargetDto {
   limit: number = 100;
 }
 
-export class WaitReasonsDto {
+export class WaitReasonsDto implements Api.WaitReasons<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -35,7 +36,7 @@ export class WaitReasonsDto {
   reasons: ReasonCountsDto;
 }
 
-export class BlockedHeadDto {
+export class BlockedHeadDto implements Api.BlockedHead {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 
@@ -52,7 +53,7 @@ export class BlockedHeadDto {
   crashes: number;
 }
 
-export class BlockedKeyDto {
+export class BlockedKeyDto implements Api.BlockedKey<Date> {
   @ApiProperty({ type: String, example: 'kafka:delivery-orders-retail' })
   target: string;
 
@@ -79,7 +80,7 @@ export class BlockedKeyDto {
       'Why the first job is not running: it awaits a retry, is scheduled for later, is rate limited, or is DEAD',
     example: 'retry',
   })
-  reason: WaitReason;
+  reason: Api.WaitReason;
 
   @ApiPropertyOptional({ type: String, example: '503: try again later' })
   last_error?: string;
@@ -88,7 +89,7 @@ export class BlockedKeyDto {
   followers: CountDto;
 }
 
-export class DeadGroupDto {
+export class DeadGroupDto implements Api.DeadGroup<Date> {
   @ApiProperty({ type: String, example: TARGET })
   target: string;
 
@@ -122,7 +123,7 @@ export class DeadGroupDto {
   last: Date;
 }
 
-export class RunningJobDto {
+export class RunningJobDto implements Api.RunningJob<Date> {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 
@@ -180,14 +181,12 @@ export class SearchDto {
   q: string;
 }
 
-export const FOUND_BY = ['id', 'key', 'dedupe_key', 'trace_id', 'code'] as const;
-
-export class FoundJobDto extends JobDto {
+export class FoundJobDto extends JobDto implements Api.FoundJob<Date> {
   @ApiProperty({ enum: FOUND_BY, example: 'key' })
   found_by: (typeof FOUND_BY)[number];
 }
 
-export class FoundDto {
+export class FoundDto implements Api.Found<Date> {
   @ApiProperty({ type: [FoundJobDto], description: 'Newest first' })
   data: FoundJobDto[];
 

@@ -1,6 +1,8 @@
 /** Request and response schemas of `/jobs` and `/jobs/:id`. */
 import { ApiProperty, ApiPropertyOptional, OmitType } from '@nestjs/swagger';
 import { IsIn, IsOptional } from 'class-validator';
+import type * as Api from '../contract/index.js';
+import { WAIT_REASONS } from '../contract/index.js';
 import { IsPlainText, IsTime, IsWholeNumber } from '../http/field_validators.js';
 import { ListOf } from '../http/list.dto.js';
 import { PagingDto } from '../http/paging.dto.js';
@@ -8,7 +10,6 @@ import { ReasonDto } from '../http/reason.dto.js';
 import { JobLane, JobStatus } from '../../jobs/jobs.types.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/deaths.js';
 import { LAST_ERROR_CHARS } from '../../jobs/policy/failure_text.js';
-import { WAIT_REASONS, type WaitReason } from '../policy/wait_reason.js';
 
 export const JOB_ID = '65f1c0ffee65f1c0ffee65f1';
 const STATUSES = Object.values(JobStatus);
@@ -100,7 +101,7 @@ export class JobsQueryDto extends PagingDto {
   page?: number;
 }
 
-export class RunDto {
+export class RunDto implements Api.Run<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -117,7 +118,7 @@ export class RunDto {
   error?: string;
 }
 
-export class ProgressDto {
+export class ProgressDto implements Api.Progress<Date> {
   @ApiProperty({ type: Number, minimum: 0, maximum: 100, example: 40 })
   percent: number;
 
@@ -128,7 +129,7 @@ export class ProgressDto {
   at: Date;
 }
 
-export class CancelRequestDto {
+export class CancelRequestDto implements Api.Attribution<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -139,7 +140,7 @@ export class CancelRequestDto {
   reason: string;
 }
 
-export class DeathDto {
+export class DeathDto implements Api.Death {
   @ApiProperty({ enum: DEATH_CLASSES, enumName: 'DeathClass', example: 'answered' })
   class: DeathClass;
 
@@ -162,7 +163,7 @@ const ANY_JSON = {
   nullable: true,
 };
 
-export class JobDetailDto {
+export class JobDetailDto implements Api.JobDetail<Date> {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 
@@ -209,7 +210,7 @@ export class JobDetailDto {
     description: 'Set only on waiting jobs',
     example: 'retry',
   })
-  wait_reason?: WaitReason;
+  wait_reason?: Api.WaitReason;
 
   @ApiProperty({ type: 'integer', example: 6 })
   attempts: number;
@@ -332,7 +333,7 @@ const DETAIL_ONLY_FIELDS = [
   'timeout_ms',
 ] as const;
 
-export class JobDto extends OmitType(JobDetailDto, DETAIL_ONLY_FIELDS) {}
+export class JobDto extends OmitType(JobDetailDto, DETAIL_ONLY_FIELDS) implements Api.Job<Date> {}
 
 export class DeadJobBody extends ReasonDto {
   @ApiPropertyOptional({
@@ -345,7 +346,7 @@ export class DeadJobBody extends ReasonDto {
   closed_at?: Date;
 }
 
-export class SkippedDto {
+export class SkippedDto implements Api.Skipped {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 
@@ -353,7 +354,7 @@ export class SkippedDto {
   skipped: true;
 }
 
-export class CancelledDto {
+export class CancelledDto implements Api.Cancelled {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 
@@ -364,7 +365,7 @@ export class CancelledDto {
   state: 'deleted' | 'cancel_requested';
 }
 
-export class JobPageDto extends ListOf(JobDto) {
+export class JobPageDto extends ListOf(JobDto) implements Api.JobPage<Date> {
   @ApiProperty({ type: 'integer', example: 1 })
   page: number;
 

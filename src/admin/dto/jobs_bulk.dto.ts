@@ -3,6 +3,7 @@ import { ApiProperty, ApiPropertyOptional, OmitType, PickType } from '@nestjs/sw
 import { Type } from 'class-transformer';
 import { ArrayMaxSize, ArrayNotEmpty, IsArray, IsBoolean, IsIn, IsInt, IsObject } from 'class-validator';
 import { IsOptional, Matches, Max, Min, ValidateNested } from 'class-validator';
+import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
 import { MAX_CURSOR_CHARS } from '../http/paging.dto.js';
 import { ReasonDto } from '../http/reason.dto.js';
@@ -14,7 +15,7 @@ import { CountDto } from './counts.dto.js';
 /** Maximum number of job ids in one request. */
 const MAX_IDS = 1_000;
 
-export class BulkFilterDto {
+export class BulkFilterDto implements Api.BulkFilter<Date> {
   @ApiPropertyOptional({
     enum: ['DEAD'],
     description: 'Bulk retry and bulk skip apply only to dead jobs',
@@ -165,7 +166,7 @@ export class BulkRetryDto extends BulkDto {
   start_at?: Date;
 }
 
-export class BulkAnswerDto {
+export class BulkAnswerDto implements Api.DeadJobsBulkResult<Date> {
   @ApiProperty({ type: 'integer', example: 500 })
   changed: number;
 
@@ -222,12 +223,10 @@ export class BulkAnswerDto {
   dry_run: boolean;
 }
 
-export class BulkCancelAnswerDto extends OmitType(BulkAnswerDto, [
-  'left_out',
-  'too_late',
-  'too_slow',
-  'until',
-] as const) {
+export class BulkCancelAnswerDto
+  extends OmitType(BulkAnswerDto, ['left_out', 'too_late', 'too_slow', 'until'] as const)
+  implements Api.BulkCancelResult
+{
   @ApiProperty({
     type: 'integer',
     description: 'Number of jobs that were not cancelled because they were in flight or locked',

@@ -1,13 +1,13 @@
 /** Response schemas of `/overview`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
-import type { Matter } from '../../jobs/policy/needs.js';
+import type * as Api from '../contract/index.js';
 import { CountDto } from './counts.dto.js';
 import { TotalsDto } from './targets.dto.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';
 const POD = 'host-1:4242:1b9d6bcd';
 const TARGET = 'kafka:delivery-orders-retail';
-const KINDS: readonly Matter['kind'][] = [
+const KINDS: readonly Api.Matter['kind'][] = [
   'no_pods',
   'unserved',
   'dead_jobs',
@@ -25,7 +25,7 @@ const KINDS: readonly Matter['kind'][] = [
 /** An issue on the overview. `kind` determines which of the optional fields are set. */
 export class MatterDto {
   @ApiProperty({ enum: KINDS, enumName: 'MatterKind', example: 'dead_jobs' })
-  kind: Matter['kind'];
+  kind: Api.Matter['kind'];
 
   @ApiPropertyOptional({ type: String, example: TARGET })
   target?: string;
@@ -90,7 +90,7 @@ export class MatterDto {
   next_run_at?: Date;
 }
 
-export class TargetGlanceDto {
+export class TargetGlanceDto implements Api.TargetSummary<Date> {
   @ApiProperty({ type: String, example: TARGET })
   name: string;
 
@@ -110,7 +110,7 @@ export class TargetGlanceDto {
   oldest_due_at?: Date;
 }
 
-export class PodGlanceDto {
+export class PodGlanceDto implements Api.Pod<Date> {
   @ApiProperty({ type: String, example: POD })
   pod: string;
 
@@ -130,7 +130,7 @@ export class PodGlanceDto {
   quiet: boolean;
 }
 
-export class PartitionGlanceDto {
+export class PartitionGlanceDto implements Api.PartitionSummary {
   @ApiProperty({ type: 'integer', example: 17 })
   partition: number;
 
@@ -146,15 +146,15 @@ export class PartitionGlanceDto {
   sending: number;
 }
 
-export class OverviewDto {
+export class OverviewDto implements Api.Overview<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
   @ApiProperty({ type: [MatterDto], description: 'Issues that need attention, most urgent first' })
-  needs: MatterDto[];
+  needs: Api.Matter<Date>[];
 
   @ApiProperty({ type: [MatterDto], description: 'Issues that the engine handles automatically' })
-  handled: MatterDto[];
+  handled: Api.Matter<Date>[];
 
   @ApiProperty({ type: [TargetGlanceDto] })
   targets: TargetGlanceDto[];

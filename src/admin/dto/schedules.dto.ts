@@ -1,6 +1,7 @@
 /** Request and response schemas of `/schedules`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional, IsString } from 'class-validator';
+import type * as Api from '../contract/index.js';
 import { IsWholeNumber } from '../http/field_validators.js';
 import { ReasonDto } from '../http/reason.dto.js';
 import { MissedSlotPolicy, SkipReason } from '../../schedules/schedule_rules.js';
@@ -18,7 +19,7 @@ export class PreviewQuery {
   count: number = 10;
 }
 
-export class LastRunBody {
+export class LastRunBody implements Api.LastRun<Date> {
   @ApiProperty({ type: Date })
   started_at: Date;
 
@@ -26,15 +27,15 @@ export class LastRunBody {
   ms: number;
 
   @ApiProperty({ enum: ['success', 'failure'] })
-  result: string;
+  result: Api.LastRun['result'];
 }
 
-export class SlotRunBody {
+export class SlotRunBody implements Api.SlotRun<Date> {
   @ApiProperty({ type: Date, description: 'The scheduled time, as passed to the handler' })
   slot: Date;
 
   @ApiProperty({ enum: ['success', 'failure', 'skipped'], description: '`skipped` means that the slot did not run' })
-  result: string;
+  result: Api.SlotRun['result'];
 
   @ApiPropertyOptional({ enum: [true], description: 'Set on a manual run, which is not a regular slot' })
   run_now?: true;
@@ -52,10 +53,10 @@ export class SlotRunBody {
   error?: string;
 
   @ApiPropertyOptional({ enum: Object.values(SkipReason) })
-  skip_reason?: string;
+  skip_reason?: Api.SkipReason;
 }
 
-export class DisabledBody {
+export class DisabledBody implements Api.Attribution<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -66,7 +67,7 @@ export class DisabledBody {
   reason?: string;
 }
 
-export class ScheduleRunsBody {
+export class ScheduleRunsBody implements Api.ScheduleRuns<Date> {
   @ApiProperty({ type: String, example: 'nightly_report' })
   code: string;
 
@@ -80,7 +81,7 @@ export class ScheduleRunsBody {
   disabled?: DisabledBody;
 }
 
-export class ScheduleBody {
+export class ScheduleBody implements Api.Schedule<Date> {
   @ApiProperty({ type: String, example: '65f0c0ffee0c0ffee0c0ffee' })
   _id: string;
 
@@ -138,7 +139,7 @@ export class ScheduleBody {
   last_skipped_at?: Date;
 
   @ApiPropertyOptional({ enum: Object.values(SkipReason) })
-  last_skip_reason?: string;
+  last_skip_reason?: Api.SkipReason;
 
   @ApiPropertyOptional({ type: Date, description: 'Start of the last successful run' })
   last_success_at?: Date;
@@ -199,7 +200,7 @@ export const SCHEDULE_EXAMPLE: ScheduleBody = {
   orphaned: false,
 };
 
-export class RunNowBody {
+export class RunNowBody implements Api.ManualRun<Date> {
   @ApiProperty({ type: String, example: 'nightly_report' })
   code: string;
 
@@ -210,7 +211,7 @@ export class RunNowBody {
   dedupe_key: string;
 }
 
-export class PreviewBody {
+export class PreviewBody implements Api.SchedulePreview<Date> {
   @ApiProperty({ type: String, example: 'nightly_report' })
   code: string;
 

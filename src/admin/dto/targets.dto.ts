@@ -1,6 +1,7 @@
 /** Request and response schemas of `/targets` and `/jobs/stats`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
+import type * as Api from '../contract/index.js';
 import { IsTime } from '../http/field_validators.js';
 import { RequiredReasonDto } from '../http/reason.dto.js';
 import { COUNTS_EXAMPLE, REASONS_EXAMPLE, ReasonCountsDto, StatusCountsDto } from './counts.dto.js';
@@ -8,7 +9,7 @@ import { COUNTS_EXAMPLE, REASONS_EXAMPLE, ReasonCountsDto, StatusCountsDto } fro
 const TIME = '2026-01-31T08:00:00.000Z';
 const TARGET = 'kafka:delivery-orders-retail';
 
-export class TargetCountsDto {
+export class TargetCountsDto implements Api.TargetCounts {
   @ApiProperty({ type: String, example: 'kafka:delivery-orders-retail' })
   name: string;
 
@@ -19,7 +20,7 @@ export class TargetCountsDto {
   counts: StatusCountsDto;
 }
 
-export class StatsDto {
+export class StatsDto implements Api.Stats<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -30,7 +31,7 @@ export class StatsDto {
   targets: TargetCountsDto[];
 }
 
-export class TotalsDto {
+export class TotalsDto implements Api.Totals {
   @ApiProperty({ type: 'integer', example: 2840 })
   enqueued: number;
 
@@ -44,7 +45,7 @@ export class TotalsDto {
   dead: number;
 }
 
-export class TargetDto extends TargetCountsDto {
+export class TargetDto extends TargetCountsDto implements Api.Target<Date> {
   @ApiPropertyOptional({ enum: ['fast', 'long'], example: 'fast' })
   lane?: string;
 
@@ -94,7 +95,7 @@ export class ResumeBody extends RequiredReasonDto {
   since?: Date;
 }
 
-export class RateLimitDto {
+export class RateLimitDto implements Api.RateLimit {
   @ApiProperty({ type: 'integer', example: 50 })
   limit: number;
 
@@ -102,7 +103,7 @@ export class RateLimitDto {
   window_ms: number;
 }
 
-export class TargetSettingsDto {
+export class TargetSettingsDto implements Api.TargetSettings {
   @ApiProperty({ type: 'integer', example: 6 })
   max_attempts: number;
 
@@ -149,7 +150,7 @@ export class TargetSettingsDto {
   keep_dead_ms?: number;
 }
 
-export class TargetDetailDto extends TargetDto {
+export class TargetDetailDto extends TargetDto implements Api.TargetDetail<Date> {
   @ApiProperty({ type: [String], description: 'Live pods that run the target', example: ['host-1:4242:1b9d6bcd'] })
   pods: string[];
 

@@ -1,7 +1,8 @@
 /** The body of every error response of the admin API. */
 import { ApiProperty } from '@nestjs/swagger';
+import type * as Api from '../contract/index.js';
 
-export class AdminErrorBody {
+export class AdminErrorBody implements Api.ErrorBody {
   @ApiProperty({ type: 'integer', example: 409 })
   statusCode: number;
 

@@ -1,21 +1,13 @@
 /** Builds the list responses of the admin API and their OpenAPI schemas. */
 import type { Type } from '@nestjs/common';
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
-
-export interface AdminList<T> {
-  data: T[];
-  /** Missing at the end. A page may be short, or empty, and still have one. */
-  next_cursor?: string;
-  total: number;
-  /** There may be more than `total`. */
-  total_at_least: boolean;
-}
+import type * as Api from '../contract/index.js';
 
 /** Returns a short list as a single page. */
-export const whole = <T>(data: T[]): AdminList<T> => ({ data, total: data.length, total_at_least: false });
+export const whole = <T>(data: T[]): Api.List<T> => ({ data, total: data.length, total_at_least: false });
 
 /** Returns one page of a list whose total is not counted. `total` is the length of the page. */
-export const pageOf = <T>(data: T[], next_cursor: string | undefined): AdminList<T> => ({
+export const pageOf = <T>(data: T[], next_cursor: string | undefined): Api.List<T> => ({
   data,
   total: data.length,
   total_at_least: next_cursor !== undefined,
@@ -23,8 +15,8 @@ export const pageOf = <T>(data: T[], next_cursor: string | undefined): AdminList
 });
 
 /** Creates the OpenAPI schema for a list of `item`. */
-export function ListOf<T>(item: Type<T>): Type<AdminList<T>> {
-  class List implements AdminList<T> {
+export function ListOf<T>(item: Type<T>): Type<Api.List<T>> {
+  class List implements Api.List<T> {
     @ApiProperty({ type: [item] })
     data: T[];
 

@@ -1,26 +1,6 @@
 /** Pure functions that determine why a waiting job is not running. */
+import type * as Api from '../contract/index.js';
 import { SUSPECT_CRASHES } from '../../jobs/policy/crashes.js';
-
-export const WAIT_REASONS = [
-  /** Nothing holds it up: it starts when it is its turn. */
-  'due',
-  /** It failed, or lost its pods, and is tried again later. */
-  'retry',
-  /** Its caller asked for a later start. */
-  'scheduled',
-  /** Its rate limit was used up. */
-  'rate_limited',
-  'target_paused',
-  /** Another job of its key comes first. */
-  'behind_key',
-  /** One of its key went DEAD, and its target lets none pass it (`after_dead: 'block'`). */
-  'behind_dead',
-  /** As many jobs of its code run as its target allows. */
-  'max_running',
-  /** No live pod knows its target, or owns its partition. */
-  'no_owner',
-] as const;
-export type WaitReason = (typeof WAIT_REASONS)[number];
 
 export interface Waiting {
   readonly attempts: number;
@@ -41,12 +21,12 @@ export interface Surroundings {
 }
 
 /** Returns the wait reason that applies regardless of a job's own state: no pod serves the target, or it is paused. */
-export function heldTogether({ served, paused }: Pick<Surroundings, 'served' | 'paused'>): WaitReason | undefined {
+export function heldTogether({ served, paused }: Pick<Surroundings, 'served' | 'paused'>): Api.WaitReason | undefined {
   if (!served) return 'no_owner';
   return paused ? 'target_paused' : undefined;
 }
 
-export function waitReason(job: Waiting, { now, served, paused, behind, full }: Surroundings): WaitReason {
+export function waitReason(job: Waiting, { now, served, paused, behind, full }: Surroundings): Api.WaitReason {
   const shared = heldTogether({ served, paused });
   if (shared) return shared;
   if (behind) return `behind_${behind}`;
@@ -55,7 +35,7 @@ export function waitReason(job: Waiting, { now, served, paused, behind, full }: 
 }
 
 /** Returns the wait reason of a job that is first in its key but not due yet. */
-export function whyLater({ attempts, crashes, run_at, next_run_at, retried_at, last_error }: Waiting): WaitReason {
+export function whyLater({ attempts, crashes, run_at, next_run_at, retried_at, last_error }: Waiting): Api.WaitReason {
   if (next_run_at <= run_at && !retried_at) return 'scheduled'; // a throttled bulk retry also sets `run_at`
   const failed = attempts > 0 || last_error !== undefined; // an unreachable target sets an error but uses no attempt
   // Suspected poison jobs are delayed to run one at a time, and a bulk retry can be throttled. Both count as `retry`.

@@ -4,6 +4,8 @@
  * Any stored schedule can be changed, but "run now" requires a live pod that declares it. For a dynamic schedule, "run
  * now" also requires the target to be registered on this pod, which needs its lane and payload schema.
  */
+import type { Types } from 'mongoose';
+import type * as Api from '../contract/index.js';
 import { errorText } from '../../common/errors.js';
 import { adminError, notFound, type AdminError } from '../http/error.js';
 import type { Clock } from '../../common/ports/clock.js';
@@ -13,7 +15,7 @@ import type { AdminAudit } from './audit.service.js';
 import type { OwnershipCheck } from '../../jobs/observability/ownership_check.js';
 import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedules/effective_slots.js';
 import type { ScheduleDoc, SlotRunDoc } from '../../schedules/schedules.schema.js';
-import type { ExtraRun, SchedulesService } from '../../schedules/schedules.service.js';
+import type { SchedulesService } from '../../schedules/schedules.service.js';
 import {
   allDeclared,
   changeSchedule,
@@ -30,22 +32,6 @@ type CheckedSchedule = ScheduleDoc & {
   /** True if no live pod declares the schedule, so it cannot run. */
   orphaned: boolean;
 };
-
-export type ScheduleView = Omit<CheckedSchedule, 'payload'> & {
-  /** The slots of the next 24 hours, `MOST_SLOTS` at most. None while it is off. */
-  next_slots: Date[];
-  running_since?: Date;
-  /** Why its slots cannot be computed. */
-  error?: string;
-};
-
-export interface ScheduleRuns {
-  code: string;
-  /** The newest first. */
-  data: SlotRunDoc[];
-  last_success_at?: Date;
-  disabled?: ScheduleDoc['disabled'];
-}
 
 const MAX_NEXT_SLOTS = 24;
 /** The maximum number of pods listed in an `other_pod` error. */
@@ -78,7 +64,7 @@ export class SchedulesAdmin {
   ) {}
 
   /** Lists only the declared schedules, because there can be a million dynamic ones. */
-  async list(): Promise<ScheduleView[]> {
+  async list(): Promise<Api.Schedule<Date, Types.ObjectId>[]> {
     return this.views(await allDeclared(this.collections));
   }
 
@@ -90,15 +76,18 @@ export class SchedulesAdmin {
   }
 
   /** Returns a page of the target's dynamic schedules, sorted by code. */
-  async listOf(target: string, page: { after: string | undefined; limit: number }): Promise<ScheduleView[]> {
+  async listOf(
+    target: string,
+    page: { after: string | undefined; limit: number },
+  ): Promise<Api.Schedule<Date, Types.ObjectId>[]> {
     return this.views(await schedulesOf(this.collections, target, page));
   }
 
-  async one(code: string): Promise<ScheduleView> {
+  async one(code: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.view(await this.require(code));
   }
 
-  async runs(code: string): Promise<ScheduleRuns> {
+  async runs(code: string): Promise<Api.ScheduleRuns<Date>> {
     const schedule = await this.require(code);
     const { last_success_at, disabled } = schedule;
     return {
@@ -110,7 +99,7 @@ export class SchedulesAdmin {
   }
 
   /** The schedule continues with its next future slot. Slots that were missed while it was disabled do not run. */
-  enable(code: string, actor: string, reason?: string): Promise<ScheduleView> {
+  enable(code: string, actor: string, reason?: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.change({ code, actor, reason }, (schedule, now) =>
       schedule.enabled
         ? undefined
@@ -119,7 +108,7 @@ export class SchedulesAdmin {
   }
 
   /** Stops enqueuing new slots. A slot that is already enqueued still runs. */
-  disable(code: string, actor: string, reason?: string): Promise<ScheduleView> {
+  disable(code: string, actor: string, reason?: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.change({ code, actor, reason }, (schedule, at) => {
       if (!schedule.enabled) return undefined;
       const disabled = { at, actor, ...(reason !== undefined && { reason }) };
@@ -128,7 +117,12 @@ export class SchedulesAdmin {
   }
 
   /** Throws `invalid_cron` before any write if the expression is invalid. */
-  override(code: string, cron_override: string, actor: string, reason?: string): Promise<ScheduleView> {
+  override(
+    code: string,
+    cron_override: string,
+    actor: string,
+    reason?: string,
+  ): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.change({ code, actor, reason }, (schedule, now) => {
       const override = { cron_override, override_timezone: schedule.timezone };
       const next_run_at = nextAfterChange(schedule, { ...schedule, ...override }, now);
@@ -136,7 +130,7 @@ export class SchedulesAdmin {
     });
   }
 
-  clearOverride(code: string, actor: string, reason?: string): Promise<ScheduleView> {
+  clearOverride(code: string, actor: string, reason?: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.change({ code, actor, reason }, (schedule, now) => {
       if (schedule.cron_override === undefined) return undefined;
       const { cron_override: _, ...rest } = schedule;
@@ -145,7 +139,7 @@ export class SchedulesAdmin {
     });
   }
 
-  async runNow(code: string, actor: string, reason?: string): Promise<ExtraRun> {
+  async runNow(code: string, actor: string, reason?: string): Promise<Api.ManualRun<Date>> {
     const schedule = await findSchedule(this.collections, code);
     const known = schedule && (await this.ownership.known([schedule.target])).size > 0;
     if (!known) throw notFound(`no live pod declares ${code}`);
@@ -170,7 +164,7 @@ export class SchedulesAdmin {
   }
 
   /** Computes the next `count` slots, even if the schedule is disabled. */
-  async preview(code: string, count: number): Promise<SchedulePreview> {
+  async preview(code: string, count: number): Promise<Api.SchedulePreview<Date>> {
     const schedule = await this.require(code);
     const { next, either_day } = slotsOf(schedule);
     const slots = [nextSlot(schedule, this.clock.now())];
@@ -184,7 +178,7 @@ export class SchedulesAdmin {
     return schedule;
   }
 
-  private async change(request: ChangeRequest, planChange: PlanChange): Promise<ScheduleView> {
+  private async change(request: ChangeRequest, planChange: PlanChange): Promise<Api.Schedule<Date, Types.ObjectId>> {
     const { code } = request;
     for (let attempt = 0; attempt < MAX_CHANGE_ATTEMPTS; attempt++) {
       const schedule = await this.require(code);
@@ -214,12 +208,12 @@ export class SchedulesAdmin {
     return changed;
   }
 
-  private async view(schedule: ScheduleDoc): Promise<ScheduleView> {
+  private async view(schedule: ScheduleDoc): Promise<Api.Schedule<Date, Types.ObjectId>> {
     const [view] = await this.views([schedule]);
     return view!;
   }
 
-  private async views(docs: readonly ScheduleDoc[]): Promise<ScheduleView[]> {
+  private async views(docs: readonly ScheduleDoc[]): Promise<Api.Schedule<Date, Types.ObjectId>[]> {
     const codes = docs.map(({ code }) => code);
     const [facts, running] = await Promise.all([this.checkOwnership(docs), runningSince(this.collections, codes)]);
     const now = this.clock.now();
@@ -243,7 +237,10 @@ export class SchedulesAdmin {
 const sortBySlot = (runs: readonly SlotRunDoc[] = []): SlotRunDoc[] =>
   [...runs].sort((a, b) => a.slot.getTime() - b.slot.getTime());
 
-function computeNextSlots(schedule: ScheduleDoc, now: Date): Pick<ScheduleView, 'next_slots' | 'error'> {
+function computeNextSlots(
+  schedule: ScheduleDoc,
+  now: Date,
+): Pick<Api.Schedule<Date, Types.ObjectId>, 'next_slots' | 'error'> {
   try {
     const { next } = slotsOf(schedule);
     const next_slots: Date[] = [];
@@ -255,16 +252,6 @@ function computeNextSlots(schedule: ScheduleDoc, now: Date): Pick<ScheduleView, 
   } catch (error) {
     return { next_slots: [], error: errorText(error) };
   }
-}
-
-export interface SchedulePreview {
-  code: string;
-  /** The expression that counts, and the zone in which it is read. */
-  cron: string;
-  timezone: string;
-  slots: Date[];
-  /** What is easily misread in the expression. */
-  note?: string;
 }
 
 const EITHER_DAY_NOTE =

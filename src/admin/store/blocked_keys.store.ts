@@ -2,9 +2,9 @@
  * Reads waiting fast-lane jobs by ordering key. Each query reads a limited index range, so its cost does not depend on
  * the size of the backlog.
  */
+import type * as Api from '../contract/index.js';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo } from 'mongoose';
-import type { BoundedCount } from './job_list.store.js';
 import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
@@ -48,7 +48,7 @@ export async function listWaitingOf(
   return jobs.find<ListedJob>({ ...waitingFilter(key), ...(after && afterFilter(after)) }, options).toArray();
 }
 
-export async function countWaitingOf({ jobs }: JobsCollections, key: OneKey, maxCount: number): Promise<BoundedCount> {
+export async function countWaitingOf({ jobs }: JobsCollections, key: OneKey, maxCount: number): Promise<Api.Count> {
   const count = await jobs.countDocuments(waitingFilter(key), { limit: maxCount + 1, hint: 'in_order' });
   return { count: Math.min(count, maxCount), at_least: count > maxCount };
 }

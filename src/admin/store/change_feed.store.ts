@@ -1,18 +1,10 @@
 /** Reads the change tokens: a few values that the change feed polls to detect changes cheaply. */
 import type { mongo } from 'mongoose';
+import type * as Api from '../contract/index.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 
-export interface Marks {
-  /** Id of the newest job. */
-  jobs?: string;
-  /** When a job last went DEAD. */
-  dead?: string;
-  /** The last change by an admin, and the last pause or resumption by the engine. */
-  changes?: string;
-}
-
 /** Runs one aggregation that reads the newest entry of three indexes, and the targets that were ever paused. */
-export async function readMarks({ jobs, audit, targets }: JobsCollections): Promise<Marks> {
+export async function readMarks({ jobs, audit, targets }: JobsCollections): Promise<Api.ChangeTokens> {
   const pipeline = [
     { $sort: { _id: -1 } },
     { $limit: 1 },
@@ -33,8 +25,8 @@ export async function readMarks({ jobs, audit, targets }: JobsCollections): Prom
       { $project: { _id: 0, kind: { $literal: 'changes' }, token: 1 } },
     ]),
   ];
-  const docs = await jobs.aggregate<{ kind: keyof Marks; token: mongo.ObjectId | Date }>(pipeline).toArray();
-  const tokens: Marks = {};
+  const docs = await jobs.aggregate<{ kind: keyof Api.ChangeTokens; token: mongo.ObjectId | Date }>(pipeline).toArray();
+  const tokens: Api.ChangeTokens = {};
   for (const { kind, token } of docs) {
     const text = token instanceof Date ? token.toISOString() : token.toHexString();
     tokens[kind] = [tokens[kind], text].filter(Boolean).join(' ');

@@ -4,16 +4,16 @@
  * First, the newest jobs of each status are grouped by target. If that covers all jobs of the status, the counts are
  * exact. Otherwise PENDING and DEAD jobs are counted separately for each target.
  */
+import type * as Api from '../contract/index.js';
 import type { JobLane, JobStatus } from '../../jobs/jobs.types.js';
-import type { BoundedCount } from './job_list.store.js';
 import { askTogether, type Question } from '../../jobs/store/ask_together.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import { namesOnDead, namesOnRows, SORTS, type LikelyTarget, type NamesOnRows } from '../../jobs/store/names.store.js';
 
 export interface Counted {
-  readonly statuses: ReadonlyMap<JobStatus, BoundedCount>;
+  readonly statuses: ReadonlyMap<JobStatus, Api.Count>;
   /** Counts by status, then by target. Includes any unexpected target that was found on a job. */
-  readonly targets: ReadonlyMap<JobStatus, ReadonlyMap<string, BoundedCount>>;
+  readonly targets: ReadonlyMap<JobStatus, ReadonlyMap<string, Api.Count>>;
 }
 
 interface TargetCount {
@@ -99,7 +99,7 @@ async function findTargetsWithDeadJobs(
  * RUNNING and DONE are counted only among the newest jobs. If that sample was truncated, a target that is missing from
  * it may still have jobs.
  */
-export function countOf({ statuses, targets }: Counted, status: JobStatus, target: string): BoundedCount {
+export function countOf({ statuses, targets }: Counted, status: JobStatus, target: string): Api.Count {
   const uncounted = !isCountedPerTarget(status) && (statuses.get(status)?.at_least ?? false);
   return targets.get(status)?.get(target) ?? { count: 0, at_least: uncounted };
 }
@@ -139,7 +139,7 @@ function targetCountQuery(
   ];
 }
 
-function sumByStatus(results: readonly TargetCount[], maxCount: number): Map<JobStatus, BoundedCount> {
+function sumByStatus(results: readonly TargetCount[], maxCount: number): Map<JobStatus, Api.Count> {
   const count = (status: JobStatus): number =>
     results.reduce((sum, result) => sum + (result.status === status ? result.count : 0), 0);
   return new Map(STATUSES.map((status) => [status, bounded(count(status), maxCount)]));
@@ -149,8 +149,8 @@ function sumByTarget(
   results: readonly TargetCount[],
   maxCount: number,
   statuses: Counted['statuses'],
-): Map<JobStatus, Map<string, BoundedCount>> {
-  const counts = new Map(STATUSES.map((status) => [status, new Map<string, BoundedCount>()]));
+): Map<JobStatus, Map<string, Api.Count>> {
+  const counts = new Map(STATUSES.map((status) => [status, new Map<string, Api.Count>()]));
   for (const { status, target, count } of results) {
     const statusCounts = counts.get(status)!;
     const before = statusCounts.get(target); // a target with jobs in both lanes has two counts
@@ -161,6 +161,6 @@ function sumByTarget(
   return counts;
 }
 
-function bounded(count: number, maxCount: number): BoundedCount {
+function bounded(count: number, maxCount: number): Api.Count {
   return { count: Math.min(count, maxCount), at_least: count > maxCount };
 }

@@ -2,8 +2,8 @@
  * Reads groups of dead jobs. Jobs with the same target, code, failure class and error form a group and are adjacent in
  * the index `dead_by_group`. Every query has a limit, so its cost does not grow with the number of dead jobs.
  */
+import type * as Api from '../contract/index.js';
 import { oneBatch } from '../../common/mongo/one_batch.js';
-import type { BoundedCount } from './job_list.store.js';
 import { askTogether, type Question } from '../../jobs/store/ask_together.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
@@ -31,7 +31,7 @@ export async function readGroups(
 }
 
 export interface GroupSize {
-  readonly count: BoundedCount;
+  readonly count: Api.Count;
   /** When the earliest job in the group became DEAD. */
   readonly first: Date;
 }

@@ -1,5 +1,6 @@
 /** Queries for the admin API's job lists and job details. Only `findDetail` returns a payload. */
 import { mongo, type Types } from 'mongoose';
+import type * as Api from '../contract/index.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
 import { countWithin, findWithin, type Found, type Look, type Place } from './bounded_scan.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
@@ -18,12 +19,6 @@ export interface JobFilter extends JobConditions {
 
 export const sortedBy = ({ status, sort }: Pick<JobFilter, 'status' | 'sort'>): 'created_at' | 'closed_at' =>
   sort ?? (status === 'DEAD' ? 'closed_at' : 'created_at');
-
-export interface BoundedCount {
-  readonly count: number;
-  /** There may be more: the count stopped at its limit. */
-  readonly at_least: boolean;
-}
 
 /** A scan by key excludes waiting fast-lane jobs, because blocked_keys.store.ts finds them through an index. */
 const WAITING_FAST = { status: 'PENDING', lane: 'fast' } as const;
@@ -44,11 +39,7 @@ export async function listJobs(
 }
 
 /** Counts the matches among the newest `maxCount` jobs with the filter's status (and its target, for dead jobs). */
-export async function countJobs(
-  collections: JobsCollections,
-  filter: JobFilter,
-  maxCount: number,
-): Promise<BoundedCount> {
+export async function countJobs(collections: JobsCollections, filter: JobFilter, maxCount: number): Promise<Api.Count> {
   const { others, ...lookup } = planScan(filter);
   const scan = { ...lookup, order: -1, scan_limit: maxCount + 1 } as const;
   const { count, scanned_to } = await countWithin(collections, scan, conditionsOf(others));

@@ -2,7 +2,7 @@
 import { Controller, Inject, type Type } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { ApiOkResponse } from '@nestjs/swagger';
-import type { AdminList } from '../../admin/http/list.dto.js';
+import type * as Api from '../../admin/contract/index.js';
 
 export interface ResponseAdapter<Current> {
   /** The older shape, for the OpenAPI document. */
@@ -20,7 +20,7 @@ type Routes<Base> = {
 type Handler = (this: { modules: ModuleRef }, ...args: unknown[]) => Promise<unknown>;
 
 /** Turns `{ data, total }` into a plain array. */
-export function arrayOf<Item>({ type, convert }: ResponseAdapter<Item>): ResponseAdapter<AdminList<Item>> {
+export function arrayOf<Item>({ type, convert }: ResponseAdapter<Item>): ResponseAdapter<Api.List<Item>> {
   return { type: [type as Type], convert: ({ data }, modules) => data.map((item) => convert(item, modules)) };
 }
 

@@ -1,23 +1,20 @@
 /** Adds the fields of release 3b865df to the current admin responses. */
 import type { ModuleRef } from '@nestjs/core';
-import type { PodState } from '../../admin/services/status/engine_state.service.js';
-import type { JobDetail, JobPage } from '../../admin/services/jobs/jobs_reader.service.js';
-import type { TargetState } from '../../admin/services/status/target_states.service.js';
+import type { Types } from 'mongoose';
+import type * as Api from '../../admin/contract/index.js';
 import { redactHeaders } from '../../admin/policy/redact.js';
-import type { ListedJob } from '../../jobs/store/projections.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collections.js';
 import { JobTargetsRegistry } from '../../jobs/targets/job_targets.registry.js';
-import type { ScheduleView } from '../../admin/services/schedules_admin.service.js';
 import type { ResponseAdapter } from './adapt_controller.js';
 import { readHeaders } from './job_headers.store.js';
 import * as dto from './responses.dto.js';
 
-export const WORKER: ResponseAdapter<PodState> = {
+export const WORKER: ResponseAdapter<Api.PodState<Date>> = {
   type: dto.WorkerDto,
   convert: (pod) => ({ ...pod, pod_id: pod.pod, version: pod.node }),
 };
 
-export const TARGET: ResponseAdapter<TargetState> = {
+export const TARGET: ResponseAdapter<Api.Target<Date>> = {
   type: dto.LegacyTargetDto,
   // Unlike `paused_by`, `by` is also set after a resume.
   convert: (target) => ({
@@ -26,7 +23,7 @@ export const TARGET: ResponseAdapter<TargetState> = {
   }),
 };
 
-export const SCHEDULE: ResponseAdapter<ScheduleView> = {
+export const SCHEDULE: ResponseAdapter<Api.Schedule<Date, Types.ObjectId>> = {
   type: dto.LegacyScheduleBody,
   convert: ({ last_run, ...schedule }) => ({
     ...schedule,
@@ -34,24 +31,30 @@ export const SCHEDULE: ResponseAdapter<ScheduleView> = {
   }),
 };
 
-export const JOB_DETAIL: ResponseAdapter<JobDetail> = { type: dto.LegacyJobDetailDto, convert: withCancelledBy };
+export const JOB_DETAIL: ResponseAdapter<Api.JobDetail<Date, Types.ObjectId>> = {
+  type: dto.LegacyJobDetailDto,
+  convert: withCancelledBy,
+};
 
-export const JOB: ResponseAdapter<ListedJob> = {
+export const JOB: ResponseAdapter<Api.Job<Date, Types.ObjectId>> = {
   type: dto.LegacyJobDto,
   convert: async (job, modules) => (await withHeaders([job], modules))[0],
 };
 
-export const JOB_PAGE: ResponseAdapter<JobPage> = {
+export const JOB_PAGE: ResponseAdapter<Api.JobPage<Date, Types.ObjectId>> = {
   type: dto.LegacyJobPageDto,
   convert: async (page, modules) => ({ ...page, data: (await withHeaders(page.data, modules)).map(withCancelledBy) }),
 };
 
-function withCancelledBy({ cancel_requested: request, ...job }: ListedJob): object {
+function withCancelledBy({ cancel_requested: request, ...job }: Api.Job<Date, Types.ObjectId>): object {
   return { ...job, ...(request && { cancel_requested: { ...request, by: request.actor } }) };
 }
 
 /** Current lists omit headers. They are masked here by the same rule as in `GET /jobs/:id`. */
-async function withHeaders(jobs: readonly ListedJob[], modules: ModuleRef): Promise<ListedJob[]> {
+async function withHeaders(
+  jobs: readonly Api.Job<Date, Types.ObjectId>[],
+  modules: ModuleRef,
+): Promise<Api.Job<Date, Types.ObjectId>[]> {
   const targets = modules.get(JobTargetsRegistry, { strict: false });
   const collections = modules.get<HostCollections>(HOST_COLLECTIONS, { strict: false });
   const ids = jobs.map(({ _id }) => _id);

@@ -3,6 +3,7 @@
  * missing job counts as done only if nothing else could have deleted it.
  */
 import { Inject, Injectable } from '@nestjs/common';
+import type * as Api from '../../contract/index.js';
 import { notFound } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import type { JobStatus } from '../../../jobs/jobs.types.js';
@@ -15,19 +16,6 @@ import type { AuditDoc, AuditedJob } from '../../../jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import { jobId } from './jobs_admin.service.js';
 
-export interface ActionOutcome {
-  waiting: number;
-  running: number;
-  dead: number;
-  done: number;
-  /** By people, or by the application. */
-  removed: number;
-  /** Done, or removed since: nobody knows. */
-  gone: number;
-  /** There were more jobs than are looked at. */
-  at_least: boolean;
-}
-
 @Injectable()
 export class Outcomes {
   constructor(
@@ -37,7 +25,7 @@ export class Outcomes {
   ) {}
 
   /** For a bulk action, covers only the first 100 jobs. Throws 404 `not_found`. */
-  async of(id: string): Promise<ActionOutcome> {
+  async of(id: string): Promise<Api.ActionOutcome> {
     const entry = await readAudit(this.collections, jobId(id));
     if (!entry) throw notFound('no audit entry has this id');
     const { jobs = [], count } = entry;

@@ -3,12 +3,13 @@
  * `after_dead: 'block'`. A request scans at most `admin.count_limit` jobs and returns a cursor to continue from.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { pageOf, type AdminList } from '../../http/list.dto.js';
+import type { Types } from 'mongoose';
+import type * as Api from '../../contract/index.js';
+import { pageOf } from '../../http/list.dto.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
-import { whyLater, type WaitReason } from '../../policy/wait_reason.js';
-import type { BoundedCount } from '../../store/job_list.store.js';
+import { whyLater } from '../../policy/wait_reason.js';
 import { hasLaterRows, readKeysBehind, type KeyPlace, type WaitingRow } from '../../store/blocked_keys.store.js';
 import { deadHeadsOf } from '../../store/waiting.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
@@ -16,21 +17,15 @@ import { keyCursor, readKeyCursor } from '../cursor.js';
 
 const SCAN_BATCH_SIZE = 1_000;
 
-export interface BlockedKey {
-  target: string;
-  key: string;
-  partition: number;
-  head: { _id: WaitingRow['_id']; code: string; version: number; attempts: number; crashes: number };
-  /** Nothing of the key starts before this time. Missing: before somebody has decided about its DEAD head. */
-  until?: Date;
-  reason: WaitReason;
-  last_error?: string;
-  followers: BoundedCount;
-}
-
 const HEAD_FIELDS = ['_id', 'code', 'version', 'attempts', 'crashes'] as const;
 
-const headOf = ({ _id, code, version, attempts, crashes }: BlockedKey['head']): BlockedKey['head'] => {
+const headOf = ({
+  _id,
+  code,
+  version,
+  attempts,
+  crashes,
+}: Api.BlockedHead<Types.ObjectId>): Api.BlockedHead<Types.ObjectId> => {
   return { _id, code, version, attempts, crashes };
 };
 
@@ -49,7 +44,7 @@ export class BlockedKeys {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  async list(query: BlockedKeysQuery): Promise<AdminList<BlockedKey>> {
+  async list(query: BlockedKeysQuery): Promise<Api.List<Api.BlockedKey<Date, Types.ObjectId>>> {
     const page = await this.read(query);
     return { ...page, data: await this.withDeadHeads(page.data) };
   }
@@ -58,7 +53,9 @@ export class BlockedKeys {
    * Shows the dead job as the head of each key that one blocks. Otherwise the first waiting job would appear as the
    * head with a misleading due time, because the engine keeps delaying it by an hour.
    */
-  private async withDeadHeads(keys: BlockedKey[]): Promise<BlockedKey[]> {
+  private async withDeadHeads(
+    keys: Api.BlockedKey<Date, Types.ObjectId>[],
+  ): Promise<Api.BlockedKey<Date, Types.ObjectId>[]> {
     const positions = keys
       .filter(({ target }) => this.targets.get(target)?.after_dead === 'block')
       .map(({ target, partition, key }) => ({ target, partition, order_key: key }));
@@ -84,10 +81,14 @@ export class BlockedKeys {
     return hasLaterRows(this.collections, { target, partitions, now });
   }
 
-  private async read({ target, cursor, limit }: BlockedKeysQuery): Promise<AdminList<BlockedKey>> {
+  private async read({
+    target,
+    cursor,
+    limit,
+  }: BlockedKeysQuery): Promise<Api.List<Api.BlockedKey<Date, Types.ObjectId>>> {
     const now = this.clock.now();
     if (target !== undefined && !(await this.hasDelayedJobs(target, now))) return pageOf([], undefined);
-    const data: BlockedKey[] = [];
+    const data: Api.BlockedKey<Date, Types.ObjectId>[] = [];
     let after: KeyPlace | undefined = readKeyCursor(cursor, target);
     for (let remaining = this.config.admin.count_limit; remaining > 0;) {
       const batchSize = Math.min(SCAN_BATCH_SIZE, remaining);
@@ -123,7 +124,7 @@ function toBlockedKey(
   [head, ...followers]: readonly WaitingRow[],
   now: Date,
   isTruncated: boolean,
-): BlockedKey | undefined {
+): Api.BlockedKey<Date, Types.ObjectId> | undefined {
   if (!head || head.key === undefined || head.next_run_at <= now) return undefined;
   const { target, key, partition, next_run_at, last_error } = head;
   return {

@@ -1,27 +1,15 @@
 /** Lists dead jobs, grouped by target, code, failure class and error. */
 import { Inject, Injectable } from '@nestjs/common';
-import { pageOf, type AdminList } from '../../http/list.dto.js';
+import type * as Api from '../../contract/index.js';
+import { pageOf } from '../../http/list.dto.js';
 import { invalidCursor } from '../../http/paging.dto.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { groupsOf } from '../../../jobs/policy/deaths.js';
-import type { BoundedCount } from '../../store/job_list.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readGroups, sizesOf, type DeadOne, type GroupSize } from '../../store/dead_groups.store.js';
 
-export interface DeadGroup {
-  target: string;
-  code: string;
-  class: string;
-  /** Without its numbers and ids. */
-  error: string;
-  last_error?: string;
-  count: BoundedCount;
-  first: Date;
-  last: Date;
-}
-
 export interface EachOnes {
-  readonly groups: readonly DeadGroup[];
+  readonly groups: readonly Api.DeadGroup<Date>[];
   /** Targets that may have more groups than `groups` contains. */
   readonly cut: ReadonlySet<string>;
   /** False if the scan stopped early, so some targets may be missing. */
@@ -55,7 +43,7 @@ export class DeadGroups {
   async list(
     { target, cursor, limit }: { target?: string; cursor?: string; limit: number },
     maxCount = this.config.admin.count_limit,
-  ): Promise<AdminList<DeadGroup>> {
+  ): Promise<Api.List<Api.DeadGroup<Date>>> {
     if (cursor !== undefined && !GROUP_ID_PATTERN.test(cursor)) throw invalidCursor();
     const prefix = target === undefined ? '' : groupsOf(target);
     const found: ScannedGroup[] = [];
@@ -93,7 +81,7 @@ export class DeadGroups {
     return { groups: splitIntoGroups(jobs, isLastBatch), isLastBatch };
   }
 
-  private async summarize(found: readonly ScannedGroup[], maxCount: number): Promise<DeadGroup[]> {
+  private async summarize(found: readonly ScannedGroup[], maxCount: number): Promise<Api.DeadGroup<Date>[]> {
     const uncounted = found.filter(({ jobs, isComplete }) => !isComplete || jobs.length > maxCount);
     const sizes = await sizesOf(this.collections, uncounted.map(groupIdOf), maxCount);
     const groups = found.map((group) => toDeadGroup(group, sizes.get(groupIdOf(group))));
@@ -102,7 +90,7 @@ export class DeadGroups {
 }
 
 /** `size` is given if the group was counted by a separate query, because it is too large to read in full. */
-function toDeadGroup({ jobs }: ScannedGroup, size: GroupSize | undefined): DeadGroup {
+function toDeadGroup({ jobs }: ScannedGroup, size: GroupSize | undefined): Api.DeadGroup<Date> {
   const { target, code, death, last_error, closed_at: last } = jobs[0]!;
   const lastError = last_error === undefined ? {} : { last_error };
   const scannedSize = { count: { count: jobs.length, at_least: false }, first: jobs.at(-1)!.closed_at };

@@ -3,8 +3,9 @@
  * its audit entry. A request that loses a race changes nothing and gets a 409.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import type { mongo } from 'mongoose';
+import type { Types } from 'mongoose';
 import mongoose from 'mongoose';
+import type * as Api from '../../contract/index.js';
 import { adminError, notFound } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import type { Tx } from '../../../common/transactions/transaction.js';
@@ -30,12 +31,6 @@ export interface DeadWish extends AdminWish {
   readonly closed_at?: Date | undefined;
 }
 
-export type Cancelled =
-  /** The job waited and is removed. */
-  | { _id: mongo.ObjectId; cancelled: true; state: 'deleted' }
-  /** The job runs: its handler is told to stop, and the job does not run again. */
-  | { _id: mongo.ObjectId; cancelled: true; state: 'cancel_requested' };
-
 @Injectable()
 export class JobsAdminService {
   constructor(
@@ -52,7 +47,7 @@ export class JobsAdminService {
    * Makes a dead job PENDING and resets its attempts. Throws 404 `not_found`, or 409 `invalid_status`, `died_again` or
    * `too_late`.
    */
-  async retry({ id, actor, reason, closed_at }: DeadWish): Promise<ListedJob> {
+  async retry({ id, actor, reason, closed_at }: DeadWish): Promise<Api.Job<Date, Types.ObjectId>> {
     const job = await this.requireJob(id);
     const { status } = job;
     expectSameFailure(job, closed_at);
@@ -94,7 +89,7 @@ export class JobsAdminService {
   }
 
   /** Deletes a dead job. Throws 404 `not_found`, or 409 `invalid_status` or `died_again`. */
-  async skip({ id, actor, reason, closed_at }: DeadWish): Promise<{ _id: mongo.ObjectId; skipped: true }> {
+  async skip({ id, actor, reason, closed_at }: DeadWish): Promise<Api.Skipped<Types.ObjectId>> {
     const job = await this.requireJob(id);
     const { _id, target } = job;
     expectSameFailure(job, closed_at);
@@ -114,7 +109,7 @@ export class JobsAdminService {
    * Deletes a waiting job or aborts a running one. Throws 404 `not_found`, 409 `invalid_status` for any other status,
    * or 409 `in_flight` if the fast lane is sending the job.
    */
-  async cancel({ id, actor, reason = '' }: AdminWish): Promise<Cancelled> {
+  async cancel({ id, actor, reason = '' }: AdminWish): Promise<Api.Cancelled<Types.ObjectId>> {
     const { _id, status } = await this.requireJob(id);
     expectStatus(status, JobStatus.pending, JobStatus.running);
     return this.finalizer.inTransaction(async (tx, onEnd) => {
@@ -132,9 +127,9 @@ export class JobsAdminService {
     tx: Tx,
     job: change.ReadJob,
     { actor, reason }: { actor: string; reason: string },
-  ): Promise<Cancelled> {
+  ): Promise<Api.Cancelled<Types.ObjectId>> {
     const { _id, cancel_requested } = job;
-    const result: Cancelled = { _id, cancelled: true, state: 'cancel_requested' };
+    const result: Api.Cancelled<Types.ObjectId> = { _id, cancelled: true, state: 'cancel_requested' };
     if (cancel_requested) return result; // keep the earlier cancel request
     const request = { at: this.clock.now(), actor, reason };
     if ((await change.requestCancel(tx.session, this.collections, job, request)) === 'lost') throw concurrentChange();
@@ -152,7 +147,7 @@ export class JobsAdminService {
     onEnd: Hearing,
     job: change.ReadJob,
     { actor, reason }: { actor: string; reason: string },
-  ): Promise<Cancelled> {
+  ): Promise<Api.Cancelled<Types.ObjectId>> {
     const hookJobs = await onEnd.read([job]);
     const removed = await change.removeIn(tx.session, this.collections, job, 'PENDING');
     if (!removed) throw concurrentChange();
@@ -181,7 +176,7 @@ export class JobsAdminService {
   }
 }
 
-export function jobId(id: string): mongo.ObjectId {
+export function jobId(id: string): Types.ObjectId {
   if (!/^[0-9a-f]{24}$/i.test(id)) throw noSuchJob();
   return new mongoose.Types.ObjectId(id);
 }

@@ -8,6 +8,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
+import type * as Api from '../../contract/index.js';
 import { isLocked } from '../../../common/errors.js';
 import { adminError } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
@@ -19,7 +20,6 @@ import { errorKind, MAY_HAVE_ARRIVED, REFUSED, type DeathClass } from '../../../
 import { RETRIED, SKIPPED } from '../../../jobs/policy/job_end.js';
 import { RowChanges } from '../../../jobs/gates/row_changes.js';
 import { EndedRows } from '../../../jobs/runs/ended_rows.js';
-import type { BoundedCount } from '../../store/job_list.store.js';
 import type { Place } from '../../store/bounded_scan.store.js';
 import * as bulk from '../../store/bulk.store.js';
 import { CALL_MS, CONFLICTS, COUNT_MS, SLICE_ROWS } from './bulk_limits.js';
@@ -55,27 +55,6 @@ interface BulkContext {
   dueAt(index: number): Date;
 }
 
-export interface BulkAnswer {
-  changed: number;
-  /** Rows that match now. */
-  remaining: number;
-  /** True where the count stopped: at `admin.count_limit`, or after five seconds. */
-  remaining_at_least: boolean;
-  /** Rows that match too, but may have arrived. Missing where none are left out. */
-  left_out?: BoundedCount;
-  /** Of a retry: rows that match too, but were to start before now. Missing where there are none. */
-  too_late?: BoundedCount;
-  /** Of a paced retry: rows that match too, but whose turn would come too late. A faster one brings them back. */
-  too_slow?: BoundedCount;
-  /** Of a paced retry: when the last of them comes due. */
-  until?: Date;
-  /** Id of its row in the audit, where it changed something. */
-  action_id?: string;
-  /** Nothing before this place remains. Missing where the next call has to begin at the front. */
-  next_cursor?: string;
-  dry_run: boolean;
-}
-
 interface BulkProgress {
   readonly changed: number;
   /** The position at which the next request should continue. Absent if all matching jobs were changed. */
@@ -96,7 +75,7 @@ export class JobsBulkService {
   ) {}
 
   /** Throws 400 `invalid_input` if the filter is too broad or the limit exceeds `admin.bulk_limit`. */
-  async run(action: BulkAction, request: BulkWish, actor: string): Promise<BulkAnswer> {
+  async run(action: BulkAction, request: BulkWish, actor: string): Promise<Api.DeadJobsBulkResult<Date>> {
     const matching = this.parseFilter(request);
     const excludesUnknownOutcomes = action === 'retry' && matching.classes === undefined && matching.ids === undefined;
     const eligible = excludesUnknownOutcomes ? { ...matching, classes: REFUSED } : matching;
@@ -109,7 +88,7 @@ export class JobsBulkService {
       ? { changed: 0, rest: { after } }
       : await this.change(context, eligible, { after, limit: request.limit ?? bulk_limit });
     const nextDueAt = context.dueAt(changed);
-    const count = (start_before: bulk.DeadFilter['start_before'], from?: Place): Promise<BoundedCount> =>
+    const count = (start_before: bulk.DeadFilter['start_before'], from?: Place): Promise<Api.Count> =>
       this.count({ ...eligible, start_before }, count_limit, from);
     const remaining = rest
       ? await count(action === 'retry' ? { in_time: nextDueAt } : undefined, rest.after)
@@ -133,7 +112,7 @@ export class JobsBulkService {
   }
 
   /** Counts in batches, so that no single command scans a whole backlog. */
-  private async count(filter: bulk.DeadFilter, maxCount: number, from?: Place): Promise<BoundedCount> {
+  private async count(filter: bulk.DeadFilter, maxCount: number, from?: Place): Promise<Api.Count> {
     let count = 0;
     let after = from;
     const deadline = this.clock.monotonic() + COUNT_MS;

@@ -5,6 +5,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
+import type * as Api from '../../contract/index.js';
 import { isLocked } from '../../../common/errors.js';
 import { adminError } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
@@ -43,21 +44,6 @@ export interface BulkCancelWish {
   readonly cursor?: string | undefined;
 }
 
-export interface BulkCancelAnswer {
-  changed: number;
-  /** Waiting jobs that match now. */
-  remaining: number;
-  remaining_at_least: boolean;
-  /** Were being sent, or held by somebody's transaction: they were left alone. */
-  in_flight: number;
-  /** The first of them. Missing where there are none. */
-  in_flight_ids?: string[];
-  action_id?: string;
-  /** Nothing before this place remains. Missing where the next call has to begin at the front. */
-  next_cursor?: string;
-  dry_run: boolean;
-}
-
 interface BulkContext {
   readonly request: BulkCancelWish;
   readonly actor: string;
@@ -77,7 +63,7 @@ export class JobsBulkCancel {
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
 
-  async run(request: BulkCancelWish, actor: string): Promise<BulkCancelAnswer> {
+  async run(request: BulkCancelWish, actor: string): Promise<Api.BulkCancelResult> {
     const { bulk_limit, count_limit } = this.config.admin;
     const { limit = bulk_limit, dry_run = false, filter } = request;
     if (filter.target === undefined && filter.ids === undefined)

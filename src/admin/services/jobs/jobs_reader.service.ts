@@ -1,20 +1,19 @@
 /** Reads job lists and job details. Only the details include the payload, with the target's `redact` paths masked. */
 import { Inject, Injectable } from '@nestjs/common';
+import type { Types } from 'mongoose';
+import type * as Api from '../../contract/index.js';
 import { adminError } from '../../http/error.js';
-import type { AdminList } from '../../http/list.dto.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
 import { partitionOf } from '../../../jobs/enqueue/enqueue_row.js';
 import { errorKind } from '../../../jobs/policy/deaths.js';
 import { redact, redactHeaders, REDACTED } from '../../policy/redact.js';
-import type { WaitReason } from '../../policy/wait_reason.js';
 import { countJobs, findDetail, listJobs, sortedBy, type JobFilter } from '../../store/job_list.store.js';
 import { LISTED, type ListedJob } from '../../../jobs/store/projections.js';
 import { countWaitingOf, listWaitingOf, type OneKey } from '../../store/blocked_keys.store.js';
 import type { Place } from '../../store/bounded_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { countWaiting, listWaiting } from '../../../jobs/store/job_control.store.js';
-import type { JobDoc } from '../../../jobs/store/jobs.schema.js';
 import { namesOnRows } from '../../../jobs/store/names.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import {
@@ -34,20 +33,6 @@ const MAX_SKIP = 100_000;
 /** The maximum number of target names to discover from waiting jobs. Each name costs one index seek. */
 const MAX_TARGET_NAMES = 100;
 
-export type WaitingJob = ListedJob & { wait_reason?: WaitReason };
-
-export interface JobPage extends AdminList<WaitingJob> {
-  page: number;
-  limit: number;
-}
-
-export type JobDetail = JobDoc & {
-  wait_reason?: WaitReason;
-  max_attempts?: number;
-  delivery_mode?: string;
-  timeout_ms?: number;
-};
-
 @Injectable()
 export class JobsReader {
   constructor(
@@ -58,7 +43,10 @@ export class JobsReader {
   ) {}
 
   /** Lists jobs newest first, and dead jobs by `closed_at`. Accepts either `cursor` or a 1-based `page`. */
-  async list(filter: JobFilter, paging: { page?: number; cursor?: string; limit: number }): Promise<JobPage> {
+  async list(
+    filter: JobFilter,
+    paging: { page?: number; cursor?: string; limit: number },
+  ): Promise<Api.JobPage<Date, Types.ObjectId>> {
     if (filter.sort === 'closed_at' && filter.status !== JobStatus.dead) {
       throw invalidInput('sort: closed_at requires status=DEAD');
     }
@@ -66,7 +54,10 @@ export class JobsReader {
     return { ...page, data: await this.reasons.mark(page.data) };
   }
 
-  private async read(filter: JobFilter, paging: { page?: number; cursor?: string; limit: number }): Promise<JobPage> {
+  private async read(
+    filter: JobFilter,
+    paging: { page?: number; cursor?: string; limit: number },
+  ): Promise<Api.List<ListedJob> & Pick<Api.JobPage, 'page' | 'limit'>> {
     const { cursor, page = 1, limit } = paging;
     if (cursor !== undefined && paging.page !== undefined) throw invalidInput('page: expected either page or cursor');
     const skip = (page - 1) * limit;
@@ -102,7 +93,7 @@ export class JobsReader {
   private async listWaitingByTarget(
     target: string,
     { cursor, limit }: { cursor?: string | undefined; limit: number },
-  ): Promise<Omit<JobPage, 'page' | 'limit'>> {
+  ): Promise<Api.List<ListedJob>> {
     const from = readLaneCursor(cursor);
     const scan_limit = this.config.admin.count_limit;
     const lanes = Object.values(JobLane);
@@ -117,7 +108,7 @@ export class JobsReader {
   private async readLanes(
     target: string,
     { from, limit }: { from: ReturnType<typeof readLaneCursor>; limit: number },
-  ): Promise<Pick<JobPage, 'data' | 'next_cursor'>> {
+  ): Promise<Pick<Api.List<ListedJob>, 'data' | 'next_cursor'>> {
     const data: ListedJob[] = [];
     let next_cursor: string | undefined;
     for (const lane of [JobLane.fast, JobLane.long]) {
@@ -137,7 +128,7 @@ export class JobsReader {
   private async listByKey(
     filter: JobFilter & { key: string },
     { cursor, skip, limit }: { cursor?: string | undefined; skip: number; limit: number },
-  ): Promise<Omit<JobPage, 'page' | 'limit'>> {
+  ): Promise<Api.List<ListedJob>> {
     const scan_limit = this.config.admin.count_limit;
     const before = cursor?.length === PLACE_CHARS ? readPlaceCursor(cursor) : undefined;
     const after = cursor === undefined || before ? undefined : readRowCursor(cursor);
@@ -182,7 +173,7 @@ export class JobsReader {
   }
 
   /** Returns the job with its redacted payload and headers. Throws 404 `not_found`. */
-  async detail(id: string): Promise<JobDetail> {
+  async detail(id: string): Promise<Api.JobDetail<Date, Types.ObjectId>> {
     const job = await findDetail(this.collections, jobId(id));
     if (!job) throw noSuchJob();
     // If the target is not registered on this pod, its `redact` paths are unknown, so mask everything.

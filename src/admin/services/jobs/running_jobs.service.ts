@@ -1,24 +1,15 @@
 /** Lists the running jobs of both lanes. Fast-lane jobs are found through their partitions' in-flight markerers. */
 import { Inject, Injectable } from '@nestjs/common';
-import type { AdminList } from '../../http/list.dto.js';
+import type { Types } from 'mongoose';
+import type * as Api from '../../contract/index.js';
 import { JobLane } from '../../../jobs/jobs.types.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { listPartitions, readRunning, unsettledIn } from '../../../jobs/store/engine_state.store.js';
-import type { JobDoc } from '../../../jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 
 /** The read limit for running long-lane jobs. It is higher than a cluster is expected to run concurrently. */
 const MAX_LONG_LANE_JOBS = 1_000;
-
-export interface RunningJob extends Pick<JobDoc, '_id' | 'target' | 'code' | 'key' | 'version' | 'lane' | 'attempts'> {
-  /** Null: its pod has gone, and nobody has taken its partition yet. */
-  pod: string | null;
-  since: Date;
-  timeout_ms?: number;
-  progress?: JobDoc['progress'];
-  cancel_requested?: JobDoc['cancel_requested'];
-}
 
 @Injectable()
 export class RunningJobs {
@@ -28,7 +19,13 @@ export class RunningJobs {
   ) {}
 
   /** Lists the longest-running jobs first. */
-  async list({ target, limit }: { target?: string; limit: number }): Promise<AdminList<RunningJob>> {
+  async list({
+    target,
+    limit,
+  }: {
+    target?: string;
+    limit: number;
+  }): Promise<Api.List<Api.RunningJob<Date, Types.ObjectId>>> {
     const long = await readRunning(this.collections, MAX_LONG_LANE_JOBS);
     const all = [...long.map(toRunningJob), ...(await this.readFastLane())].filter(
       (job) => target === undefined || job.target === target,
@@ -44,7 +41,7 @@ export class RunningJobs {
     };
   }
 
-  private async readFastLane(): Promise<RunningJob[]> {
+  private async readFastLane(): Promise<Api.RunningJob<Date, Types.ObjectId>[]> {
     const partitions = await listPartitions(this.collections);
     const markers = partitions.flatMap(({ owner, inflight }) => inflight.map((marker) => ({ owner, marker })));
     const inFlight = await unsettledIn(
@@ -60,7 +57,7 @@ export class RunningJobs {
 }
 
 /** Falls back to `updated_at`, because a claimed job has no `started_at` until it gets its rate-limit ticket. */
-function toRunningJob(job: ListedJob): RunningJob {
+function toRunningJob(job: ListedJob): Api.RunningJob<Date, Types.ObjectId> {
   const { _id, target, code, key, version, lane, attempts, claimed_by, started_at, updated_at, progress } = job;
   const { cancel_requested } = job;
   return {

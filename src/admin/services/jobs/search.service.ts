@@ -4,7 +4,8 @@
  * code or a generated dedupe key, which have no index.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import mongoose from 'mongoose';
+import mongoose, { type Types } from 'mongoose';
+import type * as Api from '../../contract/index.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobStatus } from '../../../jobs/jobs.types.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
@@ -12,20 +13,10 @@ import type { Found } from '../../store/bounded_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import * as store from '../../store/search.store.js';
 import { JobsReader } from './jobs_reader.service.js';
-import type { FOUND_BY } from '../../dto/job_queries.dto.js';
 import { WaitReasons } from './wait_reasons.service.js';
 
 /** The maximum number of results from each query of a search. */
 const MAX_RESULTS = 50;
-
-export type FoundJob = ListedJob & { found_by: (typeof FOUND_BY)[number] };
-
-export interface FoundJobs {
-  data: FoundJob[];
-  more: boolean;
-  /** More run or wait than were looked at: so many, the newest. */
-  only_newest?: number;
-}
 
 const jobsOf = (found: readonly Found<ListedJob>[]): ListedJob[][] => found.map(({ docs }) => docs);
 
@@ -38,7 +29,7 @@ export class Search {
     @Inject(WaitReasons) private readonly reasons: WaitReasons,
   ) {}
 
-  async find(text: string): Promise<FoundJobs> {
+  async find(text: string): Promise<Api.Found<Date, Types.ObjectId>> {
     const [indexed, active] = await Promise.all([this.findByIndex(text), this.scanActive(text)]);
     let found = [...indexed, ...jobsOf(active)];
     if (found.every((jobs) => jobs.length === 0)) found = jobsOf(await this.scanFinished(text));
@@ -95,7 +86,7 @@ export class Search {
   }
 }
 
-function foundBy(job: ListedJob, text: string): FoundJob['found_by'] {
+function foundBy(job: ListedJob, text: string): Api.FoundJob['found_by'] {
   if (job._id.toHexString() === text.toLowerCase()) return 'id';
   return (['key', 'dedupe_key', 'trace_id'] as const).find((name) => job[name] === text) ?? 'code';
 }

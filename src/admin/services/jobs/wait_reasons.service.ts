@@ -1,18 +1,12 @@
 /** Determines why jobs are waiting, either per job or as counts per reason. */
 import { Inject, Injectable } from '@nestjs/common';
+import type * as Api from '../../contract/index.js';
+import { WAIT_REASONS } from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
 import { groupIn, placeOf } from '../../../jobs/policy/claim_plan.js';
-import {
-  heldTogether,
-  waitReason,
-  WAIT_REASONS,
-  type Surroundings,
-  type Waiting,
-  type WaitReason,
-} from '../../policy/wait_reason.js';
-import type { BoundedCount } from '../../store/job_list.store.js';
+import { heldTogether, waitReason, type Surroundings, type Waiting } from '../../policy/wait_reason.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
 import type { KeyOf } from '../../../jobs/store/job_change.store.js';
 import { namesThatWait } from '../../store/counts.store.js';
@@ -32,15 +26,8 @@ import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
 /** The sample size per request. It is enough to show the main reasons; reading more jobs would slow the pod down. */
 const MAX_SAMPLED_JOBS = 2_000;
 
-export type Reasons = Record<WaitReason, BoundedCount>;
-
-export interface ReasonCounts {
-  at: Date;
-  reasons: Reasons;
-}
-
-const mapReasons = (count: (reason: WaitReason) => BoundedCount): Reasons =>
-  Object.fromEntries(WAIT_REASONS.map((reason) => [reason, count(reason)])) as Reasons;
+const mapReasons = (count: (reason: Api.WaitReason) => Api.Count): Api.WaitReasonCounts =>
+  Object.fromEntries(WAIT_REASONS.map((reason) => [reason, count(reason)])) as Api.WaitReasonCounts;
 
 interface TargetLane {
   readonly target: string;
@@ -60,7 +47,7 @@ export class WaitReasons {
   ) {}
 
   /** Adds `wait_reason` to each PENDING job. */
-  async mark<T extends ListedJob>(jobs: readonly T[]): Promise<(T & { wait_reason?: WaitReason })[]> {
+  async mark<T extends ListedJob>(jobs: readonly T[]): Promise<(T & { wait_reason?: Api.WaitReason })[]> {
     const waiting = jobs.filter(({ status }) => status === JobStatus.pending);
     if (waiting.length === 0) return [...jobs];
     const [snapshot, behind, full] = await Promise.all([
@@ -77,10 +64,10 @@ export class WaitReasons {
     });
   }
 
-  async count(target?: string): Promise<ReasonCounts> {
+  async count(target?: string): Promise<Api.WaitReasons<Date>> {
     const selected = target === undefined ? undefined : { fast: [target], long: [target] };
     const found = await this.byTarget(selected ?? namesThatWait(this.collections));
-    const sum = (reason: WaitReason): BoundedCount => ({
+    const sum = (reason: Api.WaitReason): Api.Count => ({
       count: [...found.values()].reduce((all, counts) => all + counts[reason].count, 0),
       at_least: [...found.values()].some((counts) => counts[reason].at_least),
     });
@@ -93,14 +80,14 @@ export class WaitReasons {
   async byTarget(
     targets: ByLane | Promise<ByLane>,
     pendingSnapshot = this.snapshots.read(),
-  ): Promise<Map<string, Reasons>> {
+  ): Promise<Map<string, Api.WaitReasonCounts>> {
     const [waiting, snapshot] = await Promise.all([targets, pendingSnapshot]);
     const names = [...new Set([...waiting.fast, ...waiting.long])];
     const { count_limit } = this.config.admin;
     const perTarget = (limit: number): number => Math.ceil(Math.min(limit, count_limit) / Math.max(1, names.length));
     const [readLimit, countLimit] = [perTarget(MAX_SAMPLED_JOBS), perTarget(count_limit)];
-    const counts = new Map(names.map((name) => [name, new Map<WaitReason, number>()]));
-    const add = (target: string, reason: WaitReason, count: number): void => {
+    const counts = new Map(names.map((name) => [name, new Map<Api.WaitReason, number>()]));
+    const add = (target: string, reason: Api.WaitReason, count: number): void => {
       const targetCounts = counts.get(target)!;
       targetCounts.set(reason, (targetCounts.get(reason) ?? 0) + count);
     };
@@ -137,7 +124,7 @@ export class WaitReasons {
   }
 
   /** `jobs` must be the first jobs of each target in index order, so that they include the first job of each key. */
-  private async reasonsOf(jobs: readonly WaitingJob[], snapshot: Scene): Promise<[WaitingJob, WaitReason][]> {
+  private async reasonsOf(jobs: readonly WaitingJob[], snapshot: Scene): Promise<[WaitingJob, Api.WaitReason][]> {
     const fast = jobs.filter(({ lane }) => lane === JobLane.fast);
     const [dead, full] = await Promise.all([this.findKeysBlockedByDead(fast), this.findFullGroups(jobs)]);
     const heads = new Map<string, WaitingJob>();
@@ -213,7 +200,7 @@ const isKnown = ({ target, lane }: TargetLane, { known }: Scene): boolean =>
  * Returns the wait reason that all jobs of a target and lane share, if there is one. While some partitions have no
  * owner, fast-lane jobs share none, because the reason depends on the partition.
  */
-function targetWaitReason(targetLane: TargetLane, snapshot: Scene): WaitReason | undefined {
+function targetWaitReason(targetLane: TargetLane, snapshot: Scene): Api.WaitReason | undefined {
   const served = isKnown(targetLane, snapshot);
   const dependsOnPartition = served && targetLane.lane === JobLane.fast && snapshot.unowned.size > 0;
   return dependsOnPartition ? undefined : heldTogether({ served, paused: isPaused(targetLane, snapshot) });
@@ -222,7 +209,7 @@ function targetWaitReason(targetLane: TargetLane, snapshot: Scene): WaitReason |
 const isPaused = ({ target }: TargetLane, { pauses }: Scene): boolean =>
   pauses.some(({ _id, state }) => _id === target && state === 'paused');
 
-function reasonOf(job: LocatedJob, snapshot: Scene, blockers: Pick<Surroundings, 'behind' | 'full'>): WaitReason {
+function reasonOf(job: LocatedJob, snapshot: Scene, blockers: Pick<Surroundings, 'behind' | 'full'>): Api.WaitReason {
   const served = isKnown(job, snapshot) && (job.lane === JobLane.long || !snapshot.unowned.has(job.partition));
   return waitReason(job, { now: snapshot.now, served, paused: isPaused(job, snapshot), ...blockers });
 }

@@ -4,9 +4,10 @@
  */
 import { Inject, Injectable, type OnModuleDestroy } from '@nestjs/common';
 import { Observable, type Subscriber } from 'rxjs';
+import type * as Api from '../../contract/index.js';
 import { CLOCK, type Clock, type Timer } from '../../../common/ports/clock.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { readMarks, type Marks } from '../../store/change_feed.store.js';
+import { readMarks } from '../../store/change_feed.store.js';
 
 const POLL_INTERVAL_MS = 1_000;
 /**
@@ -16,7 +17,7 @@ const KEEP_ALIVE_MS = 15_000;
 
 export interface PulseEvent {
   type: 'pulse';
-  data: Marks & { at: Date };
+  data: Api.Pulse<Date>;
 }
 
 @Injectable()
@@ -45,7 +46,7 @@ export class Pulse implements OnModuleDestroy {
   }
 
   /** While the feed has subscribers, reuses the result of the last poll instead of querying the database. */
-  async currentTokens(): Promise<Marks> {
+  async currentTokens(): Promise<Api.ChangeTokens> {
     return this.last && this.timer ? this.last.data : readMarks(this.collections);
   }
 

@@ -1,26 +1,17 @@
 /** Reads partitions, pods and the audit log for the admin API, and drains pods. Never exposes lease tokens. */
 import { Inject, Injectable } from '@nestjs/common';
+import type { Types } from 'mongoose';
+import type * as Api from '../../contract/index.js';
 import { notFound } from '../../http/error.js';
-import { pageOf, type AdminList } from '../../http/list.dto.js';
+import { pageOf } from '../../http/list.dto.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { findAudit, listAudit, type AuditFilter } from '../../../jobs/store/audit.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { setQuiet, unsettledIn } from '../../../jobs/store/engine_state.store.js';
-import type { AuditDoc, WorkerDoc } from '../../../jobs/store/jobs.schema.js';
+import type { WorkerDoc } from '../../../jobs/store/jobs.schema.js';
 import { AdminAudit } from '../audit.service.js';
 import { placeCursor, readPlaceCursor } from '../cursor.js';
 import { SceneReader } from '../cluster_snapshot.service.js';
-
-export interface PartitionState {
-  partition: number;
-  owner: string | null;
-  lease_until: Date | null;
-  owned: boolean;
-  inflight: { target: string; mode?: string; jobs: number; at: Date }[];
-}
-
-/** `pod_id` and `version` are the names of old in the database. */
-export type PodState = Omit<WorkerDoc, 'pod_id' | 'version' | 'format'> & { pod: string; node: string; live: boolean };
 
 export interface QuietWish {
   readonly pod: string;
@@ -38,7 +29,7 @@ export class EngineState {
     @Inject(SceneReader) private readonly snapshots: SceneReader,
   ) {}
 
-  async partitions(snapshot = this.snapshots.read()): Promise<PartitionState[]> {
+  async partitions(snapshot = this.snapshots.read()): Promise<Api.PartitionState<Date>[]> {
     const { partitions, unowned } = await snapshot;
     const inFlight = await unsettledIn(
       this.collections,
@@ -60,7 +51,7 @@ export class EngineState {
     }));
   }
 
-  async pods(snapshot = this.snapshots.read()): Promise<PodState[]> {
+  async pods(snapshot = this.snapshots.read()): Promise<Api.PodState<Date>[]> {
     const { pods, live } = await snapshot;
     return pods.map((pod) => podOf(pod, live.has(pod)));
   }
@@ -69,7 +60,7 @@ export class EngineState {
    * Starts or stops draining a pod, effective at its next heartbeat. A draining pod releases its partitions, claims no
    * new jobs and finishes the running ones. Throws 404 `not_found`.
    */
-  async quiet({ pod, quiet, actor, reason }: QuietWish): Promise<PodState> {
+  async quiet({ pod, quiet, actor, reason }: QuietWish): Promise<Api.PodState<Date>> {
     await this.collections.inTransaction(async (tx) => {
       const drain = { at: this.clock.now(), actor, ...(reason !== undefined && { reason }) };
       if (!(await setQuiet(tx.session, this.collections, pod, quiet ? drain : undefined))) throw noSuchPod();
@@ -86,7 +77,9 @@ export class EngineState {
     limit,
     about,
     ...filter
-  }: AuditFilter & { about?: string; cursor?: string; limit: number }): Promise<AdminList<AuditDoc>> {
+  }: AuditFilter & { about?: string; cursor?: string; limit: number }): Promise<
+    Api.List<Api.AuditRow<Date, Types.ObjectId>>
+  > {
     const page = { before: readPlaceCursor(cursor)?._id, limit: limit + 1 };
     const entries =
       about === undefined
@@ -97,7 +90,7 @@ export class EngineState {
   }
 }
 
-const podOf = ({ pod_id, version, format: _, ...fields }: WorkerDoc, live: boolean): PodState => ({
+const podOf = ({ pod_id, version, format: _, ...fields }: WorkerDoc, live: boolean): Api.PodState<Date> => ({
   pod: pod_id,
   node: version,
   ...fields,

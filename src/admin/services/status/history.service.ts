@@ -1,29 +1,15 @@
 /** Reads job statistics, as time series and as totals for the last hour. */
 import { Inject, Injectable } from '@nestjs/common';
+import type * as Api from '../../contract/index.js';
 import { adminError } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { add, HISTORY_BOUNDS_MS, nothing, type Happened } from '../../../jobs/policy/history.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { readHistory, readSince, type HistoryPoint } from '../../../jobs/store/history.store.js';
+import { readHistory, readSince } from '../../../jobs/store/history.store.js';
 import type { HistoryStep } from '../../../jobs/store/jobs.schema.js';
 
 const HOUR_MS = 3_600_000;
 const DEFAULT_RANGE_MS = { minute: 6 * HOUR_MS, hour: 14 * 24 * HOUR_MS } as const;
-
-export interface Totals {
-  enqueued: number;
-  succeeded: number;
-  failed: number;
-  dead: number;
-}
-
-export interface HistoryAnswer {
-  step: HistoryStep;
-  from: Date;
-  to: Date;
-  bounds_ms: readonly number[];
-  data: HistoryPoint[];
-}
 
 export interface HistoryQuestion {
   readonly target?: string | undefined;
@@ -39,7 +25,7 @@ export class Recent {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  async history({ target = '', step, to = this.clock.now(), ...query }: HistoryQuestion): Promise<HistoryAnswer> {
+  async history({ target = '', step, to = this.clock.now(), ...query }: HistoryQuestion): Promise<Api.History<Date>> {
     const from = query.from ?? new Date(to.getTime() - DEFAULT_RANGE_MS[step]);
     if (from >= to) throw adminError(400, 'invalid_input', 'from: expected a time before `to`');
     const data = await readHistory(this.collections, { target, step, from, to });
@@ -47,7 +33,7 @@ export class Recent {
   }
 
   /** Returns the totals by target name. Targets without activity are omitted. */
-  async lastHour(): Promise<Map<string, Totals>> {
+  async lastHour(): Promise<Map<string, Api.Totals>> {
     const sums = new Map<string, Happened>();
     for (const { target, happened } of await readSince(this.collections, this.anHourAgo())) {
       sums.set(target, add(sums.get(target) ?? nothing(), happened));
@@ -55,7 +41,7 @@ export class Recent {
     return new Map([...sums].map(([target, sum]) => [target, totalsOf(sum)]));
   }
 
-  async lastHourInAll(): Promise<Totals> {
+  async lastHourInAll(): Promise<Api.Totals> {
     const { data } = await this.history({ step: 'minute', from: this.anHourAgo() });
     return totalsOf(data.reduce(add, nothing()));
   }
@@ -65,9 +51,9 @@ export class Recent {
   }
 }
 
-export const NO_TOTALS: Totals = { enqueued: 0, succeeded: 0, failed: 0, dead: 0 };
+export const NO_TOTALS: Api.Totals = { enqueued: 0, succeeded: 0, failed: 0, dead: 0 };
 
-const totalsOf = ({ enqueued, succeeded, failed, dead }: Happened): Totals => ({
+const totalsOf = ({ enqueued, succeeded, failed, dead }: Happened): Api.Totals => ({
   enqueued,
   succeeded,
   failed: Object.values(failed).reduce((sum, count) => sum + count, 0),

@@ -2,13 +2,10 @@
  * Pure functions that derive the overview's issues from the state of targets, pods and schedules.
  * `jobs/policy/alert_rules.ts` decides which issues need attention.
  */
+import type * as Api from '../../contract/index.js';
 import { MAY_HAVE_ARRIVED } from '../../../jobs/policy/deaths.js';
 import { couldRunSince, leftAlone, type Matter } from '../../../jobs/policy/needs.js';
-import type { BoundedCount } from '../../store/job_list.store.js';
 import type { EachOnes } from '../jobs/dead_groups.service.js';
-import type { PartitionState, PodState } from './engine_state.service.js';
-import type { TargetInScene } from './target_states.service.js';
-import type { Reasons } from '../jobs/wait_reasons.service.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -30,20 +27,15 @@ export interface ScheduleFacts {
 }
 
 /** A target's state with its job counts. */
-export interface Glance extends TargetInScene {
-  readonly waiting: BoundedCount;
-  readonly running: BoundedCount;
-  readonly dead: BoundedCount;
-  readonly oldest_due_at?: Date;
-}
+export type Glance = Api.TargetStatus<Date> & Api.TargetSummary<Date>;
 
 export interface Facts {
   readonly now: Date;
   readonly targets: readonly Glance[];
   readonly dead: EachOnes;
-  readonly reasons: ReadonlyMap<string, Reasons>;
-  readonly partitions: readonly PartitionState[];
-  readonly pods: readonly PodState[];
+  readonly reasons: ReadonlyMap<string, Api.WaitReasonCounts>;
+  readonly partitions: readonly Api.PartitionState<Date>[];
+  readonly pods: readonly Api.PodState<Date>[];
   readonly schedules: readonly ScheduleFacts[];
   readonly ownerless: readonly number[];
 }
@@ -62,9 +54,13 @@ export function mattersOf(inputs: Facts): Matter[] {
 }
 
 const elapsedMs = (now: Date, time: Date): number => now.getTime() - time.getTime();
-const lostPodIssue = ({ pod, heartbeat_at }: PodState): Matter => ({ kind: 'pod_lost', pod, since: heartbeat_at });
+const lostPodIssue = ({ pod, heartbeat_at }: Api.PodState<Date>): Matter => ({
+  kind: 'pod_lost',
+  pod,
+  since: heartbeat_at,
+});
 
-function unservedIssues({ now, partitions, ownerless }: Facts, live: readonly PodState[]): Matter[] {
+function unservedIssues({ now, partitions, ownerless }: Facts, live: readonly Api.PodState<Date>[]): Matter[] {
   const abandoned = leftAlone(ownerless, { partitions, live, now });
   return abandoned.length === 0 ? [] : [{ kind: 'unserved', partitions: abandoned }];
 }
@@ -100,7 +96,7 @@ function deadJobIssues({ groups, cut: truncated }: EachOnes, schedules: readonly
   });
 }
 
-export const sum = (counts: readonly BoundedCount[], more = false): BoundedCount => ({
+export const sum = (counts: readonly Api.Count[], more = false): Api.Count => ({
   count: counts.reduce((all, { count }) => all + count, 0),
   at_least: more || counts.some(({ at_least }) => at_least),
 });
@@ -136,7 +132,7 @@ function targetIssues(target: Glance, hasLivePods: boolean): Matter[] {
   return [{ kind: 'backlog', target: name, since, oldest_due_at, waiting }];
 }
 
-function waitIssues(reasons: ReadonlyMap<string, Reasons>): Matter[] {
+function waitIssues(reasons: ReadonlyMap<string, Api.WaitReasonCounts>): Matter[] {
   const retries = sum([...reasons.values()].map(({ retry }) => retry));
   const limited = [...reasons].filter(([, counts]) => counts.rate_limited.count > 0);
   return [

@@ -1,9 +1,9 @@
 /** Builds the `/overview` response: the cluster's issues and a summary of its targets, pods and partitions. */
 import { Inject, Injectable, Optional } from '@nestjs/common';
+import type * as Api from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { sortOut, type Matter } from '../../../jobs/policy/needs.js';
-import type { BoundedCount } from '../../store/job_list.store.js';
+import { sortOut } from '../../../jobs/policy/needs.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readRunning } from '../../../jobs/store/engine_state.store.js';
 import { ownerlessPartitions } from '../../../jobs/store/health.store.js';
@@ -11,9 +11,9 @@ import { countWaitingIn } from '../../store/waiting.store.js';
 import { DeadGroups, type EachOnes } from '../jobs/dead_groups.service.js';
 import { EngineState } from './engine_state.service.js';
 import { mattersOf, sum, type Glance, type ScheduleFacts } from './issues.js';
-import { Recent, type Totals } from './history.service.js';
+import { Recent } from './history.service.js';
 import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
-import { TargetStates, type TargetInScene, type TargetState } from './target_states.service.js';
+import { TargetStates } from './target_states.service.js';
 import { WaitReasons } from '../jobs/wait_reasons.service.js';
 
 /** The console polls the overview every few seconds, so its counts stop at a low limit. */
@@ -22,24 +22,6 @@ const MAX_RUNNING = 1_000;
 
 export const SCHEDULE_FACTS = Symbol('sidelane.admin.schedules');
 export type AskSchedules = () => Promise<readonly ScheduleFacts[]>;
-
-export interface Overview {
-  at: Date;
-  needs: Matter[];
-  handled: Matter[];
-  targets: {
-    name: string;
-    state: TargetState['state'];
-    waiting: BoundedCount;
-    running: BoundedCount;
-    dead: BoundedCount;
-    oldest_due_at?: Date;
-  }[];
-  pods: { pod: string; live: boolean; heartbeat_at: Date; partitions: number; running: number; quiet: boolean }[];
-  /** `pod`: null where nobody serves it. */
-  partitions: { partition: number; pod: string | null; sending: number }[];
-  last_hour: Totals;
-}
 
 @Injectable()
 export class OverviewReader {
@@ -56,7 +38,7 @@ export class OverviewReader {
     @Optional() @Inject(SCHEDULE_FACTS) private readonly schedules?: AskSchedules,
   ) {}
 
-  async read(): Promise<Overview> {
+  async read(): Promise<Api.Overview<Date>> {
     const maxCount = Math.min(MAX_COUNT, this.config.admin.count_limit);
     const pendingSnapshot = this.snapshots.read();
     const names = pendingSnapshot.then((snapshot) => this.targets.namesThatWait(snapshot));
@@ -128,7 +110,7 @@ function countsOf(
   name: string,
   { waiting, running, dead, oldest }: JobSamples,
   maxCount: number,
-): Omit<Glance, keyof TargetInScene> {
+): Omit<Glance, keyof Api.TargetStatus<Date>> {
   const forTarget = <T extends { readonly target: string }>(items: readonly T[]): T[] =>
     items.filter(({ target }) => target === name);
   const waitingCount = forTarget(waiting).reduce((all, { count }) => all + count, 0);

@@ -1,5 +1,6 @@
 /** Builds the `/targets/:name` response: a target's state, settings, pods and wait reasons. */
 import { Inject, Injectable } from '@nestjs/common';
+import type * as Api from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { retryDelayMs } from '../../../jobs/policy/retry.js';
@@ -7,15 +8,8 @@ import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/coll
 import { readLivePods } from '../../../jobs/store/health.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../../../jobs/targets/target_options.js';
-import type { TargetSettingsDto } from '../../dto/targets.dto.js';
-import { TargetStates, type TargetState } from './target_states.service.js';
-import { WaitReasons, type ReasonCounts } from '../jobs/wait_reasons.service.js';
-
-export interface TargetDetail extends TargetState {
-  pods: string[];
-  settings?: TargetSettingsDto;
-  wait_reasons: ReasonCounts['reasons'];
-}
+import { TargetStates } from './target_states.service.js';
+import { WaitReasons } from '../jobs/wait_reasons.service.js';
 
 @Injectable()
 export class TargetDetails {
@@ -29,7 +23,7 @@ export class TargetDetails {
   ) {}
 
   /** Throws 404 `not_found` for an unknown target. */
-  async of(name: string): Promise<TargetDetail> {
+  async of(name: string): Promise<Api.TargetDetail<Date>> {
     const state = await this.states.one(name);
     const since = new Date(this.clock.now().getTime() - this.config.lease.worker_ttl_ms);
     const [live, { reasons }] = await Promise.all([readLivePods(this.collections, since), this.reasons.count(name)]);
@@ -46,7 +40,7 @@ export class TargetDetails {
 
 const MAX_LISTED_DELAYS = 20;
 
-function settingsOf(target: RegisteredTarget): TargetSettingsDto {
+function settingsOf(target: RegisteredTarget): Api.TargetSettings {
   const { max_attempts, retry, timeout_ms, max_in_flight, max_running, rate_limit, keep_done_ms, keep_dead_ms } =
     target;
   return {

@@ -3,12 +3,13 @@
  * or has jobs. A pause or resume shares a transaction with its audit entry.
  */
 import { Inject, Injectable } from '@nestjs/common';
+import type * as Api from '../../contract/index.js';
 import { adminError, notFound } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { AdminAudit } from '../audit.service.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import type { JobStatus } from '../../../jobs/jobs.types.js';
-import { isTargetUsed, type BoundedCount } from '../../store/job_list.store.js';
+import { isTargetUsed } from '../../store/job_list.store.js';
 import { countByTarget, countOf, countOneTarget, namesThatWait, type Counted } from '../../store/counts.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { oldestDue } from '../../../jobs/store/health.store.js';
@@ -17,40 +18,11 @@ import type { ByLane, LikelyTarget, NamesOnRows } from '../../../jobs/store/name
 import { pauseByAdmin, readTarget, resumeByAdmin } from '../../../jobs/store/target_pause.store.js';
 import { dueAmongOldest } from '../../store/waiting.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
-import { NO_TOTALS, Recent, type Totals } from './history.service.js';
+import { NO_TOTALS, Recent } from './history.service.js';
 import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
 
 /** How many of the oldest waiting jobs are sampled first. They usually include each target's most overdue job. */
 const OLDEST_SAMPLE_SIZE = 1_000;
-
-export type StatusCounts = Record<JobStatus, BoundedCount>;
-
-export interface TargetInScene {
-  name: string;
-  /** False: no live pod knows the target, but rows or a pause name it. */
-  known: boolean;
-  lane?: string;
-  delivery_mode?: string;
-  state: 'open' | 'paused';
-  paused_by?: 'engine' | 'admin';
-  actor?: string;
-  reason?: string;
-  since?: Date;
-  resumed_at?: Date;
-  next_probe_at?: Date;
-}
-
-export interface TargetState extends TargetInScene {
-  oldest_due_at?: Date;
-  counts: StatusCounts;
-  last_hour: Totals;
-}
-
-export interface Stats {
-  at: Date;
-  statuses: StatusCounts;
-  targets: { name: string; known: boolean; counts: StatusCounts }[];
-}
 
 export interface PauseWish {
   readonly target: string;
@@ -75,7 +47,7 @@ export class TargetStates {
     @Inject(SceneReader) private readonly snapshots: SceneReader,
   ) {}
 
-  async stats(): Promise<Stats> {
+  async stats(): Promise<Api.Stats<Date>> {
     const snapshot = await this.snapshots.read();
     const expected = this.known(snapshot);
     const counted = await countByTarget(this.collections, expected, this.maxCount);
@@ -91,7 +63,7 @@ export class TargetStates {
     };
   }
 
-  async list(): Promise<TargetState[]> {
+  async list(): Promise<Api.Target<Date>[]> {
     const snapshot = await this.snapshots.read();
     const names = await this.namesThatWait(snapshot);
     const expected = this.expectedTargets(snapshot);
@@ -126,19 +98,19 @@ export class TargetStates {
     return oldestDue(this.collections, targets, { partitions: this.partitions, now, known });
   }
 
-  async one(name: string): Promise<TargetState> {
+  async one(name: string): Promise<Api.Target<Date>> {
     await this.requireTarget(name);
     return this.stateOf(name);
   }
 
   /** Stops new jobs from starting; running jobs continue. Throws 404 `not_found` or 409 `invalid_status`. */
-  async pause(request: PauseWish): Promise<TargetState> {
+  async pause(request: PauseWish): Promise<Api.Target<Date>> {
     await this.change('target.pause', request, pauseByAdmin);
     return this.stateOf(request.target);
   }
 
   /** Ends an admin pause or an automatic pause. Throws 404 `not_found` or 409 `invalid_status`. */
-  async resume(request: ResumeWish): Promise<TargetState> {
+  async resume(request: ResumeWish): Promise<Api.Target<Date>> {
     await this.change('target.resume', request, resumeByAdmin);
     return this.stateOf(request.target);
   }
@@ -166,7 +138,7 @@ export class TargetStates {
     if (!(await isTargetUsed(this.collections, name))) throw notFound('no target has this name');
   }
 
-  private async stateOf(name: string): Promise<TargetState> {
+  private async stateOf(name: string): Promise<Api.Target<Date>> {
     const snapshot = await this.snapshots.read();
     const [counted, last_hour, oldest] = await Promise.all([
       countOneTarget(this.collections, name, this.maxCount),
@@ -193,7 +165,7 @@ export class TargetStates {
   }
 
   /** Returns a lookup for each target's registration and pause state. Reads no jobs. */
-  inScene(snapshot: Scene): (name: string) => TargetInScene {
+  inScene(snapshot: Scene): (name: string) => Api.TargetStatus<Date> {
     const known = new Map(this.known(snapshot).map((target) => [target.name, target]));
     const pauses = new Map(snapshot.pauses.map((pause) => [pause._id, pause]));
     return (name) => {
@@ -236,6 +208,6 @@ function allTargetNames(expected: readonly LikelyTarget[], { targets }: Counted)
   return [...new Set([...expected.map(({ name }) => name), ...used])].sort();
 }
 
-function countsOf(find: (status: JobStatus) => BoundedCount): StatusCounts {
+function countsOf(find: (status: JobStatus) => Api.Count): Api.StatusCounts {
   return { PENDING: find('PENDING'), RUNNING: find('RUNNING'), DEAD: find('DEAD'), DONE: find('DONE') };
 }
