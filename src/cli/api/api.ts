@@ -1,9 +1,9 @@
 /** Runs `npx sidelane jobs|targets|schedules`: sends a request to the admin API and prints the response. */
 import { parseArgs } from 'node:util';
+import type * as Api from '../../admin/contract/index.js';
 import { errorText } from '../../common/errors.js';
 import type { Terminal } from '../terminal.js';
 import { commandOf, COMMANDS, helpOf, type Options, type Request } from './commands.js';
-import type { Answer } from './tables.js';
 
 const REQUEST_TIMEOUT_MS = 60_000;
 
@@ -29,7 +29,7 @@ export async function askApi(topic: string, args: readonly string[], terminal: T
     const { status, result } = await sendRequest(baseUrl!, terminal.env['SIDELANE_TOKEN'], resolved.request);
     if (json) terminal.say(`${JSON.stringify(result, null, 2)}\n`);
     else if (status < 300) terminal.say(resolved.print(result));
-    else terminal.complain(`${formatError(status, result)}\n`);
+    else terminal.complain(`${formatError(status, result as Api.ErrorBody)}\n`);
     return status < 300 ? 0 : 1;
   } catch (error) {
     terminal.complain(`request to ${baseUrl} failed: ${errorText(error)}\n`);
@@ -75,7 +75,7 @@ async function sendRequest(
   baseUrl: string,
   token: string | undefined,
   { method, path, query = {}, body }: Request,
-): Promise<{ status: number; result: Answer }> {
+): Promise<{ status: number; result: object }> {
   const search = new URLSearchParams(
     Object.entries(query).map(([name, value]): [string, string] => [name, String(value)]),
   ).toString();
@@ -87,13 +87,14 @@ async function sendRequest(
   });
   const text = await response.text();
   try {
-    return { status: response.status, result: JSON.parse(text) as Answer };
+    return { status: response.status, result: JSON.parse(text) as object };
   } catch {
     throw new Error(`expected JSON, got ${response.status} ${text.slice(0, 80)}`);
   }
 }
 
-function formatError(status: number, { code, message }: Answer): string {
-  const text = Array.isArray(message) ? message.join('; ') : (message as string);
-  return `${status} ${code as string}: ${text}`;
+function formatError(status: number, { code, message }: Api.ErrorBody): string {
+  // An error from outside the admin API, such as the application's own 404, can have a single string as its message.
+  const text = Array.isArray(message) ? message.join('; ') : String(message);
+  return `${status} ${code}: ${text}`;
 }

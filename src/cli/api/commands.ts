@@ -2,7 +2,8 @@
  * Defines the commands of `npx sidelane jobs|targets|schedules`. Each command is one request to the admin API of a
  * running application, so roles, the audit log and `on_end` hooks all apply.
  */
-import { facts, jobFacts, table, type Answer } from './tables.js';
+import type * as Api from '../../admin/contract/index.js';
+import { facts, jobFacts, table } from './tables.js';
 
 export interface Request {
   readonly method: 'GET' | 'POST';
@@ -20,15 +21,13 @@ interface ApiCommand {
   readonly usage: string;
   readonly description: string;
   request(argument: string, options: Options): Request;
-  print(response: Answer): string;
+  print(response: object): string;
 }
 
 const get = (path: string, query?: Options): Request => ({ method: 'GET', path, ...(query && { query }) });
 const post = (path: string, body: object): Request => ({ method: 'POST', path, body });
 const resourcePath = (path: string, argument: string, rest = ''): string =>
   `${path}/${encodeURIComponent(argument)}${rest}`;
-
-const changed = (response: Answer): string => facts(response);
 
 const JOB_COLUMNS = ['_id', 'status', 'target', 'code', 'key', 'attempts', 'wait_reason', 'last_error'] as const;
 
@@ -62,57 +61,59 @@ export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
       usage: '',
       description: 'list jobs; filter with --status, --target, --code, --key, --class, --error, --from, --to, --limit',
       request: (_, options) => get('/jobs', options),
-      print: (response) => table(response, JOB_COLUMNS),
+      print: (response: Api.JobPage) => table(response, JOB_COLUMNS),
     },
     {
       usage: 'find <text>',
       description: 'find jobs by id, key, dedupe key, trace id or code',
       request: (q, options) => get('/search', { ...options, q }),
-      print: (response) => table(response, [...JOB_COLUMNS, 'found_by']),
+      print: (response: Api.Found) => table(response, [...JOB_COLUMNS, 'found_by']),
     },
     { usage: 'show <id>', description: 'show a job', request: (id) => get(resourcePath('/jobs', id)), print: jobFacts },
     {
       usage: 'waiting [target]',
       description: 'count waiting jobs by the reason why they wait',
       request: (target, options) => get('/jobs/wait_reasons', { ...options, ...(target && { target }) }),
-      print: ({ reasons }) => facts(reasons as Answer),
+      print: ({ reasons }: Api.WaitReasons) => facts(reasons),
     },
     {
       usage: 'dead [target]',
       description: 'list dead jobs, grouped by error',
       request: (target, options) => get('/jobs/dead/groups', { ...options, ...(target && { target }) }),
-      print: (response) => table(response, ['count', 'target', 'code', 'class', 'last', 'last_error']),
+      print: (response: Api.List<Api.DeadGroup>) =>
+        table(response, ['count', 'target', 'code', 'class', 'last', 'last_error']),
     },
     {
       usage: 'running',
       description: 'list running jobs, longest-running first',
       request: (_, options) => get('/jobs/running', options),
-      print: (response) => table(response, ['_id', 'target', 'key', 'pod', 'since', 'progress']),
+      print: (response: Api.List<Api.RunningJob>) =>
+        table(response, ['_id', 'target', 'key', 'pod', 'since', 'progress']),
     },
     {
       usage: 'retry [id]',
       description:
         'retry a dead job, or all that match --target, --code, --key, --class, --error; preview with --dry-run',
       request: deadJobRequest('retry'),
-      print: changed,
+      print: facts,
     },
     {
       usage: 'skip [id]',
       description: 'skip (delete) dead jobs; takes the same filters as retry',
       request: deadJobRequest('skip'),
-      print: changed,
+      print: facts,
     },
     {
       usage: 'cancel <id>',
       description: 'cancel a waiting or running job',
       request: actionRequest('jobs', 'cancel'),
-      print: changed,
+      print: facts,
     },
     {
       usage: 'run-now <id>',
       description: 'run a waiting job now',
       request: actionRequest('jobs', 'run_now'),
-      print: changed,
+      print: facts,
     },
   ],
   targets: [
@@ -120,7 +121,8 @@ export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
       usage: '',
       description: 'list targets with their backlog and pause state',
       request: () => get('/targets'),
-      print: (response) => table(response, ['name', 'state', 'waiting', 'oldest_due_at', 'dead', 'reason']),
+      print: (response: Api.List<Api.Target>) =>
+        table(response, ['name', 'state', 'waiting', 'oldest_due_at', 'dead', 'reason']),
     },
     {
       usage: 'show <name>',
@@ -132,13 +134,13 @@ export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
       usage: 'pause <name>',
       description: 'pause a target; requires --reason',
       request: actionRequest('targets', 'pause'),
-      print: changed,
+      print: facts,
     },
     {
       usage: 'resume <name>',
       description: 'resume a target; requires --reason',
       request: actionRequest('targets', 'resume'),
-      print: changed,
+      print: facts,
     },
   ],
   schedules: [
@@ -146,31 +148,33 @@ export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
       usage: '',
       description: 'list declared schedules with their next slot and last result; --target lists dynamic schedules',
       request: (_, options) => get('/schedules', options),
-      print: (response) => table(response, ['code', 'enabled', 'cron', 'next_run_at', 'last_run', 'error']),
+      print: (response: Api.List<Api.Schedule>) =>
+        table(response, ['code', 'enabled', 'cron', 'next_run_at', 'last_run', 'error']),
     },
     {
       usage: 'runs <code>',
       description: 'show the results of recent slots',
       request: (code) => get(resourcePath('/schedules', code, '/runs')),
-      print: (response) => table(response, ['slot', 'result', 'ms', 'attempts', 'error', 'skip_reason']),
+      print: (response: Api.ScheduleRuns) =>
+        table(response, ['slot', 'result', 'ms', 'attempts', 'error', 'skip_reason']),
     },
     {
       usage: 'run-now <code>',
       description: 'run a schedule now, in addition to its regular slots',
       request: actionRequest('schedules', 'run_now'),
-      print: changed,
+      print: facts,
     },
     {
       usage: 'disable <code>',
       description: 'disable a schedule',
       request: actionRequest('schedules', 'disable'),
-      print: changed,
+      print: facts,
     },
     {
       usage: 'enable <code>',
       description: 'enable a schedule',
       request: actionRequest('schedules', 'enable'),
-      print: changed,
+      print: facts,
     },
   ],
 };

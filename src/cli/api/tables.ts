@@ -1,6 +1,9 @@
 /** Formats admin API responses for the terminal: a list as a table, and an object as one line per field. */
 
-export type Answer = Readonly<Record<string, unknown>>;
+import type * as Api from '../../admin/contract/index.js';
+
+/** A field of the listed items. Targets also have the columns `waiting` and `dead`, which come from their `counts`. */
+type Column<Item> = (keyof Item & string) | (Item extends Api.Target ? 'waiting' | 'dead' : never);
 
 const MAX_CELL_CHARS = 60;
 
@@ -9,7 +12,7 @@ function formatValue(value: unknown): string {
   if (value === undefined || value === null) return '';
   if (typeof value === 'string') return /^\d{4}-\d\d-\d\dT/.test(value) ? value.slice(0, 19).replace('T', ' ') : value;
   if (typeof value !== 'object') return JSON.stringify(value);
-  const { count, at_least, percent, result, started_at } = value as Answer;
+  const { count, at_least, percent, result, started_at } = value as Partial<Api.Count & Api.Progress & Api.LastRun>;
   if (typeof count === 'number') return `${count}${at_least ? '+' : ''}`;
   if (percent !== undefined) return `${formatValue(percent)} %`;
   if (result !== undefined && started_at !== undefined) return `${formatValue(result)} ${formatValue(started_at)}`;
@@ -20,29 +23,29 @@ function formatValue(value: unknown): string {
   );
 }
 
-/** A target's `waiting` and `dead` columns come from its `counts` field. */
-function formatCell(row: Answer, name: string): string {
-  const counts = row['counts'] as Answer | undefined;
+function formatCell<Item extends object>(row: Item, name: Column<Item>): string {
+  const { counts } = row as Partial<Api.Target>;
   const value =
-    counts && name === 'waiting' ? counts['PENDING'] : counts && name === 'dead' ? counts['DEAD'] : row[name];
+    counts && name === 'waiting' ? counts.PENDING : counts && name === 'dead' ? counts.DEAD : row[name as keyof Item];
   const text = formatValue(value).replace(/\s+/g, ' ');
   return text.length > MAX_CELL_CHARS ? `${text.slice(0, MAX_CELL_CHARS - 1)}…` : text;
 }
 
 /** Omits columns that are empty in every row. */
-export function table(response: Answer, names: readonly string[]): string {
-  const rows = response['data'] as readonly Answer[];
+export function table<Item extends object>(
+  { data: rows, next_cursor }: Pick<Api.List<Item>, 'data' | 'next_cursor'>,
+  names: readonly Column<Item>[],
+): string {
   if (rows.length === 0) return 'None.\n';
   const columns = names.map((name) => [name, ...rows.map((row) => formatCell(row, name))]);
   const used = columns.filter(([, ...cells]) => cells.some((cell) => cell !== ''));
   const widths = used.map((cells) => Math.max(...cells.map((cell) => cell.length)));
   const lines = ['', ...rows].map((_, index) => used.map((cells, at) => cells[index]!.padEnd(widths[at]!)).join('  '));
-  const more =
-    response['next_cursor'] === undefined ? '' : `\nNext page: --cursor ${formatValue(response['next_cursor'])}\n`;
+  const more = next_cursor === undefined ? '' : `\nNext page: --cursor ${next_cursor}\n`;
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n${more}`;
 }
 
-export function facts(response: Answer, jsonFields: readonly string[] = []): string {
+export function facts(response: object, jsonFields: readonly string[] = []): string {
   const width = Math.max(...Object.keys(response).map((name) => name.length));
   const lines = Object.entries(response).map(([name, value]) => {
     const text = jsonFields.includes(name) ? JSON.stringify(value) : formatValue(value);
@@ -52,4 +55,4 @@ export function facts(response: Answer, jsonFields: readonly string[] = []): str
 }
 
 /** Prints the fields that the application supplied as exact JSON, without abbreviating them. */
-export const jobFacts = (job: Answer): string => facts(job, ['payload', 'headers', 'actor']);
+export const jobFacts = (job: Api.JobDetail): string => facts(job, ['payload', 'headers', 'actor']);
