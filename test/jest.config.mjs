@@ -1,9 +1,10 @@
-// One Jest run, several projects. A test stands where its subject stands in src/. `*.unit.spec.ts` need no service,
-// `services` tests what starts the development services, all others run against them.
+// The folders in test/ mirror those in src/. There are three Jest projects: `unit` (`*.unit.spec.ts`) needs no
+// services, `services` tests the scripts that start MongoDB, Kafka and Redis, and `integration` runs against those
+// services.
 import { fileURLToPath } from 'node:url';
 
 const base = {
-  // Absolute, because Jest takes a project's relative root from the folder that it was started in.
+  // Absolute, because Jest resolves a project's relative `rootDir` against the working directory.
   rootDir: fileURLToPath(new URL('..', import.meta.url)),
   testEnvironment: 'node',
   extensionsToTreatAsEsm: ['.ts'],
@@ -28,7 +29,7 @@ const withServices = { globalSetup: '<rootDir>/test/support/global_setup.mjs' };
 const UNIT = '\\.unit\\.spec\\.ts$';
 
 export default {
-  testTimeout: 90_000, // only ends what hangs: a busy machine may be three times as slow
+  testTimeout: 90_000, // only meant to catch hangs: a busy machine can be three times slower
   testSequencer: fileURLToPath(new URL('support/longest_first.mjs', import.meta.url)),
   projects: [
     { ...base, displayName: 'unit', testMatch: ['<rootDir>/test/**/*.unit.spec.ts'] },

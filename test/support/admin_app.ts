@@ -1,4 +1,4 @@
-/** The admin API on a real HTTP server, with a real guard, beside a pod whose lanes run when the test says so. */
+/** Serves the admin API on a real HTTP server with a real guard. Its pod runs jobs only when the test triggers it. */
 import { VersioningType, type CanActivate, type ExecutionContext, type INestApplication } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
 import { MongooseModule } from '@nestjs/mongoose';
@@ -18,10 +18,10 @@ import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js'
 import { FakeClock } from './fake_clock.js';
 import { TestPod, type TestDatabase } from './pod.js';
 
-/** Where the admin routes stand, behind prefix and version of the tests' hosts. */
+/** Base path of the admin routes, including the test application's global prefix and API version. */
 export const ADMIN_PATH = '/api/v1/sidelane';
 
-/** A host's guard that reads the user's name and role from headers. */
+/** An application guard that reads the user's name and role from request headers, and allows only admins. */
 export class HeaderRoleGuard implements CanActivate {
   canActivate(context: ExecutionContext): boolean {
     const http = context.switchToHttp().getRequest<{ headers: Record<string, string | undefined>; user?: object }>();
@@ -37,14 +37,14 @@ export interface AdminAppOptions {
   guards?: JobsAdminModuleOptions['guards'];
   origins?: JobsAdminModuleOptions['origins'];
   role?: JobsAdminModuleOptions['role'];
-  /** What the host has beside the engine. */
+  /** Additional modules of the application. */
   imports?: ModuleMetadata['imports'];
   providers?: ModuleMetadata['providers'];
   logger?: { log(): void; warn(text: string): void; error(text: string): void };
   setUp?(app: NestExpressApplication): void;
 }
 
-const SILENT = { log: () => undefined, error: () => undefined, warn: () => undefined };
+const SILENT_LOGGER = { log: () => undefined, error: () => undefined, warn: () => undefined };
 
 export class AdminApp {
   private constructor(
@@ -55,7 +55,7 @@ export class AdminApp {
 
   static async start(database: TestDatabase, options: AdminAppOptions = {}): Promise<AdminApp> {
     const clock = new FakeClock();
-    const { jobs = {}, targets = [], guards = [HeaderRoleGuard], logger = SILENT } = options;
+    const { jobs = {}, targets = [], guards = [HeaderRoleGuard], logger = SILENT_LOGGER } = options;
     const { imports = [], providers = [], origins = [], role } = options;
     const module = await Test.createTestingModule({
       providers,
@@ -100,28 +100,28 @@ export class AdminApp {
     return body === undefined ? call : call.send(body);
   }
 
-  /** Without what it keeps of the changed jobs: audit.spec.ts looks at that. */
+  /** Returns the audit log without ids, timestamps and the `jobs` field, which audit.spec.ts tests. */
   async audit(): Promise<Record<string, unknown>[]> {
     return this.pod.collections.audit.find({}, { projection: { _id: 0, at: 0, jobs: 0 }, sort: { _id: 1 } }).toArray();
   }
 
-  /** Inserts a row in any state, without running it. */
-  async insert(row: Partial<JobDoc>): Promise<JobDoc> {
-    const [doc] = await this.insertMany([row]);
+  /** Inserts a job in any state directly into the database, without running it. */
+  async insert(job: Partial<JobDoc>): Promise<JobDoc> {
+    const [doc] = await this.insertMany([job]);
     return doc!;
   }
 
-  async insertMany(rows: Partial<JobDoc>[]): Promise<JobDoc[]> {
+  async insertMany(jobs: Partial<JobDoc>[]): Promise<JobDoc[]> {
     const now = this.clock.now();
-    const docs = rows.map((row): JobDoc => {
-      const _id = row._id ?? new mongoose.Types.ObjectId();
-      const dedupe_key = row.dedupe_key ?? _id.toHexString();
+    const docs = jobs.map((job): JobDoc => {
+      const _id = job._id ?? new mongoose.Types.ObjectId();
+      const dedupe_key = job.dedupe_key ?? _id.toHexString();
       return {
         _id,
         code: 'ship',
         target: 'orders:ship',
         lane: 'fast',
-        order_key: row.key ?? dedupe_key,
+        order_key: job.key ?? dedupe_key,
         partition: 0,
         version: 0,
         payload: { secret: 'never in a list' },
@@ -135,20 +135,20 @@ export class AdminApp {
         bytes: 100,
         created_at: now,
         updated_at: now,
-        ...(row.status === 'DEAD' && {
+        ...(job.status === 'DEAD' && {
           closed_at: now,
           attempts: 6,
-          death: deathOf({ target: 'orders:ship', code: 'ship', ...row }, 'answered', row.last_error ?? 'no'),
+          death: deathOf({ target: 'orders:ship', code: 'ship', ...job }, 'answered', job.last_error ?? 'no'),
         }),
-        ...row,
+        ...job,
       };
     });
     await this.pod.jobs.insertMany(docs);
     return docs;
   }
 
-  async find(row: Pick<JobDoc, '_id'>): Promise<JobDoc | null> {
-    return this.pod.jobs.findOne({ _id: row._id });
+  async find(job: Pick<JobDoc, '_id'>): Promise<JobDoc | null> {
+    return this.pod.jobs.findOne({ _id: job._id });
   }
 
   async close(): Promise<void> {

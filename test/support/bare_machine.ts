@@ -4,7 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onPath } from '../../scripts/services/debian.packages.js';
 
-/** The environment of a machine with Node and MongoDB, but no Java, Kafka, Redis or apt. Call it outside of a test. */
+/**
+ * Returns environment variables that simulate a machine with Node and MongoDB, but no Java, Kafka, Redis or apt. Call
+ * it outside of a test, because it registers an `afterAll` hook.
+ */
 export function bareMachine(): Record<string, string> {
   const folder = mkdtempSync(join(tmpdir(), 'sidelane-bare-'));
   afterAll(() => rmSync(folder, { recursive: true, force: true }));

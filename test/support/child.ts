@@ -1,24 +1,24 @@
-/** Child processes of tests: started, listened to, ended by pid. */
+/** Starts child processes for tests, captures their output, and stops them. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { CHECKOUT, programOf } from './program.js';
 
 export interface Child {
   readonly process: ChildProcess;
-  /** Everything it wrote so far, both streams. */
+  /** Returns everything that the process has written to stdout and stderr so far. */
   output(): string;
-  /** Resolves when its output holds this text; rejects when it ends before. */
+  /** Resolves when the output contains `text`. Rejects if the process exits first. */
   said(text: string): Promise<void>;
-  /** Sends the signal and resolves with how it ended. */
+  /** Sends the signal (default SIGTERM) and waits for the process to exit. */
   end(signal?: NodeJS.Signals): Promise<{ code: number | null; signal: NodeJS.Signals | null }>;
 }
 
-/** Runs a source of the project as a process: one of `src` or `test/support`. */
+/** Runs a TypeScript file from `src` or `test/support` as a child process. */
 export function startChild(path: string, env: Record<string, string>): Child {
   return startNode([programOf(path)], env);
 }
 
-/** `node`: another one than this process runs on, as the child's PATH has it. */
+/** Starts Node with `args`. Pass `node: 'node'` to use the binary on the child's PATH instead of the current one. */
 export function startNode(
   args: readonly string[],
   env: Record<string, string>,
@@ -31,31 +31,33 @@ export function startNode(
   });
   let output = '';
   const listeners = new Set<() => void>();
-  const take = (chunk: Buffer): void => {
+  const onData = (chunk: Buffer): void => {
     output += chunk.toString();
     for (const listener of listeners) listener();
   };
-  child.stdout.on('data', take);
-  child.stderr.on('data', take);
-  const ended = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>;
+  child.stdout.on('data', onData);
+  child.stderr.on('data', onData);
+  const exited = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>;
   return {
     process: child,
     output: () => output,
     said: (text) =>
       new Promise((resolve, reject) => {
-        const look = (): void => {
+        const checkOutput = (): void => {
           if (!output.includes(text)) return;
-          listeners.delete(look);
+          listeners.delete(checkOutput);
           resolve();
         };
-        listeners.add(look);
-        void ended.then(() => reject(new Error(`ended before it said ${JSON.stringify(text)}:\n${output}`)));
-        look();
+        listeners.add(checkOutput);
+        void exited.then(() =>
+          reject(new Error(`the process exited before it printed ${JSON.stringify(text)}:\n${output}`)),
+        );
+        checkOutput();
       }),
     end: async (signal = 'SIGTERM') => {
       if (child.exitCode === null && child.signalCode === null) child.kill(signal);
-      const [code, by] = await ended;
-      return { code, signal: by };
+      const [code, exitSignal] = await exited;
+      return { code, signal: exitSignal };
     },
   };
 }

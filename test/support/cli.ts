@@ -1,14 +1,14 @@
 /** Runs `npx sidelane` in this process. */
 import { command } from '../../src/cli/command.js';
 
-export async function cli(uri: string, ...words: string[]): Promise<{ code: number; output: string }> {
+export async function cli(uri: string, ...args: string[]): Promise<{ code: number; output: string }> {
   let output = '';
   const print = (text: string): void => void (output += text);
-  const code = await command(words, { env: { MONGO_URI: uri }, say: print, complain: print });
+  const code = await command(args, { env: { MONGO_URI: uri }, say: print, complain: print });
   return { code, output };
 }
 
-/** The codes of what `doctor` finds. */
+/** Runs `sidelane doctor` and returns the codes of its findings. */
 export async function doctorFindings(uri: string, database: string): Promise<string[]> {
   const { output } = await cli(uri, 'doctor', '--json', '--db', database);
   const { findings } = JSON.parse(output) as { findings?: { code: string }[] };

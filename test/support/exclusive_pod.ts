@@ -1,6 +1,6 @@
 /**
- * One pod as a process, for test/jobs/long_lane/exclusive_codes.spec.ts. While its handler runs, it holds a lock on the
- * row's code, and so notices a second run of that code. Environment: `MONGO_URI`, `DB`.
+ * A pod process for test/jobs/long_lane/exclusive_codes.spec.ts. Its handler holds a lock on the job's `code` while it
+ * runs, to detect concurrent runs of the same code. Environment variables: `MONGO_URI`, `DB`.
  */
 import 'reflect-metadata';
 import { Module } from '@nestjs/common';

@@ -1,11 +1,11 @@
-/** The clock of `sidelane/testing`, which also tells who waits for it. */
+/** Extends `TestClock` from `sidelane/testing`, so that a test can wait until the engine has set a timer. */
 import type { Timer } from '../../src/common/ports/clock.js';
 import { TestClock } from '../../src/testing/test_clock.js';
 
 export class FakeClock extends TestClock {
-  /** How often `sync` was called: with the real clock, each call is a command to the database. */
+  /** Number of `sync` calls. With the real clock, each call sends a database command. */
   syncs = 0;
-  private readonly waits = new Set<{ readonly ms: number }>();
+  private readonly pendingTimers = new Set<{ readonly ms: number }>();
   private watchers: { ms: number; resolve(): void }[] = [];
 
   constructor(start = Date.UTC(2030, 0, 1)) {
@@ -18,19 +18,19 @@ export class FakeClock extends TestClock {
   }
 
   override after(ms: number, callback: () => void): Timer {
-    const wait = { ms };
+    const pending = { ms };
     const timer = super.after(ms, () => {
-      this.waits.delete(wait);
+      this.pendingTimers.delete(pending);
       callback();
     });
-    this.waits.add(wait);
+    this.pendingTimers.add(pending);
     for (const watcher of this.watchers.filter((each) => each.ms === ms)) watcher.resolve();
-    return { cancel: () => void (this.waits.delete(wait) && timer.cancel()) };
+    return { cancel: () => void (this.pendingTimers.delete(pending) && timer.cancel()) };
   }
 
-  /** Resolves once somebody waits for exactly `ms`. */
+  /** Resolves once a timer of exactly `ms` milliseconds is pending. */
   async armed(ms: number): Promise<void> {
-    if ([...this.waits].some((wait) => wait.ms === ms)) return;
+    if ([...this.pendingTimers].some((pending) => pending.ms === ms)) return;
     await new Promise<void>((resolve) => this.watchers.push({ ms, resolve }));
   }
 }

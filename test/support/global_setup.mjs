@@ -1,5 +1,5 @@
-// Gives the suites the addresses of the development services, by the same command that a person would use. Plain
-// JavaScript: Jest loads this file before it can transform TypeScript.
+// Starts the development services with the services CLI, and puts their addresses into `process.env`. This file is
+// plain JavaScript, because Jest loads it before it can transform TypeScript.
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
@@ -16,7 +16,7 @@ function start(service) {
   return status === 0;
 }
 
-/** For runs from a debugger or an editor. `npm test` has already started what its suites need. */
+/** Needed only if Jest is started directly, for example from an editor. `npm test` starts the services itself. */
 export default function globalSetup() {
   if (process.env.MONGO_URI) return;
   if (!start('mongo')) throw new Error('the tests need MongoDB');

@@ -1,4 +1,7 @@
-/** The next transaction of the pod has written everything, and stays open until the test lets it commit. */
+/**
+ * Pauses the pod's transactions just before they commit, until the test calls `commit()`. `written` resolves when the
+ * first transaction has finished its writes.
+ */
 import type { TestPod } from './pod.js';
 
 export function holdCommit({ host }: TestPod): { readonly written: Promise<void>; commit(): void } {

@@ -1,4 +1,4 @@
-/** A replica set whose majority can be made late: its second member carries out everything some time after the first. */
+/** A two-member replica set with adjustable replication lag, which delays the acknowledgement of majority writes. */
 import mongoose from 'mongoose';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -37,19 +37,19 @@ export class LateMajority {
     return uriOf(this.ports[0]);
   }
 
-  /** The majority has each write so many seconds after the primary: none, or at least two. */
+  /** Sets the replication lag and waits until it takes effect. `seconds` must be 0, or at least 2. */
   async lag(seconds: number): Promise<void> {
     const admin = this.client.db('admin');
     const { config } = (await admin.command({ replSetGetConfig: 1 })) as unknown as { config: Config };
-    const late = { _id: 1, host: `${LOOPBACK}:${this.ports[1]}`, priority: 0, hidden: true };
-    const members = [config.members[0]!, { ...late, secondaryDelaySecs: seconds }];
+    const secondary = { _id: 1, host: `${LOOPBACK}:${this.ports[1]}`, priority: 0, hidden: true };
+    const members = [config.members[0]!, { ...secondary, secondaryDelaySecs: seconds }];
     await admin.command({ replSetReconfig: { ...config, version: config.version + 1, members } });
-    const isLate = async (): Promise<boolean> => {
-      const begun = performance.now();
+    const isLagging = async (): Promise<boolean> => {
+      const startedAt = performance.now();
       await admin.collection('lag').insertOne({}, { writeConcern: { w: 'majority' } });
-      return performance.now() - begun > 1_000;
+      return performance.now() - startedAt > 1_000;
     };
-    while ((await isLate()) !== seconds > 0); // the member hears of it with its next heartbeat
+    while ((await isLagging()) !== seconds > 0); // the secondary gets the new config with its next heartbeat
   }
 
   async stop(): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Transactions whose client was killed, or lost its commit: MongoDB keeps them and their locks for a minute. A test that
- * is about what comes after it does not wait as long.
+ * Finds and aborts abandoned transactions. If a client is killed or its commit is lost, MongoDB keeps the transaction
+ * and its locks for a minute. Tests abort it to avoid that wait.
  */
 import mongoose from 'mongoose';
 
@@ -8,26 +8,26 @@ type Client = Pick<mongoose.mongo.MongoClient, 'db'>;
 
 export interface OpenTransaction {
   readonly session: unknown;
-  /** By the clock of the server. */
+  /** Start time of the transaction in epoch milliseconds, by the server's clock. */
   readonly since: number;
 }
 
-/** Ends the idle transactions of clients that gave such an `appName`, but none that begins from now on. */
+/** Aborts the idle transactions of clients with this `appName`, except those that start after this call. */
 export async function abortLeft(appName: string | RegExp, uri = process.env['MONGO_URI']!): Promise<void> {
-  const called = Date.now();
+  const calledAt = Date.now();
   const client = new mongoose.mongo.MongoClient(uri);
   try {
-    const left = await openTransactions(client, appName);
+    const transactions = await openTransactions(client, appName);
     await killSessions(
       client,
-      left.filter(({ since }) => since < called),
+      transactions.filter(({ since }) => since < calledAt),
     );
   } finally {
     await client.close();
   }
 }
 
-/** Those in which such clients do nothing just now. */
+/** Returns the open transactions of clients with this `appName` that are not running a command right now. */
 export async function openTransactions(client: Client, appName: string | RegExp): Promise<OpenTransaction[]> {
   const idle = [{ $currentOp: { idleSessions: true } }, { $match: { appName, type: 'idleSession' } }];
   const sessions = await client.db('admin').aggregate(idle).toArray();

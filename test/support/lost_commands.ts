@@ -1,122 +1,126 @@
 /**
- * Loses commands in the way the driver itself loses them: the socket of one command is destroyed in the instant before
- * the command is written. Nothing of the engine or the driver is replaced.
+ * Simulates lost MongoDB commands by destroying the socket just before the driver writes a chosen command. Neither the
+ * engine nor the driver is mocked.
  *
- * Create it before the connection is opened: open sockets are not watched. It meets commands of all connections in the
- * process, so name texts that only the command in question holds.
+ * Create `LostCommands` before you connect, because it does not see sockets that are already open. It intercepts all
+ * connections of the process, so match on strings that only the intended command contains.
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { Socket } from 'node:net';
 import { isUint8Array } from 'node:util/types';
 
 /**
+ * What happens to an intercepted command:
  * - `silent`: the socket is destroyed without an error, and the driver's promise never settles.
- * - `reset`: the socket breaks in the middle of the write, and the driver throws its `write ECONNRESET`.
- * - `hold`: the command waits for `release()`.
+ * - `reset`: the socket breaks during the write, and the driver throws `write ECONNRESET`.
+ * - `hold`: the command is delayed until `release()` is called.
  */
 export type Loss = 'silent' | 'reset' | 'hold';
 
 export interface LostCommand {
-  /** Resolves when the command was met. */
+  /** Resolves when the command has been intercepted. */
   readonly met: Promise<void>;
-  /** Sends the held command now; it is carried out and answered like any other. */
+  /** Sends a command that was delayed with `hold`. The server then runs it normally. */
   release(): void;
 }
 
-interface Trap {
+interface Rule {
   readonly text: readonly string[];
-  readonly how: Loss;
-  spring(send: () => void): void;
+  readonly mode: Loss;
+  onMatch(send: () => void): void;
 }
 
 type Write = (...args: unknown[]) => boolean;
 
 export class LostCommands {
-  private readonly traps: Trap[] = [];
+  private readonly rules: Rule[] = [];
   private hold: ((send: () => void) => void) | undefined;
-  // Only once the socket is connected: `connect()` would undo a `write` that was replaced before.
-  private readonly watch = (message: unknown): void => {
+  // Patches `write` only after the socket has connected, because `connect()` would undo an earlier patch.
+  private readonly onSocket = (message: unknown): void => {
     const { socket } = message as { socket: Socket };
-    socket.once('connect', () => this.overlay(socket));
+    socket.once('connect', () => this.patchWrite(socket));
   };
 
   constructor() {
-    subscribe('net.client.socket', this.watch);
+    subscribe('net.client.socket', this.onSocket);
   }
 
-  /** Loses the next command of this name whose message holds all of these texts (collections, fields, values). */
-  loseNext(command: string, how: Loss = 'silent', ...holding: string[]): LostCommand {
+  /** Intercepts the next command with this name that contains all `substrings` (collection names, fields or values). */
+  loseNext(command: string, mode: Loss = 'silent', ...substrings: string[]): LostCommand {
     let send = (): void => undefined;
-    let spring!: Trap['spring'];
-    const met = new Promise<void>((resolve) => {
-      spring = (held) => {
+    let onMatch!: Rule['onMatch'];
+    const intercepted = new Promise<void>((resolve) => {
+      onMatch = (held) => {
         send = held;
         resolve();
       };
     });
-    this.traps.push({ text: [command, ...holding], how, spring });
-    return { met, release: () => send() };
+    this.rules.push({ text: [command, ...substrings], mode, onMatch });
+    return { met: intercepted, release: () => send() };
   }
 
-  /** From now on every command of every client waits until `hold` sends it: a slow network. */
+  /** Simulates a slow network: from now on, every command of every client waits until `hold` calls `send`. */
   holdEach(hold: (send: () => void) => void): void {
     this.hold = hold;
   }
 
-  /** Forgets the commands that have not come, and watches no further sockets. */
+  /** Cancels the pending interceptions, and stops watching new sockets. */
   stop(): void {
-    this.traps.splice(0);
+    this.rules.splice(0);
     this.hold = undefined;
-    unsubscribe('net.client.socket', this.watch);
+    unsubscribe('net.client.socket', this.onSocket);
   }
 
-  private overlay(socket: Socket): void {
+  private patchWrite(socket: Socket): void {
     const write = socket.write.bind(socket) as Write;
     socket.write = ((...args: unknown[]): boolean => {
       if (this.hold && isCommand(args[0])) {
         this.hold(() => void write(...args));
         return true;
       }
-      const trap = this.take(args[0]);
-      if (trap?.how === 'hold') {
-        trap.spring(() => void write(...args));
+      const rule = this.takeMatchingRule(args[0]);
+      if (rule?.mode === 'hold') {
+        rule.onMatch(() => void write(...args));
         return true;
       }
-      if (trap) {
-        socket.destroy(trap.how === 'reset' ? writeReset() : undefined);
-        trap.spring(() => undefined);
+      if (rule) {
+        socket.destroy(rule.mode === 'reset' ? createResetError() : undefined);
+        rule.onMatch(() => undefined);
       }
       return write(...args);
     }) as Socket['write'];
   }
 
-  private take(message: unknown): Trap | undefined {
-    if (this.traps.length === 0 || !isUint8Array(message)) return undefined;
+  private takeMatchingRule(message: unknown): Rule | undefined {
+    if (this.rules.length === 0 || !isUint8Array(message)) return undefined;
     const bytes = Buffer.from(message.buffer, message.byteOffset, message.byteLength);
-    const at = this.traps.findIndex(({ text: [name, ...rest] }) => {
+    const index = this.rules.findIndex(({ text: [name, ...rest] }) => {
       return nameOf(bytes) === name && rest.every((text) => bytes.includes(text));
     });
-    return at < 0 ? undefined : this.traps.splice(at, 1)[0];
+    return index < 0 ? undefined : this.rules.splice(index, 1)[0];
   }
 }
 
 const OP_MSG = 2013;
-/** What the driver asks on its own account. */
-const OF_DRIVER = ['hello', 'ping', 'endSessions'];
+/** Commands that the driver sends by itself. */
+const DRIVER_COMMANDS = ['hello', 'ping', 'endSessions'];
 
 function isCommand(message: unknown): boolean {
   if (!isUint8Array(message)) return false;
   const bytes = Buffer.from(message.buffer, message.byteOffset, message.byteLength);
-  return bytes.length > NAME_AT && bytes.readInt32LE(12) === OP_MSG && !OF_DRIVER.includes(nameOf(bytes));
+  return bytes.length > NAME_OFFSET && bytes.readInt32LE(12) === OP_MSG && !DRIVER_COMMANDS.includes(nameOf(bytes));
 }
 
-/** Where a command's name begins: after header (16), flags (4), kind (1), length (4) and the first field's type (1). */
-const NAME_AT = 26;
+/**
+ * Byte offset of the command name in an OP_MSG message. It follows the header (16), flags (4), section kind (1),
+ * document length (4) and the type of the first field (1).
+ */
+const NAME_OFFSET = 26;
 
 function nameOf(message: Buffer): string {
-  return message.subarray(NAME_AT, message.indexOf(0, NAME_AT)).toString('latin1');
+  return message.subarray(NAME_OFFSET, message.indexOf(0, NAME_OFFSET)).toString('latin1');
 }
 
-function writeReset(): Error {
+function createResetError(): Error {
   return Object.assign(new Error('write ECONNRESET'), { code: 'ECONNRESET', syscall: 'write', errno: -104 });
 }

@@ -1,4 +1,7 @@
-/** Requests out of an OpenAPI document, and whether an answer is one that it describes. Knows what `@nestjs/swagger` writes. */
+/**
+ * Generates requests from an OpenAPI document, and validates responses against it. Supports only the schema features
+ * that `@nestjs/swagger` emits.
+ */
 import type { OpenAPIObject } from '@nestjs/swagger';
 import fc from 'fast-check';
 
@@ -29,99 +32,109 @@ export interface Route {
   readonly path: string;
   readonly parameters: readonly { name: string; in: string; required?: boolean; schema: Schema }[];
   readonly body: Schema | undefined;
-  /** By status. */
+  /** Response schemas by HTTP status code. */
   readonly answers: Readonly<Record<string, Schema | undefined>>;
 }
 
-const jsonOf = (part: Content | undefined): Schema | undefined => part?.content?.['application/json']?.schema;
+const jsonSchemaOf = (part: Content | undefined): Schema | undefined => part?.content?.['application/json']?.schema;
 
 export function routesIn({ paths }: OpenAPIObject): Route[] {
   return Object.entries(paths).flatMap(([path, item]) =>
     (['get', 'post', 'put', 'delete'] as const).flatMap((method) => {
       const operation = item[method];
       if (!operation) return [];
-      const answers = Object.entries(operation.responses as Record<string, Content>);
+      const responses = Object.entries(operation.responses as Record<string, Content>);
       return {
         method,
         path,
         parameters: (operation.parameters ?? []) as unknown as Route['parameters'],
-        body: jsonOf(operation.requestBody as Content | undefined),
-        answers: Object.fromEntries(answers.map(([status, answer]) => [status, jsonOf(answer)])),
+        body: jsonSchemaOf(operation.requestBody as Content | undefined),
+        answers: Object.fromEntries(responses.map(([status, response]) => [status, jsonSchemaOf(response)])),
       };
     }),
   );
 }
 
-/** What in the value is not as the schema says, each with its path. A property that the schema does not name is a fault. */
-export function faultsIn(document: OpenAPIObject, schema: Schema, value: unknown, at = 'answer'): string[] {
-  const inner = (each: Schema, part: unknown, where: string): string[] => faultsIn(document, each, part, where);
-  const wrong = (expected: string): string[] => [
-    `${at}: expected ${expected}, got ${JSON.stringify(value)?.slice(0, 80)}`,
+/** Validates `value` and returns the errors, each with its path. A property that is not in the schema is an error. */
+export function faultsIn(document: OpenAPIObject, schema: Schema, value: unknown, path = 'response'): string[] {
+  const validate = (each: Schema, part: unknown, partPath: string): string[] =>
+    faultsIn(document, each, part, partPath);
+  const mismatch = (expected: string): string[] => [
+    `${path}: expected ${expected}, got ${JSON.stringify(value)?.slice(0, 80)}`,
   ];
-  if (schema.$ref) return inner(refOf(document, schema.$ref), value, at);
+  if (schema.$ref) return validate(resolveRef(document, schema.$ref), value, path);
   if (value === null && schema.nullable) return [];
-  if (schema.allOf) return schema.allOf.flatMap((each) => inner(each, value, at));
+  if (schema.allOf) return schema.allOf.flatMap((each) => validate(each, value, path));
   if (schema.oneOf)
-    return schema.oneOf.some((each) => inner(each, value, at).length === 0) ? [] : wrong('one of several');
-  if (schema.enum && !schema.enum.includes(value)) return wrong(`one of ${schema.enum.join()}`);
+    return schema.oneOf.some((each) => validate(each, value, path).length === 0)
+      ? []
+      : mismatch('a match for one of the oneOf schemas');
+  if (schema.enum && !schema.enum.includes(value)) return mismatch(`one of ${schema.enum.join()}`);
   switch (schema.type) {
     case 'string':
-      if (typeof value !== 'string' || value.length > (schema.maxLength ?? Infinity)) return wrong('a text');
-      return schema.format === 'date-time' && new Date(value).toJSON() !== value ? wrong('a time') : [];
+      if (typeof value !== 'string' || value.length > (schema.maxLength ?? Infinity)) return mismatch('a string');
+      return schema.format === 'date-time' && new Date(value).toJSON() !== value ? mismatch('an ISO date-time') : [];
     case 'integer':
     case 'number': {
-      const whole = schema.type === 'number' || Number.isSafeInteger(value);
+      const matchesType = schema.type === 'number' || Number.isSafeInteger(value);
       const { minimum = -Infinity, maximum = Infinity } = schema;
-      return typeof value === 'number' && whole && value >= minimum && value <= maximum ? [] : wrong(schema.type);
+      return typeof value === 'number' && matchesType && value >= minimum && value <= maximum
+        ? []
+        : mismatch(schema.type);
     }
     case 'boolean':
-      return typeof value === 'boolean' ? [] : wrong('true or false');
+      return typeof value === 'boolean' ? [] : mismatch('true or false');
     case 'array':
-      if (!Array.isArray(value)) return wrong('a list');
-      return value.flatMap((item, index) => inner(schema.items!, item, `${at}[${index}]`));
+      if (!Array.isArray(value)) return mismatch('an array');
+      return value.flatMap((item, index) => validate(schema.items!, item, `${path}[${index}]`));
     case 'object': {
-      if (typeof value !== 'object' || value === null || Array.isArray(value)) return wrong('an object');
+      if (typeof value !== 'object' || value === null || Array.isArray(value)) return mismatch('an object');
       const { properties = {}, required = [], additionalProperties } = schema;
-      const missing = required.filter((name) => !(name in value)).map((name) => `${at}.${name}: missing`);
-      const others = Object.entries(value).flatMap(([name, part]) => {
+      const missing = required.filter((name) => !(name in value)).map((name) => `${path}.${name}: missing`);
+      const propertyErrors = Object.entries(value).flatMap(([name, part]) => {
         const known = properties[name] ?? additionalProperties;
-        if (!known) return [`${at}.${name}: not described`];
-        return known === true ? [] : inner(known, part, `${at}.${name}`);
+        if (!known) return [`${path}.${name}: not in the schema`];
+        return known === true ? [] : validate(known, part, `${path}.${name}`);
       });
-      return [...missing, ...others];
+      return [...missing, ...propertyErrors];
     }
     default:
       return [];
   }
 }
 
-function refOf({ components }: OpenAPIObject, ref: string): Schema {
+function resolveRef({ components }: OpenAPIObject, ref: string): Schema {
   return components!.schemas![ref.split('/').at(-1)!] as Schema;
 }
 
-/** Years of other lengths have no short form. */
-const FOUR_DIGITS = {
+/** Limits generated dates to four-digit years. For other years, `toISOString` uses an extended format. */
+const FOUR_DIGIT_YEARS = {
   noInvalidDate: true,
   min: new Date('0001-01-01T00:00:00Z'),
   max: new Date('9999-12-31T23:59:59.999Z'),
 };
 
-/** By the name of a field: values that the application knows. */
+/** Values that exist in the application under test, such as target names, by field name. */
 export type Known = Readonly<Record<string, readonly string[]>>;
 
-/** Mostly what the schema allows, and mostly what the application knows. */
+/** Generates values for a schema. 95% follow the schema, preferring `known` values; the rest are arbitrary JSON. */
 export function valueFor(document: OpenAPIObject, schema: Schema, known: Known, field = ''): fc.Arbitrary<unknown> {
-  const arbitrary = fitting(document, schema, known, field);
+  const arbitrary = arbitraryValidValue(document, schema, known, field);
   return fc.oneof({ weight: 19, arbitrary }, { weight: 1, arbitrary: fc.jsonValue() });
 }
 
-function fitting(document: OpenAPIObject, schema: Schema, known: Known, field: string): fc.Arbitrary<unknown> {
-  if (schema.$ref) return fitting(document, refOf(document, schema.$ref), known, field);
-  if (schema.allOf) return fitting(document, schema.allOf[0]!, known, field);
+function arbitraryValidValue(
+  document: OpenAPIObject,
+  schema: Schema,
+  known: Known,
+  field: string,
+): fc.Arbitrary<unknown> {
+  if (schema.$ref) return arbitraryValidValue(document, resolveRef(document, schema.$ref), known, field);
+  if (schema.allOf) return arbitraryValidValue(document, schema.allOf[0]!, known, field);
   if (schema.enum) return fc.constantFrom(...schema.enum);
   switch (schema.type) {
     case 'string': {
-      if (schema.format === 'date-time') return fc.date(FOUR_DIGITS).map((date) => date.toISOString());
+      if (schema.format === 'date-time') return fc.date(FOUR_DIGIT_YEARS).map((date) => date.toISOString());
       const text = fc.string({ minLength: 1, maxLength: schema.maxLength ?? 100 });
       const values = known[field] ?? [];
       return values.length === 0 ? text : fc.oneof({ weight: 9, arbitrary: fc.constantFrom(...values) }, text);
@@ -138,7 +151,7 @@ function fitting(document: OpenAPIObject, schema: Schema, known: Known, field: s
   }
 }
 
-/** Optional fields are mostly left out: most requests name a few. */
+/** Generates objects with these properties. Optional fields are usually omitted, as in real requests. */
 export function fields(
   document: OpenAPIObject,
   properties: Readonly<Record<string, Schema>>,

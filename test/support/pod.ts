@@ -1,6 +1,7 @@
 /**
- * Pods of a test: each is a real Nest application context with its own connection to one real database. The test moves
- * their clock and runs their loops (`workers: 'manual'`). A test file opens one `TestDatabase`, and drops it.
+ * In-process pods for tests. Each is a real Nest application context with its own connection to a shared, real
+ * database. The test advances their clock and runs their worker loops (`workers: 'manual'`). A test file creates one
+ * `TestDatabase` and drops it at the end.
  */
 import type { ModuleMetadata } from '@nestjs/common';
 import { MongooseModule, getConnectionToken } from '@nestjs/mongoose';
@@ -32,22 +33,22 @@ import { testDatabase } from '../../src/testing/test_database.js';
 import { FakeClock } from './fake_clock.js';
 import { abortLeft } from './left_transactions.js';
 
-/** Tests look at events, not at log texts. */
-const SILENT = { log: () => undefined, error: () => undefined, warn: () => undefined };
+/** Discards log output. Tests assert on events instead. */
+const SILENT_LOGGER = { log: () => undefined, error: () => undefined, warn: () => undefined };
 
 export class TestDatabase {
   private readonly database = testDatabase();
   readonly name = this.database.name;
   private readonly pods: TestPod[] = [];
 
-  /** `uri`: of the servers, without the name. */
+  /** `uri` is the MongoDB connection string, without a database name. */
   constructor(readonly uri = process.env['MONGO_URI']!) {}
 
   async pod(
     options: JobsModuleOptions = {},
     targets: JobTargetOptions[] = [],
     clock: Clock = new FakeClock(),
-    /** What the host has beside the engine. */
+    /** Additional modules and providers of the application. */
     { imports = [], providers = [] }: Pick<ModuleMetadata, 'imports' | 'providers'> = {},
   ): Promise<TestPod> {
     const builder = Test.createTestingModule({
@@ -63,7 +64,7 @@ export class TestDatabase {
         ...imports,
       ],
     });
-    const module = await goBy(builder, clock).setLogger(SILENT).compile();
+    const module = await goBy(builder, clock).setLogger(SILENT_LOGGER).compile();
     for (const target of targets) module.get(JobTargetsRegistry).register(target);
     const pod = new TestPod(module, clock);
     pod.booted = false;
@@ -73,7 +74,7 @@ export class TestDatabase {
     return pod;
   }
 
-  /** Closes the pods; their collections are emptied for the next test. */
+  /** Closes the pods and empties all collections for the next test. */
   async reset(): Promise<void> {
     for (const pod of this.pods.splice(0)) await pod.close();
     await this.abortLeft();
@@ -84,7 +85,7 @@ export class TestDatabase {
     await connection.close();
   }
 
-  /** Ends transactions that pods left open. */
+  /** Aborts the transactions that pods left open. */
   abortLeft(): Promise<void> {
     return abortLeft(this.name, this.uri);
   }
@@ -95,13 +96,13 @@ export class TestDatabase {
   }
 }
 
-const isOfRedis = (event: JobsEvent): boolean =>
+const isRedisEvent = (event: JobsEvent): boolean =>
   event.type === 'setup_warned' ? event.code === 'redis_evicts' : event.type.startsWith('redis_');
 
 export class TestPod {
   readonly connection: Connection;
   readonly collections: JobsCollections;
-  /** For what takes part in a transaction. */
+  /** The collections on the application's MongoDB client. Use these inside a transaction. */
   readonly host: HostCollections;
   readonly sideEffect: SideEffectService;
   readonly leases: PartitionLeaseService;
@@ -112,7 +113,7 @@ export class TestPod {
   readonly keeper: ClaimRenewal;
   readonly sweeper: ExpiredClaims;
   readonly events: JobsEvent[] = [];
-  /** @internal Events of the boot are left out, but for those of Redis, which answers when it likes. */
+  /** @internal While false, `events` records only Redis events. Those can arrive during or after startup. */
   booted = true;
   private closed = false;
 
@@ -132,7 +133,7 @@ export class TestPod {
     this.keeper = module.get(ClaimRenewal);
     this.sweeper = module.get(ExpiredClaims);
     module.get(JobsEvents).on((event) => {
-      if (this.booted || isOfRedis(event)) this.events.push(event);
+      if (this.booted || isRedisEvent(event)) this.events.push(event);
     });
   }
 
@@ -144,27 +145,27 @@ export class TestPod {
     return this.events.filter((event) => event.type === type) as Extract<JobsEvent, { type: T }>[];
   }
 
-  /** Rounds of both lanes until nothing is due. */
+  /** Runs both lanes until no job is due. Throws if that takes more than `rounds` iterations. */
   async drain(rounds = 100): Promise<void> {
-    const dry = await runDry([this.lane, this.longLane], { rounds, afterRound: () => undefined });
-    if (!dry) throw new Error('the lanes did not run dry');
+    const isDrained = await runDry([this.lane, this.longLane], { rounds, afterRound: () => undefined });
+    if (!isDrained) throw new Error(`jobs are still due after ${rounds} iterations of both lanes`);
   }
 
-  /** Names of the commands that `work` sent, without the driver's own. */
+  /** Returns the names of the MongoDB commands sent during `work`, except the driver's own, such as `ping`. */
   async commandsOf(work: () => Promise<unknown>): Promise<string[]> {
     const names: string[] = [];
-    const count = ({ commandName }: { commandName: string }): void => void names.push(commandName);
+    const record = ({ commandName }: { commandName: string }): void => void names.push(commandName);
     const client = this.connection.getClient();
-    client.on('commandStarted', count);
+    client.on('commandStarted', record);
     try {
       await work();
     } finally {
-      client.off('commandStarted', count);
+      client.off('commandStarted', record);
     }
     return names.filter((name) => !['ping', 'endSessions', 'hello'].includes(name));
   }
 
-  /** As if the process were killed: no lease is given back, no outcome written. */
+  /** Simulates a crash: closes the connections without releasing leases or writing job outcomes. */
   async die(): Promise<void> {
     this.closed = true;
     await Promise.all([this.connection.close(true), this.module.get<mongo.MongoClient>(ENGINE_CLIENT).close()]);

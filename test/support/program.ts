@@ -1,6 +1,6 @@
 /**
- * Processes of tests run plain JavaScript, compiled once and kept under the hash of the sources. So each starts in half the
- * time, and all of one run have the same code, even if somebody edits a source meanwhile.
+ * Compiles the sources that tests run as child processes, and caches the JavaScript under the hash of the sources. This
+ * halves the startup time, and all children of a test run the same code even if a source is edited meanwhile.
  */
 import { transformSync } from '@swc/core';
 import { createHash, randomUUID } from 'node:crypto';
@@ -21,15 +21,15 @@ import { fileURLToPath } from 'node:url';
 export const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
 const CACHE = join(CHECKOUT, 'node_modules/.cache/sidelane-programs');
 const FOLDERS = ['src', 'test/support', 'test/faults/harness'];
-const KEPT = 8;
+const MAX_CACHED_BUILDS = 8;
 
-let built: string | undefined;
+let buildFolder: string | undefined;
 
-/** Answers the path of the program to run. `main`: a source in one of the folders above. */
+/** Returns the path of the compiled file for `main`, which must be a source file in one of `FOLDERS`. */
 export function programOf(main: string): string {
-  built ??= build();
-  utimesSync(built, new Date(), new Date()); // `prune` removes the oldest
-  return join(built, main.replace(/\.ts$/, '.js'));
+  buildFolder ??= build();
+  utimesSync(buildFolder, new Date(), new Date()); // marks the build as recently used, so that `prune` keeps it
+  return join(buildFolder, main.replace(/\.ts$/, '.js'));
 }
 
 interface Source {
@@ -37,7 +37,7 @@ interface Source {
   text: string;
 }
 
-function sourcesOf(folders: readonly string[]): Source[] {
+function readSources(folders: readonly string[]): Source[] {
   return folders
     .flatMap((folder) =>
       readdirSync(join(CHECKOUT, folder), { recursive: true, encoding: 'utf8' })
@@ -48,53 +48,55 @@ function sourcesOf(folders: readonly string[]): Source[] {
     .map((path) => ({ path, text: readFileSync(join(CHECKOUT, path), 'utf8') }));
 }
 
-/** Covers the names and the texts of the sources. */
+/** Hashes the paths and contents of the sources. */
 export function hashOf(sources: readonly Source[]): string {
   const hash = createHash('sha256');
   for (const { path, text } of sources) hash.update(JSON.stringify([path, text]));
   return hash.digest('hex').slice(0, 16);
 }
 
-let code: string | undefined;
+let codeHash: string | undefined;
 
-/** Hash of what a round tries: the engine, the pods, and the scenarios with their judge. Taken once per process. */
+/**
+ * Returns a hash of the engine and the fault-injection suite, to identify the tested code. Computed once per process.
+ */
 export function codeUnderTest(): string {
-  return (code ??= hashOf(sourcesOf(['src', 'test/faults'])));
+  return (codeHash ??= hashOf(readSources(['src', 'test/faults'])));
 }
 
 function build(): string {
-  const sources = sourcesOf(FOLDERS);
+  const sources = readSources(FOLDERS);
   const folder = join(CACHE, hashOf(sources));
   if (existsSync(folder)) return folder;
   prune();
-  const draft = `${folder}.${randomUUID()}`;
+  const tempFolder = `${folder}.${randomUUID()}`;
   for (const { path, text } of sources) {
-    const file = join(draft, path.replace(/\.ts$/, '.js'));
+    const file = join(tempFolder, path.replace(/\.ts$/, '.js'));
     mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, translate(path, text));
+    writeFileSync(file, compile(path, text));
   }
-  writeFileSync(join(draft, 'package.json'), '{"type":"module"}');
+  writeFileSync(join(tempFolder, 'package.json'), '{"type":"module"}');
   try {
-    renameSync(draft, folder);
+    renameSync(tempFolder, folder);
   } catch {
-    rmSync(draft, { recursive: true, force: true }); // somebody else was first
+    rmSync(tempFolder, { recursive: true, force: true }); // another process finished the same build first
   }
   return folder;
 }
 
-/** Removes programs of older sources and unfinished drafts. The newest stay: another run may be using them. */
+/** Removes old builds and unfinished ones. Keeps the newest, because another test run may be using them. */
 function prune(): void {
   mkdirSync(CACHE, { recursive: true });
   const folders = readdirSync(CACHE).map((name) => ({
     name,
     at: statSync(join(CACHE, name), { throwIfNoEntry: false })?.mtimeMs ?? 0,
   }));
-  for (const { name } of folders.sort((a, b) => b.at - a.at).slice(KEPT - 1)) {
+  for (const { name } of folders.sort((a, b) => b.at - a.at).slice(MAX_CACHED_BUILDS - 1)) {
     rmSync(join(CACHE, name), { recursive: true, force: true });
   }
 }
 
-function translate(filename: string, text: string): string {
+function compile(filename: string, text: string): string {
   const { code } = transformSync(text, {
     filename,
     swcrc: false,
@@ -105,7 +107,7 @@ function translate(filename: string, text: string): string {
       keepClassNames: true,
     },
     module: { type: 'es6' },
-    // No source maps: they double what a pod costs, and lines are easy to find in the program that is kept.
+    // Source maps would double the cost of each pod process. Look up stack trace lines in the cached JavaScript.
     sourceMaps: false,
   });
   return code;

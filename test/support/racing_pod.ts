@@ -1,4 +1,6 @@
-/** A pod as a process, for races with others (racing_targets.ts). Says "ready" when it owns partitions. */
+/**
+ * A pod process for the race condition tests. It runs racing_targets.ts, and prints "ready" once it owns partitions.
+ */
 import { Logger, Module } from '@nestjs/common';
 import { ModuleRef, NestFactory } from '@nestjs/core';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
@@ -11,7 +13,7 @@ import { racingTargets } from './racing_targets.js';
 @Module({
   imports: [
     MongooseModule.forRoot(process.env['URI']!, { dbName: process.env['DB']!, appName: process.env['DB']! }),
-    // The heartbeat: with each of them pods that start together give each other their share.
+    // Partitions are rebalanced on each heartbeat, so a short interval quickly gives every pod its share.
     JobsModule.forRoot({ partitions: 8, lease: { heartbeat_ms: 1_000 }, long_lane: { sweep_ms: 1_000 } }),
     SchedulesModule.forRoot({ timezone: 'UTC' }),
   ],

@@ -1,7 +1,7 @@
 /**
- * Targets for races between processes. Each run is written into the ledger before its handler does anything else, and its
- * end after everything: whatever overlaps there did so in truth. What business code is to do in several processes at once is
- * a job as well, an `Order`.
+ * Targets for tests of race conditions between processes. Each handler records its start first and its end last, so
+ * runs that overlap in the records really overlapped. To run application code in several processes at once, a test
+ * enqueues `Command` jobs.
  */
 import type { Connection, mongo } from 'mongoose';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
@@ -11,29 +11,34 @@ import { JobRejected } from '../../src/jobs/targets/target_errors.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import type { SchedulesService } from '../../src/schedules/schedules.service.js';
 
-/** A target of each lane, with nothing special. */
+/** One target per lane, without hooks or limits. */
 export const PLAIN = ['race:fast', 'race:long'] as const;
-/** The same, and the ledger knows of their jobs that ended without a success. */
-export const TOLD = ['race:told_fast', 'race:told_long'] as const;
+/** One target per lane, with an `on_end` hook that records the jobs that ended without success. */
+export const TOLD = ['race:on_end_fast', 'race:on_end_long'] as const;
 export const TENANT = 'race:tenant';
 export const TENANT_PLACES = 2;
-/** One of each lane, which share their tickets. */
+/** One target per lane. The two share one rate limit. */
 export const LIMITED = ['race:limited_fast', 'race:limited_long'] as const;
 export const TICKETS = { limit: 10, window_ms: 8_000 } as const;
 export const INDEX = 'race:index';
 export const SLOT = 'race:slot';
-export const ORDER = 'race:order';
+export const ORDER = 'race:command';
 
 const DAY_MS = 24 * 3_600_000;
 
-/** Payload of all targets but `ORDER`. */
+/** Payload of all targets except `COMMAND`. */
 export interface Work {
   n?: number;
   hold_ms?: number;
   refuse?: true;
 }
 
-/** `index`: changes a customer, and asks for a new index of it. `later`: only asks, and for tomorrow. */
+/**
+ * An action for a pod to run as application code:
+ * - `index`: updates a customer, and enqueues a debounced job to reindex it.
+ * - `later`: enqueues that job with a delay of one day, without an update.
+ * - `set`, `remove`: sets or removes a dynamic schedule.
+ */
 export type Order =
   { index: string } | { later: string } | { set: string; cron: string; n: number } | { remove: string };
 
@@ -44,9 +49,9 @@ export interface Run {
   key?: string;
   payload: Work;
   headers: Record<string, string>;
-  /** By the engine's clock, which each process reads for itself. */
+  /** Start time by the engine's clock, which each process synchronizes separately. */
   began: Date;
-  /** By the machine's: which run came first, and whether two overlap. */
+  /** Start time by the system clock, which all processes share. Use it to order runs and to detect overlaps. */
   from: Date;
   to?: Date;
 }
@@ -70,9 +75,9 @@ export interface RacingPod {
   readonly schedules: SchedulesService;
 }
 
-/** Without a pod they only take jobs. */
+/** Returns the target definitions. Without `pod`, they can be used to enqueue jobs but not to run them. */
 export function racingTargets(pod?: RacingPod): JobTargetOptions[] {
-  const handler = (job: Job): Promise<void> => run(pod!, job);
+  const handler = (job: Job): Promise<void> => runAndRecord(pod!, job);
   const on_end: JobTargetOptions['on_end'] = async ({ dedupe_key }, { why }, { session }) =>
     void (await ledgerOf(pod!.connection).ends.insertOne({ dedupe_key, why }, { session }));
   const rate_limit = { key: () => 'account', scope: 'provider', ...TICKETS };
@@ -86,11 +91,11 @@ export function racingTargets(pod?: RacingPod): JobTargetOptions[] {
     { name: LIMITED[1], lane: 'long', rate_limit, handler },
     { name: INDEX, lane: 'long', exclusive: true, running_per: 'key', handler },
     { name: SLOT, lane: 'long', handler },
-    { name: ORDER, lane: 'long', handler: ({ payload }) => obey(pod!, payload as unknown as Order) },
+    { name: ORDER, lane: 'long', handler: ({ payload }) => runCommand(pod!, payload as unknown as Order) },
   ];
 }
 
-async function run({ connection, now }: RacingPod, job: Job): Promise<void> {
+async function runAndRecord({ connection, now }: RacingPod, job: Job): Promise<void> {
   const [began, from] = [now(), new Date()];
   const { target, dedupe_key, key, headers } = job;
   const payload = job.payload as Work;
@@ -109,20 +114,20 @@ async function run({ connection, now }: RacingPod, job: Job): Promise<void> {
   if (payload.hold_ms) await new Promise((resolve) => setTimeout(resolve, payload.hold_ms));
   const to = new Date();
   await runs.updateOne({ _id }, { $set: { to } });
-  if (payload.refuse) throw new JobRejected('as asked');
+  if (payload.refuse) throw new JobRejected('rejected on purpose');
 }
 
-async function obey({ connection, jobs, schedules }: RacingPod, order: Order): Promise<void> {
-  if ('remove' in order) return void (await schedules.remove({ target: SLOT, name: order.remove }));
-  if ('set' in order) {
-    const { set: name, cron, n } = order;
+async function runCommand({ connection, jobs, schedules }: RacingPod, command: Order): Promise<void> {
+  if ('remove' in command) return void (await schedules.remove({ target: SLOT, name: command.remove }));
+  if ('set' in command) {
+    const { set: name, cron, n } = command;
     return void (await schedules.set({ target: SLOT, name, cron, timezone: 'UTC', payload: { n } }));
   }
-  if ('later' in order) {
-    const dedupe = { key: order.later, while: 'waiting' } as const;
+  if ('later' in command) {
+    const dedupe = { key: command.later, while: 'waiting' } as const;
     return void (await jobs.enqueue(INDEX, {}, { dedupe, delay_ms: DAY_MS }));
   }
-  const key = order.index;
+  const key = command.index;
   await inTransaction(connection, async ({ session }) => {
     const { customers } = ledgerOf(connection);
     const change = { $inc: { changes: 1 } };

@@ -1,4 +1,4 @@
-/** Real time, for tests with real servers. All processes of this machine agree on it. */
+/** Returns a clock that follows the system time, so all local processes agree on it. For tests with real servers. */
 import { DatabaseClock } from '../../src/common/ports/clock.js';
 
 export async function realClock(): Promise<DatabaseClock> {

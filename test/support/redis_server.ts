@@ -1,4 +1,7 @@
-/** Redis servers that a test has for itself and may harm: on loopback, nothing on disk, gone with the test process. */
+/**
+ * Private Redis servers that a test can freeze or kill. They listen on loopback, persist nothing, and exit with the
+ * test process.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type Server, type Socket } from 'node:net';
 import type { AddressInfo } from 'node:net';
@@ -23,7 +26,7 @@ export class TestRedis {
     return server;
   }
 
-  /** A server that is not started yet: its port refuses connections. */
+  /** Returns a server that is not started yet, so its port refuses connections. */
   static async absent(): Promise<TestRedis> {
     return new TestRedis(await freePort(), []);
   }
@@ -33,10 +36,10 @@ export class TestRedis {
   }
 
   async start(): Promise<void> {
-    const where = ['--port', String(this.port), '--bind', LOOPBACK, '--dir', this.folder];
+    const locationArgs = ['--port', String(this.port), '--bind', LOOPBACK, '--dir', this.folder];
     const { pid } = await launch({
       command: 'redis-server',
-      args: [...where, '--save', '', '--appendonly', 'no', '--maxmemory-policy', 'noeviction', ...this.args],
+      args: [...locationArgs, '--save', '', '--appendonly', 'no', '--maxmemory-policy', 'noeviction', ...this.args],
       logFile: join(this.folder, 'redis.log'),
       ready: /Ready to accept connections/,
       deadlineMs: 15_000,
@@ -45,7 +48,7 @@ export class TestRedis {
     this.pid = pid;
   }
 
-  /** Answers nothing until `resume()`; its connections stay open. */
+  /** Suspends the server until `resume()`. Its connections stay open but get no responses. */
   freeze(): void {
     process.kill(this.pid!, 'SIGSTOP');
   }
@@ -65,7 +68,7 @@ export class TestRedis {
   }
 }
 
-/** Accepts connections and never answers. */
+/** A TCP server that accepts connections and never responds. */
 export class BlackHole {
   private readonly sockets = new Set<Socket>();
 

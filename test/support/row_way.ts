@@ -1,4 +1,6 @@
-/** Runs one ordinary row to its end, and prints the files of src/jobs that it called: `row_way.ts fast|long`. */
+/**
+ * Runs one successful job, and prints the files of src/jobs whose functions were called. Usage: `row_way.ts fast|long`.
+ */
 import 'reflect-metadata';
 import { Session } from 'node:inspector/promises';
 import { TestDatabase } from './pod.js';
@@ -8,18 +10,18 @@ const database = new TestDatabase();
 const pod = await database.pod({}, [{ name: 'test:send', lane, handler: async () => undefined }]);
 await pod.leases.heartbeat();
 
-async function run(): Promise<void> {
+async function runJob(): Promise<void> {
   await pod.sideEffect.enqueue('test:send', { no: 1 }, { key: 'A1' });
   await (lane === 'fast' ? pod.lane : pod.longLane).runOnce();
-  if ((await pod.jobs.countDocuments({})) > 0) throw new Error('the row did not end');
+  if ((await pod.jobs.countDocuments({})) > 0) throw new Error('the job did not finish');
 }
-await run(); // the first row also calls what runs only once per process
+await runJob(); // warm-up, so that code that runs only once per process is not recorded
 
 const session = new Session();
 session.connect();
 await session.post('Profiler.enable');
 await session.post('Profiler.startPreciseCoverage', { callCount: true, detailed: false });
-await run();
+await runJob();
 const { result } = await session.post('Profiler.takePreciseCoverage');
 const files = result
   .filter(({ functions }) => functions.some(({ functionName, ranges }) => functionName !== '' && ranges[0]!.count > 0))

@@ -1,6 +1,6 @@
 /**
- * One pod of test/schedules/schedule_slots.spec.ts, as a process: a real application whose clock runs many times
- * faster, from an origin that all pods share. Started by `fork`; talks to its parent in messages.
+ * A pod process for test/schedules/schedule_slots.spec.ts. It is a real application with an accelerated clock, which
+ * starts at the same time in all pods. The test starts it with `fork` and controls it with IPC messages.
  */
 import { Logger, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -14,15 +14,18 @@ export interface ChildOrders {
   readonly uri: string;
   readonly db: string;
   readonly name: string;
-  /** The time at which all clocks stand until they are told to run. */
+  /** Initial time of all pods' clocks, in epoch milliseconds. A clock stays there until the test starts it. */
   readonly origin: number;
   readonly speed: number;
-  /** This pod's clock is wrong by so much, in ms. */
+  /** Clock skew of this pod, in ms. */
   readonly skew: number;
   readonly schedules: readonly { code: string; cron: string }[];
 }
 
-/** From the real time `at` on, the clock runs from `from` to `until`, and goes on from there like any other. */
+/**
+ * Starting at the real time `at`, the clock runs fast from `from` to `until` (both in ms after `origin`). It then
+ * continues at normal speed.
+ */
 export interface Lap {
   at: number;
   from: number;
@@ -38,30 +41,31 @@ export interface LedgerEntry {
   pod: string;
 }
 
-/** Shorter real timers would only make four pods ask the same question more often. */
-const SHORTEST_TIMER_MS = 200;
+/** Minimum real duration of a timer. Shorter timers would only make the pods repeat the same queries more often. */
+const MIN_TIMER_MS = 200;
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 
 class FastClock implements Clock {
-  private lap: Lap = { at: Infinity, from: 0, until: 0 }; // not yet begun
+  private fastForward: Lap = { at: Infinity, from: 0, until: 0 }; // the clock is stopped at first
 
-  constructor(private readonly orders: ChildOrders) {}
+  constructor(private readonly config: ChildOrders) {}
 
-  run(lap: Lap): void {
-    this.lap = lap;
+  run(fastForward: Lap): void {
+    this.fastForward = fastForward;
   }
 
   now(): Date {
-    return new Date(this.orders.origin + this.orders.skew + this.monotonic());
+    return new Date(this.config.origin + this.config.skew + this.monotonic());
   }
 
   monotonic(): number {
-    const { at, from, until } = this.lap;
-    const passed = Math.max(0, Date.now() - at);
-    const fast = Math.min(passed, (until - from) / this.orders.speed);
-    // Some of what a slow answer puts off comes again a second later: on a clock that stands, never.
-    return from + fast * this.orders.speed + (passed - fast);
+    const { at, from, until } = this.fastForward;
+    const elapsed = Math.max(0, Date.now() - at);
+    const fast = Math.min(elapsed, (until - from) / this.config.speed);
+    // The clock must keep running after `until`. After a slow database response, the engine delays some work by a
+    // second, and on a stopped clock that work would never run.
+    return from + fast * this.config.speed + (elapsed - fast);
   }
 
   sync(): Promise<void> {
@@ -69,20 +73,20 @@ class FastClock implements Clock {
   }
 
   after(ms: number, callback: () => void): Timer {
-    const handle = setTimeout(callback, Math.max(SHORTEST_TIMER_MS, ms / this.orders.speed));
+    const handle = setTimeout(callback, Math.max(MIN_TIMER_MS, ms / this.config.speed));
     return { cancel: () => clearTimeout(handle) };
   }
 }
 
 const send = (message: FromChild): void => void process.send!(message);
 
-async function main(orders: ChildOrders): Promise<void> {
-  const clock = new FastClock(orders);
+async function main(config: ChildOrders): Promise<void> {
+  const clock = new FastClock(config);
 
   @Module({
     imports: [
-      MongooseModule.forRoot(orders.uri, { dbName: orders.db, appName: orders.db }),
-      // Long leases: on this fast clock a slow answer of the database must not look like a dead pod.
+      MongooseModule.forRoot(config.uri, { dbName: config.db, appName: config.db }),
+      // Leases are long, so that a slow database response does not make them expire on the accelerated clock.
       JobsModule.forRoot({
         workers: 'on',
         partitions: 4,
@@ -103,13 +107,13 @@ async function main(orders: ChildOrders): Promise<void> {
       {
         provide: 'declarations',
         useFactory: (schedules: SchedulesService, connection: Connection) => {
-          for (const { code, cron } of orders.schedules) {
+          for (const { code, cron } of config.schedules) {
             schedules.declare({
               code,
               cron,
               missed_slot_policy: 'run_once',
               handler: async ({ slot }) => {
-                const entry: LedgerEntry = { code, slot: slot.toISOString(), pod: orders.name };
+                const entry: LedgerEntry = { code, slot: slot.toISOString(), pod: config.name };
                 await connection.collection<LedgerEntry>('ledger').insertOne({ ...entry });
                 send({ ran: `${code} ${entry.slot}` });
               },
@@ -129,9 +133,10 @@ async function main(orders: ChildOrders): Promise<void> {
   });
   process.on('message', (message: ToChild) => {
     if ('at' in message) return clock.run(message);
-    const told = [...failures]; // on this clock a shutdown has next to no time, and is cut off
+    // Ignores failures during the shutdown, which times out almost immediately on the accelerated clock.
+    const failuresBeforeShutdown = [...failures];
     void app.close().then(() => {
-      send({ stopped: told });
+      send({ stopped: failuresBeforeShutdown });
       process.disconnect();
     });
   });
@@ -140,8 +145,8 @@ async function main(orders: ChildOrders): Promise<void> {
 
 /** The engine's modules inject CLOCK from `JobsModule`, so it is replaced there before Nest builds anything. */
 function withClock(pod: new () => object, clock: Clock): new () => object {
-  const parts = Reflect.getMetadata('providers', JobsModule) as { provide?: unknown }[];
-  const others = parts.filter((part) => part.provide !== CLOCK);
+  const providers = Reflect.getMetadata('providers', JobsModule) as { provide?: unknown }[];
+  const others = providers.filter((provider) => provider.provide !== CLOCK);
   Reflect.defineMetadata('providers', [...others, { provide: CLOCK, useValue: clock }], JobsModule);
   return pod;
 }

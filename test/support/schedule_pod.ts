@@ -1,4 +1,4 @@
-/** Pods with schedules. A pod declares what the test gives it, and ticks when the test says so. */
+/** Test pods with `SchedulesModule`. A pod declares the given schedules, and the test triggers each scheduler tick. */
 import type { Provider } from '@nestjs/common';
 import type { Clock } from '../../src/common/ports/clock.js';
 import type { JobsModuleOptions } from '../../src/jobs/jobs.options.js';
@@ -33,7 +33,9 @@ export interface SchedulePodOptions {
   schedules?: SchedulesModuleOptions;
 }
 
-/** Declares schedules as a business module would, before the sync with the database. */
+/**
+ * Returns a provider that declares schedules like an application module does, before they are synced to the database.
+ */
 export const declares = (declarations: readonly ScheduleDeclaration[]): Provider => ({
   provide: Symbol('declarations'),
   useFactory: (schedules: SchedulesService) => declarations.forEach((each) => schedules.declare(each)),
@@ -57,17 +59,17 @@ export async function schedulePod(db: TestDatabase, options: SchedulePodOptions)
   };
 }
 
-/** A handler that remembers its slots, and does what the test says. */
+/** Creates schedule declarations whose handler records each run and then calls `work`, which a test can replace. */
 export class Slots {
   readonly runs: SlotRun[] = [];
   work: (run: SlotRun) => unknown = () => undefined;
 
-  declaration(code: string, cron: string, more: Partial<ScheduleDeclaration> = {}): ScheduleDeclaration {
+  declaration(code: string, cron: string, overrides: Partial<ScheduleDeclaration> = {}): ScheduleDeclaration {
     const handler = async (run: SlotRun): Promise<void> => {
       this.runs.push(run);
       await this.work(run);
     };
-    return { code, cron, handler, timezone: 'UTC', ...more };
+    return { code, cron, handler, timezone: 'UTC', ...overrides };
   }
 
   get times(): string[] {

@@ -1,2 +1,2 @@
-/** `large` under `npm run faults -- large`, otherwise `small`. */
+/** Chooses a test size: returns `large` under `npm run faults -- large`, otherwise `small`. */
 export const sized = <T>(small: T, large: T): T => (process.env['TEST_SIZE'] === 'large' ? large : small);

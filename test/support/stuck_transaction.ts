@@ -1,31 +1,31 @@
 /**
- * A client of its own that writes rows in a transaction and then sits still, as one that was killed: MongoDB keeps its
- * locks for a minute. Ends with the test, or earlier by `end`.
+ * Simulates a killed client: writes documents in a transaction on a separate connection, and never commits. MongoDB
+ * keeps the locks for a minute, or until the test calls `end`.
  */
 import mongoose, { type mongo } from 'mongoose';
 import type { TestDatabase } from './pod.js';
 
 export class StuckTransactions {
-  private readonly open: mongo.MongoClient[] = [];
+  private readonly clients: mongo.MongoClient[] = [];
 
   constructor(private readonly db: Pick<TestDatabase, 'uri' | 'name'>) {}
 
-  /** Locks the rows that match; fails when none does. */
+  /** Locks the documents that match the filter. Throws if none matches. */
   async hold(collection: string, filter: mongo.Filter<mongo.Document>): Promise<void> {
     const client = await new mongoose.mongo.MongoClient(this.db.uri).connect();
-    this.open.push(client);
+    this.clients.push(client);
     const session = client.startSession();
-    const rows = client.db(this.db.name).collection(collection);
+    const docs = client.db(this.db.name).collection(collection);
     const update = { $set: { held_at: new Date() } };
     for (;;) {
       session.startTransaction();
       try {
-        const { matchedCount } = await rows.updateMany(filter, update, { session });
-        if (matchedCount === 0) throw new Error(`no row of ${collection} to hold`);
+        const { matchedCount } = await docs.updateMany(filter, update, { session });
+        if (matchedCount === 0) throw new Error(`cannot lock: no document in ${collection} matches the filter`);
         this.sessions.push(session);
         return;
       } catch (error) {
-        // Others write these rows as well.
+        // Retries after a write conflict, because other clients also write these documents.
         if (!(error instanceof mongoose.mongo.MongoError && error.hasErrorLabel('TransientTransactionError')))
           throw error;
         await session.abortTransaction();
@@ -33,9 +33,9 @@ export class StuckTransactions {
     }
   }
 
-  /** What waits for these locks on the server is never carried out, as if it had been lost on its way there. */
+  /** Kills the operations that wait for these locks on the server, as if the network had lost them. */
   async loseWaiting(): Promise<void> {
-    const admin = this.open[0]!.db('admin');
+    const admin = this.clients[0]!.db('admin');
     const waiting = { ns: new RegExp(`^${this.db.name}\\.`), op: { $in: ['update', 'remove', 'command'] } };
     for (;;) {
       const operations = await admin.aggregate([{ $currentOp: {} }, { $match: waiting }]).toArray();
@@ -44,10 +44,10 @@ export class StuckTransactions {
     }
   }
 
-  /** Nothing that they wrote stays. */
+  /** Aborts the transactions, which releases their locks, and closes the clients. */
   async end(): Promise<void> {
     for (const session of this.sessions.splice(0)) await session.abortTransaction();
-    for (const client of this.open.splice(0)) await client.close();
+    for (const client of this.clients.splice(0)) await client.close();
   }
 
   private readonly sessions: mongo.ClientSession[] = [];

@@ -1,24 +1,27 @@
-/** A TCP proxy that plays a network: `pass`, `refuse` (nobody there) or `hole` (accepts, and never answers). */
+/**
+ * A TCP proxy that simulates network faults. Its modes are `pass` (forwards traffic), `refuse` (closes every
+ * connection) and `hole` (accepts connections but never responds).
+ */
 import net from 'node:net';
 
 export type Network = 'pass' | 'refuse' | 'hole';
 
 export class TcpProxy {
-  private readonly server = net.createServer((client) => this.join(client));
+  private readonly server = net.createServer((client) => this.accept(client));
   private readonly sockets = new Set<net.Socket>();
-  private network: Network = 'pass';
-  private trap: { bytes: Buffer; then: Network; sprung: () => void } | undefined;
-  /** Changes what the target answers. */
+  private mode: Network = 'pass';
+  private trigger: { bytes: Buffer; then: Network; onTriggered: () => void } | undefined;
+  /** Replace this function to modify the server's responses. */
   answer = (chunk: Buffer): Buffer => chunk;
-  /** Connections taken so far. */
+  /** Number of connections accepted so far. */
   taken = 0;
 
   private constructor(private readonly target?: number) {}
 
-  /** Without a target it is always a `hole`. */
-  static async open(target?: number, network: Network = target === undefined ? 'hole' : 'pass'): Promise<TcpProxy> {
+  /** Starts a proxy to the local port `target`. Without a target, the proxy never responds. */
+  static async open(target?: number, mode: Network = target === undefined ? 'hole' : 'pass'): Promise<TcpProxy> {
     const proxy = new TcpProxy(target);
-    proxy.network = network;
+    proxy.mode = mode;
     await new Promise<void>((resolve) => proxy.server.listen(0, '127.0.0.1', resolve));
     return proxy;
   }
@@ -27,15 +30,15 @@ export class TcpProxy {
     return (this.server.address() as net.AddressInfo).port;
   }
 
-  /** `refuse` also ends open connections; in a `hole` they fall silent. */
-  become(network: Network): void {
-    this.network = network;
-    if (network === 'refuse') for (const socket of this.sockets) socket.destroy();
+  /** Also affects open connections: `refuse` closes them, and `hole` discards their traffic. */
+  become(mode: Network): void {
+    this.mode = mode;
+    if (mode === 'refuse') for (const socket of this.sockets) socket.destroy();
   }
 
-  /** Becomes `network` as soon as a client sends these bytes, which are lost; resolves then. */
-  becomeAt(bytes: string, network: Network): Promise<void> {
-    return new Promise((sprung) => (this.trap = { bytes: Buffer.from(bytes), then: network, sprung }));
+  /** Switches to `mode` as soon as a client sends `bytes`, and then resolves. Those bytes do not reach the server. */
+  becomeAt(bytes: string, mode: Network): Promise<void> {
+    return new Promise((onTriggered) => (this.trigger = { bytes: Buffer.from(bytes), then: mode, onTriggered }));
   }
 
   async close(): Promise<void> {
@@ -43,28 +46,28 @@ export class TcpProxy {
     await new Promise<void>((resolve) => this.server.close(() => resolve()));
   }
 
-  private join(client: net.Socket): void {
+  private accept(client: net.Socket): void {
     this.taken++;
-    this.keep(client);
-    if (this.network === 'refuse') return void client.destroy();
+    this.track(client);
+    if (this.mode === 'refuse') return void client.destroy();
     if (this.target === undefined) return void client.resume();
     const server = net.connect(this.target, '127.0.0.1');
-    this.keep(server);
+    this.track(server);
     client.on('close', () => server.destroy());
     server.on('close', () => client.destroy());
     client.on('data', (chunk) => {
-      if (this.trap && chunk.includes(this.trap.bytes)) {
-        const { then, sprung } = this.trap;
-        this.trap = undefined;
+      if (this.trigger && chunk.includes(this.trigger.bytes)) {
+        const { then, onTriggered } = this.trigger;
+        this.trigger = undefined;
         this.become(then);
-        sprung();
+        onTriggered();
       }
-      if (this.network === 'pass') server.write(chunk);
+      if (this.mode === 'pass') server.write(chunk);
     });
-    server.on('data', (chunk) => void (this.network === 'pass' && client.write(this.answer(chunk))));
+    server.on('data', (chunk) => void (this.mode === 'pass' && client.write(this.answer(chunk))));
   }
 
-  private keep(socket: net.Socket): void {
+  private track(socket: net.Socket): void {
     this.sockets.add(socket);
     socket.on('error', () => undefined);
     socket.on('close', () => this.sockets.delete(socket));

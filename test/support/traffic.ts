@@ -4,27 +4,27 @@ import { ENGINE_CLIENT } from '../../src/jobs/jobs.module.js';
 import type { FakeClock } from './fake_clock.js';
 import type { TestPod } from './pod.js';
 
-/** The commands under way, so that a test can move its clock only while nothing is. */
+/** Tracks a pod's pending MongoDB commands, so that a test advances its fake clock only while the pod is idle. */
 export class Traffic {
   readonly names: string[] = [];
-  /** Those that a test holds back until its clock has moved on. */
+  /** Number of commands that the test is delaying on purpose. `settled` does not wait for them. */
   held = 0;
-  private readonly open = new Set<number>();
-  /** Connections that are being opened, by client. */
+  private readonly pending = new Set<number>();
+  /** For each client, the ids of the connections that are still being opened. */
   private readonly pools: Set<number | string>[] = [];
 
   constructor(pod: TestPod) {
     const client = pod.connection.getClient();
     client.on('commandStarted', ({ commandName, requestId }: { commandName: string; requestId: number }) => {
-      this.open.add(requestId);
+      this.pending.add(requestId);
       this.names.push(commandName);
     });
-    client.on('commandSucceeded', ({ requestId }: { requestId: number }) => this.open.delete(requestId));
-    client.on('commandFailed', ({ requestId }: { requestId: number }) => this.open.delete(requestId));
+    client.on('commandSucceeded', ({ requestId }: { requestId: number }) => this.pending.delete(requestId));
+    client.on('commandFailed', ({ requestId }: { requestId: number }) => this.pending.delete(requestId));
     for (const each of new Set([client, pod.module.get<typeof client>(ENGINE_CLIENT)])) this.watchPool(each);
   }
 
-  /** A command that waits for a new connection has not started yet. */
+  /** Tracks new connections too, because a command that waits for one has not emitted `commandStarted` yet. */
   private watchPool(client: mongo.MongoClient): void {
     const opening = new Set<number | string>();
     this.pools.push(opening);
@@ -33,19 +33,19 @@ export class Traffic {
     client.on('connectionClosed', ({ connectionId }) => void opening.delete(connectionId));
   }
 
-  /** Time goes by in steps, and whatever a step wakes comes to its end. */
+  /** Advances the clock by `ms` in steps. After each step, waits for the commands that it triggered. */
   async pass(clock: FakeClock, ms: number, step_ms = 500): Promise<void> {
-    for (let passed = 0; passed < ms; passed += step_ms) {
+    for (let elapsed = 0; elapsed < ms; elapsed += step_ms) {
       clock.advance(step_ms);
       await this.settled();
     }
   }
 
   async settled(): Promise<void> {
-    for (let quiet = 0; quiet < 10;) {
+    for (let idleTurns = 0; idleTurns < 10;) {
       await turn();
-      const connects = this.pools.some(({ size }) => size > 0);
-      quiet = this.open.size === this.held && !connects ? quiet + 1 : 0;
+      const isConnecting = this.pools.some(({ size }) => size > 0);
+      idleTurns = this.pending.size === this.held && !isConnecting ? idleTurns + 1 : 0;
     }
   }
 }

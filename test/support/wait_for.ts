@@ -1,8 +1,12 @@
-/** Polls for a condition that no event announces. Fails with its name after `ms`. */
-export async function waitFor(what: string, condition: () => boolean | Promise<boolean>, ms = 30_000): Promise<void> {
+/** Polls until `condition` is true, and throws after `ms`. Use it if there is no event to wait for. */
+export async function waitFor(
+  description: string,
+  condition: () => boolean | Promise<boolean>,
+  ms = 30_000,
+): Promise<void> {
   const deadline = performance.now() + ms;
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`not within ${ms} ms: ${what}`);
+    if (performance.now() > deadline) throw new Error(`timed out after ${ms} ms waiting for: ${description}`);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }

@@ -1,4 +1,4 @@
-/** The lists in scripts/test/suites.ts match the test files. */
+/** Checks that the suite lists in scripts/test/suites.ts match the test files. */
 import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { allSuites, ALONE, fileOf, isUnit, QUICK, REQUIRED_BY, SIZED } from '../../scripts/test/suites.js';

@@ -1,4 +1,7 @@
-/** A TCP proxy in front of one member. It delays or cuts connections from other members; clients are not affected. */
+/**
+ * A TCP proxy in front of one replica set member. It delays or cuts connections from other members; clients are not
+ * affected.
+ */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -9,7 +12,7 @@ const isFromMember = (handshake: Buffer): boolean =>
   handshake.includes('internalClient') && !handshake.includes('TaskExecutorPool');
 
 export class Link {
-  /** Drops requests from other members, and replies that are still delayed. */
+  /** While true, the proxy drops requests from other members, and any delayed replies to them. */
   cut = false;
   private readonly sockets = new Set<Socket>();
   private readonly listener = createServer({ noDelay: true }, (client) => this.forward(client));

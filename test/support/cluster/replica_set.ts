@@ -9,7 +9,7 @@ export interface ReplicaSetOptions {
   size?: number;
   /** The last member is an arbiter. */
   arbiter?: boolean;
-  /** Round-trip time between members. If it is set, even to 0, every member has a `link`. */
+  /** Round-trip time between members. If it is set, even to 0, every member runs behind a TCP proxy (`Server.link`). */
   delay_ms?: number;
   /** Election timeout. Default 10,000, as in MongoDB. */
   election_ms?: number;
@@ -53,7 +53,7 @@ export class ReplicaSet {
 
   /** Waits until no member is starting or rolling back, and returns the primary. */
   async healthy(): Promise<Server> {
-    await Promise.all(this.members.map(ready));
+    await Promise.all(this.members.map(waitUntilReady));
     return this.primary();
   }
 
@@ -109,7 +109,7 @@ async function initiate(
       },
     },
   });
-  await Promise.all(set.members.map(ready));
+  await Promise.all(set.members.map(waitUntilReady));
   await set.stepUp(first);
   const w = set.members.length - (set.arbiter ? 1 : 0);
   await first.command({ appendOplogNote: 1, data: { started: true }, writeConcern: { w, wtimeout: 60_000 } });
@@ -122,7 +122,7 @@ const isPrimary = async (member: Server): Promise<boolean> =>
 const isElected = async (member: Server): Promise<boolean> =>
   (await member.command({ replSetGetStatus: 1 }))['myState'] === 1;
 
-const ready = (member: Server): Promise<boolean> =>
+const waitUntilReady = (member: Server): Promise<boolean> =>
   poll(`${member.host} to join its replica set`, async () => {
     const hello = await member.command({ hello: 1 });
     return ['isWritablePrimary', 'secondary', 'arbiterOnly'].some((state) => hello[state] === true);

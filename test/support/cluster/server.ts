@@ -71,7 +71,7 @@ export class Server {
     return this.command({ configureFailPoint: name, mode, data });
   }
 
-  /** Starts on the existing data, and reconnects a link that was cut. */
+  /** Starts the process on its existing data. If its proxy was cut, the proxy forwards traffic again. */
   async start(): Promise<void> {
     if (this.proxy) this.proxy.cut = false;
     const { pid } = await launch({

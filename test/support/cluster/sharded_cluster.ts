@@ -3,7 +3,10 @@ import { startReplicaSet, type ReplicaSet, type ReplicaSetOptions } from './repl
 import { parameters, Server } from './server.js';
 import { closeAll, startAll } from './start_all.js';
 
-/** A chunk cannot move back to a shard before its orphans there are deleted, by default after 15 minutes or more. */
+/**
+ * Deletes orphaned documents immediately. A chunk cannot move back to a shard until they are deleted, which by default
+ * takes 15 minutes or more.
+ */
 const SHARD_ARGS = ['--shardsvr', ...parameters({ orphanCleanupDelaySecs: 0 })];
 
 export class ShardedCluster {

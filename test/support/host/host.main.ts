@@ -1,12 +1,14 @@
 /**
- * A real Nest application in a process of its own, for the shutdown and boot tests. Its environment:
- * - `MONGO_URI`, `DB`; `MONGOOSE`: more options of the connection, as JSON
- * - `HANDLER`: its time in ms, `endless` (ignores its signal) or `obedient` (ends as soon as the signal aborts)
+ * A real Nest application that runs as a child process in the startup and shutdown tests. Environment variables:
+ * - `MONGO_URI`, `DB`: the server and the database name
+ * - `MONGOOSE`: additional connection options, as JSON
+ * - `HANDLER`: the handler's duration in ms, `endless` (ignores its abort signal) or `obedient` (runs until aborted)
  * - `OPTIONS`: the engine's options, as JSON
- * - `KAFKA`: a broker; `TOPIC`: a topic for it
+ * - `KAFKA`, `TOPIC`: a Kafka broker and a topic
  * - `SCHEDULE`: the cron expression of a schedule that does nothing
  *
- * Every line on stdout is `<ms since SIGTERM, or -> <what> <detail>`. At its exit it names the sockets still open.
+ * It prints lines of the form `<ms since SIGTERM> <event> <detail>`; the time is `-` before the signal. On exit it
+ * prints the sockets that are still open.
  */
 import 'reflect-metadata';
 import {
@@ -36,41 +38,41 @@ import { KafkaModule } from '../../../src/entries/kafka.js';
 import { SchedulesModule, SchedulesService } from '../../../src/entries/schedules.js';
 
 const { env } = process;
-let signalled: number | undefined;
+let signalledAt: number | undefined;
 
-function say(what: string, detail: string | number = ''): void {
-  const at = signalled === undefined ? '-' : Math.round(performance.now() - signalled);
-  process.stdout.write(`${at} ${what} ${detail}\n`);
+function report(event: string, detail: string | number = ''): void {
+  const at = signalledAt === undefined ? '-' : Math.round(performance.now() - signalledAt);
+  process.stdout.write(`${at} ${event} ${detail}\n`);
 }
 
-for (const trouble of ['unhandledRejection', 'uncaughtException'] as const) {
-  process.on(trouble, (error: unknown) =>
-    say('UNHANDLED', `${trouble} ${(error as Error | null)?.stack ?? String(error)}`),
+for (const errorEvent of ['unhandledRejection', 'uncaughtException'] as const) {
+  process.on(errorEvent, (error: unknown) =>
+    report('UNHANDLED', `${errorEvent} ${(error as Error | null)?.stack ?? String(error)}`),
   );
 }
 // Registered before Nest's own listener: all times are measured from the first signal.
 process.on('SIGTERM', () => {
-  signalled ??= performance.now();
-  say('signal');
+  signalledAt ??= performance.now();
+  report('signal');
 });
 process.on('exit', (code) => {
   const handles = (process as unknown as { _getActiveHandles(): unknown[] })._getActiveHandles();
   const open = handles.filter((handle) => handle instanceof Socket && !handle.destroyed && handle.remotePort);
-  say('sockets', `${open.length} ${open.map((socket) => (socket as Socket).remotePort).join(' ')}`);
-  say('exit', code);
+  report('sockets', `${open.length} ${open.map((socket) => (socket as Socket).remotePort).join(' ')}`);
+  report('exit', code);
 });
 
 async function handle(job: Job, { signal }: JobContext): Promise<void> {
-  say('started', job.target);
+  report('started', job.target);
   signal.addEventListener('abort', () =>
-    say('called_off', `${job.target} ${(signal.reason as { why?: string }).why ?? ''}`),
+    report('aborted', `${job.target} ${(signal.reason as { why?: string }).why ?? ''}`),
   );
   await new Promise<void>((resolve, reject) => {
     const { HANDLER = '0' } = env;
     if (HANDLER === 'obedient') signal.addEventListener('abort', () => reject(signal.reason as Error));
     else if (HANDLER !== 'endless') setTimeout(resolve, Number(HANDLER));
   });
-  say('ended', job.target);
+  report('ended', job.target);
 }
 
 @Injectable()
@@ -97,11 +99,11 @@ class EnqueueController {
   constructor(@Inject(SideEffectService) private readonly sideEffect: SideEffectService) {}
 
   @Post()
-  async enqueue(@Body() body: { target: string; dedupe_key: string; rows?: number }): Promise<object> {
-    const { target, dedupe_key: key, rows } = body;
-    if (rows === undefined) return this.sideEffect.enqueue(target, {}, { key, dedupe_key: key });
-    // Rows of one key in one transaction: the lane reads and marks them as one batch.
-    const versions = Array.from({ length: rows }, (_, version) => version);
+  async enqueue(@Body() body: { target: string; dedupe_key: string; count?: number }): Promise<object> {
+    const { target, dedupe_key: key, count } = body;
+    if (count === undefined) return this.sideEffect.enqueue(target, {}, { key, dedupe_key: key });
+    // Enqueues jobs with the same key in one transaction, so that the fast lane processes them as one batch.
+    const versions = Array.from({ length: count }, (_, version) => version);
     return this.sideEffect.enqueueMany(versions.map((version) => ({ target, payload: {}, key, version })));
   }
 }
@@ -135,9 +137,9 @@ if (env['SCHEDULE']) engine.push(SchedulesModule.forRoot(), { module: ScheduleMo
 class HostModule {}
 
 const app = await NestFactory.create(HostModule, { abortOnError: false }).catch((error: unknown) => {
-  say('boot_failed', `${(error as { code?: string }).code ?? ''} ${(error as Error).message}`);
+  report('boot_failed', `${(error as { code?: string }).code ?? ''} ${(error as Error).message}`);
   process.exit(1);
 });
 endOnSignals(app);
 await app.listen(0, '127.0.0.1');
-say('listening', ((app.getHttpServer() as Server).address() as AddressInfo).port);
+report('listening', ((app.getHttpServer() as Server).address() as AddressInfo).port);

@@ -1,4 +1,4 @@
-/** Starts the host application as a process, and reads what it says. */
+/** Starts the test application (host.main.ts) as a child process, and parses its output. */
 import { startChild, type Child } from '../child.js';
 import { abortLeft } from '../left_transactions.js';
 
@@ -12,7 +12,7 @@ export interface HostSettings {
 }
 
 export interface Line {
-  /** Milliseconds since the first signal; none before it. */
+  /** Milliseconds since the first SIGTERM, or `undefined` if the line was printed before it. */
   readonly at: number | undefined;
   readonly what: string;
   readonly detail: string;
@@ -21,7 +21,7 @@ export interface Line {
 export interface HostEnd {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
-  /** From the first signal until its exit, by its own clock. */
+  /** Milliseconds from the first SIGTERM to the exit, as measured by the child process. */
   readonly ms: number;
 }
 
@@ -34,7 +34,7 @@ export class Host {
   static start(settings: HostSettings): Host {
     return new Host(
       startChild('test/support/host/host.main.ts', {
-        NODE_ENV: 'production', // the Kafka client has other defaults in tests
+        NODE_ENV: 'production', // the Kafka client uses different defaults if NODE_ENV is `test`
         MONGO_URI: settings.uri ?? process.env['MONGO_URI']!,
         DB: settings.db,
         QUEUE_REDIS_URL: '',
@@ -47,10 +47,10 @@ export class Host {
     );
   }
 
-  /** Resolves with the URL it listens on. */
+  /** Waits until the application listens, and returns its URL. */
   async up(): Promise<string> {
     await this.child.said(' listening ');
-    return `http://127.0.0.1:${this.lines().find(({ what }) => what === 'listening')!.detail}`;
+    return `http://127.0.0.1:${this.lines().find(({ what: event }) => event === 'listening')!.detail}`;
   }
 
   lines(): Line[] {
@@ -58,28 +58,28 @@ export class Host {
       .output()
       .split('\n')
       .flatMap((text) => {
-        const found = /^(-|\d+) (\w+) (.*)$/.exec(text);
-        return found
-          ? [{ at: found[1] === '-' ? undefined : Number(found[1]), what: found[2]!, detail: found[3]! }]
+        const match = /^(-|\d+) (\w+) (.*)$/.exec(text);
+        return match
+          ? [{ at: match[1] === '-' ? undefined : Number(match[1]), what: match[2]!, detail: match[3]! }]
           : [];
       });
   }
 
-  /** The details of all lines of one kind. */
-  said(what: string): string[] {
+  /** Returns the `detail` of every output line for this event. */
+  said(event: string): string[] {
     return this.lines()
-      .filter((line) => line.what === what)
+      .filter((line) => line.what === event)
       .map(({ detail }) => detail);
   }
 
-  /** When it last said so; NaN: never. */
-  lastAt(what: string): number {
-    return this.lines().findLast((line) => line.what === what)?.at ?? NaN;
+  /** Returns the time of the last such event in ms since SIGTERM, or NaN if there was none after the signal. */
+  lastAt(event: string): number {
+    return this.lines().findLast((line) => line.what === event)?.at ?? NaN;
   }
 
-  async stop(...more: NodeJS.Signals[]): Promise<HostEnd> {
+  async stop(...extraSignals: NodeJS.Signals[]): Promise<HostEnd> {
     const ended = this.child.end('SIGTERM');
-    for (const signal of more) {
+    for (const signal of extraSignals) {
       await new Promise((resolve) => setTimeout(resolve, 50));
       this.child.process.kill(signal);
     }
@@ -87,7 +87,7 @@ export class Host {
     return { code, signal, ms: this.lastAt('exit') };
   }
 
-  /** For the end of a test: nothing is left running, whatever happened. */
+  /** Cleans up after a test: kills the process and aborts the transactions that it left open. */
   async kill(): Promise<void> {
     await this.child.end('SIGKILL');
     await abortLeft(this.db);

@@ -1,4 +1,4 @@
-/** The sample as `nest new` would start it: not a word about signals. */
+/** Starts the example application like the `main.ts` that `nest new` generates, without any signal handling. */
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';
 import { AppModule } from '../../../src/app.module.js';
