@@ -1,4 +1,6 @@
-/** What is published can be imported where nothing else is installed, and loads no more than its user asked for. */
+/**
+ * Checks that each entry point of the package loads only the required dependencies and the optional ones it declares.
+ */
 import { expect, it } from '@jest/globals';
 import { existsSync, readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
@@ -16,17 +18,17 @@ const manifest = JSON.parse(read('package.json')) as {
   peerDependenciesMeta: Record<string, object>;
 };
 const optional = Object.keys(manifest.peerDependenciesMeta);
-const always = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).filter(
+const required = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).filter(
   (name) => !optional.includes(name),
 );
 const entries = Object.values(manifest.exports).flatMap((entry) =>
   typeof entry === 'string' ? [] : [entry.default.replace(/^\.\/dist\/(.*)\.js$/, 'src/$1.ts')],
 );
 
-/** `@nestjs/common/x` is in `@nestjs/common`. */
+/** Returns the package name of an import path: `@nestjs/common` for `@nestjs/common/x`. */
 const packageOf = (name: string): string => name.split('/', name.startsWith('@') ? 2 : 1).join('/');
 
-/** What a file loads when it is imported; the build leaves out imports of types alone. */
+/** Returns the runtime imports of a file. Type-only imports are skipped, because the build removes them. */
 function importsOf(path: string): string[] {
   const statements = read(path).matchAll(/^(?:import|export) (?!type )(?:([^;']*?) from )?'([^']+)';$/gm);
   return [...statements]
@@ -34,8 +36,8 @@ function importsOf(path: string): string[] {
     .map(([, , from]) => (from!.startsWith('.') ? posix.join(posix.dirname(path), from!) : from!));
 }
 
-/** Every package that importing this file loads. */
-function packagesBehind(entry: string): string[] {
+/** Returns every package that the file imports, directly or through other source files. */
+function packagesLoadedBy(entry: string): string[] {
   const files = new Set([entry]);
   const packages = new Set<string>();
   for (const file of files) {
@@ -47,20 +49,20 @@ function packagesBehind(entry: string): string[] {
   return [...packages].sort();
 }
 
-function neededBy(entry: string): string[] {
-  const needs = entry.replace('.ts', '.needs.ts');
-  if (!existsSync(join(CHECKOUT, needs))) return [];
-  const [, names] = /needPackages\('[^']+', \[([^\]]*)\]\)/.exec(read(needs))!;
+function declaredPeersOf(entry: string): string[] {
+  const peersFile = entry.replace('.ts', '.needs.ts');
+  if (!existsSync(join(CHECKOUT, peersFile))) return [];
+  const [, names] = /needPackages\('[^']+', \[([^\]]*)\]\)/.exec(read(peersFile))!;
   return [...names!.matchAll(/'([^']+)'/g)].map(([, name]) => name!);
 }
 
-it.each(entries)('%s loads what every host has, and the packages that it says it needs', (entry) => {
-  const packages = packagesBehind(entry);
+it.each(entries)('%s loads only required dependencies and the optional peers that it declares', (entry) => {
+  const packages = packagesLoadedBy(entry);
   expect(packages).toContain('@nestjs/common');
-  expect(packages.filter((name) => ![...always, ...neededBy(entry)].includes(name))).toEqual([]);
+  expect(packages.filter((name) => ![...required, ...declaredPeersOf(entry)].includes(name))).toEqual([]);
 });
 
-it('a package that is missing is named, with the command that installs it', () => {
+it('reports missing packages with the command that installs them', () => {
   expect(() => needPackages('sidelane/x', ['mongoose', 'left-out', '@left/out'])).toThrow(
     'sidelane/x needs left-out and @left/out, which Sidelane does not bring along: npm install left-out @left/out',
   );

@@ -1,9 +1,10 @@
 /**
- * The packed package, as its users meet it: in an empty folder, and in four kinds of application. These compile the
- * README's first example with their own settings, run it, and run the test of docs/testing.md: one build serves them all.
+ * Installs the packed package as a user would: in an empty folder, and in four kinds of NestJS application. Each
+ * application compiles the README's first example with its own settings, runs it, and runs the test from
+ * docs/testing.md. The same build of the package must work in all of them.
  *
- * `app/` has what the four share, the folders beside it what `nest new` makes differently for each. Their lockfiles do not
- * name Sidelane: each run installs it again. tarball.spec.ts covers `nest11-esm`.
+ * `app/` has the shared sources, and each `nest*` folder has the configuration that `nest new` generates for that kind.
+ * Their lockfiles do not list Sidelane, so each run installs it again. tarball.spec.ts covers `nest11-esm`.
  */
 import { beforeAll, describe, expect, it } from '@jest/globals';
 import { execFileSync } from 'node:child_process';
@@ -15,65 +16,65 @@ import { nodeVersion } from './node_versions.js';
 import { npm } from './npm.js';
 import { createRepository, packTarball } from './sources.js';
 
-/** Jest can load NestJS 12 into a CommonJS application from Node 24.9 on. */
-const HOSTS = [
+/** `nest12-commonjs` uses Node 24, because Jest needs Node 24.9 or later to load NestJS 12 from CommonJS. */
+const APPS = [
   { kind: 'nest12-esm', node: 22, source: 'a tarball' },
   { kind: 'nest12-commonjs', node: 24, source: 'a tarball' },
   { kind: 'nest11-commonjs', node: 20, source: 'git' },
 ];
-const NODES = [20, 22, 24];
-/** No package finds what it does not declare. */
-const INSTALL_APART = [...INSTALL, '--ignore-scripts', '--install-strategy=linked'];
+const NODE_VERSIONS = [20, 22, 24];
+/** With the `linked` strategy, a package can load only the dependencies that it declares. */
+const ISOLATED_INSTALL_ARGS = [...INSTALL, '--ignore-scripts', '--install-strategy=linked'];
 const MINUTE = 60_000;
 
 const folder = scratchFolder();
-const nodes = new Map<number, string>();
+const nodeFolders = new Map<number, string>();
 let tarball: string;
 
 beforeAll(async () => {
   tarball = await packTarball(folder);
-  for (const major of NODES) nodes.set(major, await nodeVersion(major));
+  for (const major of NODE_VERSIONS) nodeFolders.set(major, await nodeVersion(major));
 }, 5 * MINUTE);
 
 describe('the package', () => {
   it.each([
     ['publint', 'run', '--strict'],
     ['attw', '--quiet'],
-  ])('has nothing that %s finds fault with', (tool, ...args) => {
+  ])('passes %s', (tool, ...args) => {
     execFileSync(join(CHECKOUT, 'node_modules/.bin', tool), [...args, tarball], { stdio: 'pipe' });
   });
 
   it(
-    'loads in an empty folder, and each entry names what it lacks',
+    'loads in an empty folder, and each entry point reports its missing dependencies',
     async () => {
-      const home = join(folder, 'empty');
-      mkdirSync(home);
-      writeFileSync(join(home, 'package.json'), '{ "private": true }');
-      cpSync(join(CHECKOUT, 'test/hosts/every_entry.mjs'), join(home, 'every_entry.mjs'));
-      const entries = (major: number): string[] =>
-        execFileSync(join(nodes.get(major)!, 'node'), ['every_entry.mjs'], { cwd: home, encoding: 'utf8' })
+      const appFolder = join(folder, 'empty');
+      mkdirSync(appFolder);
+      writeFileSync(join(appFolder, 'package.json'), '{ "private": true }');
+      cpSync(join(CHECKOUT, 'test/hosts/every_entry.mjs'), join(appFolder, 'every_entry.mjs'));
+      const loadEntryPoints = (major: number): string[] =>
+        execFileSync(join(nodeFolders.get(major)!, 'node'), ['every_entry.mjs'], { cwd: appFolder, encoding: 'utf8' })
           .trimEnd()
           .split('\n');
 
-      await npm(home, [...INSTALL_APART, tarball]);
-      const first = entries(20);
-      const [ready, lacking] = [true, false].map((ok) => first.filter((line) => line.endsWith(': ok') === ok));
+      await npm(appFolder, [...ISOLATED_INSTALL_ARGS, tarball]);
+      const first = loadEntryPoints(20);
+      const [ready, failed] = [true, false].map((ok) => first.filter((line) => line.endsWith(': ok') === ok));
       expect(ready).toEqual(['sidelane: ok', 'sidelane/console: ok', 'sidelane/schedules: ok']);
-      const commands = lacking!.map((line) => / Sidelane does not bring along: npm install (.*)$/.exec(line)?.[1]);
+      const commands = failed!.map((line) => / Sidelane does not bring along: npm install (.*)$/.exec(line)?.[1]);
       expect(commands).not.toContain(undefined);
 
-      await npm(home, [...INSTALL_APART, ...new Set(commands.join(' ').split(' '))]);
+      await npm(appFolder, [...ISOLATED_INSTALL_ARGS, ...new Set(commands.join(' ').split(' '))]);
       const all = first.map((line) => line.replace(/:.*/, ': ok'));
-      for (const major of NODES) expect(entries(major)).toEqual(all);
+      for (const major of NODE_VERSIONS) expect(loadEntryPoints(major)).toEqual(all);
     },
     3 * MINUTE,
   );
 });
 
-it.each(HOSTS)(
+it.each(APPS)(
   'a $kind application installs the package from $source, compiles, delivers a job and tests it, on Node $node',
   async ({ kind, node, source }) => {
-    const env = { PATH: `${nodes.get(node)}${delimiter}${process.env['PATH']}` };
+    const env = { PATH: `${nodeFolders.get(node)}${delimiter}${process.env['PATH']}` };
     await expectHostToWork(folder, kind, source === 'git' ? createRepository(folder) : tarball, env);
   },
   8 * MINUTE,

@@ -1,19 +1,19 @@
-/** The versions of Node that the package promises to run on: npm has their binaries, and one download per machine is enough. */
+/** Installs the supported Node versions from npm. Each version is downloaded once per machine and then cached. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { cacheFolder } from '../../scripts/services/state.store.js';
 import { npm } from './npm.js';
 
-/** Returns the folder that holds `node`. */
+/** Returns the folder that contains the `node` binary of this major version. */
 export async function nodeVersion(major: number): Promise<string> {
   if (process.version.startsWith(`v${major}.`)) return dirname(process.execPath);
-  const home = join(cacheFolder(), `node-${major}`);
-  const bin = join(home, 'node_modules/node/bin');
+  const folder = join(cacheFolder(), `node-${major}`);
+  const bin = join(folder, 'node_modules/node/bin');
   if (existsSync(join(bin, 'node'))) return bin;
-  mkdirSync(home, { recursive: true });
-  // The package downloads the binary in its install script, which npm 11 runs only where it is allowed by name.
+  mkdirSync(folder, { recursive: true });
+  // The `node` package downloads the binary in its install script, which npm 11 runs only if `allowScripts` lists it.
   const manifest = { private: true, dependencies: { node: `^${major}.0.0` }, allowScripts: { node: true } };
-  writeFileSync(join(home, 'package.json'), JSON.stringify(manifest));
-  await npm(home, ['install', '--no-audit', '--no-fund']);
+  writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));
+  await npm(folder, ['install', '--no-audit', '--no-fund']);
   return bin;
 }

@@ -1,4 +1,4 @@
-/** The two ways to install the working tree: as a tarball and from git. Each function returns what `npm install` takes. */
+/** Packages the working tree as a tarball or a git repository. Each function returns an argument for `npm install`. */
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';

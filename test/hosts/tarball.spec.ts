@@ -1,4 +1,7 @@
-/** One application on the current Node, for `npm test`. hosts.spec.ts covers the others. */
+/**
+ * The quick install test for `npm test`: one application on the current Node version. hosts.spec.ts covers the other
+ * applications.
+ */
 import { it } from '@jest/globals';
 import { expectHostToWork, scratchFolder } from './host_app.js';
 import { packTarball } from './sources.js';

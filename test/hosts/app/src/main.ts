@@ -4,6 +4,6 @@ import { AppModule } from './app.module.js';
 async function bootstrap() {
   const app = await NestFactory.create(AppModule);
   await app.listen(process.env.PORT ?? 3000, '127.0.0.1');
-  console.log(`answers on ${await app.getUrl()}`);
+  console.log(`listening on ${await app.getUrl()}`);
 }
 void bootstrap();
