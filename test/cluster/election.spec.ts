@@ -1,4 +1,4 @@
-/** Elections on three members that are 40 ms apart. No pod dies. */
+/** Tests primary elections in a replica set of three members with 40 ms of latency between them. No pod crashes. */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job, JobContext } from '../../src/jobs/jobs.types.js';
@@ -24,17 +24,20 @@ beforeAll(async () => {
 });
 afterAll(() => set?.close());
 
-it.each(['the engine', 'ctx.complete'])('a job that %s deleted right before the failover is sent once', async (by) => {
-  const primary = await set.healthy();
-  await pod.sideEffect.enqueue('cards:charge', by, { key: 'card' });
-  await pod.lane.runOnce();
-  primary.link.cut = true;
-  await primary.kill();
-  // The read waits for the new primary, and is among the first that it answers.
-  await pod.drain();
-  await primary.start();
-  expect(sent.filter((payload) => payload === by)).toHaveLength(1);
-});
+it.each(['the engine', 'ctx.complete'])(
+  'a job that %s deleted right before the failover is sent once',
+  async (deletedBy) => {
+    const primary = await set.healthy();
+    await pod.sideEffect.enqueue('cards:charge', deletedBy, { key: 'card' });
+    await pod.lane.runOnce();
+    primary.link.cut = true;
+    await primary.kill();
+    // The pod's next read waits for the election, so it is one of the first reads that the new primary serves.
+    await pod.drain();
+    await primary.start();
+    expect(sent.filter((payload) => payload === deletedBy)).toHaveLength(1);
+  },
+);
 
 it('commands that wait for a frozen primary end soon after the election, and transactions run again', async () => {
   const primary = await set.healthy();
@@ -51,12 +54,12 @@ it('commands that wait for a frozen primary end soon after the election, and tra
   const [, , enqueue] = await pending;
   const waited = performance.now() - elected;
   primary.thaw();
-  expect(waited).toBeLessThan(10_000); // the driver alone takes 30 to 40 s
+  expect(waited).toBeLessThan(10_000); // without the engine's help, the driver waits 30 to 40 s
   expect(enqueue.status).toBe('fulfilled');
   expect(await pod.jobs.countDocuments({ payload: 'later' })).toBe(1);
 });
 
-it('doctor has no warning about commits, and names the missing majority when one member is left', async () => {
+it('doctor does not warn about the write concern, and reports no_majority when only one member is left', async () => {
   const primary = await set.healthy();
   await pod.close();
   expect(await doctorFindings(set.uri(), db.name)).not.toContain('weak_commits');

@@ -1,4 +1,6 @@
-/** A failure of the engine's database is never the failure of a handler or hook, whatever the error looks like. */
+/**
+ * An error from the engine's own database never counts as a failure of the handler or hook, whatever its type or code.
+ */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { inTransaction, type Tx } from '../../src/common/transactions/transaction.js';
@@ -8,7 +10,7 @@ import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set
 import { TestDatabase, type TestPod } from '../support/pod.js';
 import { realClock } from '../support/real_clock.js';
 
-/** On no list of transient errors. */
+/** A MongoDB error code that neither the driver nor the engine lists as transient. */
 const ATLAS_ERROR = 8000;
 
 let set: ReplicaSet;
@@ -25,17 +27,17 @@ afterAll(() => set?.close());
 const failNext = (command: string) =>
   set.members[0]!.failPoint('failCommand', { times: 1 }, { failCommands: [command], errorCode: ATLAS_ERROR });
 
-/** There is no primary for two seconds, which is longer than Mongoose buffers here. */
+/** Leaves the replica set without a primary for two seconds, which exceeds Mongoose's buffer timeout in these tests. */
 async function losePrimary(): Promise<void> {
   const stepDown = set.members[0]!.command({ replSetStepDown: 2, secondaryCatchUpPeriodSecs: 0, force: true });
   await Promise.all([once(pod.connection, 'disconnected'), stepDown]);
 }
 
 const writeResult = ({ session }: Tx) => pod.connection.collection('results').insertOne({}, { session });
-const results = () => pod.connection.collection('results').countDocuments();
+const countResults = () => pod.connection.collection('results').countDocuments();
 
-/** Runs one long-lane job once, and returns what is left of it. */
-async function run(target: Partial<JobTargetOptions>) {
+/** Runs one long-lane job once. Returns its document, or null if the job was deleted. */
+async function runJob(target: Partial<JobTargetOptions>) {
   const targets = [
     { name: 'cards:charge', lane: 'long', delivery_mode: 'at_most_once', ...target },
     { name: 'mail:send', handler: async () => undefined },
@@ -51,19 +53,19 @@ it.each([
   ['the transaction cannot start', losePrimary],
   ['the delete of the job fails', () => failNext('delete')],
   ['the commit fails', () => failNext('commitTransaction')],
-])('ctx.complete tries again when %s', async (_, fault) => {
-  const left = await run({
+])('ctx.complete retries when %s', async (_, fault) => {
+  const remainingJob = await runJob({
     handler: async (_job, ctx) => {
       await fault();
       await ctx.complete(writeResult);
     },
   });
-  expect(left).toBeNull();
-  expect(await results()).toBe(1);
+  expect(remainingJob).toBeNull();
+  expect(await countResults()).toBe(1);
 });
 
-const IN_TRANSACTION: [string, () => Promise<unknown>][] = [
-  ['an error of its own during an election', () => losePrimary().then(() => Promise.reject(new Error('not saved')))],
+const TRANSACTION_FAULTS: [string, () => Promise<unknown>][] = [
+  ['it throws during an election', () => losePrimary().then(() => Promise.reject(new Error('not saved')))],
   ['a failed enqueue', () => failNext('insert').then(() => pod.sideEffect.enqueue('mail:send', {}))],
 ];
 
@@ -72,20 +74,20 @@ function failingOnce(fault: () => Promise<unknown>): (tx: Tx) => Promise<void> {
   return async (tx) => void (await (calls++ === 0 ? fault() : writeResult(tx)));
 }
 
-it.each(IN_TRANSACTION)('the callback of ctx.complete runs again after %s', async (_, fault) => {
-  expect(await run({ handler: (_job, ctx) => ctx.complete(failingOnce(fault)) })).toBeNull();
-  expect(await results()).toBe(1);
+it.each(TRANSACTION_FAULTS)('the callback of ctx.complete runs again after %s', async (_, fault) => {
+  expect(await runJob({ handler: (_job, ctx) => ctx.complete(failingOnce(fault)) })).toBeNull();
+  expect(await countResults()).toBe(1);
 });
 
-it.each(IN_TRANSACTION)('on_end runs again after %s', async (_, fault) => {
+it.each(TRANSACTION_FAULTS)('on_end runs again after %s', async (_, fault) => {
   const work = failingOnce(fault);
-  const left = await run({
+  const remainingJob = await runJob({
     handler: () => Promise.reject(new JobRejected('no')),
     on_end: (_job, _end, tx) => work(tx),
   });
-  expect(left).toMatchObject({ status: 'DEAD' });
+  expect(remainingJob).toMatchObject({ status: 'DEAD' });
   expect(pod.eventsOf('on_end_failed')).toEqual([]);
-  expect(await results()).toBe(1);
+  expect(await countResults()).toBe(1);
 });
 
 const enqueue = () => pod.sideEffect.enqueue('mail:send', {});
@@ -96,17 +98,21 @@ it.each([
   [
     'at_most_once',
     'DEAD',
-    'has no transaction',
+    'cannot start a transaction',
     () => losePrimary().then(() => inTransaction(pod.connection, enqueue)),
   ],
   ['at_least_once', 'PENDING', 'fails with a wrapped error', () => failNext('insert').then(enqueue).catch(wrap)],
 ] as const)('%s: the job is %s and uses no attempt when its enqueue %s', async (delivery_mode, status, _, work) => {
-  const left = await run({ delivery_mode, handler: async () => void (await work()) });
-  expect(left).toMatchObject({ status, attempts: 0, last_error: expect.stringMatching(/failCommand|buffering/) });
+  const remainingJob = await runJob({ delivery_mode, handler: async () => void (await work()) });
+  expect(remainingJob).toMatchObject({
+    status,
+    attempts: 0,
+    last_error: expect.stringMatching(/failCommand|buffering/),
+  });
   expect(pod.eventsOf('target_paused')).toEqual([]);
 });
 
-it('an invalid enqueue is still the failure of the handler', async () => {
-  const left = await run({ handler: async () => void (await pod.sideEffect.enqueue('no:such_target', {})) });
-  expect(left).toMatchObject({ status: 'PENDING', attempts: 1 });
+it('counts an invalid enqueue as a failure of the handler', async () => {
+  const remainingJob = await runJob({ handler: async () => void (await pod.sideEffect.enqueue('no:such_target', {})) });
+  expect(remainingJob).toMatchObject({ status: 'PENDING', attempts: 1 });
 });

@@ -1,4 +1,7 @@
-/** A primary, a secondary and an arbiter. Without the secondary the primary accepts writes but acknowledges none. */
+/**
+ * Uses a primary, a secondary and an arbiter. While the secondary does not replicate, the primary accepts writes but
+ * cannot acknowledge them with `w: 'majority'`.
+ */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { prepareDatabase } from '../../src/jobs/boot.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
@@ -13,7 +16,7 @@ import { TestDatabase } from '../support/pod.js';
 
 let set: ReplicaSet;
 let db: TestDatabase;
-const majority = (available: boolean): Promise<void> => set.replication([set.members[1]!], available);
+const setMajorityAvailable = (available: boolean): Promise<void> => set.replication([set.members[1]!], available);
 
 beforeAll(async () => {
   set = await startReplicaSet({ arbiter: true });
@@ -21,7 +24,7 @@ beforeAll(async () => {
   await (await db.pod({ partitions: 1 })).close();
 });
 afterEach(async () => {
-  await majority(true);
+  await setMajorityAvailable(true);
   await db.reset();
 });
 afterAll(() => set?.close());
@@ -41,16 +44,16 @@ it.each([
   await owner.leases.heartbeat();
   await owner.sideEffect.enqueue('cards:charge', 'a');
 
-  await majority(false);
+  await setMajorityAvailable(false);
   await Promise.allSettled([owner.drain(1), owner.leases.heartbeat(), other.leases.heartbeat()]);
   await Promise.allSettled([owner.longLane.runOnce()]);
   clock.advance(outage_ms);
   await Promise.allSettled([owner.longLane.runOnce()]);
-  await majority(true);
+  await setMajorityAvailable(true);
   await owner.connection.collection('other').insertOne({}, { writeConcern: { w: 'majority' } });
   expect(sent).toEqual([]);
 
-  // The pod that cannot know that the job is unsent reaches the database first.
+  // Worst case: `other` reaches the database first, although only `owner` knows that the job was not sent.
   clock.advance(1_000);
   await other.sweeper.sweep();
   await other.leases.heartbeat();
@@ -62,25 +65,25 @@ it.each([
   expect(sent).toEqual(['a']);
 });
 
-it('health and doctor name the missing majority, and stop when it is back', async () => {
+it('the health check and doctor report no_majority until the majority is back', async () => {
   const clock = new FakeClock();
   const pod = await db.pod({ partitions: 1, workers: 'off' }, [], clock);
   const health = pod.module.get(EngineHealth);
-  await majority(false);
+  await setMajorityAvailable(false);
   await pod.connection.collection('other').insertOne({});
   clock.advance(60_000);
   const [findings] = await Promise.all([doctorFindings(set.uri(), db.name), health.runOnce()]);
   expect(findings).toEqual(['no_majority', 'weak_commits']);
   expect(Object.keys(health.check().details.problems)).toContain('no_majority');
 
-  await majority(true);
+  await setMajorityAvailable(true);
   clock.advance(60_000);
   await health.runOnce();
   expect(Object.keys(health.check().details.problems)).not.toContain('no_majority');
   expect(await doctorFindings(set.uri(), db.name)).not.toContain('no_majority');
 });
 
-it('the boot and doctor warn while the default write concern is w:1', async () => {
+it('startup and doctor warn while the default write concern is w:1', async () => {
   async function warnings(query: string): Promise<boolean[]> {
     const connection = await createConnection(set.uri(db.name) + query).asPromise();
     const events = new JobsEvents();

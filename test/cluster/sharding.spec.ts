@@ -1,4 +1,7 @@
-/** Two shards behind `mongos`. Chunk moves and shard elections under traffic are fault scenarios. */
+/**
+ * Tests the engine on two shards behind `mongos`. The fault-injection suite covers chunk migrations and shard elections
+ * under load.
+ */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { createConnection } from 'mongoose';
 import { runApplication } from '../../scripts/explain/application.js';
@@ -29,7 +32,7 @@ async function boot(...args: Parameters<TestDatabase['pod']>): Promise<TestPod> 
   return pods.at(-1)!;
 }
 
-/** Targets from `first` on live on the second shard. */
+/** Shards the jobs collection. Targets whose name sorts at or after `first` go to the second shard. */
 async function shardAt(first: string): Promise<void> {
   expect(await cli(uri, 'shard')).toMatchObject({ code: 0 });
   await cluster.router.command({ moveRange: `${db.name}.jobs`, min: { target: first }, toShard: 'shard1' });
@@ -57,8 +60,8 @@ describe('sidelane shard', () => {
     expect(await cli(uri, 'migrate')).toMatchObject({ code: 0 });
 
     const pod = await boot({}, targets);
-    const again = () => pod.sideEffect.enqueue('mail:send', 'second', { key: 'b', dedupe_key: 'welcome' });
-    expect([await again(), await inTransaction(pod.connection, again)]).toMatchObject([
+    const enqueueDuplicate = () => pod.sideEffect.enqueue('mail:send', 'second', { key: 'b', dedupe_key: 'welcome' });
+    expect([await enqueueDuplicate(), await inTransaction(pod.connection, enqueueDuplicate)]).toMatchObject([
       { inserted: false },
       { inserted: false },
     ]);
@@ -102,11 +105,11 @@ it('serves every query of the engine and the admin API with targets on both shar
   expect(sent.length).toBeGreaterThan(500);
 });
 
-it('runs one job at a time of an exclusive code that targets on two shards share', async () => {
+it('runs jobs with the same exclusive code one at a time, even if their targets are on different shards', async () => {
   await shardAt('b');
-  const seen = { running: 0, most: 0, runs: 0 };
+  const seen = { running: 0, maxRunning: 0, runs: 0 };
   const handler = async (): Promise<void> => {
-    seen.most = Math.max(seen.most, ++seen.running);
+    seen.maxRunning = Math.max(seen.maxRunning, ++seen.running);
     await new Promise((resolve) => setTimeout(resolve, 100));
     seen.running--;
     seen.runs++;
@@ -117,7 +120,7 @@ it('runs one job at a time of an exclusive code that targets on two shards share
   }
   for (let race = 0; race < 5; race++) await Promise.all(pods.map((pod) => pod.longLane.runOnce()));
   for (const pod of pods) await pod.drain();
-  expect(seen).toEqual({ running: 0, most: 1, runs: 10 });
+  expect(seen).toEqual({ running: 0, maxRunning: 1, runs: 10 });
 });
 
 it('resends a read that a shard does not answer, as after a frozen primary was replaced', async () => {

@@ -11,11 +11,14 @@ import { createApp, removeApps, tsc } from './support/releases.js';
 
 const RELEASES = ['3b865df', 'current'] as const;
 const folders = { '3b865df': '', current: '' };
-/** Lines such as `GET /workers [].pod_id: string`. */
+/** The response fields and metrics seen on each release, as lines such as `GET /workers [].pod_id: string`. */
 const observed = { '3b865df': new Set<string>(), current: new Set<string>() };
 const cleanUps: (() => Promise<unknown>)[] = [];
 
-/** Fencing tokens, which 3b865df leaked without documenting them, and markers, which depend on timing. */
+/**
+ * Fields that are not compared: internal fields that release 3b865df exposed without documenting them, and in-flight
+ * markers, which depend on timing.
+ */
 const IGNORED = /claim_token|outcome_token|running_code|\.inflight\[\]/;
 
 function fieldsOf(value: Json, path: string): string[] {
@@ -171,7 +174,7 @@ it('has every response field and metric that 3b865df has', () => {
   expect([...observed['3b865df']].filter((line) => !observed.current.has(line) && !IGNORED.test(line))).toEqual([]);
 });
 
-it('refuses to migrate under a running pod of 3b865df', async () => {
+it('refuses to migrate while a pod of 3b865df is running', async () => {
   const old = await start(folders['3b865df']);
   await waitFor('its heartbeat', async () => (await old.json('GET /workers')).length === 1);
   await expect(start(folders.current, { MONGO_URI: old.database.uri })).rejects.toThrow(

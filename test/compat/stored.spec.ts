@@ -1,6 +1,7 @@
 /**
- * A database of each format opens whole, and its jobs end as they should. After the restore, the tests use only the
- * public API and the admin routes. The tests of one format run in order on one database.
+ * Restores a database dump of each storage format, and checks that all its data is readable and that its jobs have the
+ * expected outcomes. After the restore, the tests use only the public API and the admin routes. The tests of one format
+ * run in order on one database.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
@@ -46,7 +47,7 @@ describe.each(FORMATS)('a database of format %i', (format) => {
   describe('without workers', () => {
     beforeAll(async () => void (pod = await startDumpApp(database.uri, { workers: 'off' })));
     afterAll(async () => {
-      // New jobs must wait behind the stored ones.
+      // Enqueues new jobs for the tests with workers, which check that they wait behind the restored jobs.
       await pod.add('fast', 'ordered 4', { key: 'ordered', version: 4 });
       await pod.add('fast', 'new behind retrying', { key: 'held', version: 3 });
       await pod.add('limited', 'new without ticket');
@@ -198,7 +199,7 @@ describe.each(FORMATS)('a database of format %i', (format) => {
       });
     });
 
-    it('runs a key in version order', () => expectRuns('ordered 1', 'ordered 2', 'ordered 3', 'ordered 4'));
+    it('runs the jobs of a key in version order', () => expectRuns('ordered 1', 'ordered 2', 'ordered 3', 'ordered 4'));
 
     it('runs the long lane by priority', () => expectRuns('priority 3', 'priority 2', 'priority 1'));
 
@@ -243,7 +244,7 @@ describe.each(FORMATS)('a database of format %i', (format) => {
     });
 
     it('still counts the used tickets of a rate limit', async () => {
-      await sleep(2_000); // ten polls, in which a job that must wait would start
+      await sleep(2_000); // ten poll intervals: long enough for the jobs to start if the rate limit were ignored
       expect(ran('no ticket', 'new without ticket')).toEqual([]);
     });
 
@@ -282,7 +283,7 @@ describe.each(FORMATS)('a database of format %i', (format) => {
       ),
     );
 
-    it('holds a key during a backoff', () =>
+    it('blocks a key during a backoff', () =>
       expectReleasedBy(admin('run_now', 'retrying'), 'retrying', 'behind retrying', 'new behind retrying'));
 
     it('keeps the backoff and attempts of a long job', async () => {
@@ -315,7 +316,7 @@ describe.each(FORMATS)('a database of format %i', (format) => {
       expect(slotsOf('late').filter((slot) => slot.getTime() < began - HOUR / 2)).toEqual([]);
     });
 
-    it('ran nothing twice, and nothing that was finished or in doubt', () => {
+    it('ran no job twice, and no job that was finished or had an unknown outcome', () => {
       expect(new Set(runs.map(({ id }) => id)).size).toBe(runs.length);
       expect(new Set(slots.map((slot) => JSON.stringify(slot))).size).toBe(slots.length);
       expect(

@@ -41,7 +41,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('surface-')
   });
 });
 
-it('loads no optional peer with the root entry, whose aliases are the classes of the other entries', async () => {
+it('the root entry point loads no optional peer dependency, and exports the same classes as the other entry points', async () => {
   expect(JSON.parse(await run(app, process.execPath, 'root_entry.mjs'))).toEqual({
     loadedPeers: [],
     differentExports: [],

@@ -1,4 +1,4 @@
-// A pod of the rolling-deploy test. It enqueues without pause, on keys that all pods share, and records each run.
+// A pod of the rolling-deploy test. It enqueues jobs continuously, on keys that all pods share, and records each run.
 // SIGUSR2 stops the enqueues; SIGTERM shuts the pod down.
 import 'reflect-metadata';
 import { Module } from '@nestjs/common';
@@ -24,7 +24,7 @@ const connection = app.get(getConnectionToken());
 const jobs = app.get(SideEffectService);
 
 async function handler({ target, key, version, attempts, payload }) {
-  // A retry that one release scheduled must hold its key on the other release too.
+  // Forces retries: a retry that one release scheduled must also block later jobs of its key on the other release.
   if (version % 5 === 0 && attempts === 0) throw new Error('fails once on purpose');
   const run = { version, enqueued_by: payload.pod, run_by: POD };
   await connection

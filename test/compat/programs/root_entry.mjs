@@ -1,4 +1,5 @@
-// Reports which optional peers an import of the root entry loads, and which of its aliases differ from their entry.
+// Imports the root entry point and prints two lists: the optional peer dependencies that this loaded, and the root
+// exports that differ from the same export of a subpath such as `sidelane/kafka`.
 import { createRequire } from 'node:module';
 import * as root from 'sidelane';
 

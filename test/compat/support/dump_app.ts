@@ -1,4 +1,4 @@
-/** The application that wrote the dumps and that opens them again. It uses the public API only. */
+/** The application that writes the database dumps and later runs on the restored dumps. It uses only the public API. */
 import { Module, type CanActivate } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
@@ -99,7 +99,7 @@ export async function startDumpApp(uri: string, options: JobsModuleOptions, { on
     get: (path: string) => request('GET', path),
     list: async (path: string): Promise<Json[]> => (await request('GET', path)).data,
     post: (path: string, body: object = { reason: 'on purpose' }) => request('POST', path, body),
-    /** The `tag` in its payload identifies a job. */
+    /** Enqueues a job. Tests identify the job by the `tag` in its payload. */
     add: (target: string, tag: string, enqueue?: EnqueueOptions, more?: object) =>
       jobs.enqueue(target, { tag, ...more }, enqueue),
     nextVersion: (key: string) => inTransaction(connection, (tx) => jobs.nextVersion(key, tx)),

@@ -1,4 +1,7 @@
-/** Puts jobs in every state into the database of its argument, then kills itself. Started by write_dump.ts. */
+/**
+ * Creates jobs in every state in the database whose URI is the first argument, then kills its own process. Started by
+ * write_dump.ts.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SchedulesService } from '../../../src/entries/schedules.js';
 import {

@@ -1,4 +1,4 @@
-/** Databases that a release wrote before its pod was killed, with jobs in every state. There is one per format. */
+/** Database dumps, one per storage format. Each has jobs in every state and was taken after its pod was killed. */
 import mongoose, { type mongo } from 'mongoose';
 import { readFileSync } from 'node:fs';
 

@@ -1,4 +1,4 @@
-/** Scratch applications in which `sidelane` is the built package of a release, or of the working tree. */
+/** Creates temporary applications that have `sidelane` installed, built from an earlier release or the working tree. */
 import { execFile } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ export type Release = '3b865df' | '1025ff6' | 'current';
 const CACHE = join(CHECKOUT, 'node_modules/.cache/sidelane-releases');
 const created: string[] = [];
 
-/** Fails with the program's output. */
+/** Runs a program and returns its stdout. If it fails, the error includes its output. */
 export async function run(cwd: string, program: string, ...args: string[]): Promise<string> {
   try {
     return (await promisify(execFile)(program, args, { cwd, maxBuffer: 2 ** 24 })).stdout;
@@ -24,7 +24,10 @@ export async function run(cwd: string, program: string, ...args: string[]): Prom
 
 export const tsc = (cwd: string, ...args: string[]) => run(cwd, join(CHECKOUT, 'node_modules/.bin/tsc'), ...args);
 
-/** Returns the folder that holds `package.json` and `dist`. Releases come from the git history, without the console. */
+/**
+ * Builds the package and returns the folder with `package.json` and `dist`. Earlier releases are built from the git
+ * history, without the web console.
+ */
 export async function build(release: Release): Promise<string> {
   if (release === 'current') return run(CHECKOUT, 'npm', 'run', 'build').then(() => CHECKOUT);
   const folder = join(CACHE, release);
@@ -48,7 +51,7 @@ export async function build(release: Release): Promise<string> {
   return folder;
 }
 
-/** `sources`: the folder of test/compat to copy into the application. Returns the application's folder. */
+/** Creates an application from the folder `test/compat/<sources>`, installs `release` in it, and returns its path. */
 export async function createApp(release: Release, sources: string): Promise<string> {
   const built = await build(release);
   mkdirSync(CACHE, { recursive: true });

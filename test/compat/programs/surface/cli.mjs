@@ -3,7 +3,10 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { fact, pkg, root } from './facts.mjs';
 
-/** A known command fails because `MONGO_URI` is missing. An unknown command or flag fails before that. */
+/**
+ * Runs the CLI without `MONGO_URI`. An error about that variable proves that the command and its flags exist, because
+ * the CLI rejects unknown ones first.
+ */
 export function collectCommands() {
   const run = (...words) => {
     const { stdout, stderr } = spawnSync(process.execPath, [join(root, pkg.bin.sidelane), ...words], {

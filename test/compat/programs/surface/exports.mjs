@@ -34,7 +34,7 @@ function declaredMembers(name) {
   return parent ? [...own, ...declaredMembers(parent)] : own;
 }
 
-/** The exports of all entries. */
+/** The exports of all entry points of the package. */
 export const sidelane = {};
 for (const [path, { types }] of Object.entries(pkg.exports)) {
   const entry = `sidelane${path.slice(1)}`;

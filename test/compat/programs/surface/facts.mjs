@@ -1,4 +1,5 @@
-// The facts collected so far about the installed package, by group.
+// Shared state of the collectors. A fact is one line that describes part of the installed package's public API, such as
+// an export, a route or a default.
 import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
 
