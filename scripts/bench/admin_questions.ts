@@ -1,5 +1,5 @@
-// What is asked of each GET route of the admin API. A route that names one thing, or must be told what to look for, has its
-// line here; a new one without a line ends the bench.
+// The requests that the `admin` benchmark sends to each GET route of the admin API. A route that needs path or query
+// parameters must have an example here. The benchmark fails if a route with a path parameter has none.
 import type { INestApplication } from '@nestjs/common';
 import type { JobsCollections } from '../../src/jobs/store/collections.js';
 
@@ -7,24 +7,29 @@ interface Express {
   router: { stack: { route?: { path: string; methods: Record<string, boolean> } }[] };
 }
 
-/** Paths behind the place of the admin API. */
-export async function questionsOf(http: INestApplication, place: string, found: Examples): Promise<string[]> {
-  const asked = await questionsBy(found);
+/** Returns the paths to request, relative to `basePath`. */
+export async function listAdminRequests(
+  http: INestApplication,
+  basePath: string,
+  collections: ExampleCollections,
+): Promise<string[]> {
+  const examples = await buildExamples(collections);
   const { router } = http.getHttpAdapter().getInstance() as Express;
   const served = router.stack.flatMap(({ route }) => (route?.methods['get'] ? route.path : []));
-  const paths = served.flatMap((path) => (path.startsWith(`${place}/`) ? path.slice(place.length) : []));
+  const paths = served.flatMap((path) => (path.startsWith(`${basePath}/`) ? path.slice(basePath.length) : []));
   return paths.flatMap((path) => {
-    if (!asked[path] && path.includes(':')) throw new Error(`${path}: admin_questions.ts does not know what to ask`);
-    return asked[path] ?? [path];
+    if (!examples[path] && path.includes(':'))
+      throw new Error(`no example request for ${path}; add one to scripts/bench/admin_requests.ts`);
+    return examples[path] ?? [path];
   });
 }
 
-type Examples = Pick<JobsCollections, 'jobs' | 'audit'>;
+type ExampleCollections = Pick<JobsCollections, 'jobs' | 'audit'>;
 
-async function questionsBy({ jobs, audit }: Examples): Promise<Record<string, readonly string[]>> {
+async function buildExamples({ jobs, audit }: ExampleCollections): Promise<Record<string, readonly string[]>> {
   const dead = (await jobs.findOne({ status: 'DEAD' }))!;
   const waiting = (await jobs.findOne({ status: 'PENDING', lane: 'fast' }))!;
-  const change = (await audit.findOne({}))!;
+  const auditEntry = (await audit.findOne({}))!;
   const { target, key, death } = dead;
   const group = new URLSearchParams({ status: 'DEAD', target, class: death!.class, error: death!.error });
   return {
@@ -48,7 +53,7 @@ async function questionsBy({ jobs, audit }: Examples): Promise<Record<string, re
     '/schedules/:code': ['/schedules/nightly-0'],
     '/schedules/:code/runs': ['/schedules/nightly-0/runs'],
     '/schedules/:code/preview': ['/schedules/nightly-0/preview'],
-    '/audit': ['/audit', `/audit?subject=${change.subject}`],
-    '/audit/:id/outcome': [`/audit/${change._id.toHexString()}/outcome`],
+    '/audit': ['/audit', `/audit?subject=${auditEntry.subject}`],
+    '/audit/:id/outcome': [`/audit/${auditEntry._id.toHexString()}/outcome`],
   };
 }

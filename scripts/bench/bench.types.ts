@@ -1,4 +1,4 @@
-// What a bench is handed, and what it hands back. Types only.
+// The interface that every benchmark implements, and the context that it receives.
 import type { Measured, BenchResult, Rounds } from './measure.js';
 
 export interface Servers {
@@ -8,20 +8,20 @@ export interface Servers {
 }
 
 export interface BenchContext extends Servers {
-  /** Small sizes and few rounds: shows that the bench runs, proves nothing. */
+  /** Use small sizes and few rounds. A quick run is a smoke test; its numbers are not meaningful. */
   quick: boolean;
-  /** Factor on the number of rows. */
+  /** Multiplier for the number of jobs. */
   scale: number;
   rounds: Rounds;
-  /** Progress, for people. */
-  say(line: string): void;
-  /** `full` rows times the scale, or the smaller size of a quick run. */
+  /** Prints a progress message. */
+  log(line: string): void;
+  /** Returns the number of jobs to use: `full * scale`, or `quick` in a quick run. */
   size(full: number, quick: number): number;
 }
 
 export interface Bench {
   name: string;
-  about: string;
+  description: string;
   run(context: BenchContext): Promise<Omit<BenchResult, 'bench'>>;
 }
 

@@ -1,4 +1,4 @@
-// All benches by name, in the order of `all`.
+// All benchmarks, in the order in which `npm run bench -- all` runs them.
 import type { Bench } from './bench.types.js';
 import { admin } from './benches/admin.bench.js';
 import { agenda } from './benches/agenda.bench.js';

@@ -1,9 +1,9 @@
-// Counts what a client sends to the database. The client must have been made with `monitorCommands`; so is every
-// product, ceiling and peer here, since listening costs time as well.
+// Counts the commands that a MongoDB client sends. The client needs `monitorCommands`. Monitoring has a cost, so the
+// benchmarks enable it for every implementation that they compare.
 import type { mongo } from 'mongoose';
 
-/** The driver's own traffic: not caused by what is measured. */
-const OWN = new Set(['endSessions']);
+/** Driver housekeeping, which the measured code does not cause. */
+const IGNORED_COMMANDS = new Set(['endSessions']);
 
 export class CommandCount {
   private readonly counts = new Map<string, number>();
@@ -13,14 +13,13 @@ export class CommandCount {
   }
 
   private readonly count = ({ commandName }: { commandName: string }): void => {
-    if (!OWN.has(commandName)) this.counts.set(commandName, (this.counts.get(commandName) ?? 0) + 1);
+    if (!IGNORED_COMMANDS.has(commandName)) this.counts.set(commandName, (this.counts.get(commandName) ?? 0) + 1);
   };
 
   get total(): number {
     return [...this.counts.values()].reduce((sum, count) => sum + count, 0);
   }
 
-  /** Commands by name. */
   get byName(): Record<string, number> {
     return Object.fromEntries(this.counts);
   }

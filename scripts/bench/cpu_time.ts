@@ -1,10 +1,10 @@
-// CPU time of this process, which the load of the machine disturbs less than any rate.
+// Measures the CPU time of this process, which is less sensitive to machine load than throughput is.
 export class CpuTime {
   private readonly before = process.cpuUsage();
 
-  /** Microseconds since the beginning, for each of `rows` rows. */
-  per(rows: number): number {
+  /** Returns the CPU microseconds per job since this object was created. */
+  perJob(jobCount: number): number {
     const { user, system } = process.cpuUsage(this.before);
-    return (user + system) / rows;
+    return (user + system) / jobCount;
   }
 }

@@ -1,8 +1,8 @@
-// Databases of a bench's own: named so that they can be recognised, dropped at the end.
+// Creates and drops temporary benchmark databases. Their names start with `bench_`.
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 
-export const databaseName = (what: string): string => `bench_${what}_${randomUUID().slice(0, 8)}`;
+export const databaseName = (label: string): string => `bench_${label}_${randomUUID().slice(0, 8)}`;
 
 export async function connect(uri: string, dbName: string): Promise<Connection> {
   return mongoose.createConnection(uri, { dbName, monitorCommands: true }).asPromise();

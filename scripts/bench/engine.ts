@@ -1,8 +1,8 @@
-// Pods of the product itself: Nest application contexts on a database of their own, their loops on the real clock.
+// Runs a Sidelane pod for a benchmark, as a Nest application context with the real clock.
 //
-// A pod of a drain is booted in `manual` mode and lives for all rounds (connections and compiled code stay warm, as in a
-// service). For each round its lanes' workers are made anew and started, so that nothing runs while the other
-// sides have their turn. Everything else (leases, marks, outcomes, pauses, Kafka) is the pod's own.
+// Throughput benchmarks boot the pod once in `manual` mode, so connections and JIT-compiled code stay warm. They create
+// new lane workers for each round, so the pod runs no jobs while another implementation is being measured. Leases,
+// in-flight markers, outcome writes, pauses and Kafka use the pod's normal services.
 import { Inject, Injectable, Module } from '@nestjs/common';
 import type { DynamicModule, INestApplication, INestApplicationContext } from '@nestjs/common';
 import { ModuleRef, NestFactory } from '@nestjs/core';
@@ -25,7 +25,7 @@ import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
 import type { KafkaModuleOptions } from '../../src/kafka/kafka.options.js';
 import { CommandCount } from './command_count.js';
-import { firstFailure, unlessFailed, type Watched } from './pod_events.js';
+import { firstFailure, unlessFailed, type WatchedPod } from './pod_events.js';
 
 export interface PodOptions {
   uri: string;
@@ -53,11 +53,11 @@ class BenchTargets {
   }
 }
 
-function hostOf({ uri, database, jobs, targets = () => [], kafka, imports = [] }: PodOptions): DynamicModule {
+function createAppModule({ uri, database, jobs, targets = () => [], kafka, imports = [] }: PodOptions): DynamicModule {
   @Module({})
-  class BenchHost {}
+  class BenchApp {}
   return {
-    module: BenchHost,
+    module: BenchApp,
     imports: [
       MongooseModule.forRoot(uri, { dbName: database, monitorCommands: true }),
       JobsModule.forRoot({ workers: 'manual', redis: { url: '' }, shutdown_grace_ms: SHUTDOWN_MS, ...jobs }),
@@ -68,7 +68,7 @@ function hostOf({ uri, database, jobs, targets = () => [], kafka, imports = [] }
   };
 }
 
-export class EnginePod implements Watched {
+export class EnginePod implements WatchedPod {
   readonly connection: Connection;
   readonly collections: JobsCollections;
   readonly config: JobsConfig;
@@ -76,7 +76,7 @@ export class EnginePod implements Watched {
   readonly failed: Promise<never>;
   readonly sideEffect: SideEffectService;
   readonly commands: CommandCount;
-  /** Calls of the pod's Kafka producer; each is one call of the client. */
+  /** The number of send calls to the Kafka client. */
   kafkaSends = 0;
   private readonly clock: Clock;
   private readonly leases: PartitionLeaseService;
@@ -105,45 +105,46 @@ export class EnginePod implements Watched {
   }
 
   static async boot(options: PodOptions): Promise<EnginePod> {
-    const app = await NestFactory.createApplicationContext(hostOf(options), SILENT);
+    const app = await NestFactory.createApplicationContext(createAppModule(options), SILENT);
     const pod = new EnginePod(app);
     if (options.kafka) pod.countSends(app.get(KafkaProducer, { strict: false }));
     return pod;
   }
 
-  /** One that answers over HTTP as well. */
+  /** Like `boot`, but also starts an HTTP server. */
   static async serve(options: PodOptions): Promise<{ pod: EnginePod; http: INestApplication; url: string }> {
-    const http = await NestFactory.create(hostOf(options), SILENT);
+    const http = await NestFactory.create(createAppModule(options), SILENT);
     await http.listen(0, '127.0.0.1');
     return { pod: new EnginePod(http), http, url: await http.getUrl() };
   }
 
-  /** One heartbeat at once, and more from here on: so it is known, and knows the others. */
-  async beat(): Promise<void> {
+  /** Sends a heartbeat now, which registers this pod and discovers the others, then starts the heartbeat loop. */
+  async startHeartbeat(): Promise<void> {
     await this.leases.heartbeat();
     this.heartbeat.start();
   }
 
-  /** Empty collections with fresh indexes, so that no round pays for what the last one left behind. */
-  async empty(): Promise<void> {
+  /** Recreates the jobs collection and its indexes, so that the previous round does not affect the next. */
+  async resetJobs(): Promise<void> {
     await this.collections.jobs.drop().catch(() => false);
     await ensureIndexes(this.app.get(HOST_COLLECTIONS));
   }
 
   /**
-   * A new fast lane that owns every partition, to be started by the caller. The one before it left marks in them, and no
-   * cell may replace a mark that it did not write: so they are given back, which ends their marks, and taken anew. Not for
-   * pods whose workers are on.
+   * Creates a fast-lane worker that owns every partition. The caller starts it. Requires `workers: 'manual'`.
+   *
+   * A worker must not overwrite the in-flight markers that the previous worker left. Releasing the partitions and
+   * acquiring them again clears those markers.
    */
   async newFastLane(): Promise<FastLaneWorker> {
     await this.heartbeat.stop();
     for (const owned of this.leases.readable()) owned.releasing = true;
     await this.leases.releaseDry();
-    await this.takeAll();
+    await this.acquireAllPartitions();
     return this.app.get(ModuleRef).create(FastLaneWorker);
   }
 
-  private async takeAll(): Promise<void> {
+  private async acquireAllPartitions(): Promise<void> {
     const all = new Promise<void>((resolve) => {
       const off = this.events.on((event) => {
         if (event.type !== 'partitions_taken' || this.leases.readable().length < this.config.partitions) return;

@@ -1,31 +1,31 @@
-// The three sides of the fast-lane benches: the product, the hand-written ceiling, and the row-by-row way it replaces.
+// The variants that the fast-lane benchmarks compare: Sidelane, and the batched and unbatched baselines.
 import type { Connection } from 'mongoose';
 import type { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.js';
-import { FastLaneCeiling, type Way } from './ceilings/fast_lane.ceiling.js';
+import { FastLaneBaseline, type SendMode } from './ceilings/fast_lane.ceiling.js';
 import { CpuTime } from './cpu_time.js';
 import { CommandCount } from './command_count.js';
 import { STOP_MS, type EnginePod } from './engine.js';
 import type { BenchTopic } from './kafka_topic.js';
-import type { Side } from './measure.js';
-import { rowsEnded } from './pod_events.js';
+import type { Variant } from './measure.js';
+import { waitForSuccesses } from './pod_events.js';
 import { inChunks, seconds, workItem } from './work.js';
 
 const CHUNK = 500;
 
-export interface ProductSide {
+export interface FastLaneVariantOptions {
   name: string;
   pod: EnginePod;
   target: string;
   partitions: number;
-  rows: number;
+  jobCount: number;
 }
 
-/** Through the whole product: leases, order, marks, outcomes, the target's handler. */
-export function productSide({ name, pod, target, partitions, rows }: ProductSide): Side {
+/** Measures the complete engine, including leases, ordering, in-flight markers, the handler and outcome writes. */
+export function fastLaneVariant({ name, pod, target, partitions, jobCount }: FastLaneVariantOptions): Variant {
   const drain = async (lane: FastLaneWorker, count: number): Promise<void> => {
-    const done = rowsEnded([pod], count);
+    const done = waitForSuccesses([pod], count);
     lane.start();
-    // As the commits of the backlog would have done.
+    // Send the wake-up hints that a running worker would have received when the jobs were enqueued.
     for (let partition = 0; partition < partitions; partition++) lane.hint(target, partition);
     try {
       await done;
@@ -35,67 +35,67 @@ export function productSide({ name, pod, target, partitions, rows }: ProductSide
   };
   return {
     name,
-    unit: 'rows/s',
+    unit: 'jobs/s',
     round: async () => {
-      await pod.empty();
+      await pod.resetJobs();
       await fill(pod, target, 10 * partitions);
       await drain(await pod.newFastLane(), 10 * partitions);
-      await fill(pod, target, rows);
+      await fill(pod, target, jobCount);
       const lane = await pod.newFastLane();
       const before = { commands: pod.commands.total, sends: pod.kafkaSends };
       const cpu = new CpuTime();
-      const began = performance.now();
-      await drain(lane, rows);
-      const value = rows / seconds(began);
+      const startedAt = performance.now();
+      await drain(lane, jobCount);
+      const value = jobCount / seconds(startedAt);
       return {
         value,
         counts: {
-          'client µs/row': cpu.per(rows),
-          'commands/row': (pod.commands.total - before.commands) / rows,
-          'sends/row': (pod.kafkaSends - before.sends) / rows,
+          'client µs/job': cpu.perJob(jobCount),
+          'commands/job': (pod.commands.total - before.commands) / jobCount,
+          'sends/job': (pod.kafkaSends - before.sends) / jobCount,
         },
       };
     },
   };
 }
 
-export async function fill({ sideEffect }: EnginePod, target: string, rows: number): Promise<void> {
-  await inChunks(rows, CHUNK, async (from, to) => {
+export async function fill({ sideEffect }: EnginePod, target: string, jobCount: number): Promise<void> {
+  await inChunks(jobCount, CHUNK, async (from, to) => {
     await sideEffect.enqueueMany(Array.from({ length: to - from }, (_, i) => ({ target, ...workItem(from + i) })));
   });
 }
 
-export interface HandWritten {
+export interface BaselineOptions {
   name: string;
-  way: Way;
+  mode: SendMode;
   connection: Connection;
   topic: BenchTopic;
   partitions: number;
-  rows: number;
+  jobCount: number;
 }
 
-export function handWrittenSide({ name, way, connection, topic, partitions, rows }: HandWritten): Side {
-  const ceiling = new FastLaneCeiling(connection, topic, partitions);
+export function baselineVariant({ name, mode, connection, topic, partitions, jobCount }: BaselineOptions): Variant {
+  const baseline = new FastLaneBaseline(connection, topic, partitions);
   const commands = new CommandCount(connection.getClient());
   return {
     name,
-    unit: 'rows/s',
+    unit: 'jobs/s',
     round: async () => {
-      await ceiling.fill(rows);
+      await baseline.fill(jobCount);
       commands.reset();
       const before = topic.sends;
       const cpu = new CpuTime();
-      const began = performance.now();
-      const sent = await ceiling.drain(way);
-      const value = sent / seconds(began);
-      if (sent !== rows) throw new Error(`${name}: sent ${sent} of ${rows} rows`);
-      const client = cpu.per(rows);
+      const startedAt = performance.now();
+      const sent = await baseline.drain(mode);
+      const value = sent / seconds(startedAt);
+      if (sent !== jobCount) throw new Error(`${name}: sent ${sent} of ${jobCount} jobs`);
+      const client = cpu.perJob(jobCount);
       return {
         value,
         counts: {
-          'client µs/row': client,
-          'commands/row': commands.total / rows,
-          'sends/row': (topic.sends - before) / rows,
+          'client µs/job': client,
+          'commands/job': commands.total / jobCount,
+          'sends/job': (topic.sends - before) / jobCount,
         },
       };
     },

@@ -1,11 +1,11 @@
-// A topic of a bench's own: four partitions, removed at the end. Also the plain producer that ceilings send with.
+// A temporary Kafka topic with four partitions, and the plain producer that the baselines use.
 import { Kafka, Partitioners, logLevel, type Message, type Producer } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { createTopics } from '../services/kafka/kafka_topics.js';
 
 export class BenchTopic {
   readonly name = `bench-${randomUUID().slice(0, 8)}`;
-  /** Calls of `send`. */
+  /** The number of `send` calls. */
   sends = 0;
   private readonly kafka: Kafka;
   private readonly producer: Producer;
@@ -25,7 +25,7 @@ export class BenchTopic {
     return topic;
   }
 
-  /** One awaited call for all of them. */
+  /** Sends all messages in one producer call. */
   async send(messages: Message[]): Promise<void> {
     this.sends++;
     await this.producer.send({ topic: this.name, acks: -1, messages });

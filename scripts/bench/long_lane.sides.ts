@@ -1,25 +1,25 @@
-// The sides of the long-lane benches: any number of pods of the product, and the hand-written ceilings.
+// The variants that the long-lane benchmarks compare: Sidelane with one or more pods, and the baselines.
 import type { Connection } from 'mongoose';
-import { LongLaneCeiling, type Ending } from './ceilings/long_lane.ceiling.js';
+import { LongLaneBaseline, type DeleteMode } from './ceilings/long_lane.ceiling.js';
 import { CpuTime } from './cpu_time.js';
 import { CommandCount } from './command_count.js';
 import { STOP_MS, type EnginePod } from './engine.js';
 import { fill } from './fast_lane.sides.js';
-import type { Side } from './measure.js';
-import { rowsEnded } from './pod_events.js';
+import type { Variant } from './measure.js';
+import { waitForSuccesses } from './pod_events.js';
 import { seconds } from './work.js';
 
-export interface LongProduct {
+export interface LongLaneVariantOptions {
   name: string;
   pods: readonly EnginePod[];
   target: string;
-  rows: number;
+  jobCount: number;
 }
 
-/** No-op rows through the pods' long lanes, all pods on one database. */
-export function longProductSide({ name, pods, target, rows }: LongProduct): Side {
+/** Measures the combined long-lane throughput of pods that share one database. */
+export function longLaneVariant({ name, pods, target, jobCount }: LongLaneVariantOptions): Variant {
   const drain = async (count: number): Promise<void> => {
-    const done = rowsEnded(pods, count);
+    const done = waitForSuccesses(pods, count);
     const lanes = await Promise.all(pods.map((pod) => pod.startLongLane(target)));
     try {
       await done;
@@ -29,29 +29,29 @@ export function longProductSide({ name, pods, target, rows }: LongProduct): Side
   };
   return {
     name,
-    unit: 'rows/s',
+    unit: 'jobs/s',
     round: async () => {
       const first = pods[0]!;
-      await first.empty();
+      await first.resetJobs();
       await fill(first, target, 200);
       await drain(200);
-      await fill(first, target, rows);
+      await fill(first, target, jobCount);
       const before = commandsOf(pods);
       const claims = countClaims(pods);
       const cpu = new CpuTime();
-      const began = performance.now();
-      await drain(rows);
-      const value = rows / seconds(began);
-      const client = cpu.per(rows);
+      const startedAt = performance.now();
+      await drain(jobCount);
+      const value = jobCount / seconds(startedAt);
+      const client = cpu.perJob(jobCount);
       claims.stop();
       return {
         value,
         counts: {
-          'client µs/row': client,
-          'commands/row': (commandsOf(pods) - before) / rows,
+          'client µs/job': client,
+          'commands/job': (commandsOf(pods) - before) / jobCount,
           'conflicts/claim': claims.conflicts / Math.max(1, claims.claims),
-          'rows lost/row asked for': claims.lost / Math.max(1, claims.rows + claims.lost),
-          'rows/claim': claims.rows / Math.max(1, claims.claims),
+          'share of jobs claimed by another pod first': claims.lost / Math.max(1, claims.jobCount + claims.lost),
+          'jobs/claim': claims.jobCount / Math.max(1, claims.claims),
         },
       };
     },
@@ -61,35 +61,35 @@ export function longProductSide({ name, pods, target, rows }: LongProduct): Side
 const commandsOf = (pods: readonly EnginePod[]): number => pods.reduce((sum, { commands }) => sum + commands.total, 0);
 
 function countClaims(pods: readonly EnginePod[]) {
-  const seen = { claims: 0, rows: 0, lost: 0, conflicts: 0 };
-  const offs = pods.map(({ events }) =>
+  const seen = { claims: 0, jobCount: 0, lost: 0, conflicts: 0 };
+  const unsubscribers = pods.map(({ events }) =>
     events.on((event) => {
       if (event.type !== 'claimed') return;
       seen.claims++;
-      seen.rows += event.rows;
+      seen.jobCount += event.rows;
       seen.lost += event.conflicts;
-      // Ids that another pod won: the claim met a conflict, however many of its rows were concerned.
+      // Count one conflict per claim, no matter how many of its jobs another pod claimed first.
       if (event.conflicts > 0) seen.conflicts++;
     }),
   );
-  return Object.assign(seen, { stop: () => offs.forEach((off) => off()) });
+  return Object.assign(seen, { stop: () => unsubscribers.forEach((off) => off()) });
 }
 
-export function longCeilingSide(name: string, ending: Ending, connection: Connection, rows: number): Side {
-  const ceiling = new LongLaneCeiling(connection);
+export function longBaselineVariant(name: string, mode: DeleteMode, connection: Connection, jobCount: number): Variant {
+  const baseline = new LongLaneBaseline(connection);
   const commands = new CommandCount(connection.getClient());
   return {
     name,
-    unit: 'rows/s',
+    unit: 'jobs/s',
     round: async () => {
-      await ceiling.fill(rows);
+      await baseline.fill(jobCount);
       commands.reset();
       const cpu = new CpuTime();
-      const began = performance.now();
-      const run = await ceiling.drain(ending);
-      const value = run / seconds(began);
-      if (run !== rows) throw new Error(`${name}: ran ${run} of ${rows} rows`);
-      return { value, counts: { 'client µs/row': cpu.per(rows), 'commands/row': commands.total / rows } };
+      const startedAt = performance.now();
+      const run = await baseline.drain(mode);
+      const value = run / seconds(startedAt);
+      if (run !== jobCount) throw new Error(`${name}: ran ${run} of ${jobCount} jobs`);
+      return { value, counts: { 'client µs/job': cpu.perJob(jobCount), 'commands/job': commands.total / jobCount } };
     },
   };
 }

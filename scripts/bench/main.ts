@@ -1,5 +1,5 @@
-// `npm run bench -- <name…> | all [--json | --markdown] [--quick] [--scale F] [--rounds N]`: every figure is a ratio measured in this
-// run (measure.ts). The exit code is 1 when a figure that must be reached was not; a quick run never fails on a figure.
+// Entry point of `npm run bench`. See arguments.ts for the options and measure.ts for the method. Exits with code 1 if
+// a result misses its threshold, except with `--quick`.
 import { up } from '../services/services.js';
 import type { Bench, BenchContext } from './bench.types.js';
 import { parseArguments, USAGE } from './arguments.js';
@@ -10,38 +10,38 @@ import { asMarkdown, asText } from './report.js';
 const PRINT = { text: asText, markdown: asMarkdown, json: (result: BenchResult): string => JSON.stringify(result) };
 
 async function main(): Promise<number> {
-  const wish = parseArguments(process.argv.slice(2), [...BENCHES.keys()]);
-  if ('fault' in wish) {
-    console.error(`${wish.fault}\n${USAGE}\n${[...BENCHES.values()].map(describe).join('\n')}`);
+  const options = parseArguments(process.argv.slice(2), [...BENCHES.keys()]);
+  if ('error' in options) {
+    console.error(`${options.error}\n${USAGE}\n${[...BENCHES.values()].map(describe).join('\n')}`);
     return 2;
   }
-  const say = (line: string): void => void process.stderr.write(`${line}\n`);
-  const { mongoUri, kafkaBrokers, redisUrl } = await up(['mongo', 'kafka', 'redis'], say);
+  const log = (line: string): void => void process.stderr.write(`${line}\n`);
+  const { mongoUri, kafkaBrokers, redisUrl } = await up(['mongo', 'kafka', 'redis'], log);
   const context: BenchContext = {
     mongoUri: mongoUri!,
     kafkaBrokers: kafkaBrokers!,
     redisUrl: redisUrl!,
-    quick: wish.quick,
-    scale: wish.scale,
-    rounds: { warmups: 1, rounds: wish.rounds },
-    say,
-    size: (full, quick) => Math.ceil(wish.quick ? quick : full * wish.scale),
+    quick: options.quick,
+    scale: options.scale,
+    rounds: { warmups: 1, rounds: options.rounds },
+    log,
+    size: (full, quick) => Math.ceil(options.quick ? quick : full * options.scale),
   };
   let missed = 0;
-  for (const name of wish.names) {
+  for (const name of options.names) {
     const result = await runBench(BENCHES.get(name)!, context);
-    console.log(PRINT[wish.format](result));
+    console.log(PRINT[options.format](result));
     missed += result.ratios.filter(({ reached }) => reached === false).length;
   }
-  return missed > 0 && !wish.quick ? 1 : 0;
+  return missed > 0 && !options.quick ? 1 : 0;
 }
 
 async function runBench(bench: Bench, context: BenchContext): Promise<BenchResult> {
-  context.say(`${bench.name}: ${bench.about}`);
+  context.log(`${bench.name}: ${bench.description}`);
   return { bench: bench.name, ...(await bench.run(context)) };
 }
 
-const describe = ({ name, about }: Bench): string => `  ${name.padEnd(16)} ${about}`;
+const describe = ({ name, description }: Bench): string => `  ${name.padEnd(18)} ${description}`;
 
-// Peers keep timers and sockets of their own beyond their stop.
+// Exit explicitly, because the other queue libraries leave timers and sockets open after they stop.
 process.exit(await main());

@@ -1,18 +1,19 @@
-// How every figure is made: sides take turns (A B C, A B C, …) on the same servers, so that whatever else the machine
-// does hits all of them; a ratio is taken within each round, and its median over the rounds is told with its spread.
-// Never an absolute promise: rates are printed to be compared with each other, in this run only.
+// The measurement method of all benchmarks. The compared variants run in turn (A B C, A B C, …) on the same servers, so
+// background load affects them equally. Ratios are computed per round and reported as a median and a range. Absolute
+// rates are comparable only within one run.
 
-/** What one round of one side found: a rate (or a time, a size), and counts beside it. */
+/** The result of one round: the main value (a rate, time or size) and optional secondary metrics. */
 export interface Sample {
   value: number;
   counts?: Readonly<Record<string, number>>;
 }
 
-export interface Side {
+/** One of the implementations or configurations that a benchmark compares. */
+export interface Variant {
   name: string;
-  /** Of `value`: `rows/s`, `ms`, … */
+  /** The unit of `Sample.value`, such as `jobs/s` or `ms`. */
   unit: string;
-  /** Prepares untimed, measures once. */
+  /** Takes one measurement. Setup time is not included. */
   round(): Promise<Sample>;
 }
 
@@ -25,7 +26,7 @@ export interface Case {
   name: string;
   value: number;
   unit: string;
-  /** Smallest and largest of the rounds. */
+  /** The minimum and maximum over all rounds. */
   spread: readonly [number, number];
 }
 
@@ -33,9 +34,9 @@ export interface Ratio {
   name: string;
   value: number;
   spread: readonly [number, number];
-  /** `>= 0.7`, `<= 0.05`; empty where nothing is demanded. */
+  /** The threshold, such as `>= 0.7`. Empty if there is none. */
   must: string;
-  /** Null where nothing is demanded. */
+  /** Whether the value meets the threshold. Null if there is none. */
   reached: boolean | null;
 }
 
@@ -46,7 +47,7 @@ export interface BenchResult {
   notes: string[];
 }
 
-/** All rounds of one side, in order. */
+/** The results of one variant, with one array entry per round. */
 export interface Measured {
   name: string;
   unit: string;
@@ -55,15 +56,17 @@ export interface Measured {
 }
 
 export async function interleave(
-  sides: readonly Side[],
+  variants: readonly Variant[],
   { warmups, rounds }: Rounds,
-  say: (line: string) => void = () => undefined,
+  log: (line: string) => void = () => undefined,
 ): Promise<Measured[]> {
-  const measured = sides.map(({ name, unit }): Measured => ({ name, unit, values: [], counts: {} }));
+  const measured = variants.map(({ name, unit }): Measured => ({ name, unit, values: [], counts: {} }));
   for (let round = -warmups; round < rounds; round++) {
-    for (const [index, side] of sides.entries()) {
-      const sample = await side.round();
-      say(`  ${round < 0 ? 'warm-up' : `round ${round + 1}`}  ${side.name}: ${tidy(sample.value)} ${side.unit}`);
+    for (const [index, variant] of variants.entries()) {
+      const sample = await variant.round();
+      log(
+        `  ${round < 0 ? 'warm-up' : `round ${round + 1}`}  ${variant.name}: ${roundForDisplay(sample.value)} ${variant.unit}`,
+      );
       if (round >= 0) record(measured[index]!, sample);
     }
   }
@@ -82,47 +85,56 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
 
-/** The value that `percent` of all values do not exceed. */
+/** Returns the nearest-rank percentile. */
 export function percentile(values: readonly number[], percent: number): number {
   const sorted = values.toSorted((a, b) => a - b);
   return sorted[Math.min(sorted.length, Math.max(1, Math.ceil((percent / 100) * sorted.length))) - 1] ?? NaN;
 }
 
 export function spreadOf(values: readonly number[]): readonly [number, number] {
-  return [tidy(Math.min(...values)), tidy(Math.max(...values))];
+  return [roundForDisplay(Math.min(...values)), roundForDisplay(Math.max(...values))];
 }
 
-/** The rate of a side, and one case per count that stands beside it. */
+/** Returns one report entry for the main value and one for each secondary metric. */
 export function casesOf({ name, unit, values, counts }: Measured): Case[] {
-  const beside = Object.entries(counts).map(([count, each]) => caseOf(`${name}: ${count}`, count, each));
-  return [caseOf(name, unit, values), ...beside];
+  const secondary = Object.entries(counts).map(([count, each]) => caseOf(`${name}: ${count}`, count, each));
+  return [caseOf(name, unit, values), ...secondary];
 }
 
 export function caseOf(name: string, unit: string, values: readonly number[]): Case {
-  return { name, value: tidy(median(values)), unit, spread: spreadOf(values) };
+  return { name, value: roundForDisplay(median(values)), unit, spread: spreadOf(values) };
 }
 
-/** How often `over` does what `under` does once, round by round. */
-export function ratioOf(name: string, over: readonly number[], under: readonly number[], least?: number): Ratio {
-  const quotients = over.map((value, round) => value / under[round]!);
-  return judged(name, quotients, least === undefined ? undefined : { least });
+/** Divides the two series round by round. If `min` is given, the median must reach it. */
+export function ratioOf(
+  name: string,
+  numerators: readonly number[],
+  denominators: readonly number[],
+  min?: number,
+): Ratio {
+  const quotients = numerators.map((value, round) => value / denominators[round]!);
+  return checkThreshold(name, quotients, min === undefined ? undefined : { min });
 }
 
-/** A figure that must not exceed a bound. */
-export function boundOf(name: string, values: readonly number[], most: number): Ratio {
-  return judged(name, values, { most });
+/** Checks that the median of `values` does not exceed `max`. */
+export function boundOf(name: string, values: readonly number[], max: number): Ratio {
+  return checkThreshold(name, values, { max });
 }
 
-export function judged(name: string, values: readonly number[], must?: { least: number } | { most: number }): Ratio {
+export function checkThreshold(
+  name: string,
+  values: readonly number[],
+  must?: { min: number } | { max: number },
+): Ratio {
   const value = median(values);
-  const shown = { name, value: tidy(value), spread: spreadOf(values) };
+  const shown = { name, value: roundForDisplay(value), spread: spreadOf(values) };
   if (!must) return { ...shown, must: '', reached: null };
-  if ('least' in must) return { ...shown, must: `>= ${must.least}`, reached: value >= must.least };
-  return { ...shown, must: `<= ${must.most}`, reached: value <= must.most };
+  if ('min' in must) return { ...shown, must: `>= ${must.min}`, reached: value >= must.min };
+  return { ...shown, must: `<= ${must.max}`, reached: value <= must.max };
 }
 
-/** As many digits as a noisy figure deserves. */
-export function tidy(value: number): number {
+/** Rounds to three significant digits, or to an integer from 100 upward. */
+export function roundForDisplay(value: number): number {
   if (!Number.isFinite(value)) return value;
   return Math.abs(value) >= 100 ? Math.round(value) : Number(value.toPrecision(3));
 }

@@ -1,12 +1,12 @@
-// The process whose memory `memory` watches: one pod that drains what it finds, and tells its resident size on standard
-// output, one JSON line per sample. Filled by its parent, so that nothing but the drain is in it.
+// The child process of the `memory` benchmark. It drains the stored jobs and prints its memory usage as JSON lines. The
+// parent enqueues the jobs, so that enqueueing does not affect the measurement.
 import { EnginePod } from './engine.js';
 
 const [uri, database, target] = process.argv.slice(2) as [string, string, string];
 const SAMPLE_MS = 100;
 
 let done = 0;
-const tell = (): void => {
+const printSample = (): void => {
   const { rss, heapUsed } = process.memoryUsage();
   process.stdout.write(`${JSON.stringify({ done, rss, heapUsed })}\n`);
 };
@@ -29,10 +29,10 @@ const pod = await EnginePod.boot({
 });
 pod.failed.catch((error: unknown) => {
   console.error(error);
-  process.exit(1); // its parent waits for rows that may never end
+  process.exit(1); // otherwise the parent could wait forever for the remaining jobs
 });
-tell();
-const timer = setInterval(tell, SAMPLE_MS);
+printSample();
+const timer = setInterval(printSample, SAMPLE_MS);
 process.once('SIGTERM', () => {
   clearInterval(timer);
   void pod.close().finally(() => process.exit(0));

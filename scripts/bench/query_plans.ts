@@ -1,23 +1,23 @@
-// Plans of the commands that a piece of code really sends: they are caught on their way out and explained as they are,
-// filter, sort, hint and limit, so that nothing has to be written down twice.
+// Captures the commands that a piece of code sends to MongoDB and runs `explain` on them. This checks the real filter,
+// sort, hint and limit without duplicating the query.
 import type { Connection, mongo } from 'mongoose';
 
 export type Command = mongo.BSON.Document;
 
 export interface Plan {
-  /** Indexes read, by name; `_id_` for a read by id; empty: the whole collection was scanned. */
+  /** The names of the indexes used (`_id_` for a lookup by id). Empty for a collection scan. */
   indexes: string[];
   stages: string[];
-  /** Sorted in memory, after reading everything that matched. */
+  /** Whether the plan has a blocking in-memory sort. */
   sorts: boolean;
   keys: number;
   documents: number;
   returned: number;
 }
 
-const EXPLAINED = new Set(['find', 'update', 'delete', 'findAndModify', 'aggregate', 'count', 'distinct']);
-/** What the driver adds to a command, and an explained one must not carry. */
-const ENVELOPE = /^(\$.*|lsid|txnNumber|startTransaction|autocommit|writeConcern|readConcern)$/;
+const EXPLAINABLE = new Set(['find', 'update', 'delete', 'findAndModify', 'aggregate', 'count', 'distinct']);
+/** Fields that the driver adds to a command and that must be removed before `explain`. */
+const DRIVER_FIELDS = /^(\$.*|lsid|txnNumber|startTransaction|autocommit|writeConcern|readConcern)$/;
 
 export async function plansOf(connection: Connection, work: () => Promise<unknown>): Promise<Plan[]> {
   const commands: Command[] = [];
@@ -29,14 +29,14 @@ export async function plansOf(connection: Connection, work: () => Promise<unknow
 }
 
 /**
- * Notes what this connection sends and a server can explain, until the answer is called. Of a bulk write a server explains
- * one statement, so each is noted as a command of its own.
+ * Appends each explainable command on this connection to `into`, until the returned function is called. Bulk writes are
+ * split into single statements, because MongoDB explains only one at a time.
  */
 export function record(connection: Connection, into: Command[]): () => void {
   const listen = ({ commandName, command }: mongo.CommandStartedEvent): void => {
-    if (!EXPLAINED.has(commandName)) return;
-    const bare = Object.fromEntries(Object.entries(command).filter(([name]) => !ENVELOPE.test(name)));
-    const list = `${commandName}s`; // `updates`, `deletes`
+    if (!EXPLAINABLE.has(commandName)) return;
+    const bare = Object.fromEntries(Object.entries(command).filter(([name]) => !DRIVER_FIELDS.test(name)));
+    const list = `${commandName}s`; // the field that holds the statements: `updates` or `deletes`
     const statements = bare[list] as Command[] | undefined;
     into.push(...(statements?.map((statement) => ({ ...bare, [list]: [statement] })) ?? [bare]));
   };
@@ -72,7 +72,7 @@ interface Part {
   readonly executionStats: Command;
 }
 
-/** One per collection that is read: an aggregation explains its first pipeline, and each of a union, by itself. */
+/** Finds all plans in an explain result. An aggregation has one for its main pipeline and one per `$unionWith`. */
 function partsOf(reply: unknown): Part[] {
   if (typeof reply !== 'object' || reply === null) return [];
   return 'queryPlanner' in reply ? [reply as Part] : Object.values(reply).flatMap(partsOf);

@@ -1,20 +1,20 @@
-// A bench's result for people, on a terminal and as tables for docs/performance.md. Pure.
+// Formats benchmark results as plain text or Markdown.
 import type { BenchResult, Ratio } from './measure.js';
 
 export function asText({ bench, cases, ratios, notes }: BenchResult): string {
   const lines = cases.map(({ name, value, unit, spread }) => [name, `${value} ${unit}`, range(spread), '']);
-  const judged = ratios.map(({ name, value, spread, must, reached }) => [
+  const ratioLines = ratios.map(({ name, value, spread, must, reached }) => [
     name,
     String(value),
     range(spread),
     must === '' ? '' : `must be ${must}: ${reached ? 'reached' : 'NOT REACHED'}`,
   ]);
-  return [`== ${bench}`, ...table(lines), '-- ratios', ...table(judged), ...notes.map((note) => `   ${note}`)].join(
+  return [`== ${bench}`, ...table(lines), '-- ratios', ...table(ratioLines), ...notes.map((note) => `   ${note}`)].join(
     '\n',
   );
 }
 
-/** Tables as docs/performance.md shows them, so that no number is copied by hand. */
+/** Renders the Markdown tables for docs/performance.md. */
 export function asMarkdown({ bench, cases, ratios, notes }: BenchResult): string {
   return [
     `### ${bench}`,

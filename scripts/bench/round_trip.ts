@@ -1,22 +1,22 @@
-// Emulated round trips: while it is on, every new connection of this process to one of the given ports holds what it
-// writes for so many milliseconds, in order. Connections that existed before are left alone.
+// Simulates network latency by delaying socket writes to the given ports. The writes stay in order. Only connections
+// that this process opens while `work` runs are affected.
 import net from 'node:net';
 import { syncBuiltinESMExports } from 'node:module';
 
 type Connect = typeof net.connect;
 
-/** `delays`: port to milliseconds. */
-export async function delaying<T>(delays: ReadonlyMap<number, number>, work: () => Promise<T>): Promise<T> {
+/** `delays` maps a port to its delay in milliseconds. */
+export async function withLatency<T>(delays: ReadonlyMap<number, number>, work: () => Promise<T>): Promise<T> {
   const { connect, createConnection } = net;
   const slow = ((...args: Parameters<Connect>) => {
     const socket = connect(...args);
     const ms = delays.get(portOf(args));
-    return ms === undefined ? socket : held(socket, ms);
+    return ms === undefined ? socket : delayWrites(socket, ms);
   }) as Connect;
   const patch = (one: Connect, other: Connect): void => {
     net.connect = one;
     net.createConnection = other;
-    syncBuiltinESMExports(); // `import { connect } from 'node:net'` sees it, too
+    syncBuiltinESMExports(); // also applies the patch to named imports of `node:net`
   };
   patch(slow, slow);
   try {
@@ -31,7 +31,7 @@ function portOf([first]: unknown[]): number {
   return Number((first as { port?: number | string } | undefined)?.port);
 }
 
-function held(socket: net.Socket, ms: number): net.Socket {
+function delayWrites(socket: net.Socket, ms: number): net.Socket {
   const write = socket.write.bind(socket) as (...args: unknown[]) => boolean;
   socket.write = ((...args: unknown[]) => {
     setTimeout(() => void (socket.destroyed || write(...args)), ms);

@@ -1,5 +1,4 @@
-// Rows as the engine stores them, made without it: for collections of a million rows, loaded as fast as the server takes
-// them.
+// Builds job documents and bulk-inserts them without the engine, to load large collections quickly.
 import { mongo } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import type { JobsCollections } from '../../src/jobs/store/collections.js';
@@ -8,7 +7,7 @@ import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 const CHUNK = 1_000;
 const LOADERS = 2;
 
-export function storedRow(target: string, i: number, fields: Partial<JobDoc> = {}): JobDoc {
+export function buildJobDoc(target: string, i: number, fields: Partial<JobDoc> = {}): JobDoc {
   const now = new Date();
   const key = fields.order_key ?? `k${i}`;
   return {
@@ -35,7 +34,7 @@ export function storedRow(target: string, i: number, fields: Partial<JobDoc> = {
   };
 }
 
-/** Inserts `count` rows that `make` builds. */
+/** Inserts `count` jobs built by `make`. */
 export async function load({ jobs }: JobsCollections, count: number, make: (i: number) => JobDoc): Promise<void> {
   let next = 0;
   const loader = async (): Promise<void> => {

@@ -1,4 +1,4 @@
-// The job that every side carries: about 0.2 kB of payload, keys that repeat, versions that grow.
+// The workload that the benchmarks share: payloads of about 0.2 kB, 1,000 keys and increasing versions.
 export interface WorkItem {
   key: string;
   version: number;
@@ -21,16 +21,20 @@ export function workItem(i: number): WorkItem {
   };
 }
 
-/** Runs `work` for 0..count-1, `width` at a time. */
-export async function pool(count: number, width: number, work: (i: number) => Promise<unknown>): Promise<void> {
+/** Calls `work` for each index from 0 to `count - 1`, with at most `concurrency` calls in progress. */
+export async function runConcurrently(
+  count: number,
+  concurrency: number,
+  work: (i: number) => Promise<unknown>,
+): Promise<void> {
   let next = 0;
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (next < count) await work(next++);
   };
-  await Promise.all(Array.from({ length: Math.min(width, count) }, lane));
+  await Promise.all(Array.from({ length: Math.min(concurrency, count) }, worker));
 }
 
-/** Cuts 0..count-1 into pieces. */
+/** Splits the range from 0 to `count` into chunks of `size` and processes them in sequence. */
 export async function inChunks(count: number, size: number, work: (from: number, to: number) => Promise<unknown>) {
   for (let from = 0; from < count; from += size) await work(from, Math.min(count, from + size));
 }

@@ -1,12 +1,12 @@
-/** The command line of the benches, and what they print. */
+/** Tests argument parsing and report formatting for `npm run bench`. */
 import { describe, expect, it } from '@jest/globals';
 import { parseArguments } from '../../scripts/bench/arguments.js';
 import { asMarkdown, asText } from '../../scripts/bench/report.js';
 
 const KNOWN = ['fast-lane', 'idle'];
 
-describe('the arguments', () => {
-  it('name benches, each once, in the order given', () => {
+describe('parseArguments', () => {
+  it('keeps benchmark names in order and removes duplicates', () => {
     expect(parseArguments(['idle', 'fast-lane', 'idle'], KNOWN)).toEqual({
       names: ['idle', 'fast-lane'],
       format: 'text',
@@ -16,11 +16,11 @@ describe('the arguments', () => {
     });
   });
 
-  it('stand for all benches', () => {
+  it('expands "all" to every benchmark', () => {
     expect(parseArguments(['all', '--json'], KNOWN)).toMatchObject({ names: KNOWN, format: 'json' });
   });
 
-  it('shrink a quick run to one round, unless told otherwise', () => {
+  it('defaults to one round with --quick, unless --rounds is given', () => {
     expect(parseArguments(['idle', '--quick'], KNOWN)).toMatchObject({ quick: true, rounds: 1 });
     expect(parseArguments(['idle', '--quick', '--rounds', '3'], KNOWN)).toMatchObject({ rounds: 3 });
   });
@@ -35,11 +35,11 @@ describe('the arguments', () => {
     [['idle', '--rounds', '1.5']],
     [['idle', '--rounds', '0']],
     [['idle', '--fast']],
-  ])('%j are refused', (words) => expect(parseArguments(words, KNOWN)).toHaveProperty('fault'));
+  ])('rejects %j', (args) => expect(parseArguments(args, KNOWN)).toHaveProperty('error'));
 });
 
-describe('the tables', () => {
-  it('show what was missed', () => {
+describe('asMarkdown', () => {
+  it('marks missed thresholds', () => {
     const text = asMarkdown({
       bench: 'idle',
       cases: [{ name: '1 pod', value: 0.5, unit: 'commands/s', spread: [0.4, 0.6] }],
@@ -56,8 +56,8 @@ describe('the tables', () => {
   });
 });
 
-describe('the report', () => {
-  it('tells of each ratio whether it was reached', () => {
+describe('asText', () => {
+  it('shows whether each ratio reached its threshold', () => {
     const text = asText({
       bench: 'idle',
       cases: [{ name: '1 pod', value: 0.5, unit: 'commands/s', spread: [0.4, 0.6] }],

@@ -1,27 +1,27 @@
-/** A bench whose product fails must end with that failure, not wait for rows that never end. */
+/** If the engine fails, a benchmark must report the error instead of waiting forever for its jobs. */
 import { describe, expect, it } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { JobsEvents, type JobsEvent } from '../../src/jobs/jobs.events.js';
-import { firstFailure, rowsEnded, unlessFailed, type Watched } from '../../scripts/bench/pod_events.js';
+import { firstFailure, waitForSuccesses, unlessFailed, type WatchedPod } from '../../scripts/bench/pod_events.js';
 
-function watched(): Watched {
+function fakePod(): WatchedPod {
   const events = new JobsEvents();
   return { events, failed: firstFailure(events) };
 }
 
 const row = { id: '1', target: 'a', code: 'a', dedupe_key: '1', attempts: 0 };
 const success: JobsEvent = { type: 'run_ended', row, result: 'success', ms: 1 };
-const error = new Error('a strange mark');
+const error = new Error('unexpected in-flight marker');
 
-describe('a drain', () => {
-  it('is over when the pods together have ended its rows with success', async () => {
-    const pods = [watched(), watched()];
-    let over = false;
-    const ended = rowsEnded(pods, 2).then(() => (over = true));
+describe('waitForSuccesses', () => {
+  it('resolves when enough jobs have succeeded across all pods', async () => {
+    const pods = [fakePod(), fakePod()];
+    let resolved = false;
+    const ended = waitForSuccesses(pods, 2).then(() => (resolved = true));
     pods[0]!.events.emit({ ...success, result: 'answered' });
     pods[0]!.events.emit(success);
     await setImmediate();
-    expect(over).toBe(false);
+    expect(resolved).toBe(false);
     pods[1]!.events.emit(success);
     await ended;
   });
@@ -30,23 +30,23 @@ describe('a drain', () => {
     { type: 'round_failed', target: 'a', partition: 0, error },
     { type: 'loop_failed', loop: 'fast_lane', error },
     { type: 'outcome_kept', target: 'a', error },
-  ])('ends with the error of $type in any of its pods', async (event) => {
-    const pods = [watched(), watched()];
-    const ended = rowsEnded(pods, 1);
+  ])('rejects when any pod emits $type', async (event) => {
+    const pods = [fakePod(), fakePod()];
+    const ended = waitForSuccesses(pods, 1);
     pods[1]!.events.emit(event);
-    await expect(ended).rejects.toMatchObject({ message: `the product failed: ${event.type}`, cause: error });
+    await expect(ended).rejects.toMatchObject({ message: `the engine failed: ${event.type}`, cause: error });
   });
 
-  it('ends when a row goes DEAD', async () => {
-    const pod = watched();
-    const ended = rowsEnded([pod], 1);
+  it('rejects when a job becomes DEAD', async () => {
+    const pod = fakePod();
+    const ended = waitForSuccesses([pod], 1);
     pod.events.emit({ type: 'dead', row, reason: 'attempts used up' });
-    await expect(ended).rejects.toThrow('a row went DEAD: attempts used up');
+    await expect(ended).rejects.toThrow('a job became DEAD: attempts used up');
   });
 });
 
-it('a failure while nobody waits ends what is begun next', async () => {
-  const pod = watched();
+it('reports a failure that happened before the wait began', async () => {
+  const pod = fakePod();
   pod.events.emit({ type: 'loop_failed', loop: 'heartbeat', error });
   await expect(unlessFailed([pod], new Promise(() => undefined))).rejects.toMatchObject({ cause: error });
 });

@@ -1,16 +1,16 @@
-/** Reads explain answers, and holds what is written to a slow connection in order. */
+/** Tests the parsing of `explain` output and the simulated network latency. */
 import { describe, expect, it, jest } from '@jest/globals';
 import { once } from 'node:events';
 import net from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { read } from '../../scripts/bench/query_plans.js';
-import { delaying } from '../../scripts/bench/round_trip.js';
+import { withLatency } from '../../scripts/bench/round_trip.js';
 
 const executionStats = { totalKeysExamined: 5, totalDocsExamined: 4, nReturned: 3 };
 const scan = { stage: 'IXSCAN', indexName: 'due_fast' };
 
-describe('a plan', () => {
-  it('names index and stages of a classic plan', () => {
+describe('parsePlan', () => {
+  it('returns the indexes and stages of a classic plan', () => {
     const winningPlan = { stage: 'LIMIT', inputStage: { stage: 'FETCH', inputStage: scan } };
     expect(read({ queryPlanner: { winningPlan }, executionStats })).toEqual({
       stages: ['LIMIT', 'FETCH', 'IXSCAN'],
@@ -22,7 +22,7 @@ describe('a plan', () => {
     });
   });
 
-  it('looks into the plan of the newer engine, and through branches', () => {
+  it('reads slot-based plans and stages with several inputs', () => {
     const queryPlan = { stage: 'SORT', inputStage: { stage: 'OR', inputStages: [scan, { stage: 'COLLSCAN' }] } };
     const plan = read({ queryPlanner: { winningPlan: { queryPlan, slotBasedPlan: {} } }, executionStats });
     expect(plan).toMatchObject({ sorts: true, indexes: ['due_fast'], stages: ['SORT', 'OR', 'IXSCAN', 'COLLSCAN'] });
@@ -31,25 +31,25 @@ describe('a plan', () => {
   it.each([
     [{ stage: 'IDHACK' }, '_id_'],
     [{ stage: 'EXPRESS_IXSCAN', indexName: 'code' }, 'code'],
-  ])('names the index of the short way %j', (winningPlan, index) => {
+  ])('returns the index of the fast-path stage %j', (winningPlan, index) => {
     expect(read({ queryPlanner: { winningPlan }, executionStats }).indexes).toEqual([index]);
   });
 });
 
-describe('an emulated round trip', () => {
-  it('holds what is written to its port, in order, and nothing else', async () => {
+describe('withLatency', () => {
+  it('delays only writes to the given port and keeps their order', async () => {
     const echo = net.createServer((socket) => socket.pipe(socket)).listen(0, '127.0.0.1');
     await once(echo, 'listening');
     const { port } = echo.address() as AddressInfo;
     const timers = jest.spyOn(globalThis, 'setTimeout');
-    const held = (): number => timers.mock.calls.filter(([, ms]) => ms === 30).length;
+    const countDelayedWrites = (): number => timers.mock.calls.filter(([, ms]) => ms === 30).length;
     try {
-      expect(await delaying(new Map([[port, 30]]), () => roundTrip(port))).toBeGreaterThanOrEqual(29);
-      const writes = held();
+      expect(await withLatency(new Map([[port, 30]]), () => roundTrip(port))).toBeGreaterThanOrEqual(29);
+      const writes = countDelayedWrites();
       expect(writes).toBeGreaterThan(0);
-      await delaying(new Map([[port + 1, 30]]), () => roundTrip(port));
+      await withLatency(new Map([[port + 1, 30]]), () => roundTrip(port));
       await roundTrip(port);
-      expect(held()).toBe(writes);
+      expect(countDelayedWrites()).toBe(writes);
     } finally {
       timers.mockRestore();
       echo.close();
@@ -57,22 +57,22 @@ describe('an emulated round trip', () => {
   });
 });
 
-/** Milliseconds for two writes to come back. */
+/** Returns the milliseconds until the server has echoed two writes. */
 async function roundTrip(port: number): Promise<number> {
   const socket = net.connect(port, '127.0.0.1');
   await once(socket, 'connect');
-  const began = performance.now();
-  let said = '';
-  const back = new Promise<void>((resolve) => {
+  const startedAt = performance.now();
+  let received = '';
+  const echoed = new Promise<void>((resolve) => {
     socket.on('data', (chunk: Buffer) => {
-      said += chunk.toString();
-      if (said.length >= 4) resolve();
+      received += chunk.toString();
+      if (received.length >= 4) resolve();
     });
   });
   socket.write('ab');
   socket.write('cd');
-  await back;
+  await echoed;
   socket.destroy();
-  expect(said).toBe('abcd');
-  return performance.now() - began;
+  expect(received).toBe('abcd');
+  return performance.now() - startedAt;
 }

@@ -1,4 +1,5 @@
-// `admin`: what an operator waits for in a bad night. Each GET route of the admin API asked of a pod that has just started and then once more, and the first view of the console in a browser.
+// The `admin` benchmark: response times of the admin API and the console with a million stored jobs. Each GET route is
+// requested twice from a newly started pod, to measure both the first and a repeated request.
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser } from 'playwright-core';
 import { ConsoleModule } from '../../../src/entries/console.js';
@@ -9,27 +10,27 @@ import { ensureIndexes } from '../../../src/jobs/store/boot.store.js';
 import { openHostCollections } from '../../../src/jobs/store/collections.js';
 import { startBrowser } from '../../../test/console/support/browser.js';
 import { builtPage } from '../../../test/console/support/built_page.js';
-import { questionsOf } from '../admin_questions.js';
+import { listAdminRequests } from '../admin_questions.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose } from '../database.js';
 import { EnginePod } from '../engine.js';
 import { boundOf, caseOf } from '../measure.js';
-import { loadNight, NIGHT_TARGETS } from '../night_rows.js';
+import { loadAdminFixtures, FIXTURE_TARGETS } from '../night_rows.js';
 import { plansOf } from '../query_plans.js';
 
-const PLACE = '/sidelane';
+const BASE_PATH = '/sidelane';
 const SCHEDULES = 20;
-const MOST_SECONDS = 1;
-/** A pod answers the same for so long while nothing happens. */
-const KEPT_MS = 16_000;
-/** A count of so many rows looks at one more, to know whether there are any. */
-const MOST_EXAMINED = JOBS_DEFAULTS.admin.count_limit + 1;
+const MAX_SECONDS = 1;
+/** Long enough for the pod's cached admin responses to expire. */
+const CACHE_EXPIRY_MS = 16_000;
+/** A capped count reads one extra document to detect that it exceeded the limit. */
+const MAX_EXAMINED = JOBS_DEFAULTS.admin.count_limit + 1;
 
 export const admin: Bench = {
   name: 'admin',
-  about: 'each GET route of the admin API, and the first view of the console, beside 1 M rows',
+  description: 'response time of each admin GET route and console load time, with 1 M stored jobs',
   async run(context) {
-    const rows = context.size(1_000_000, 5_000);
+    const jobCount = context.size(1_000_000, 5_000);
     const database = databaseName('admin');
     const connection = await connect(context.mongoUri, database);
     await builtPage();
@@ -37,41 +38,41 @@ export const admin: Bench = {
     try {
       const collections = await openHostCollections(connection, JOBS_DEFAULTS);
       await ensureIndexes(collections);
-      context.say(`loading ${rows} rows`);
-      await loadNight(collections, rows);
-      const newPod = <T>(work: (served: Served) => Promise<T>): Promise<T> => withPod(context, database, work);
-      const questions = await newPod(({ http }) => questionsOf(http, PLACE, collections));
-      const examined = await newPod((served) => explainAll(served, questions));
-      const times = questions.map((path) => ({ path, first: [] as number[], again: [] as number[] }));
-      const views = { first: [] as number[], again: [] as number[] };
+      context.log(`loading ${jobCount} jobs`);
+      await loadAdminFixtures(collections, jobCount);
+      const withNewPod = <T>(work: (served: Served) => Promise<T>): Promise<T> => withPod(context, database, work);
+      const paths = await withNewPod(({ http }) => listAdminRequests(http, BASE_PATH, collections));
+      const examined = await withNewPod((served) => explainAll(served, paths));
+      const times = paths.map((path) => ({ path, first: [] as number[], again: [] as number[] }));
+      const loadTimes = { first: [] as number[], again: [] as number[] };
       for (let round = 0; round < context.rounds.rounds; round++) {
-        await newPod(async ({ url }) => {
-          views.first.push(await firstView(browser, url));
-          await sleep(KEPT_MS);
-          views.again.push(await firstView(browser, url));
+        await withNewPod(async ({ url }) => {
+          loadTimes.first.push(await timeConsoleLoad(browser, url));
+          await sleep(CACHE_EXPIRY_MS);
+          loadTimes.again.push(await timeConsoleLoad(browser, url));
         });
-        context.say(`  round ${round + 1}  the first view: ${views.again.at(-1)!.toFixed(2)} s`);
-        await newPod(async ({ url }) => {
+        context.log(`  round ${round + 1}  console load time: ${loadTimes.again.at(-1)!.toFixed(2)} s`);
+        await withNewPod(async ({ url }) => {
           for (const { path, first, again } of times) {
-            first.push(await ask(url, path));
-            again.push(await ask(url, path));
+            first.push(await timeRequest(url, path));
+            again.push(await timeRequest(url, path));
           }
         });
       }
       return {
         cases: [
-          caseOf('the first view, of a pod that has just started', 's', views.first),
+          caseOf('console load time, newly started pod', 's', loadTimes.first),
           ...times.flatMap(({ path, first, again }, index) => [
             caseOf(path, 'ms', first),
-            caseOf(`${path}, again`, 'ms', again),
-            caseOf(`${path}: examined`, 'rows', [sum(examined[index]!)]),
+            caseOf(`${path}, repeated`, 'ms', again),
+            caseOf(`${path}: examined`, 'documents', [sum(examined[index]!)]),
           ]),
         ],
         ratios: [
-          boundOf('seconds to the first view of the console', views.again, MOST_SECONDS),
-          boundOf('rows that one command examines, at most', [Math.max(...examined.flat())], MOST_EXAMINED),
+          boundOf('console load time in seconds', loadTimes.again, MAX_SECONDS),
+          boundOf('maximum documents examined by one command', [Math.max(...examined.flat())], MAX_EXAMINED),
         ],
-        notes: [`${rows} rows; each round begins with a pod that has just started; no browser has a cache`],
+        notes: [`${jobCount} jobs; each round uses a newly started pod and an empty browser cache`],
       };
     } finally {
       await browser.close();
@@ -96,12 +97,12 @@ export async function withPod<T>({ mongoUri }: BenchContext, database: string, w
       const schedules = app.get(SchedulesService, { strict: false });
       for (let n = 0; n < SCHEDULES; n++) schedules.declare({ code: `nightly-${n}`, cron: `${n} 3 * * *`, handler });
       return (['fast', 'long'] as const).flatMap((lane) =>
-        NIGHT_TARGETS[lane].map((name) => ({ name, lane, handler })),
+        FIXTURE_TARGETS[lane].map((name) => ({ name, lane, handler })),
       );
     },
   });
   try {
-    await served.pod.beat();
+    await served.pod.startHeartbeat();
     return await work(served);
   } finally {
     await served.pod.close();
@@ -110,32 +111,32 @@ export async function withPod<T>({ mongoUri }: BenchContext, database: string, w
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, each) => all + each, 0);
 
-/** Rows or index entries, whichever are more, of each command that a question sends. */
-async function explainAll({ pod, url }: Served, questions: readonly string[]): Promise<number[][]> {
+/** For each database command of each request, returns the larger of documents examined and index keys examined. */
+async function explainAll({ pod, url }: Served, paths: readonly string[]): Promise<number[][]> {
   const examined: number[][] = [];
-  for (const path of questions) {
-    const plans = await plansOf(pod.connection, () => ask(url, path));
+  for (const path of paths) {
+    const plans = await plansOf(pod.connection, () => timeRequest(url, path));
     examined.push(plans.map(({ documents, keys }) => Math.max(documents, keys)));
   }
   return examined;
 }
 
-/** How long the answer took, in ms; of a stream its first words. */
-export async function ask(url: string, path: string): Promise<number> {
-  const began = performance.now();
-  const { ok, status, body } = await fetch(url + PLACE + path);
+/** Returns the response time in ms. For the event stream, this is the time to the first chunk. */
+export async function timeRequest(url: string, path: string): Promise<number> {
+  const startedAt = performance.now();
+  const { ok, status, body } = await fetch(url + BASE_PATH + path);
   if (!ok) throw new Error(`${path}: ${status}`);
   for await (const _ of body!) if (path === '/events') break;
-  return performance.now() - began;
+  return performance.now() - startedAt;
 }
 
-/** Seconds from the address to the sentence that says whether anybody is needed. */
-async function firstView(browser: Browser, url: string): Promise<number> {
+/** Returns the seconds from navigation until the console shows its status headline. */
+async function timeConsoleLoad(browser: Browser, url: string): Promise<number> {
   const page = await browser.newPage();
-  const began = performance.now();
+  const startedAt = performance.now();
   await page.goto(`${url}/jobs-console`);
   await page.locator('main h1').filter({ hasText: /need/ }).waitFor();
-  const seconds = (performance.now() - began) / 1_000;
+  const seconds = (performance.now() - startedAt) / 1_000;
   await page.close();
   return seconds;
 }

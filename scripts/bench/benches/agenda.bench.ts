@@ -1,29 +1,29 @@
-// `agenda`: Agenda (newest, its best settings) and the fastest other queue on MongoDB against both lanes and the enqueue,
-// no-op handlers on all sides, one MongoDB.
+// The `agenda` benchmark: compares Sidelane's enqueue and drain throughput with Agenda and @openwar/mongodb-queue. All
+// queues use no-op handlers and the same MongoDB server. Agenda runs with its fastest settings.
 import type { Connection } from 'mongoose';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { CommandCount } from '../command_count.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { productSide } from '../fast_lane.sides.js';
-import { longProductSide } from '../long_lane.sides.js';
-import { casesOf, interleave, ratioOf, type Measured, type Side } from '../measure.js';
+import { fastLaneVariant } from '../fast_lane.sides.js';
+import { longLaneVariant } from '../long_lane.sides.js';
+import { casesOf, interleave, ratioOf, type Measured, type Variant } from '../measure.js';
 import { loadPeers } from '../peers/load_peers.js';
-import { drainSide, enqueueSide } from '../peers/peer.sides.js';
+import { drainVariant, enqueueVariant } from '../peers/peer.sides.js';
 import type { Peer } from '../peers/peer.types.js';
-import { payloadOf, pool, seconds } from '../work.js';
+import { payloadOf, runConcurrently, seconds } from '../work.js';
 
 const FAST = 'bench:fast';
 const LONG = 'bench:long';
 const PARTITIONS = 8;
 const SLOTS = 100;
-const MUST = { fast: 30, long: 10, enqueue: 1 };
+const MIN_RATIO = { fast: 30, long: 10, enqueue: 1 };
 
 export const agenda: Bench = {
   name: 'agenda',
-  about: 'drain and enqueue of Agenda and of another MongoDB queue against both lanes',
+  description: 'enqueue and drain throughput of both lanes, compared with Agenda and mongodb-queue',
   async run(context) {
-    const { agendaPeer, openwarPeer } = await loadPeers(context.say);
+    const { agendaPeer, openwarPeer } = await loadPeers(context.log);
     const connection = await connect(context.mongoUri, databaseName('agenda'));
     const database = databaseName('agenda_engine');
     const pod = await bootPod(context, database);
@@ -32,23 +32,23 @@ export const agenda: Bench = {
       openwar: openwarPeer(connection, { loops: 4, poll_ms: 20 }),
     };
     try {
-      const drains = await interleave(drainSides(context, pod, connection, peers), context.rounds, context.say);
-      const enqueues = await interleave(enqueueSides(context, pod, peers), context.rounds, context.say);
+      const drains = await interleave(drainVariants(context, pod, connection, peers), context.rounds, context.log);
+      const enqueues = await interleave(enqueueVariants(context, pod, peers), context.rounds, context.log);
       const [fast, long, agendaDrain, openwarDrain] = drains as [Measured, Measured, Measured, Measured];
       const [one, many, agendaOne, agendaMany, openwarOne, openwarMany] = enqueues.map(({ values }) => values);
       return {
         cases: [...drains, ...enqueues].flatMap(casesOf),
         ratios: [
-          ratioOf('fast lane / Agenda, drain', fast.values, agendaDrain.values, MUST.fast),
-          ratioOf('long lane, 100 slots / Agenda, drain', long.values, agendaDrain.values, MUST.long),
+          ratioOf('fast lane / Agenda, drain', fast.values, agendaDrain.values, MIN_RATIO.fast),
+          ratioOf('long lane, 100 slots / Agenda, drain', long.values, agendaDrain.values, MIN_RATIO.long),
           ratioOf('fast lane / mongodb-queue, drain', fast.values, openwarDrain.values),
           ratioOf('long lane, 100 slots / mongodb-queue, drain', long.values, openwarDrain.values),
-          ratioOf('enqueue / Agenda, one by one', one!, agendaOne!, MUST.enqueue),
-          ratioOf('enqueue / Agenda, 16 at once', many!, agendaMany!, MUST.enqueue),
-          ratioOf('enqueue / mongodb-queue, one by one', one!, openwarOne!),
-          ratioOf('enqueue / mongodb-queue, 16 at once', many!, openwarMany!),
+          ratioOf('enqueue / Agenda, 1 caller', one!, agendaOne!, MIN_RATIO.enqueue),
+          ratioOf('enqueue / Agenda, 16 callers', many!, agendaMany!, MIN_RATIO.enqueue),
+          ratioOf('enqueue / mongodb-queue, 1 caller', one!, openwarOne!),
+          ratioOf('enqueue / mongodb-queue, 16 callers', many!, openwarMany!),
         ],
-        notes: ['enqueue outside of a transaction on all sides: no peer has any'],
+        notes: ['all enqueues run outside a transaction, because the other queues do not use transactions'],
       };
     } finally {
       await pod.close();
@@ -75,38 +75,38 @@ function bootPod({ mongoUri }: BenchContext, database: string): Promise<EnginePo
   });
 }
 
-function drainSides({ size }: BenchContext, pod: EnginePod, connection: Connection, peers: Peers): Side[] {
+function drainVariants({ size }: BenchContext, pod: EnginePod, connection: Connection, peers: Peers): Variant[] {
   const commands = new CommandCount(connection.getClient());
-  const rows = size(10_000, 640);
+  const jobCount = size(10_000, 640);
   return [
-    productSide({ name: 'fast lane', pod, target: FAST, partitions: PARTITIONS, rows }),
-    longProductSide({ name: 'long lane, 100 slots', pods: [pod], target: LONG, rows: size(5_000, 300) }),
-    drainSide('Agenda, drain', peers.agenda, size(400, 60), commands),
-    drainSide('mongodb-queue, drain', peers.openwar, size(800, 60), commands),
+    fastLaneVariant({ name: 'fast lane', pod, target: FAST, partitions: PARTITIONS, jobCount }),
+    longLaneVariant({ name: 'long lane, 100 slots', pods: [pod], target: LONG, jobCount: size(5_000, 300) }),
+    drainVariant('Agenda, drain', peers.agenda, size(400, 60), commands),
+    drainVariant('mongodb-queue, drain', peers.openwar, size(800, 60), commands),
   ];
 }
 
-function enqueueSides({ size }: BenchContext, pod: EnginePod, peers: Peers): Side[] {
+function enqueueVariants({ size }: BenchContext, pod: EnginePod, peers: Peers): Variant[] {
   const few = size(800, 50);
   const many = size(2_000, 100);
-  const enqueue = (name: string, rows: number, width: number): Side => ({
+  const enqueue = (name: string, jobCount: number, concurrency: number): Variant => ({
     name,
     unit: 'jobs/s',
     round: async () => {
-      await pod.empty();
+      await pod.resetJobs();
       const one = (i: number) => pod.sideEffect.enqueue(FAST, { ...payloadOf(i), i });
-      await pool(width * 2, width, one);
-      const began = performance.now();
-      await pool(rows, width, one);
-      return { value: rows / seconds(began) };
+      await runConcurrently(concurrency * 2, concurrency, one);
+      const startedAt = performance.now();
+      await runConcurrently(jobCount, concurrency, one);
+      return { value: jobCount / seconds(startedAt) };
     },
   });
   return [
-    enqueue('enqueue, one by one', few, 1),
-    enqueue('enqueue, 16 at once', many, 16),
-    enqueueSide('Agenda, one by one', peers.agenda, few, 1),
-    enqueueSide('Agenda, 16 at once', peers.agenda, many, 16),
-    enqueueSide('mongodb-queue, one by one', peers.openwar, few, 1),
-    enqueueSide('mongodb-queue, 16 at once', peers.openwar, many, 16),
+    enqueue('enqueue, 1 caller', few, 1),
+    enqueue('enqueue, 16 callers', many, 16),
+    enqueueVariant('Agenda, 1 caller', peers.agenda, few, 1),
+    enqueueVariant('Agenda, 16 callers', peers.agenda, many, 16),
+    enqueueVariant('mongodb-queue, 1 caller', peers.openwar, few, 1),
+    enqueueVariant('mongodb-queue, 16 callers', peers.openwar, many, 16),
   ];
 }

@@ -1,6 +1,6 @@
-// `backlog`: what one poll costs while rows pile up: due, paused, DEAD, held behind heads. One collection holds all of
-// it at once, so each case is measured in the company of the others; a second one holds a thousand due rows and nothing
-// else. Examined rows come from `explain`, times and commands from the polls themselves.
+// The `backlog` benchmark: the cost of one poll as the jobs collection grows. One collection holds all backlogs
+// together (due, paused, dead and blocked jobs). A second collection, with only 1,000 due jobs per lane, is the
+// baseline. The number of examined documents comes from `explain`; times and command counts come from real polls.
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
 import { JobLane } from '../../../src/jobs/jobs.types.js';
 import { findCellsWithWork, findDueKeys, readOrdered } from '../../../src/jobs/store/fast_lane.store.js';
@@ -11,64 +11,68 @@ import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { CommandCount } from '../command_count.js';
 import { connect, databaseName, dropAndClose } from '../database.js';
-import { boundOf, casesOf, interleave, ratioOf, type Side } from '../measure.js';
+import { boundOf, casesOf, interleave, ratioOf, type Variant } from '../measure.js';
 import { plansOf } from '../query_plans.js';
-import { load, storedRow } from '../stored_rows.js';
+import { load, buildJobDoc } from '../stored_rows.js';
 
 const BATCH = 100;
 const COLD_LIMIT = 256;
 const PARTITIONS = 8;
 const POLLS = 20;
 const HOUR_MS = 3_600_000;
-const MOST_EXAMINED = 2;
-const MOST_TIME = 1.5;
+const MAX_EXAMINED = 2;
+const MAX_TIME = 1.5;
 
-interface Kind {
-  /** Also the name of the target. */
+interface Backlog {
+  /** The name of the backlog, also used as its target name. */
   name: string;
   lane: JobLane;
-  rows: number;
-  row(i: number): Partial<JobDoc>;
-  /** Whose poll it is that may suffer; nothing for rows that only lie about. */
+  jobCount: number;
+  fields(i: number): Partial<JobDoc>;
+  /** Whether to measure polls for this backlog. If false, its jobs only enlarge the collection. */
   polled: boolean;
 }
 
 export const backlog: Bench = {
   name: 'backlog',
-  about: 'one poll with 1 k, 100 k and 1 M rows due, 1 M paused, 1 M DEAD, 100 k held behind heads',
+  description: 'cost of one poll with 1 k, 100 k and 1 M due jobs, plus 1 M paused, 1 M dead and 100 k blocked jobs',
   async run(context) {
     const small = await open(context, 'backlog_small');
     const big = await open(context, 'backlog_big');
     try {
-      const thousand = kinds(context, ['fast-1k', 'long-1k']);
-      const all = kinds(context);
+      const thousand = defineBacklogs(context, ['fast-1k', 'long-1k']);
+      const all = defineBacklogs(context);
       for (const kind of thousand) await fill(context, small, kind);
       for (const kind of all) await fill(context, big, kind);
       const polled = all.filter((kind) => kind.polled);
-      const sides = [
-        ...thousand.map((kind) => pollSide(small, kind, `${kind.name} alone`)),
-        ...polled.map((kind) => pollSide(big, kind, kind.name)),
+      const variants = [
+        ...thousand.map((kind) => pollVariant(small, kind, `${kind.name} alone`)),
+        ...polled.map((kind) => pollVariant(big, kind, kind.name)),
       ];
-      const measured = await interleave(sides, context.rounds, context.say);
-      const values = (name: string): number[] => measured.find((side) => side.name === name)!.values;
+      const measured = await interleave(variants, context.rounds, context.log);
+      const values = (name: string): number[] => measured.find((variant) => variant.name === name)!.values;
       const million = (lane: string): string => polled.findLast(({ name }) => name.startsWith(`${lane}-1`))!.name;
       return {
         cases: measured.flatMap(casesOf),
         ratios: [
-          ...measured.map((side) =>
-            boundOf(`examined / returned, ${side.name}`, side.counts['examined/returned']!, MOST_EXAMINED),
+          ...measured.map((variant) =>
+            boundOf(`examined / returned, ${variant.name}`, variant.counts['examined/returned']!, MAX_EXAMINED),
           ),
           ...['fast', 'long'].map((lane) =>
-            ratioOf(`time, ${million(lane)} / ${lane}-1k beside it`, values(million(lane)), values(`${lane}-1k`)),
+            ratioOf(
+              `time, ${million(lane)} / ${lane}-1k in the same collection`,
+              values(million(lane)),
+              values(`${lane}-1k`),
+            ),
           ),
           ...['fast', 'long'].map((lane) => ({
             ...ratioOf(`time, ${million(lane)} / ${lane}-1k alone`, values(million(lane)), values(`${lane}-1k alone`)),
-            ...timeVerdict(values(million(lane)), values(`${lane}-1k alone`)),
+            ...checkTimeRatio(values(million(lane)), values(`${lane}-1k alone`)),
           })),
         ],
         notes: [
-          `a poll: cold check, probe and one page of ${BATCH} rows (long lane: cold check and ${BATCH} due rows)`,
-          `rows: ${all.map(({ name, rows }) => `${name} ${rows}`).join(', ')}`,
+          `a poll checks for work, finds the due keys (fast lane only) and reads ${BATCH} jobs`,
+          `jobs: ${all.map(({ name, jobCount }) => `${name} ${jobCount}`).join(', ')}`,
         ],
       };
     } finally {
@@ -77,70 +81,74 @@ export const backlog: Bench = {
   },
 };
 
-function timeVerdict(many: readonly number[], few: readonly number[]) {
+function checkTimeRatio(many: readonly number[], few: readonly number[]) {
   const { must, reached } = boundOf(
     '',
     many.map((value, round) => value / few[round]!),
-    MOST_TIME,
+    MAX_TIME,
   );
   return { must, reached };
 }
 
-function kinds({ size, quick }: BenchContext, only?: readonly string[]): Kind[] {
+function defineBacklogs({ size, quick }: BenchContext, only?: readonly string[]): Backlog[] {
   const past = new Date(Date.now() - HOUR_MS);
   const later = new Date(Date.now() + HOUR_MS);
   const due = { run_at: past, next_run_at: past };
   const spread = (i: number) => ({ partition: i % PARTITIONS, order_key: `k${i % 50_000}`, version: i });
   const fastDue = (i: number) => ({ ...due, ...spread(i) });
   const longDue = (i: number) => ({ ...due, lane: JobLane.long, code: `c${i % 50}` });
-  // Every 100th row is a head that waits for its retry; what stands behind it was deferred to the head's time.
-  const held = (i: number) => ({
+  // Each key has 100 jobs. The first waits for a retry, and the other 99 are deferred until that retry.
+  const blocked = (i: number) => ({
     run_at: past,
     next_run_at: later,
     ...spread(i),
     order_key: `h${Math.floor(i / 100)}`,
   });
-  // Not scaled: a full page of a cell has to come back from it.
+  // Ignores `--scale`, because each partition needs enough jobs to fill one page.
   const few = quick ? 400 : 1_000;
   const middle = size(100_000, 1_000);
   const many = size(1_000_000, 4_000);
-  const all: Kind[] = [
-    { name: 'fast-1k', lane: JobLane.fast, rows: few, row: fastDue, polled: true },
-    { name: 'fast-100k', lane: JobLane.fast, rows: middle, row: fastDue, polled: true },
-    { name: 'fast-1M', lane: JobLane.fast, rows: many, row: fastDue, polled: true },
-    { name: 'long-1k', lane: JobLane.long, rows: few, row: longDue, polled: true },
-    { name: 'long-1M', lane: JobLane.long, rows: many, row: longDue, polled: true },
-    { name: 'fast-paused', lane: JobLane.fast, rows: many, row: fastDue, polled: false },
-    { name: 'fast-held', lane: JobLane.fast, rows: middle, row: held, polled: false },
-    { name: 'fast-held', lane: JobLane.fast, rows: few, row: fastDue, polled: true },
+  const all: Backlog[] = [
+    { name: 'fast-1k', lane: JobLane.fast, jobCount: few, fields: fastDue, polled: true },
+    { name: 'fast-100k', lane: JobLane.fast, jobCount: middle, fields: fastDue, polled: true },
+    { name: 'fast-1M', lane: JobLane.fast, jobCount: many, fields: fastDue, polled: true },
+    { name: 'long-1k', lane: JobLane.long, jobCount: few, fields: longDue, polled: true },
+    { name: 'long-1M', lane: JobLane.long, jobCount: many, fields: longDue, polled: true },
+    { name: 'fast-paused', lane: JobLane.fast, jobCount: many, fields: fastDue, polled: false },
+    { name: 'fast-held', lane: JobLane.fast, jobCount: middle, fields: blocked, polled: false },
+    { name: 'fast-held', lane: JobLane.fast, jobCount: few, fields: fastDue, polled: true },
     {
       name: 'fast-dead',
       lane: JobLane.fast,
-      rows: many,
-      row: (i) => ({ ...spread(i), status: 'DEAD' }),
+      jobCount: many,
+      fields: (i) => ({ ...spread(i), status: 'DEAD' }),
       polled: false,
     },
-    { name: 'fast-dead', lane: JobLane.fast, rows: few, row: fastDue, polled: true },
+    { name: 'fast-dead', lane: JobLane.fast, jobCount: few, fields: fastDue, polled: true },
   ];
   return only ? all.filter(({ name }) => only.includes(name)) : all;
 }
 
-type Opened = Awaited<ReturnType<typeof open>>;
+type BenchDatabase = Awaited<ReturnType<typeof open>>;
 
-async function open({ mongoUri }: BenchContext, what: string) {
-  const connection = await connect(mongoUri, databaseName(what));
+async function open({ mongoUri }: BenchContext, label: string) {
+  const connection = await connect(mongoUri, databaseName(label));
   const collections = await openHostCollections(connection, JOBS_DEFAULTS);
   await ensureIndexes(collections);
   return { connection, collections, commands: new CommandCount(connection.getClient()) };
 }
 
-async function fill({ say }: BenchContext, { collections }: Opened, { name, rows, row }: Kind): Promise<void> {
-  say(`loading ${rows} rows of ${name}`);
-  await load(collections, rows, (i) => storedRow(name, i, row(i)));
+async function fill(
+  { log }: BenchContext,
+  { collections }: BenchDatabase,
+  { name, jobCount, fields }: Backlog,
+): Promise<void> {
+  log(`loading ${jobCount} jobs of ${name}`);
+  await load(collections, jobCount, (i) => buildJobDoc(name, i, fields(i)));
 }
 
-/** The value of a round is the time of the quickest of a few polls: what the load of the machine disturbs least. */
-function pollSide({ connection, collections, commands }: Opened, kind: Kind, name: string): Side {
+/** Each round reports its fastest poll, which is the one least affected by other load on the machine. */
+function pollVariant({ connection, collections, commands }: BenchDatabase, kind: Backlog, name: string): Variant {
   const poll = kind.lane === JobLane.fast ? pollFast : pollLong;
   return {
     name,
@@ -149,9 +157,9 @@ function pollSide({ connection, collections, commands }: Opened, kind: Kind, nam
       const times: number[] = [];
       commands.reset();
       for (let i = 0; i < POLLS; i++) {
-        const began = performance.now();
+        const startedAt = performance.now();
         await poll(collections, kind.name);
-        times.push(performance.now() - began);
+        times.push(performance.now() - startedAt);
       }
       const sent = commands.total / POLLS;
       const plans = await plansOf(connection, () => poll(collections, kind.name));

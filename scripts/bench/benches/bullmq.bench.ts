@@ -1,27 +1,27 @@
-// `bullmq`: BullMQ on Redis in memory against the fast lane and `enqueueMany`, no-op handlers on both sides. Unequal on
-// purpose: a row here is a document of a transactional database, with an order and a fence.
+// The `bullmq` benchmark: compares the fast lane and `enqueueMany` with BullMQ, using no-op handlers. The comparison
+// deliberately favours BullMQ: its Redis runs in memory, while Sidelane persists, orders and fences its jobs.
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Bench } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { productSide } from '../fast_lane.sides.js';
-import { casesOf, interleave, ratioOf, type Side } from '../measure.js';
+import { fastLaneVariant } from '../fast_lane.sides.js';
+import { casesOf, interleave, ratioOf, type Variant } from '../measure.js';
 import { loadPeers } from '../peers/load_peers.js';
-import { drainSide } from '../peers/peer.sides.js';
+import { drainVariant } from '../peers/peer.sides.js';
 import { inChunks, seconds, workItem } from '../work.js';
 
 const FAST = 'bench:fast';
 const PARTITIONS = 8;
 const BULK = 100;
-const MUST = { drain: 1, bulk: 1 };
-/** Its best concurrency here; more changes nothing. */
+const MIN_RATIO = { drain: 1, bulk: 1 };
+/** BullMQ's fastest setting in this benchmark. A higher value makes no difference. */
 const CONCURRENCY = 100;
 
 export const bullmq: Bench = {
   name: 'bullmq',
-  about: 'addBulk and drain of BullMQ on Redis in memory against enqueueMany and the fast lane',
+  description: 'enqueueMany and fast-lane throughput, compared with BullMQ on in-memory Redis',
   async run(context) {
-    const { bullmqPeer } = await loadPeers(context.say);
+    const { bullmqPeer } = await loadPeers(context.log);
     const database = databaseName('bullmq_engine');
     const pod = await EnginePod.boot({
       uri: context.mongoUri,
@@ -33,28 +33,28 @@ export const bullmq: Bench = {
     });
     const peer = bullmqPeer(context.redisUrl, { concurrency: CONCURRENCY });
     try {
-      const rows = context.size(20_000, 640);
+      const jobCount = context.size(20_000, 640);
       const bulk = context.size(10_000, 300);
       const enqueue = (
         name: string,
         write: (from: number, to: number) => Promise<unknown>,
         open: () => Promise<void>,
-      ) => bulkSide(name, bulk, write, open);
+      ) => bulkVariant(name, bulk, write, open);
       const items = (from: number, to: number) =>
         Array.from({ length: to - from }, (_, i) => ({ target: FAST, ...workItem(from + i) }));
       const [drain, bullDrain, many, manyInTx, addBulk] = await interleave(
         [
-          productSide({ name: 'fast lane, no-op', pod, target: FAST, partitions: PARTITIONS, rows }),
-          drainSide('BullMQ, drain', peer, rows),
+          fastLaneVariant({ name: 'fast lane, no-op', pod, target: FAST, partitions: PARTITIONS, jobCount }),
+          drainVariant('BullMQ, drain', peer, jobCount),
           enqueue(
             'enqueueMany of 100',
             (from, to) => pod.sideEffect.enqueueMany(items(from, to)),
-            () => pod.empty(),
+            () => pod.resetJobs(),
           ),
           enqueue(
             'enqueueMany of 100, each in a transaction',
             (from, to) => inTransaction(pod.connection, (tx) => pod.sideEffect.enqueueMany(items(from, to), tx)),
-            () => pod.empty(),
+            () => pod.resetJobs(),
           ),
           enqueue(
             'BullMQ, addBulk of 100',
@@ -63,13 +63,13 @@ export const bullmq: Bench = {
           ),
         ],
         context.rounds,
-        context.say,
+        context.log,
       );
       return {
         cases: [drain!, bullDrain!, many!, manyInTx!, addBulk!].flatMap(casesOf),
         ratios: [
-          ratioOf('fast lane / BullMQ, drain', drain!.values, bullDrain!.values, MUST.drain),
-          ratioOf('enqueueMany / addBulk, 100 each', many!.values, addBulk!.values, MUST.bulk),
+          ratioOf('fast lane / BullMQ, drain', drain!.values, bullDrain!.values, MIN_RATIO.drain),
+          ratioOf('enqueueMany / addBulk, 100 each', many!.values, addBulk!.values, MIN_RATIO.bulk),
           ratioOf('enqueueMany in a transaction / addBulk, 100 each', manyInTx!.values, addBulk!.values),
         ],
         notes: [`BullMQ with concurrency ${CONCURRENCY}, finished jobs dropped, Redis without persistence`],
@@ -82,21 +82,21 @@ export const bullmq: Bench = {
   },
 };
 
-function bulkSide(
+function bulkVariant(
   name: string,
-  rows: number,
+  jobCount: number,
   write: (from: number, to: number) => Promise<unknown>,
   open: () => Promise<void>,
-): Side {
+): Variant {
   return {
     name,
-    unit: 'rows/s',
+    unit: 'jobs/s',
     round: async () => {
       await open();
       await write(0, BULK);
-      const began = performance.now();
-      await inChunks(rows, BULK, (from, to) => write(from + BULK, to + BULK));
-      return { value: rows / seconds(began) };
+      const startedAt = performance.now();
+      await inChunks(jobCount, BULK, (from, to) => write(from + BULK, to + BULK));
+      return { value: jobCount / seconds(startedAt) };
     },
   };
 }

@@ -1,23 +1,23 @@
-// `enqueue`: a business update with the enqueue in one transaction, against the same transaction with a bare insert of
-// the same rows into the same collection with the same indexes; 1 and 16 callers, 1 and 20 rows, with and without a
-// given `dedupe_key`.
+// The `enqueue` benchmark: the overhead of enqueueing in a business transaction. The baseline runs the same transaction
+// with a plain insert into the same indexed collection. Covers 1 and 16 callers, 1 and 20 jobs per transaction, with
+// and without a `dedupe_key`.
 import { mongo, type Connection } from 'mongoose';
 import { inTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { casesOf, interleave, ratioOf, type Case, type Ratio, type Side } from '../measure.js';
-import { pool, seconds, workItem } from '../work.js';
+import { casesOf, interleave, ratioOf, type Case, type Ratio, type Variant } from '../measure.js';
+import { runConcurrently, seconds, workItem } from '../work.js';
 
 const TARGET = 'bench:fast';
-const MUST = { bare: 0.9, keyed: 0.75 };
+const MIN_RATIO = { bare: 0.9, keyed: 0.75 };
 const ORDERS = 200;
 
 type Write = (tx: Tx, first: number) => Promise<unknown>;
 
 export const enqueue: Bench = {
   name: 'enqueue',
-  about: 'business update and enqueue in one transaction, against the same with a bare insert',
+  description: 'a business update and an enqueue in one transaction, compared with a plain insert',
   async run(context) {
     const database = databaseName('enqueue');
     const pod = await EnginePod.boot({
@@ -28,15 +28,15 @@ export const enqueue: Bench = {
     });
     try {
       const results = [];
-      for (const rows of [1, 20]) {
-        for (const callers of [1, 16]) results.push(await measure(context, pod, { rows, callers }));
+      for (const jobCount of [1, 20]) {
+        for (const callers of [1, 16]) results.push(await measure(context, pod, { jobCount, callers }));
       }
       return {
         cases: results.flatMap(({ cases }) => cases),
         ratios: results.flatMap(({ ratios }) => ratios),
         notes: [
-          'the bare insert writes ready-made documents of the same shape: it hashes, checks and measures nothing, and its ' +
-            'keys are in no unique index',
+          'the plain insert writes documents of the same shape, but skips hashing, validation and size checks; its ' +
+            'dedupe keys are not in a unique index',
         ],
       };
     } finally {
@@ -49,62 +49,62 @@ export const enqueue: Bench = {
 async function measure(
   context: BenchContext,
   pod: EnginePod,
-  { rows, callers }: { rows: number; callers: number },
+  { jobCount, callers }: { jobCount: number; callers: number },
 ): Promise<{ cases: Case[]; ratios: Ratio[] }> {
-  const where = `${rows} row${rows > 1 ? 's' : ''}, ${callers} caller${callers > 1 ? 's' : ''}`;
-  context.say(where);
+  const label = `${jobCount} job${jobCount > 1 ? 's' : ''}, ${callers} caller${callers > 1 ? 's' : ''}`;
+  context.log(label);
   const transactions = context.size(callers === 1 ? 300 : 800, 20);
-  const side = (name: string, write: Write) =>
-    transactionSide(`${name}, ${where}`, pod, { transactions, callers, rows }, write);
+  const variant = (name: string, write: Write) =>
+    transactionVariant(`${name}, ${label}`, pod, { transactions, callers, jobCount }, write);
   const [without, keyed, bare] = await interleave(
     [
-      side('enqueue', (tx, first) => enqueueRows(pod, tx, first, rows, false)),
-      side('enqueue with a dedupe_key', (tx, first) => enqueueRows(pod, tx, first, rows, true)),
-      side('bare insert', (tx, first) => insertRows(pod.connection, tx, first, rows)),
+      variant('enqueue', (tx, first) => enqueueJobs(pod, tx, first, jobCount, false)),
+      variant('enqueue with a dedupe_key', (tx, first) => enqueueJobs(pod, tx, first, jobCount, true)),
+      variant('plain insert', (tx, first) => insertJobs(pod.connection, tx, first, jobCount)),
     ],
     context.rounds,
-    context.say,
+    context.log,
   );
   return {
     cases: [without!, keyed!, bare!].flatMap(casesOf),
     ratios: [
-      ratioOf(`enqueue / bare insert, ${where}`, without!.values, bare!.values, MUST.bare),
-      ratioOf(`enqueue with a dedupe_key / bare insert, ${where}`, keyed!.values, bare!.values, MUST.keyed),
+      ratioOf(`enqueue / plain insert, ${label}`, without!.values, bare!.values, MIN_RATIO.bare),
+      ratioOf(`enqueue with a dedupe_key / plain insert, ${label}`, keyed!.values, bare!.values, MIN_RATIO.keyed),
     ],
   };
 }
 
-function transactionSide(
+function transactionVariant(
   name: string,
   pod: EnginePod,
-  { transactions, callers, rows }: { transactions: number; callers: number; rows: number },
+  { transactions, callers, jobCount }: { transactions: number; callers: number; jobCount: number },
   write: Write,
-): Side {
+): Variant {
   const orders = pod.connection.db!.collection<{ _id: number; state: number }>('bench_orders');
   const once = (i: number) =>
     inTransaction(pod.connection, async (tx) => {
       await orders.updateOne({ _id: i % ORDERS }, { $set: { state: i } }, { session: tx.session });
-      await write(tx, i * rows);
+      await write(tx, i * jobCount);
     });
   return {
     name,
     unit: 'transactions/s',
     round: async () => {
-      await pod.empty();
+      await pod.resetJobs();
       await orders.deleteMany({});
       await orders.insertMany(Array.from({ length: ORDERS }, (_, _id) => ({ _id, state: 0 })));
-      await pool(2 * callers, callers, (i) => once(transactions + i));
+      await runConcurrently(2 * callers, callers, (i) => once(transactions + i));
       const before = pod.commands.total;
-      const began = performance.now();
-      await pool(transactions, callers, once);
-      const value = transactions / seconds(began);
+      const startedAt = performance.now();
+      await runConcurrently(transactions, callers, once);
+      const value = transactions / seconds(startedAt);
       return { value, counts: { 'commands/transaction': (pod.commands.total - before) / transactions } };
     },
   };
 }
 
-function enqueueRows({ sideEffect }: EnginePod, tx: Tx, first: number, rows: number, keyed: boolean) {
-  const items = Array.from({ length: rows }, (_, i) => ({
+function enqueueJobs({ sideEffect }: EnginePod, tx: Tx, first: number, jobCount: number, keyed: boolean) {
+  const items = Array.from({ length: jobCount }, (_, i) => ({
     target: TARGET,
     ...workItem(first + i),
     ...(keyed && { dedupe_key: `bench:${first + i}` }),
@@ -112,10 +112,10 @@ function enqueueRows({ sideEffect }: EnginePod, tx: Tx, first: number, rows: num
   return sideEffect.enqueueMany(items, tx);
 }
 
-/** What the engine's row looks like, without what makes it one. */
-function insertRows(connection: Connection, { session }: Tx, first: number, rows: number) {
+/** The baseline: inserts job documents directly, without the engine's validation and hashing. */
+function insertJobs(connection: Connection, { session }: Tx, first: number, jobCount: number) {
   const now = new Date();
-  const documents = Array.from({ length: rows }, (_, n) => {
+  const documents = Array.from({ length: jobCount }, (_, n) => {
     const { key, version, payload, headers } = workItem(first + n);
     const dedupe_key = new mongo.ObjectId().toHexString();
     const state = { status: 'PENDING', attempts: 0, crashes: 0, priority: 2 };
@@ -139,5 +139,5 @@ function insertRows(connection: Connection, { session }: Tx, first: number, rows
     };
   });
   const jobs = connection.db!.collection('jobs');
-  return rows === 1 ? jobs.insertOne(documents[0]!, { session }) : jobs.insertMany(documents, { session });
+  return jobCount === 1 ? jobs.insertOne(documents[0]!, { session }) : jobs.insertMany(documents, { session });
 }

@@ -1,42 +1,43 @@
-// `fast-lane`: keyed at-least-once rows through the whole product into Kafka, against the hand-written ceiling and the
-// row-by-row way, at 1, 8 and 64 partitions. `fast-lane-network`: again with the round trips of a network.
+// The `fast-lane` benchmark: throughput of keyed at-least-once jobs to Kafka with 1, 8 and 64 partitions. It is
+// compared with two minimal outbox loops: one sends batches, the other sends one job at a time. `fast-lane-network`
+// adds simulated network latency.
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { handWrittenSide, productSide } from '../fast_lane.sides.js';
+import { baselineVariant, fastLaneVariant } from '../fast_lane.sides.js';
 import { BenchTopic } from '../kafka_topic.js';
 import { boundOf, casesOf, interleave, ratioOf, type BenchResult, type Case, type Ratio } from '../measure.js';
-import { delaying } from '../round_trip.js';
+import { withLatency } from '../round_trip.js';
 
-const ROW_BY_ROW_ROWS: Readonly<Record<number, number>> = { 1: 400, 8: 1_600, 64: 1_600 };
-const CEILING_MUST = 0.7;
-const ROW_BY_ROW_MUST = 8;
-const MOST_COMMANDS = 0.05;
-const MOST_SENDS = 0.02;
-/** Emulated round trips, in ms. */
+const UNBATCHED_JOBS: Readonly<Record<number, number>> = { 1: 400, 8: 1_600, 64: 1_600 };
+const MIN_BATCHED_RATIO = 0.7;
+const MIN_UNBATCHED_RATIO = 8;
+const MAX_COMMANDS = 0.05;
+const MAX_SENDS = 0.02;
+/** Simulated round-trip latency in ms. */
 const NETWORK = { mongo: 1, kafka: 2 };
 
 const PARTITIONS = [1, 8, 64];
 
 export const fastLane: Bench = {
   name: 'fast-lane',
-  about: 'keyed at-least-once rows into Kafka, against the hand-written ceiling and the row-by-row way',
-  run: (context) => each(PARTITIONS, (partitions) => measure(context, partitions, undefined)),
+  description: 'throughput of keyed at-least-once jobs to Kafka, compared with minimal batched and unbatched loops',
+  run: (context) => measureEach(PARTITIONS, (partitions) => measure(context, partitions, undefined)),
 };
 
 export const fastLaneNetwork: Bench = {
   name: 'fast-lane-network',
-  about: `the same with round trips of ${NETWORK.mongo} ms to the database and ${NETWORK.kafka} ms to Kafka`,
+  description: `like fast-lane, with ${NETWORK.mongo} ms of latency to MongoDB and ${NETWORK.kafka} ms to Kafka`,
   run: (context) => {
     const { mongo, kafka } = NETWORK;
     const delays = new Map([...portsOf(context.mongoUri, mongo), ...portsOf(context.kafkaBrokers, kafka)]);
     const network = `mongo +${mongo} ms, kafka +${kafka} ms`;
-    return delaying(delays, () => each(PARTITIONS, (partitions) => measure(context, partitions, network)));
+    return withLatency(delays, () => measureEach(PARTITIONS, (partitions) => measure(context, partitions, network)));
   },
 };
 
-async function each(
+async function measureEach(
   counts: readonly number[],
   work: (partitions: number) => Promise<{ cases: Case[]; ratios: Ratio[] }>,
 ): Promise<Omit<BenchResult, 'bench'>> {
@@ -45,7 +46,7 @@ async function each(
   return {
     cases: results.flatMap(({ cases }) => cases),
     ratios: results.flatMap(({ ratios }) => ratios),
-    notes: ['fresh collections every round; the ceilings keep neither order nor leases, and have one index'],
+    notes: ['each round uses new collections; the baselines have one index, no ordering and no leases'],
   };
 }
 
@@ -54,8 +55,8 @@ async function measure(
   partitions: number,
   network: string | undefined,
 ): Promise<{ cases: Case[]; ratios: Ratio[] }> {
-  const where = `${partitions} partition${partitions > 1 ? 's' : ''}${network ? `, ${network}` : ''}`;
-  context.say(where);
+  const label = `${partitions} partition${partitions > 1 ? 's' : ''}${network ? `, ${network}` : ''}`;
+  context.log(label);
   const topic = await BenchTopic.create(context.kafkaBrokers);
   const database = databaseName('fast');
   const connection = await connect(context.mongoUri, `${database}_hand`);
@@ -69,31 +70,36 @@ async function measure(
     },
   });
   try {
-    const rows = context.size(20_000, 640);
-    const slow = Math.min(rows, context.size(ROW_BY_ROW_ROWS[partitions]! / (network ? 4 : 1), 64));
+    const jobCount = context.size(20_000, 640);
+    const unbatchedJobs = Math.min(jobCount, context.size(UNBATCHED_JOBS[partitions]! / (network ? 4 : 1), 64));
     const target = kafkaTargetName(topic.name);
-    const hand = { connection, topic, partitions };
-    const [product, ceiling, rowByRow] = await interleave(
+    const baselineOptions = { connection, topic, partitions };
+    const [sidelane, baseline, unbatched] = await interleave(
       [
-        productSide({ name: `product, ${where}`, pod, target, partitions, rows }),
-        handWrittenSide({ name: `ceiling, ${where}`, way: 'batches', rows, ...hand }),
-        handWrittenSide({ name: `row by row, ${where}`, way: 'rowByRow', rows: slow, ...hand }),
+        fastLaneVariant({ name: `Sidelane, ${label}`, pod, target, partitions, jobCount }),
+        baselineVariant({ name: `batched baseline, ${label}`, mode: 'batched', jobCount, ...baselineOptions }),
+        baselineVariant({
+          name: `unbatched baseline, ${label}`,
+          mode: 'unbatched',
+          jobCount: unbatchedJobs,
+          ...baselineOptions,
+        }),
       ],
       context.rounds,
-      context.say,
+      context.log,
     );
     return {
-      cases: [product!, ceiling!, rowByRow!].flatMap(casesOf),
+      cases: [sidelane!, baseline!, unbatched!].flatMap(casesOf),
       ratios: [
-        ratioOf(`product / ceiling, ${where}`, product!.values, ceiling!.values, CEILING_MUST),
+        ratioOf(`Sidelane / batched baseline, ${label}`, sidelane!.values, baseline!.values, MIN_BATCHED_RATIO),
         ratioOf(
-          `product / row by row, ${where}`,
-          product!.values,
-          rowByRow!.values,
-          partitions === 8 ? ROW_BY_ROW_MUST : undefined,
+          `Sidelane / unbatched baseline, ${label}`,
+          sidelane!.values,
+          unbatched!.values,
+          partitions === 8 ? MIN_UNBATCHED_RATIO : undefined,
         ),
-        boundOf(`commands per row, ${where}`, product!.counts['commands/row']!, MOST_COMMANDS),
-        boundOf(`sends per row, ${where}`, product!.counts['sends/row']!, MOST_SENDS),
+        boundOf(`commands per job, ${label}`, sidelane!.counts['commands/job']!, MAX_COMMANDS),
+        boundOf(`sends per job, ${label}`, sidelane!.counts['sends/job']!, MAX_SENDS),
       ],
     };
   } finally {

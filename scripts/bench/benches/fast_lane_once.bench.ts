@@ -1,21 +1,21 @@
-// `fast-lane-once`: the same at most once, with one and with twenty rows in flight, against the row-by-row way. What the
-// guarantee costs: with one in flight each row has a mark of its own before it is sent. With twenty, one call of the client
-// per topic-partition.
+// The `fast-lane-once` benchmark: throughput of at-most-once jobs to Kafka, compared with a minimal loop that sends one
+// job at a time. With `max_in_flight: 1`, the engine writes an in-flight marker before every job. With 20, it makes one
+// producer call per Kafka partition.
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { handWrittenSide, productSide } from '../fast_lane.sides.js';
+import { baselineVariant, fastLaneVariant } from '../fast_lane.sides.js';
 import { BenchTopic } from '../kafka_topic.js';
 import { casesOf, interleave, ratioOf } from '../measure.js';
 
 const PARTITIONS = 8;
 const IN_FLIGHT = 20;
-const MUST = { one: 1.2, twenty: 6 };
+const MIN_RATIO = { one: 1.2, twenty: 6 };
 
 export const fastLaneOnce: Bench = {
   name: 'fast-lane-once',
-  about: 'at most once with 1 and 20 rows in flight, against the row-by-row way',
+  description: 'at-most-once throughput with 1 and 20 jobs in flight, compared with a minimal unbatched loop',
   async run(context) {
     const topic = await BenchTopic.create(context.kafkaBrokers);
     const topic20 = await BenchTopic.create(context.kafkaBrokers);
@@ -34,33 +34,33 @@ export const fastLaneOnce: Bench = {
       },
     });
     try {
-      const product = (name: string, target: string, rows: number) =>
-        productSide({ name, pod, target, partitions: PARTITIONS, rows });
-      const slow = context.size(800, 64);
-      const [one, twenty, rowByRow] = await interleave(
+      const sidelane = (name: string, target: string, jobCount: number) =>
+        fastLaneVariant({ name, pod, target, partitions: PARTITIONS, jobCount });
+      const unbatchedJobs = context.size(800, 64);
+      const [one, twenty, unbatched] = await interleave(
         [
-          product('product, 1 in flight', kafkaTargetName(topic.name), slow),
-          product(`product, ${IN_FLIGHT} in flight`, kafkaTargetName(topic20.name), context.size(4_000, 320)),
-          handWrittenSide({
-            name: 'row by row',
-            way: 'rowByRow',
+          sidelane('Sidelane, 1 in flight', kafkaTargetName(topic.name), unbatchedJobs),
+          sidelane(`Sidelane, ${IN_FLIGHT} in flight`, kafkaTargetName(topic20.name), context.size(4_000, 320)),
+          baselineVariant({
+            name: 'unbatched baseline',
+            mode: 'unbatched',
             connection,
             topic,
             partitions: PARTITIONS,
-            rows: slow,
+            jobCount: unbatchedJobs,
           }),
         ],
         context.rounds,
-        context.say,
+        context.log,
       );
       return {
-        cases: [one!, twenty!, rowByRow!].flatMap(casesOf),
+        cases: [one!, twenty!, unbatched!].flatMap(casesOf),
         ratios: [
-          ratioOf('1 in flight / row by row', one!.values, rowByRow!.values, MUST.one),
-          ratioOf(`${IN_FLIGHT} in flight / row by row`, twenty!.values, rowByRow!.values, MUST.twenty),
+          ratioOf('1 in flight / unbatched baseline', one!.values, unbatched!.values, MIN_RATIO.one),
+          ratioOf(`${IN_FLIGHT} in flight / unbatched baseline`, twenty!.values, unbatched!.values, MIN_RATIO.twenty),
         ],
         notes: [
-          `${PARTITIONS} partitions; one record a call of the Kafka client, with ${IN_FLIGHT} in flight one topic-partition`,
+          `${PARTITIONS} partitions; one producer call per record, or per Kafka partition with ${IN_FLIGHT} in flight`,
         ],
       };
     } finally {

@@ -1,33 +1,33 @@
-// `idle`: what pods with nothing to do ask the database, all loops on at their default intervals.
+// The `idle` benchmark: the database load of idle pods, with all background loops at their default intervals.
 import { setTimeout as wait } from 'node:timers/promises';
 import { SchedulesModule } from '../../../src/schedules/schedules.module.js';
 import { SchedulesService } from '../../../src/schedules/schedules.service.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { boundOf, casesOf, interleave, type Side } from '../measure.js';
+import { boundOf, casesOf, interleave, type Variant } from '../measure.js';
 import { unlessFailed } from '../pod_events.js';
 
 const TARGETS = 10;
 const SCHEDULES = 20;
-const MOST_COMMANDS = 1;
-/** After it every idle wait has grown to its longest. */
+const MAX_COMMANDS = 1;
+/** Time for every idle poll to back off to its longest interval. */
 const SETTLE_MS = 20_000;
 
 export const idle: Bench = {
   name: 'idle',
-  about: 'commands per pod and second of 1 and 4 idle pods, 10 targets, 20 schedules',
+  description: 'database commands per second per idle pod, with 1 and 4 pods, 10 targets and 20 schedules',
   async run(context) {
     const sets = await Promise.all([1, 4].map((count) => bootPods(context, count)));
     try {
       await wait(context.quick ? 1_000 : SETTLE_MS);
-      // No warm-up: waiting was one. A window of all sides at once, since they disturb nobody.
+      // The wait above serves as the warm-up. Idle pods do not affect each other, so all are measured concurrently.
       const window = context.quick ? 2_000 : 30_000;
-      const sides = sets.map(({ pods }) => idleSide(pods, window));
-      const measured = await together(sides, context);
+      const variants = sets.map(({ pods }) => idleVariant(pods, window));
+      const measured = await measureConcurrently(variants, context);
       return {
         cases: measured.flatMap(casesOf),
-        ratios: measured.map(({ name, values }) => boundOf(`commands per second, ${name}`, values, MOST_COMMANDS)),
+        ratios: measured.map(({ name, values }) => boundOf(`commands per second, ${name}`, values, MAX_COMMANDS)),
         notes: [`windows of ${window / 1_000} s; half of the targets in each lane, schedules once a day, no Redis`],
       };
     } finally {
@@ -39,13 +39,12 @@ export const idle: Bench = {
   },
 };
 
-/** All sides in the same windows. */
-async function together(sides: readonly Side[], { rounds, say }: BenchContext) {
-  const each = await Promise.all(sides.map((side) => interleave([side], { ...rounds, warmups: 0 }, say)));
+async function measureConcurrently(variants: readonly Variant[], { rounds, log }: BenchContext) {
+  const each = await Promise.all(variants.map((variant) => interleave([variant], { ...rounds, warmups: 0 }, log)));
   return each.flat();
 }
 
-function idleSide(pods: readonly EnginePod[], window: number): Side {
+function idleVariant(pods: readonly EnginePod[], window: number): Variant {
   return {
     name: `${pods.length} pod${pods.length > 1 ? 's' : ''}, each`,
     unit: 'commands/s',

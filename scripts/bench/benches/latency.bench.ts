@@ -1,29 +1,30 @@
-// `latency`: from the commit of an enqueue to the start of its handler, idle and at half load, hints on and off, on the
-// pod that committed and on another; Agenda and BullMQ beside it. All in one process, so that one clock measures.
+// The `latency` benchmark: time from the commit of an enqueue to the start of its handler. Covers idle and half load,
+// wake-up hints on and off, and a handler on the same or another pod. Agenda and BullMQ are measured for comparison.
+// Everything runs in one process, so all timestamps come from the same clock.
 import { randomUUID } from 'node:crypto';
 import { setTimeout as wait } from 'node:timers/promises';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { caseOf, interleave, percentile, ratioOf, type Measured, type Side } from '../measure.js';
+import { caseOf, interleave, percentile, ratioOf, type Measured, type Variant } from '../measure.js';
 import { loadPeers } from '../peers/load_peers.js';
 import type { Peer } from '../peers/peer.types.js';
 import { unlessFailed } from '../pod_events.js';
-import { pool, seconds, workItem } from '../work.js';
+import { runConcurrently, seconds, workItem } from '../work.js';
 
 const TARGET = 'bench:latency';
 const LOAD = 'bench:load';
 const GAP_MS = 70;
-/** A hint that was lost shows as a poll; nothing takes longer than this. */
-const LATEST_MS = 15_000;
-const LOAD_ROWS = 50;
+/** Maximum wait for a handler to start. Long enough for polling to find the job if its wake-up hint is lost. */
+const MAX_LATENCY_MS = 15_000;
+const LOAD_JOBS = 50;
 
 export const latency: Bench = {
   name: 'latency',
-  about: 'commit to handler start: idle, at half load, with and without hints, same pod and other pod, and peers',
+  description: 'latency from commit to handler start, with and without wake-up hints, compared with Agenda and BullMQ',
   async run(context) {
-    const { agendaPeer, bullmqPeer } = await loadPeers(context.say);
+    const { agendaPeer, bullmqPeer } = await loadPeers(context.log);
     const engines = [
       await bootEngine(context, { hints: 'on', other: false }),
       await bootEngine(context, { hints: 'off', other: false }),
@@ -38,25 +39,25 @@ export const latency: Bench = {
     try {
       const jobs = context.size(40, 5);
       const pods = engines.flatMap((engine) => engine.pods);
-      const half = (await unlessFailed(pods, capacityOf(engines[0]!, context))) / 2;
-      const sides = [
-        ...engines.map((engine) => engineSide(engine, jobs, 0)),
-        ...engines.slice(0, 1).map((engine) => engineSide(engine, jobs, half)),
-        ...engines.slice(2, 3).map((engine) => engineSide(engine, jobs, half)),
-        ...peers.map((peer) => peerSide(peer, jobs)),
+      const half = (await unlessFailed(pods, measureCapacity(engines[0]!, context))) / 2;
+      const variants = [
+        ...engines.map((engine) => engineVariant(engine, jobs, 0)),
+        ...engines.slice(0, 1).map((engine) => engineVariant(engine, jobs, half)),
+        ...engines.slice(2, 3).map((engine) => engineVariant(engine, jobs, half)),
+        ...peers.map((peer) => peerVariant(peer, jobs)),
       ];
-      const measured = await unlessFailed(pods, interleave(sides, context.rounds, context.say));
-      const find = (name: string): number[] => measured.find((side) => side.name === name)!.values;
+      const measured = await unlessFailed(pods, interleave(variants, context.rounds, context.log));
+      const find = (name: string): number[] => measured.find((variant) => variant.name === name)!.values;
       return {
         cases: measured.flatMap(latencyCases),
         ratios: [
-          ratioOf('Agenda / hinted on the same pod, p50', find('Agenda, poll 20 ms'), find(engines[0]!.name)),
-          ratioOf('BullMQ / hinted on the same pod, p50', find('BullMQ'), find(engines[0]!.name)),
-          ratioOf('Agenda / hinted on another pod, p50', find('Agenda, poll 20 ms'), find(engines[2]!.name)),
+          ratioOf('Agenda / same pod with hints, p50', find('Agenda, poll 20 ms'), find(engines[0]!.name)),
+          ratioOf('BullMQ / same pod with hints, p50', find('BullMQ'), find(engines[0]!.name)),
+          ratioOf('Agenda / other pod with hints, p50', find('Agenda, poll 20 ms'), find(engines[2]!.name)),
         ],
         notes: [
-          `one job every ${GAP_MS} ms, ${jobs} a round; half load: ${Math.round(half)} rows/s beside it`,
-          'each enqueue is a transaction of its own',
+          `one job every ${GAP_MS} ms, ${jobs} per round; half load adds ${Math.round(half)} jobs/s in the background`,
+          'each enqueue commits separately',
         ],
       };
     } finally {
@@ -71,7 +72,7 @@ interface Engine {
   name: string;
   enqueuer: EnginePod;
   pods: readonly EnginePod[];
-  /** Called with the number of a job when its handler starts. */
+  /** `on` receives the index of a measured job when its handler starts. `load` counts the background jobs that ran. */
   started: { on: (i: number) => void; load: number };
   close(): Promise<void>;
 }
@@ -98,7 +99,7 @@ async function bootEngine(
           name: LOAD,
           lane: 'fast',
           delivery_mode: 'at_least_once',
-          batch_handler: async (rows) => void (started.load += rows.length),
+          batch_handler: async (batch) => void (started.load += batch.length),
         },
       ],
     });
@@ -117,24 +118,24 @@ async function bootEngine(
   };
 }
 
-/** Rows a second that the load's target can take at most. */
-async function capacityOf({ enqueuer, started }: Engine, { size }: BenchContext): Promise<number> {
-  const rows = size(5_000, 500);
-  const target = started.load + rows;
-  const began = performance.now();
-  await pool(rows / LOAD_ROWS, 4, () => enqueueLoad(enqueuer));
+/** Measures the maximum throughput of the background-load target, in jobs per second. */
+async function measureCapacity({ enqueuer, started }: Engine, { size }: BenchContext): Promise<number> {
+  const jobCount = size(5_000, 500);
+  const target = started.load + jobCount;
+  const startedAt = performance.now();
+  await runConcurrently(jobCount / LOAD_JOBS, 4, () => enqueueLoad(enqueuer));
   while (started.load < target) await wait(5);
-  return rows / seconds(began);
+  return jobCount / seconds(startedAt);
 }
 
 function enqueueLoad({ sideEffect }: EnginePod): Promise<unknown> {
   const item = () => ({ target: LOAD, ...workItem(0), key: randomUUID(), version: 0 });
-  return sideEffect.enqueueMany(Array.from({ length: LOAD_ROWS }, item));
+  return sideEffect.enqueueMany(Array.from({ length: LOAD_JOBS }, item));
 }
 
-/** `load`: rows a second beside what is measured. */
-function engineSide({ name, enqueuer, started }: Engine, jobs: number, load: number): Side {
-  return latencySide(load > 0 ? `${name}, half load` : name, jobs, async (measure) => {
+/** `load` is the rate of background jobs, per second. */
+function engineVariant({ name, enqueuer, started }: Engine, jobs: number, load: number): Variant {
+  return latencyVariant(load > 0 ? `${name}, half load` : name, jobs, async (measure) => {
     started.on = measure.started;
     const ended = new AbortController();
     const loading = load > 0 ? keepLoading(enqueuer, load, ended.signal) : undefined;
@@ -145,15 +146,15 @@ function engineSide({ name, enqueuer, started }: Engine, jobs: number, load: num
 }
 
 async function keepLoading(pod: EnginePod, load: number, ended: AbortSignal): Promise<void> {
-  const gap = (1_000 * LOAD_ROWS) / load;
+  const gap = (1_000 * LOAD_JOBS) / load;
   for (let next = performance.now(); !ended.aborted; next += gap) {
     await enqueueLoad(pod);
     await wait(Math.max(0, next + gap - performance.now()));
   }
 }
 
-function peerSide(peer: Peer, jobs: number): Side {
-  return latencySide(peer.name === 'Agenda' ? 'Agenda, poll 20 ms' : peer.name, jobs, async (measure) => {
+function peerVariant(peer: Peer, jobs: number): Variant {
+  return latencyVariant(peer.name === 'Agenda' ? 'Agenda, poll 20 ms' : peer.name, jobs, async (measure) => {
     await peer.open();
     await peer.start({ onStart: measure.started, onDone: () => undefined });
     await wait(200);
@@ -167,26 +168,26 @@ interface Measure {
   run(enqueue: (i: number) => Promise<unknown>): Promise<void>;
 }
 
-/** The value of a round is its p50; p99 and the longest stand beside it. */
-function latencySide(name: string, jobs: number, body: (measure: Measure) => Promise<void>): Side {
+/** Each round reports p50 as its main value and p99 as a secondary metric. */
+function latencyVariant(name: string, jobs: number, body: (measure: Measure) => Promise<void>): Variant {
   return {
     name,
     unit: 'ms',
     round: async () => {
       const committed: number[] = [];
-      const began: number[] = [];
+      const startedAt: number[] = [];
       const run = async (enqueue: (i: number) => Promise<unknown>): Promise<void> => {
         for (let i = 0; i < jobs; i++) {
           await enqueue(i);
           committed[i] = performance.now();
           await wait(GAP_MS * (0.5 + Math.random()));
         }
-        const until = performance.now() + LATEST_MS;
-        while (began.filter(() => true).length < jobs && performance.now() < until) await wait(10);
+        const until = performance.now() + MAX_LATENCY_MS;
+        while (startedAt.filter(() => true).length < jobs && performance.now() < until) await wait(10);
       };
-      await body({ started: (i) => void (began[i] ??= performance.now()), run });
-      // A handler may start before the caller's await comes back: that is no time at all.
-      const times = committed.map((at, i) => Math.max(0, (began[i] ?? at + LATEST_MS) - at));
+      await body({ started: (i) => void (startedAt[i] ??= performance.now()), run });
+      // A handler can start before the enqueue call returns. Count that as zero latency.
+      const times = committed.map((at, i) => Math.max(0, (startedAt[i] ?? at + MAX_LATENCY_MS) - at));
       return { value: percentile(times, 50), counts: { p99: percentile(times, 99) } };
     },
   };

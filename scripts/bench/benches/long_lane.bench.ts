@@ -1,61 +1,61 @@
-// `long-lane`: no-op rows through 1 and 4 pods with 10 and 100 slots each, against the hand-written claim loop with
-// gathered deletes and with one delete a row.
+// The `long-lane` benchmark: throughput of no-op jobs with 1 and 4 pods, each with 10 or 100 concurrency slots. The
+// baselines are minimal claim loops that delete finished jobs in batches or one at a time.
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
-import { longCeilingSide, longProductSide } from '../long_lane.sides.js';
+import { longBaselineVariant, longLaneVariant } from '../long_lane.sides.js';
 import { boundOf, casesOf, interleave, ratioOf } from '../measure.js';
 
 const TARGET = 'bench:long';
 const PODS = 4;
-const CEILING_MUST = 0.7;
-const MANY_PODS_MUST = 1;
-const MOST_CONFLICTS = 0.2;
+const MIN_BATCHED_RATIO = 0.7;
+const MIN_SCALING_RATIO = 1;
+const MAX_CONFLICTS = 0.2;
 
 export const longLane: Bench = {
   name: 'long-lane',
-  about: 'no-op rows, 1 and 4 pods, 10 and 100 slots, against hand-written claim loops',
+  description: 'throughput of no-op jobs with 1 and 4 pods and 10 and 100 slots, compared with minimal claim loops',
   async run(context) {
-    const rows = context.size(5_000, 400);
+    const jobCount = context.size(5_000, 400);
     const few = context.size(2_000, 200);
     const connection = await connect(context.mongoUri, databaseName('long_hand'));
     const sets = [];
     for (const slots of [100, 10]) for (const count of [1, PODS]) sets.push(await bootPods(context, count, slots));
     try {
       const [one100, four100, one10, four10] = sets as [PodSet, PodSet, PodSet, PodSet];
-      const product = ({ pods, slots }: PodSet, size: number) =>
-        longProductSide({
-          name: `product, ${pods.length} pod${pods.length > 1 ? 's' : ''}, ${slots} slots`,
+      const sidelane = ({ pods, slots }: PodSet, size: number) =>
+        longLaneVariant({
+          name: `Sidelane, ${pods.length} pod${pods.length > 1 ? 's' : ''}, ${slots} slots`,
           pods,
           target: TARGET,
-          rows: size,
+          jobCount: size,
         });
       const measured = await interleave(
         [
-          product(one100, rows),
-          longCeilingSide('ceiling, gathered deletes', 'gathered', connection, rows),
-          longCeilingSide('ceiling, one delete a row', 'oneByOne', connection, few),
-          product(four100, rows),
-          product(one10, few),
-          product(four10, few),
+          sidelane(one100, jobCount),
+          longBaselineVariant('batched baseline', 'batched', connection, jobCount),
+          longBaselineVariant('unbatched baseline', 'oneByOne', connection, few),
+          sidelane(four100, jobCount),
+          sidelane(one10, few),
+          sidelane(four10, few),
         ],
         context.rounds,
-        context.say,
+        context.log,
       );
-      const [one, gathered, oneByOne, four, oneOfTen, fourOfTen] = measured.map(({ values }) => values);
-      const conflicts = (side: number): number[] => measured[side]!.counts['conflicts/claim']!;
+      const [one, batched, oneByOne, four, oneOfTen, fourOfTen] = measured.map(({ values }) => values);
+      const conflicts = (variant: number): number[] => measured[variant]!.counts['conflicts/claim']!;
       return {
         cases: measured.flatMap(casesOf),
         ratios: [
-          ratioOf('1 pod, 100 slots / gathered ceiling', one!, gathered!, CEILING_MUST),
-          ratioOf('1 pod, 100 slots / ceiling with one delete a row', one!, oneByOne!),
-          ratioOf('1 pod, 10 slots / gathered ceiling', oneOfTen!, gathered!),
-          ratioOf('4 pods / 1 pod, 100 slots', four!, one!, MANY_PODS_MUST),
-          ratioOf('4 pods / 1 pod, 10 slots', fourOfTen!, oneOfTen!, MANY_PODS_MUST),
-          boundOf('conflicts per claim, 4 pods, 100 slots', conflicts(3), MOST_CONFLICTS),
-          boundOf('conflicts per claim, 4 pods, 10 slots', conflicts(5), MOST_CONFLICTS),
+          ratioOf('1 pod, 100 slots / batched baseline', one!, batched!, MIN_BATCHED_RATIO),
+          ratioOf('1 pod, 100 slots / unbatched baseline', one!, oneByOne!),
+          ratioOf('1 pod, 10 slots / batched baseline', oneOfTen!, batched!),
+          ratioOf('4 pods / 1 pod, 100 slots', four!, one!, MIN_SCALING_RATIO),
+          ratioOf('4 pods / 1 pod, 10 slots', fourOfTen!, oneOfTen!, MIN_SCALING_RATIO),
+          boundOf('conflicts per claim, 4 pods, 100 slots', conflicts(3), MAX_CONFLICTS),
+          boundOf('conflicts per claim, 4 pods, 10 slots', conflicts(5), MAX_CONFLICTS),
         ],
-        notes: ['a claim counts as a conflict when another pod won any of the ids it asked for'],
+        notes: ['a claim counts as a conflict if another pod claimed any of its jobs first'],
       };
     } finally {
       for (const { pods, database } of sets) {
@@ -73,7 +73,7 @@ interface PodSet {
   readonly database: string;
 }
 
-/** Pods on a database of their own, each aware of the others. */
+/** Starts `count` pods on a new database and lets them discover each other. */
 async function bootPods({ mongoUri }: BenchContext, count: number, slots: number): Promise<PodSet> {
   const database = databaseName('long');
   const pods: EnginePod[] = [];
@@ -87,7 +87,7 @@ async function bootPods({ mongoUri }: BenchContext, count: number, slots: number
       }),
     );
   }
-  for (const pod of pods) await pod.beat();
-  for (const pod of pods) await pod.beat(); // the first did not know the last yet
+  for (const pod of pods) await pod.startHeartbeat();
+  for (const pod of pods) await pod.startHeartbeat(); // a second heartbeat lets earlier pods see the later ones
   return { pods, slots, database };
 }

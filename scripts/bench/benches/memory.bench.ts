@@ -1,5 +1,5 @@
-// `memory`: resident size of a pod of its own process while it drains many small rows, and few large ones: flat, and the
-// same for a tenth of the rows.
+// The `memory` benchmark: resident memory (RSS) of a pod while it drains many small jobs or a few large ones. RSS
+// should not grow over time or with the size of the backlog.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -8,17 +8,17 @@ import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
 import { EnginePod } from '../engine.js';
 import { boundOf, caseOf, type Case, type Ratio } from '../measure.js';
-import { pool } from '../work.js';
+import { runConcurrently } from '../work.js';
 
 const TARGET = 'bench:memory';
 const WORKER = fileURLToPath(new URL('../memory.worker.ts', import.meta.url));
 const MB = 1024 * 1024;
-/** Growth of the largest size between the second and the last quarter of the drain. */
-const MOST_GROWTH = 1.25;
-/** Largest size with all rows against a tenth of them. */
-const MOST_BY_ROWS = 1.5;
+/** Limit for peak RSS in the last quarter of the drain, relative to the second quarter. */
+const MAX_GROWTH = 1.25;
+/** Limit for peak RSS with the full backlog, relative to a backlog one tenth the size. */
+const MAX_GROWTH_WITH_BACKLOG = 1.5;
 const FILLERS = 2;
-/** Bytes of one enqueue. */
+/** Total payload size of one `enqueueMany` call. */
 const CHUNK_BYTES = 1024 * 1024;
 
 interface Sample {
@@ -28,14 +28,14 @@ interface Sample {
 
 export const memory: Bench = {
   name: 'memory',
-  about: 'resident size while draining 1 M rows of 2 kB and 5,000 rows of 200 kB',
+  description: 'resident memory while draining 1 M jobs of 2 kB and 5,000 jobs of 200 kB',
   async run(context) {
     const small = await compare(context, '2 kB', 2_048, context.size(1_000_000, 4_000));
     const large = await compare(context, '200 kB', 200 * 1_024, context.size(5_000, 40));
     return {
       cases: [...small.cases, ...large.cases],
       ratios: [...small.ratios, ...large.ratios],
-      notes: ['one drain each, not rounds: the spread is that of the samples; the pod is a process of its own'],
+      notes: ['each case runs once, in a separate process; the range covers the samples of that run'],
     };
   },
 };
@@ -44,31 +44,31 @@ async function compare(
   context: BenchContext,
   size: string,
   bytes: number,
-  rows: number,
+  jobCount: number,
 ): Promise<{ cases: Case[]; ratios: Ratio[] }> {
-  const few = await watch(context, bytes, Math.ceil(rows / 10));
-  const many = await watch(context, bytes, rows);
-  const largest = (samples: readonly Sample[]): number => Math.max(...samples.map(({ rss }) => rss / MB));
+  const few = await sampleMemory(context, bytes, Math.ceil(jobCount / 10));
+  const many = await sampleMemory(context, bytes, jobCount);
+  const peakMb = (samples: readonly Sample[]): number => Math.max(...samples.map(({ rss }) => rss / MB));
   const quarter = (nth: number): Sample[] =>
-    many.filter(({ done }) => done > (rows * (nth - 1)) / 4 && done <= (rows * nth) / 4);
+    many.filter(({ done }) => done > (jobCount * (nth - 1)) / 4 && done <= (jobCount * nth) / 4);
   const inMb = (samples: readonly Sample[]): number[] => samples.map(({ rss }) => rss / MB);
   return {
     cases: [
-      caseOf(`${Math.ceil(rows / 10)} rows of ${size}`, 'MB', inMb(few)),
-      caseOf(`${rows} rows of ${size}`, 'MB', inMb(many)),
+      caseOf(`${Math.ceil(jobCount / 10)} jobs of ${size}`, 'MB', inMb(few)),
+      caseOf(`${jobCount} jobs of ${size}`, 'MB', inMb(many)),
     ],
     ratios: [
-      boundOf(`last quarter / second quarter, ${size}`, [largest(quarter(4)) / largest(quarter(2))], MOST_GROWTH),
-      boundOf(`all rows / a tenth of them, ${size}`, [largest(many) / largest(few)], MOST_BY_ROWS),
+      boundOf(`last quarter / second quarter, ${size}`, [peakMb(quarter(4)) / peakMb(quarter(2))], MAX_GROWTH),
+      boundOf(`all jobs / a tenth of them, ${size}`, [peakMb(many) / peakMb(few)], MAX_GROWTH_WITH_BACKLOG),
     ],
   };
 }
 
-/** Samples of one drain, from its first row to its last. */
-async function watch(context: BenchContext, bytes: number, rows: number): Promise<Sample[]> {
+/** Drains a backlog in a child process and returns its memory samples. */
+async function sampleMemory(context: BenchContext, bytes: number, jobCount: number): Promise<Sample[]> {
   const database = databaseName('memory');
   const { mongoUri } = context;
-  await fill(context, database, bytes, rows);
+  await fill(context, database, bytes, jobCount);
   const worker = spawn(process.execPath, ['--import', 'tsx', WORKER, mongoUri, database, TARGET], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -78,9 +78,9 @@ async function watch(context: BenchContext, bytes: number, rows: number): Promis
     for await (const line of createInterface(worker.stdout)) {
       const sample = JSON.parse(line) as Sample;
       if (sample.done > 0) samples.push(sample);
-      if (sample.done >= rows) break;
+      if (sample.done >= jobCount) break;
     }
-    if ((samples.at(-1)?.done ?? 0) < rows) throw new Error('the pod ended before its rows did');
+    if ((samples.at(-1)?.done ?? 0) < jobCount) throw new Error('the pod exited before it finished all jobs');
     return samples;
   } finally {
     if (worker.exitCode === null) worker.kill('SIGTERM');
@@ -91,8 +91,8 @@ async function watch(context: BenchContext, bytes: number, rows: number): Promis
   }
 }
 
-async function fill({ mongoUri, say }: BenchContext, database: string, bytes: number, rows: number): Promise<void> {
-  say(`loading ${rows} rows of ${bytes} bytes`);
+async function fill({ mongoUri, log }: BenchContext, database: string, bytes: number, jobCount: number): Promise<void> {
+  log(`loading ${jobCount} jobs of ${bytes} bytes`);
   const pod = await EnginePod.boot({
     uri: mongoUri,
     database,
@@ -101,8 +101,8 @@ async function fill({ mongoUri, say }: BenchContext, database: string, bytes: nu
   });
   try {
     const chunk = Math.max(1, Math.floor(CHUNK_BYTES / bytes));
-    await pool(Math.ceil(rows / chunk), FILLERS, (n) => {
-      const count = Math.min(chunk, rows - n * chunk);
+    await runConcurrently(Math.ceil(jobCount / chunk), FILLERS, (n) => {
+      const count = Math.min(chunk, jobCount - n * chunk);
       const items = Array.from({ length: count }, (_, i) => {
         const at = n * chunk + i;
         return { target: TARGET, key: `k${at % 1_000}`, version: at, payload: { at, text: textOf(at, bytes) } };
@@ -114,7 +114,7 @@ async function fill({ mongoUri, say }: BenchContext, database: string, bytes: nu
   }
 }
 
-/** Text that does not shrink to nothing where a server compresses. */
+/** Builds a different payload for each job, to limit how much the server can compress. */
 function textOf(i: number, bytes: number): string {
   const word = (i * 2_654_435_761).toString(36);
   return word.repeat(Math.ceil(bytes / word.length)).slice(0, bytes);

@@ -1,6 +1,7 @@
-// The fast lane as it would be written by hand for one purpose, without leases, order, retries or fences, one loop per
-// partition. `batches`: read 100, mark once, one send of 100, one delete: what cannot be beaten by much. `rowByRow`: the
-// same read, then per row a mark, an awaited send and a delete: what the engine replaces.
+// Baselines for the fast lane: minimal outbox loops, one per partition, with no leases, ordering, retries or fencing.
+// Both read 100 jobs at a time.
+// - `batched` writes one in-flight marker, sends once and deletes once per batch. This is close to the upper bound.
+// - `unbatched` does those three steps for each job, like the legacy engine.
 import type { Connection, mongo } from 'mongoose';
 import type { BenchTopic } from '../kafka_topic.js';
 import { inChunks, workItem } from '../work.js';
@@ -8,7 +9,7 @@ import { inChunks, workItem } from '../work.js';
 const BATCH = 100;
 const LANE = 'fast';
 
-interface Row {
+interface BaselineJob {
   _id: mongo.ObjectId;
   partition: number;
   key: string;
@@ -16,9 +17,9 @@ interface Row {
   headers: Record<string, string>;
 }
 
-export type Way = 'batches' | 'rowByRow';
+export type SendMode = 'batched' | 'unbatched';
 
-export class FastLaneCeiling {
+export class FastLaneBaseline {
   private readonly jobs: mongo.Collection;
   private readonly partitions: mongo.Collection<{ _id: number; owner: string; in_flight: unknown }>;
 
@@ -31,8 +32,8 @@ export class FastLaneCeiling {
     this.partitions = connection.db!.collection('partitions');
   }
 
-  /** New collections with `rows` rows, spread over the partitions; every statement was run once before. */
-  async fill(rows: number): Promise<void> {
+  /** Recreates the collections, warms up both loops, then inserts `jobCount` jobs across the partitions. */
+  async fill(jobCount: number): Promise<void> {
     await this.jobs.drop().catch(() => false);
     await this.partitions.drop().catch(() => false);
     await this.jobs.createIndex(
@@ -43,26 +44,28 @@ export class FastLaneCeiling {
       Array.from({ length: this.count }, (_, _id) => ({ _id, owner: 'me', in_flight: null })),
     );
     await this.insert(10 * this.count);
-    await this.drain('batches');
+    await this.drain('batched');
     await this.insert(this.count);
-    await this.drain('rowByRow');
-    await this.insert(rows);
+    await this.drain('unbatched');
+    await this.insert(jobCount);
   }
 
-  /** Answers how many rows were sent. */
-  async drain(way: Way): Promise<number> {
-    const loops = Array.from({ length: this.count }, (_, partition) => this[way](partition));
+  /** Returns the number of jobs sent. */
+  async drain(mode: SendMode): Promise<number> {
+    const loops = Array.from({ length: this.count }, (_, partition) => this[mode](partition));
     return (await Promise.all(loops)).reduce((sum, sent) => sum + sent, 0);
   }
 
-  private async insert(rows: number): Promise<void> {
+  private async insert(jobCount: number): Promise<void> {
     const base = Date.now() - 1_000_000;
-    await inChunks(rows, 1_000, (from, to) =>
-      this.jobs.insertMany(Array.from({ length: to - from }, (_, i) => this.row(from + i, new Date(base + from + i)))),
+    await inChunks(jobCount, 1_000, (from, to) =>
+      this.jobs.insertMany(
+        Array.from({ length: to - from }, (_, i) => this.buildJob(from + i, new Date(base + from + i))),
+      ),
     );
   }
 
-  private row(i: number, next_run_at: Date) {
+  private buildJob(i: number, next_run_at: Date) {
     const { key, payload, headers } = workItem(i);
     return {
       lane: LANE,
@@ -79,50 +82,50 @@ export class FastLaneCeiling {
     };
   }
 
-  private read(partition: number): Promise<Row[]> {
+  private read(partition: number): Promise<BaselineJob[]> {
     return this.jobs
       .find({ lane: LANE, partition, status: 'queued', next_run_at: { $lte: new Date() } })
       .sort({ next_run_at: 1 })
       .limit(BATCH)
-      .toArray() as Promise<Row[]>;
+      .toArray() as Promise<BaselineJob[]>;
   }
 
-  private async mark(partition: number, rows: readonly Row[]): Promise<void> {
-    const in_flight = { from: rows[0]!._id, to: rows.at(-1)!._id, count: rows.length, at: new Date() };
+  private async writeMarker(partition: number, jobs: readonly BaselineJob[]): Promise<void> {
+    const in_flight = { from: jobs[0]!._id, to: jobs.at(-1)!._id, count: jobs.length, at: new Date() };
     await this.partitions.updateOne({ _id: partition, owner: 'me' }, { $set: { in_flight } });
   }
 
-  private async batches(partition: number): Promise<number> {
+  private async batched(partition: number): Promise<number> {
     for (let sent = 0; ;) {
-      const rows = await this.read(partition);
-      if (rows.length === 0) return sent;
-      await this.mark(partition, rows);
-      await this.topic.send(rows.map(toMessage));
-      await this.jobs.deleteMany({ _id: { $in: rows.map((row) => row._id) } });
-      sent += rows.length;
+      const jobs = await this.read(partition);
+      if (jobs.length === 0) return sent;
+      await this.writeMarker(partition, jobs);
+      await this.topic.send(jobs.map(toMessage));
+      await this.jobs.deleteMany({ _id: { $in: jobs.map((job) => job._id) } });
+      sent += jobs.length;
     }
   }
 
-  private async rowByRow(partition: number): Promise<number> {
+  private async unbatched(partition: number): Promise<number> {
     for (let sent = 0; ;) {
-      const rows = await this.read(partition);
-      if (rows.length === 0) return sent;
-      for (const row of rows) {
-        await this.mark(partition, [row]);
-        await this.topic.send([toMessage(row)]);
-        await this.jobs.deleteOne({ _id: row._id });
+      const jobs = await this.read(partition);
+      if (jobs.length === 0) return sent;
+      for (const job of jobs) {
+        await this.writeMarker(partition, [job]);
+        await this.topic.send([toMessage(job)]);
+        await this.jobs.deleteOne({ _id: job._id });
         sent++;
       }
     }
   }
 }
 
-/** On the wire as long as the product's record, which has a `traceparent` always. */
-function toMessage(row: Row) {
-  const id = row._id.toHexString();
+/** Includes a `traceparent` header, as Sidelane always does, so that the records have the same size. */
+function toMessage(job: BaselineJob) {
+  const id = job._id.toHexString();
   return {
-    key: row.key,
-    value: JSON.stringify(row.payload),
-    headers: { event_id: id, ...row.headers, traceparent: `00-${id}00000000-${id.slice(-16)}-01` },
+    key: job.key,
+    value: JSON.stringify(job.payload),
+    headers: { event_id: id, ...job.headers, traceparent: `00-${id}00000000-${id.slice(-16)}-01` },
   };
 }

@@ -1,23 +1,24 @@
-// The long lane as it would be written by hand: claim 100 rows under one token in three commands, run them, end them.
-// `gathered`: one delete for all rows of a claim; `oneByOne`: one delete a row, twenty at a time. No leases, no slots, no
-// priorities, no codes.
+// Baselines for the long lane: a minimal loop that claims 100 jobs in three commands, runs them and deletes them. It
+// has no leases, concurrency slots, priorities or job codes.
+// - `batched` deletes all jobs of a claim in one command.
+// - `oneByOne` deletes each job separately, 20 at a time.
 import { mongo, type Connection } from 'mongoose';
-import { inChunks, pool, workItem } from '../work.js';
+import { inChunks, runConcurrently, workItem } from '../work.js';
 
 const LANE = 'long';
 const BATCH = 100;
 const HANDLERS = 20;
 
-export type Ending = 'gathered' | 'oneByOne';
+export type DeleteMode = 'batched' | 'oneByOne';
 
-export class LongLaneCeiling {
+export class LongLaneBaseline {
   private readonly jobs: mongo.Collection;
 
   constructor(connection: Connection) {
     this.jobs = connection.db!.collection('jobs');
   }
 
-  async fill(rows: number): Promise<void> {
+  async fill(jobCount: number): Promise<void> {
     await this.jobs.drop().catch(() => false);
     await this.jobs.createIndex(
       { lane: 1, next_run_at: 1 },
@@ -30,22 +31,22 @@ export class LongLaneCeiling {
     await this.insert(2 * BATCH);
     await this.drain('oneByOne');
     await this.insert(2 * BATCH);
-    await this.drain('gathered');
-    await this.insert(rows);
+    await this.drain('batched');
+    await this.insert(jobCount);
   }
 
-  /** Answers how many rows were run. */
-  async drain(ending: Ending): Promise<number> {
+  /** Returns the number of jobs run. */
+  async drain(mode: DeleteMode): Promise<number> {
     for (let run = 0; ;) {
-      const rows = await this.claim();
-      if (rows.length === 0) return run;
-      run += await (ending === 'gathered' ? this.endTogether(rows) : this.endEach(rows));
+      const jobs = await this.claim();
+      if (jobs.length === 0) return run;
+      run += await (mode === 'batched' ? this.runAndDeleteBatch(jobs) : this.runAndDeleteEach(jobs));
     }
   }
 
-  private async insert(rows: number): Promise<void> {
+  private async insert(jobCount: number): Promise<void> {
     const now = new Date();
-    await inChunks(rows, 1_000, (from, to) =>
+    await inChunks(jobCount, 1_000, (from, to) =>
       this.jobs.insertMany(
         Array.from({ length: to - from }, (_, i) => {
           const { key, payload, headers } = workItem(from + i);
@@ -66,28 +67,28 @@ export class LongLaneCeiling {
     if (found.length === 0) return [];
     const claim_token = new mongo.ObjectId().toString();
     await this.jobs.updateMany(
-      { _id: { $in: found.map((row) => row._id) }, status: 'queued' },
+      { _id: { $in: found.map((job) => job._id) }, status: 'queued' },
       { $set: { status: 'in_flight', claim_token, claimed_at: new Date() }, $inc: { attempts: 1 } },
     );
     return this.jobs.find({ claim_token }).toArray();
   }
 
-  private async endTogether(rows: readonly mongo.BSON.Document[]): Promise<number> {
-    await Promise.all(rows.map(handle));
-    const ids = rows.map((row) => row['_id'] as mongo.ObjectId);
-    const { deletedCount } = await this.jobs.deleteMany({ _id: { $in: ids }, claim_token: rows[0]!['claim_token'] });
+  private async runAndDeleteBatch(jobs: readonly mongo.BSON.Document[]): Promise<number> {
+    await Promise.all(jobs.map(handle));
+    const ids = jobs.map((job) => job['_id'] as mongo.ObjectId);
+    const { deletedCount } = await this.jobs.deleteMany({ _id: { $in: ids }, claim_token: jobs[0]!['claim_token'] });
     return deletedCount;
   }
 
-  private async endEach(rows: readonly mongo.BSON.Document[]): Promise<number> {
-    let ended = 0;
-    await pool(rows.length, HANDLERS, async (i) => {
-      const { _id, claim_token } = rows[i]!;
+  private async runAndDeleteEach(jobs: readonly mongo.BSON.Document[]): Promise<number> {
+    let deleted = 0;
+    await runConcurrently(jobs.length, HANDLERS, async (i) => {
+      const { _id, claim_token } = jobs[i]!;
       await handle();
       const { deletedCount } = await this.jobs.deleteOne({ _id: _id as mongo.ObjectId, claim_token });
-      ended += deletedCount;
+      deleted += deletedCount;
     });
-    return ended;
+    return deleted;
   }
 }
 

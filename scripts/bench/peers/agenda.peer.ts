@@ -1,4 +1,5 @@
-// Agenda with the settings that drained fastest here: a lock limit, a short poll, finished jobs removed.
+// Benchmark adapter for Agenda, with the fastest settings we found: a lock limit, a short poll interval, and removal of
+// finished jobs.
 import { Agenda } from 'agenda';
 import { MongoBackend } from '@agendajs/mongo-backend';
 import type { Connection } from 'mongoose';

@@ -1,4 +1,4 @@
-// BullMQ on Redis in memory, finished jobs dropped: the kindest settings. Its keys have a prefix of their own.
+// Benchmark adapter for BullMQ, with its fastest settings: in-memory Redis and removal of finished jobs.
 import { Queue, Worker } from 'bullmq';
 import { randomUUID } from 'node:crypto';
 import { payloadOf } from '../work.js';

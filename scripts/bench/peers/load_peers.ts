@@ -1,20 +1,20 @@
-// The other queues are packages of the benches alone (../package.json), so that nobody else has to install them. The first
-// bench that needs them does, and again after their lock has changed: import peers from here only.
+// Installs and loads the queue libraries that Sidelane is compared with ("peers"). They are listed in ../package.json
+// and installed on first use, or when the lockfile changes. Always import their adapters through this file.
 import { execFileSync } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 const HOME = new URL('../', import.meta.url);
 const LOCK = new URL('package-lock.json', HOME);
-/** npm writes it last, so an install that broke off is begun anew. */
+/** npm writes this file last, so an interrupted install is detected and repeated. */
 const INSTALLED = new URL('node_modules/.package-lock.json', HOME);
 
 const changedAt = (file: URL): number => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
 
-export async function loadPeers(say: (line: string) => void) {
+export async function loadPeers(log: (line: string) => void) {
   if (changedAt(INSTALLED) < changedAt(LOCK)) {
-    say('installing the queues to compare with');
-    // Standard output is the bench's result.
+    log('installing the queues to compare with');
+    // Send npm's output to stderr, because stdout is reserved for the benchmark results.
     execFileSync('npm', ['ci'], { cwd: fileURLToPath(HOME), stdio: ['ignore', process.stderr, process.stderr] });
   }
   return {

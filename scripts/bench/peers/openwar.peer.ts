@@ -1,4 +1,5 @@
-// @openwar/mongodb-queue, the fastest other queue on MongoDB that was measured: loops of get and ack, as its users write.
+// Benchmark adapter for @openwar/mongodb-queue, the fastest other MongoDB queue we measured. It runs concurrent
+// get-and-ack loops, which is how the library is normally used.
 import mongoDbQueue, { type MongoDbQueue } from '@openwar/mongodb-queue';
 import type { Connection } from 'mongoose';
 import { setTimeout as wait } from 'node:timers/promises';

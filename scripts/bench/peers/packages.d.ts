@@ -1,5 +1,5 @@
-// What the benches call of the other queues. Written down here because a clone has none of their packages until a bench
-// needs them (load_peers.ts), and its types are checked all the same.
+// Minimal type declarations for the other queue libraries. They are installed only when a benchmark needs them, but
+// type checking must also pass without them.
 declare module 'agenda' {
   export class Agenda {
     constructor(options: object);

@@ -1,26 +1,26 @@
-// Drain and enqueue of a peer, as sides.
+// Measures the drain and enqueue throughput of another queue library.
 import type { CommandCount } from '../command_count.js';
-import type { Side } from '../measure.js';
-import { inChunks, pool, seconds } from '../work.js';
+import type { Variant } from '../measure.js';
+import { inChunks, runConcurrently, seconds } from '../work.js';
 import type { Peer } from './peer.types.js';
 
-/** Without a job for so long a drain has stalled. */
+/** A drain counts as stalled if no job finishes for this long. */
 const STALL_MS = 20_000;
-const WARM_ROWS = 50;
+const WARM_JOBS = 50;
 
-export function drainSide(name: string, peer: Peer, rows: number, commands?: CommandCount): Side {
+export function drainVariant(name: string, peer: Peer, jobCount: number, commands?: CommandCount): Variant {
   return {
     name,
-    unit: 'rows/s',
+    unit: 'jobs/s',
     round: async () => {
       await peer.open();
-      await fillPeer(peer, WARM_ROWS);
-      await drain(peer, WARM_ROWS);
+      await fillPeer(peer, WARM_JOBS);
+      await drain(peer, WARM_JOBS);
       await peer.stop();
-      await fillPeer(peer, rows);
+      await fillPeer(peer, jobCount);
       commands?.reset();
-      const value = await drain(peer, rows);
-      const counts: Record<string, number> = commands ? { 'commands/row': commands.total / rows } : {};
+      const value = await drain(peer, jobCount);
+      const counts: Record<string, number> = commands ? { 'commands/job': commands.total / jobCount } : {};
       await peer.stop();
       return { value, counts };
     },
@@ -28,12 +28,12 @@ export function drainSide(name: string, peer: Peer, rows: number, commands?: Com
 }
 
 /**
- * Jobs per second. Agenda now and then leaves the jobs of its first poll locked for ten minutes: a drain that stalls counts
- * with what it ran until then, which says so on the error stream.
+ * Returns jobs per second. Agenda sometimes leaves the jobs of its first poll locked for ten minutes. If a drain
+ * stalls, this logs a warning and returns the rate up to the last finished job.
  */
 async function drain(peer: Peer, count: number): Promise<number> {
-  const began = performance.now();
-  let [done, last] = [0, began];
+  const startedAt = performance.now();
+  let [done, last] = [0, startedAt];
   let stalled: NodeJS.Timeout | undefined;
   await new Promise<void>((resolve, reject) => {
     const stall = (): void => {
@@ -50,25 +50,25 @@ async function drain(peer: Peer, count: number): Promise<number> {
     stalled = setTimeout(stall, STALL_MS);
     peer.start({ onStart: () => undefined, onDone }).catch(reject);
   }).finally(() => clearTimeout(stalled));
-  return done / ((last - began) / 1_000);
+  return done / ((last - startedAt) / 1_000);
 }
 
-async function fillPeer(peer: Peer, rows: number): Promise<void> {
-  if (peer.enqueueMany) await inChunks(rows, 500, (from, to) => peer.enqueueMany!(from, to));
-  else await pool(rows, 16, (i) => peer.enqueue(i));
+async function fillPeer(peer: Peer, jobCount: number): Promise<void> {
+  if (peer.enqueueMany) await inChunks(jobCount, 500, (from, to) => peer.enqueueMany!(from, to));
+  else await runConcurrently(jobCount, 16, (i) => peer.enqueue(i));
 }
 
-/** One call a job, `width` at a time. */
-export function enqueueSide(name: string, peer: Peer, rows: number, width: number): Side {
+/** Measures single-job enqueues from `concurrency` concurrent callers. */
+export function enqueueVariant(name: string, peer: Peer, jobCount: number, concurrency: number): Variant {
   return {
     name,
     unit: 'jobs/s',
     round: async () => {
       await peer.open();
-      await pool(width * 2, width, (i) => peer.enqueue(i));
-      const began = performance.now();
-      await pool(rows, width, (i) => peer.enqueue(i));
-      return { value: rows / seconds(began) };
+      await runConcurrently(concurrency * 2, concurrency, (i) => peer.enqueue(i));
+      const startedAt = performance.now();
+      await runConcurrently(jobCount, concurrency, (i) => peer.enqueue(i));
+      return { value: jobCount / seconds(startedAt) };
     },
   };
 }

@@ -1,8 +1,8 @@
-// What every peer can do. Types only.
+// The adapter interface for a peer: another queue library that the benchmarks compare Sidelane with.
 export interface PeerListener {
-  /** A handler began, with the number its job was enqueued under. */
+  /** Called when a handler starts. `i` is the index that was passed to `enqueue`. */
   onStart(i: number): void;
-  /** A job is done and off the queue. */
+  /** Called when a job has finished and left the queue. */
   onDone(): void;
 }
 
