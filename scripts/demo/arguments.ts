@@ -1,4 +1,4 @@
-// Parses the command line of `npm run demo`. Pure.
+// Parses the command line of `npm run demo`.
 import { parseArgs } from 'node:util';
 
 export const USAGE = `usage: npm run demo -- [--orders N] [--receiver auto|kafka|http] [--hints on|off] [--json]
@@ -39,10 +39,10 @@ export function parseDemoArguments(args: string[]): DemoOptions {
 
 function wholeNumber(flag: string, text: string, min: number): number {
   if (Number.isSafeInteger(Number(text)) && Number(text) >= min) return Number(text);
-  throw new Error(`${flag}: expected a whole number from ${min}, got ${JSON.stringify(text)}`);
+  throw new Error(`${flag}: expected a whole number of at least ${min}, got ${JSON.stringify(text)}`);
 }
 
-function oneOf<const Word extends string>(flag: string, text: string, words: readonly Word[]): Word {
-  if (words.includes(text as Word)) return text as Word;
-  throw new Error(`${flag}: expected one of ${words.join(', ')}, got ${JSON.stringify(text)}`);
+function oneOf<const Choice extends string>(flag: string, text: string, choices: readonly Choice[]): Choice {
+  if (choices.includes(text as Choice)) return text as Choice;
+  throw new Error(`${flag}: expected one of ${choices.join(', ')}, got ${JSON.stringify(text)}`);
 }

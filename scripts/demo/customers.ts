@@ -1,4 +1,4 @@
-// The customers: each creates orders and changes their status through whichever pod answers.
+// Simulated customers that create orders and update their status through any live pod.
 import { setTimeout as wait } from 'node:timers/promises';
 import type { Pod } from './pod.js';
 
@@ -7,20 +7,20 @@ const STEPS = ['picked', 'shipped', 'delivered'] as const;
 export interface Tally {
   orders: number;
   changes: number;
-  /** Changes the sample refused in the middle of its transaction. */
+  /** Status changes that the sample application rejected, which rolled back their transaction. */
   rolled_back: number;
 }
 
 export class Customers {
   readonly tally: Tally = { orders: 0, changes: 0, rolled_back: 0 };
-  private turn = 0;
+  private nextPod = 0;
 
   constructor(
     private readonly pods: () => Pod[],
     private readonly prefix: string,
   ) {}
 
-  /** One order through all its states; every fifth also asks for something its state does not allow. */
+  /** Creates an order and moves it through every status. Every fifth order also attempts an invalid transition. */
   async order(number: number): Promise<void> {
     const delivery_no = `${this.prefix}-${number}`;
     const channel = number % 2 === 0 ? 'retail' : 'wholesale';
@@ -28,8 +28,8 @@ export class Customers {
     await this.send('POST', '', { delivery_no, channel, recipient: 'Ada Brown', items });
     this.tally.orders++;
     if (number % 5 === 0) {
-      const answer = await this.send('PATCH', `/${delivery_no}/status`, { status: 'delivered' });
-      if (answer === 409) this.tally.rolled_back++;
+      const httpStatus = await this.send('PATCH', `/${delivery_no}/status`, { status: 'delivered' });
+      if (httpStatus === 409) this.tally.rolled_back++;
     }
     for (const status of STEPS) {
       await this.send('PATCH', `/${delivery_no}/status`, { status });
@@ -37,20 +37,20 @@ export class Customers {
     }
   }
 
-  /** Asks another pod when one has died. The dead pod may have committed: the repeated request then gets a 409. */
+  /** Sends a request, retrying on another pod if it fails. If the failed pod had committed, the retry returns 409. */
   private async send(method: string, path: string, body: object): Promise<number> {
     for (let attempt = 0; attempt < 100; attempt++) {
       const pods = this.pods().filter((pod) => pod.alive);
-      const pod = pods[this.turn++ % pods.length];
+      const pod = pods[this.nextPod++ % pods.length];
       try {
         const headers = { 'content-type': 'application/json' };
-        const answer = await fetch(`${pod!.url}${path}`, { method, headers, body: JSON.stringify(body) });
-        if (answer.status < 500) return answer.status;
+        const response = await fetch(`${pod!.url}${path}`, { method, headers, body: JSON.stringify(body) });
+        if (response.status < 500) return response.status;
       } catch {
-        // the pod is gone; another one answers
+        // The pod is down. Retry on the next one.
       }
       await wait(100);
     }
-    throw new Error(`no pod answered ${method} ${path}`);
+    throw new Error(`no pod responded to ${method} ${path}`);
   }
 }

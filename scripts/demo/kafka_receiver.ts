@@ -7,7 +7,7 @@ import { createTopics } from '../services/kafka/kafka_topics.js';
 import type { Log } from '../services/services.js';
 import { parseArrival, TOPICS, type OnArrival, type Receiver } from './receiver.js';
 
-/** Starts a broker for this process alone, so that it can be frozen. */
+/** Starts a dedicated broker, so that the demo can freeze it without affecting other processes. */
 export async function startKafkaReceiver(onArrival: OnArrival, log: Log): Promise<Receiver> {
   const broker = await startKafka(log);
   const consumer = await consumeTopics(broker.brokers, onArrival).catch(async (error: unknown) => {
@@ -40,7 +40,7 @@ export async function consumeTopics(brokers: string, onArrival: OnArrival): Prom
   });
   await consumer.connect();
   await consumer.subscribe({ topics: TOPICS });
-  // The first fetch fixes the offsets to start from.
+  // Wait for the first fetch, which determines the consumer's starting offsets.
   const fetched = new Promise((resolve) => consumer.on(consumer.events.FETCH, resolve));
   await consumer.run({
     eachMessage: async ({ topic, message }) => {

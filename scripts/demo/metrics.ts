@@ -1,12 +1,12 @@
-// Sums up the metrics pages of the living pods. A dead pod's counters are gone with it.
+// Scrapes and sums the Prometheus metrics of the live pods. The counters of a killed pod are lost.
 import type { Pod } from './pod.js';
 
-/** `name{label="value",…} number`, as Prometheus reads it. */
+/** Matches one line of the Prometheus text format: `name{label="value",…} number`. */
 const SAMPLE = /^(\w+)(?:\{(.*)\})? (\S+)$/;
 
 export interface Scraped {
   enqueued: number;
-  /** Runs by the class of their outcome. */
+  /** The number of finished runs per outcome. */
   ended: Record<string, number>;
   dead: number;
 }

@@ -96,7 +96,10 @@ export class OrdersDemo {
     await Promise.all(Array.from({ length: CUSTOMERS }, customer));
   }
 
-  /** Kills the first pod, which is sure to own partitions, after a third of the orders. Freezes after two thirds. */
+  /**
+   * After a third of the orders, kills the first pod, which always owns partitions. After two thirds, freezes the
+   * receiver.
+   */
   private async injectFaults(receiver: Receiver, env: Record<string, string>): Promise<void> {
     await this.ordersPlaced(1 / 3);
     this.log('Killing pod 1 with SIGKILL. Its partitions wait until their 30 s leases expire.');
@@ -106,8 +109,10 @@ export class OrdersDemo {
   }
 
   private async freeze(receiver: Receiver): Promise<void> {
-    if (!receiver.freeze) return this.log('The demo does not freeze a broker that KAFKA_BROKERS names.');
-    // The killed pod may have owned every partition. A freeze before the takeover would then interrupt no send.
+    if (!receiver.freeze)
+      return this.log('Skipping the broker freeze, because KAFKA_BROKERS points to an external broker.');
+    // Wait until events arrive again. If the killed pod owned every partition, nothing is sent before the takeover, and
+    // the freeze would have no effect.
     const before = this.arrivals.length;
     const deadline = performance.now() + TAKEOVER_MS;
     while (this.arrivals.length === before && performance.now() < deadline) await sleep(5);
@@ -119,7 +124,7 @@ export class OrdersDemo {
     while (this.customers.tally.orders < this.options.orders * share) await sleep(20);
   }
 
-  /** An event counts as lost until the consumer has read it, and a duplicate may still follow the last event. */
+  /** Polls until no event is waiting or missing, then waits one more interval to catch late duplicates. */
   private async drain(): Promise<Counts> {
     const deadline = performance.now() + DRAIN_TIMEOUT_MS;
     for (let settled = false; !settled && performance.now() < deadline; await sleep(POLL_MS)) {

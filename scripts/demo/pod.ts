@@ -1,4 +1,4 @@
-// One pod of the sample application: a process of its own, reached through HTTP.
+// Runs one pod of the sample application as a child process.
 import { spawn, type ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 
@@ -8,7 +8,7 @@ export class Pod {
     readonly origin: string,
   ) {}
 
-  /** Where customers change delivery orders. */
+  /** The URL of the delivery orders API. */
   get url(): string {
     return `${this.origin}/api/v1/delivery-orders`;
   }
@@ -22,10 +22,10 @@ export class Pod {
       env: { ...process.env, PORT: '0', HOST: '127.0.0.1', ...env },
       stdio: ['ignore', 'pipe', 'pipe'],
     });
-    let said = '';
-    child.stderr.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-4_000)));
+    let stderr = '';
+    child.stderr.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-4_000)));
     const port = await new Promise<string>((resolve, reject) => {
-      child.once('exit', (code) => reject(new Error(`a pod ended at its start with ${code}: ${said}`)));
+      child.once('exit', (code) => reject(new Error(`a pod exited during startup with code ${code}: ${stderr}`)));
       createInterface({ input: child.stdout }).on('line', (line) => {
         const found = /^listening (\d+)$/.exec(line);
         if (found) resolve(found[1]!);
@@ -38,17 +38,17 @@ export class Pod {
     return this.child.exitCode === null && this.child.signalCode === null;
   }
 
-  /** Ends the pod at once: it gives no lease back and writes no outcome. */
+  /** Simulates a crash: the pod releases no leases and writes no outcomes. */
   kill(): void {
     this.child.kill('SIGKILL');
   }
 
-  /** Lets the pod end in order; returns its exit code or its signal. */
+  /** Shuts the pod down gracefully and returns its exit code or signal. */
   async stop(): Promise<number | string> {
     if (this.alive) {
-      const ended = new Promise((resolve) => this.child.once('exit', resolve));
+      const exited = new Promise((resolve) => this.child.once('exit', resolve));
       this.child.kill('SIGTERM');
-      await ended;
+      await exited;
     }
     return this.child.exitCode ?? this.child.signalCode ?? 'nothing';
   }

@@ -1,4 +1,4 @@
-// Compares what the sample committed with what the receiver got. Pure.
+// Checks the demo's delivery guarantees by comparing the committed events with the received events.
 import { MAY_HAVE_ARRIVED } from '../../src/jobs/policy/deaths.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { AT_LEAST_ONCE_TOPIC, AT_MOST_ONCE_TOPIC, type Arrival } from './receiver.js';
@@ -74,7 +74,7 @@ function countDuplicates(arrivals: readonly Arrival[], topic: string): number {
   return ids.length - new Set(ids).size;
 }
 
-/** Counts first arrivals that came after a higher version of their order. A second arrival is a duplicate. */
+/** Counts events that arrived after a higher version of the same order. Duplicates are ignored. */
 function countOutOfOrder(arrivals: readonly Arrival[]): number {
   const seen = new Set<string>();
   const highest = new Map<string, number>();

@@ -1,5 +1,5 @@
-// The sample application with the partners that fail on purpose, two schedules more, one from data, and a route that puts back what is
-// missing of the rows to show.
+// The root module of `npm run dev`. It extends the sample application with targets that fail on purpose, example
+// schedules, and a route that recreates missing example jobs.
 import { Controller, HttpCode, Inject, Injectable, Module, Post, type OnModuleInit } from '@nestjs/common';
 import { ApiTags } from '@nestjs/swagger';
 import { AppModule } from '../../src/app.module.js';
@@ -8,21 +8,21 @@ import { Schedule, SchedulesService } from '../../src/entries/schedules.js';
 import { PARTNERS, rowsToShow } from './partners.js';
 
 @Injectable()
-class Partners implements OnModuleInit {
+class ExampleTargets implements OnModuleInit {
   constructor(@Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry) {}
 
   onModuleInit(): void {
-    for (const partner of PARTNERS) this.targets.register(partner);
+    for (const target of PARTNERS) this.targets.register(target);
   }
 }
 
 @Injectable()
 class Schedules {
-  /** So often that a past slot can be looked at right after the first start. */
+  /** Runs every ten seconds, so that the console has a past run to show soon after startup. */
   @Schedule({ code: 'stock_check', cron: '*/10 * * * * *' })
   async checkStock(): Promise<void> {}
 
-  /** Switched off by the command that starts the pods. */
+  /** An example of a disabled schedule. seed.ts disables it at startup. */
   @Schedule({ code: 'weekly_invoices', cron: '0 6 * * MON' })
   async sendInvoices(): Promise<void> {}
 }
@@ -38,16 +38,16 @@ class SeedController {
   @Post('seed')
   @HttpCode(200)
   async seed(): Promise<{ added: number }> {
-    const rows = await this.sideEffect.enqueueMany(rowsToShow());
+    const results = await this.sideEffect.enqueueMany(rowsToShow());
     await this.schedules.set({
       target: 'reminders:send',
       name: 'customer 17',
       cron: '0 8 * * MON',
       payload: { customer: '17' },
     });
-    return { added: rows.filter(({ inserted }) => inserted).length };
+    return { added: results.filter(({ inserted }) => inserted).length };
   }
 }
 
-@Module({ imports: [AppModule], providers: [Partners, Schedules], controllers: [SeedController] })
+@Module({ imports: [AppModule], providers: [ExampleTargets, Schedules], controllers: [SeedController] })
 export class DevModule {}

@@ -1,11 +1,11 @@
-// The environment of a pod of `npm run dev`. Starts the services if needed; only MongoDB is required. A pod that is
-// started alone, in a debugger, gets the same database and so joins the others.
+// Builds the environment variables for the pods of `npm run dev`, and starts the services if needed. Only MongoDB is
+// required. A pod started from a debugger uses the same database, so it joins the other pods.
 import { startHttpReceiver } from '../demo/http_receiver.js';
 import { consumeTopics } from '../demo/kafka_receiver.js';
 import type { Arrival } from '../demo/receiver.js';
 import { up, upIfAvailable, type Log } from '../services/services.js';
 
-/** Opens the admin API; good for nothing else than pods on the loopback interface. */
+/** The admin API token for development. It is public, so use it only for pods that listen on loopback. */
 export const ADMIN_TOKEN = 'sidelane-dev-admin';
 
 /** `showEvent` gets one line for each event that the sample delivers, until the process ends. */
@@ -22,7 +22,7 @@ export async function devEnvironment(log: Log, showEvent: Log = log): Promise<Re
     MONGO_URI: uri.href,
     QUEUE_REDIS_URL: redisUrl,
     ADMIN_TOKENS: `dev:admin:${ADMIN_TOKEN}`,
-    // A restart must not wait for the report that takes ten minutes: it is given back, and runs again.
+    // Keep restarts fast: the ten-minute example job is interrupted and runs again after the restart.
     SHUTDOWN_GRACE_MS: process.env['SHUTDOWN_GRACE_MS'] || '500',
   };
 }

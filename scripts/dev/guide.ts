@@ -1,4 +1,4 @@
-// What the command prints when everything is there. Every `curl` line can be pasted into another terminal as it stands.
+// The message that `npm run dev` prints when it is ready. Each `curl` command can be pasted into a terminal unchanged.
 import { styleText } from 'node:util';
 import { TOPICS } from '../demo/receiver.js';
 import type { DevPod } from './pod.process.js';
@@ -6,16 +6,16 @@ import type { Seen } from './sights.js';
 
 const NEW_ORDER = `{"delivery_no":"DO-'$RANDOM'","channel":"retail","recipient":"Ada Brown","items":[{"sku":"TEA-250G","quantity":1}]}`;
 
-/** In a terminal the commands stand back, so that the words between them can be found. */
+/** Indents a command and dims it in a terminal, so that the descriptions stand out. */
 const command = (text: string): string => `    ${process.stdout.isTTY ? styleText('dim', text) : text}`;
 
-export function guide(pods: readonly DevPod[], env: Record<string, string>, seen: readonly Seen[]): string {
+export function guide(pods: readonly DevPod[], env: Record<string, string>, examples: readonly Seen[]): string {
   const [first] = pods;
   const receiver = env['EVENTS_URL']
     ? `Events   ${env['EVENTS_URL']}, a local HTTP receiver in place of Kafka`
     : `Kafka    ${env['KAFKA_BROKERS']}, topics ${TOPICS.join(' and ')}`;
   return `
-The sample application is running in ${pods.length} pods. Save a file in src/ and they restart, one after the other.
+The sample application is running in ${pods.length} pods. They restart one at a time when you save a file in src/.
 
 ${pods.map(({ name, url, pid }) => `  ${name}    ${url}/health  ${url}/metrics  (pid ${pid})`).join('\n')}
   Console  ${first!.url}/api/jobs-console/
@@ -23,15 +23,15 @@ ${pods.map(({ name, url, pid }) => `  ${name}    ${url}/health  ${url}/metrics  
   MongoDB  ${env['MONGO_URI']}
   ${receiver}
 
-There are jobs in every state. To look at them, in another terminal:
+The database has example jobs in every state. Try these commands in another terminal:
 
-${seen.map(({ what, there, curl }) => `  ${what}${there ? '' : ' (not there yet)'}\n${command(curl)}`).join('\n')}
+${examples.map(({ description, ready, curl }) => `  ${description}${ready ? '' : ' (no data yet)'}\n${command(curl)}`).join('\n')}
 
-  a new order, whose event then shows up here
+  Create an order (its event is printed here)
 ${command(`curl -sw '\\n' -H 'Content-Type: application/json' ${first!.url}/api/v1/delivery-orders -d '${NEW_ORDER}'`)}
-  what has ended, or what you took away, comes back
+  Recreate example jobs that finished or were deleted
 ${command(`curl -sw '\\n' -X POST ${first!.url}/api/v1/dev/seed`)}
 
-Ctrl-C ends the pods and leaves the services running (npm run services -- down ends them).
+Ctrl-C stops the pods. The services keep running; stop them with: npm run services -- down
 `;
 }

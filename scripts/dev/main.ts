@@ -1,7 +1,11 @@
-// `npm run dev`: the sample application as two pods that restart when a source is saved, on a database of its own with
-// something in every state to look at. Ctrl-C ends the pods in order and leaves the services running. Environment:
-// `DEV_PORTS` (3001,3002; another free one where one is taken), `DEV_DATABASE` (sidelane_dev), `SHUTDOWN_GRACE_MS` (500),
-// `DEV_SOURCES` (src,scripts/dev; empty: no save restarts the pods).
+// `npm run dev`: runs the sample application as two pods, with example jobs in every state. The pods restart when a
+// source file changes. Ctrl-C shuts them down gracefully and leaves the services running.
+//
+// Environment variables:
+// - `DEV_PORTS`: one port per pod (default 3001,3002). A port that is in use is replaced by a free one.
+// - `DEV_DATABASE`: the database name (default sidelane_dev).
+// - `DEV_SOURCES`: the folders to watch (default src,scripts/dev). An empty value disables restarts.
+// - `SHUTDOWN_GRACE_MS`: how long a stopping pod waits for running jobs (default 500).
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { freePort } from '../services/loopback.port.js';
@@ -16,61 +20,62 @@ import { nextChange } from './source.watch.js';
 const SOURCES = (process.env['DEV_SOURCES'] ?? 'src,scripts/dev').split(',').filter(Boolean);
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-const say = (text: string): void => void process.stdout.write(`${text}\n`);
+const log = (text: string): void => void process.stdout.write(`${text}\n`);
 
-/** What is said while the rows to show fail one after the other: of interest only when the start itself fails. */
-let early: string[] | undefined = [];
-const pass = (text: string): void => void (early ? early.push(text) : process.stdout.write(text));
+/** Buffers pod output during startup, when example jobs fail on purpose. Printed only if startup fails. */
+let startupOutput: string[] | undefined = [];
+const forwardOutput = (text: string): void =>
+  void (startupOutput ? startupOutput.push(text) : process.stdout.write(text));
 
 const pods: DevPod[] = [];
 
-/** The page of the console, when its sources have changed. */
+/** Rebuilds the web console if its sources have changed. */
 const buildConsole = (): Promise<unknown> =>
   promisify(execFile)(process.execPath, ['--import', 'tsx', 'scripts/console.ts']);
 
 async function serve(): Promise<never> {
-  say('starting the services and the pods');
-  const env = await devEnvironment(say, (line) => pass(`${line}\n`));
+  log('starting the services and the pods');
+  const env = await devEnvironment(log, (line) => forwardOutput(`${line}\n`));
   const ports = (process.env['DEV_PORTS'] || '3001,3002').split(',').map(Number);
-  for (const port of ports) pods.push(new DevPod(`pod ${pods.length + 1}`, await freePort(port), env, pass));
+  for (const port of ports) pods.push(new DevPod(`pod ${pods.length + 1}`, await freePort(port), env, forwardOutput));
   const [started] = await Promise.all([Promise.all(pods.map((pod) => pod.start())), buildConsole()]);
   if (started.includes(false)) throw new Error('the pods did not start');
   await seed(pods[0]!.url);
-  say(guide(pods, env, await lookAround(pods[0]!.url)));
-  early = undefined;
+  log(guide(pods, env, await lookAround(pods[0]!.url)));
+  startupOutput = undefined;
   for (let change = nextChange(SOURCES); ;) {
     const file = await change;
-    change = nextChange(SOURCES); // before a restart reads the sources: nothing that is saved meanwhile may be missed
+    change = nextChange(SOURCES); // watch before restarting, so that changes made during the restart are not missed
     await restart(file);
   }
 }
 
-/** One after the other, as a deploy does it; while the new code does not start the other pod serves with the old. */
+/** Restarts the pods one at a time. If the new code fails to start, the remaining pods keep running the old code. */
 async function restart(file: string): Promise<void> {
-  say(`${file} changed`);
+  log(`${file} changed`);
   try {
     await buildConsole();
   } catch (error) {
-    return say(`the console was not built: ${(error as { stderr?: string }).stderr ?? String(error)}`);
+    return log(`the console build failed: ${(error as { stderr?: string }).stderr ?? String(error)}`);
   }
   for (const pod of pods) {
     const began = performance.now();
     await pod.stop();
     if (!(await pod.start())) return;
-    say(`${pod.name} restarted in ${((performance.now() - began) / 1000).toFixed(1)} s`);
+    log(`${pod.name} restarted in ${((performance.now() - began) / 1000).toFixed(1)} s`);
   }
 }
 
-const asked = new Promise<void>((resolve) => {
+const stopRequested = new Promise<void>((resolve) => {
   for (const signal of SIGNALS) process.on(signal, () => resolve());
 });
 try {
-  await Promise.race([serve(), asked]);
-  say('\nending the pods');
+  await Promise.race([serve(), stopRequested]);
+  log('\nstopping the pods');
 } catch (error) {
-  say(`${early?.join('') ?? ''}${error instanceof ServiceMissingError ? error.message : String(error)}`);
+  log(`${startupOutput?.join('') ?? ''}${error instanceof ServiceMissingError ? error.message : String(error)}`);
   process.exitCode = 1;
 }
-const ends = await Promise.all(pods.map((pod) => pod.end()));
-if (ends.length > 0) say(`pods ended with ${ends.join(', ')}`);
+const exitStatuses = await Promise.all(pods.map((pod) => pod.end()));
+if (exitStatuses.length > 0) log(`pods exited with ${exitStatuses.join(', ')}`);
 process.exit();

@@ -1,5 +1,5 @@
-// Partners of the sample that fail on purpose, each in its own way, with the rows that show it: together they have
-// something in every state. Rows come back by their `dedupe_key` when they are gone, and are never there twice.
+// Example targets and jobs for `npm run dev`. Several targets fail on purpose, so that there are jobs in every state.
+// Each job has a `dedupe_key`, so seeding again adds only the missing jobs.
 import { setTimeout as wait } from 'node:timers/promises';
 import { JobRejected, TargetOutcomeUnknown, TargetUnreachable } from '../../src/index.js';
 import type { EnqueueItem, EnqueueOptions, JobHandler, JobTargetOptions } from '../../src/index.js';
@@ -10,14 +10,14 @@ const HOUR = 60 * MINUTE;
 const PAGES = 200;
 const PAGE_MS = 3_000;
 
-const works: JobHandler = async () => undefined;
+const succeeds: JobHandler = async () => undefined;
 const failsWith =
   (error: () => Error): JobHandler =>
   async () => {
     throw error();
   };
 
-/** Ten minutes of work that can be watched, and that stops when it is told to. */
+/** Simulates a ten-minute job that reports progress and can be cancelled. */
 const writeReport: JobHandler = async (_, { progress, signal }) => {
   for (let page = 1; page <= PAGES; page++) {
     progress((100 * (page - 1)) / PAGES, `page ${page} of ${PAGES}`);
@@ -26,34 +26,36 @@ const writeReport: JobHandler = async (_, { progress, signal }) => {
 };
 
 export const PARTNERS: readonly JobTargetOptions[] = [
-  { name: 'reminders:send', lane: 'fast', handler: works },
-  /** Paused by the command that starts the pods. */
-  { name: 'mails:send', lane: 'fast', handler: works },
+  { name: 'reminders:send', lane: 'fast', handler: succeeds },
+  /** An example of an admin pause. seed.ts pauses this target at startup. */
+  { name: 'mails:send', lane: 'fast', handler: succeeds },
   {
     name: 'carrier:book',
     lane: 'fast',
-    // Two quick failures, then one every five minutes, for days: it is always about to be tried again.
+    // Retry twice quickly, then every five minutes for days, so that a job is always waiting for a retry.
     retry: { delays_ms: [200, 200, 5 * MINUTE], jitter: 0 },
     max_attempts: 5_000,
-    handler: failsWith(() => new Error('503: the depot is closed, try again later')),
+    handler: failsWith(() => new Error('503: service unavailable')),
   },
   {
     name: 'invoices:send',
     lane: 'fast',
-    handler: failsWith(() => new JobRejected('422: the customer has no tax number')),
+    handler: failsWith(() => new JobRejected('422: customer tax ID is missing')),
   },
   {
     name: 'labels:print',
     lane: 'fast',
     retry: { delays_ms: [200, 200], jitter: 0 },
     after_dead: 'block',
-    handler: failsWith(() => new Error('500: out of paper')),
+    handler: failsWith(() => new Error('500: internal server error')),
   },
   {
     name: 'texts:send',
     lane: 'fast',
     delivery_mode: 'at_most_once',
-    handler: failsWith(() => new TargetOutcomeUnknown('connection reset after the text was sent', { target_up: true })),
+    handler: failsWith(
+      () => new TargetOutcomeUnknown('connection reset after the request was sent', { target_up: true }),
+    ),
   },
   {
     name: 'stock:update',
@@ -63,37 +65,36 @@ export const PARTNERS: readonly JobTargetOptions[] = [
     ),
   },
   { name: 'reports:write', lane: 'long', handler: writeReport },
-  { name: 'archive:store', lane: 'long', keep_done_ms: 24 * HOUR, handler: works },
+  { name: 'archive:store', lane: 'long', keep_done_ms: 24 * HOUR, handler: succeeds },
 ];
 
-/** Enough of one kind that a few can be tried first. */
-const REFUSED = Array.from({ length: 12 }, (_, i) => `DO-${1001 + i}`);
+/** Enough rejected jobs for the console to offer retrying a few of them first. */
+const REJECTED_ORDERS = Array.from({ length: 12 }, (_, i) => `DO-${1001 + i}`);
 
-function row(target: string, delivery_no: string, more: EnqueueOptions = {}): EnqueueItem {
-  const dedupe_key = `${target}:${delivery_no}:${more.version ?? 0}`;
-  return { target, payload: { delivery_no }, key: delivery_no, dedupe_key, ...more };
+function job(target: string, delivery_no: string, options: EnqueueOptions = {}): EnqueueItem {
+  const dedupe_key = `${target}:${delivery_no}:${options.version ?? 0}`;
+  return { target, payload: { delivery_no }, key: delivery_no, dedupe_key, ...options };
 }
 
-/** A function, because "in two hours" is counted from the call. */
 export function rowsToShow(): EnqueueItem[] {
   return [
-    row('reminders:send', 'DO-1001', { delay_ms: 2 * HOUR }),
-    row('reminders:send', 'DO-1002', { delay_ms: 24 * HOUR }),
-    row('carrier:book', 'DO-1001', { version: 1 }),
-    row('carrier:book', 'DO-1001', { version: 2 }),
-    row('carrier:book', 'DO-1001', { version: 3 }),
-    row('carrier:book', 'DO-1002', { version: 1 }),
-    ...REFUSED.map((delivery_no) => row('invoices:send', delivery_no)),
-    // Due long after all pods have heard of the pause.
-    row('mails:send', 'DO-1001', { delay_ms: 30_000 }),
-    row('mails:send', 'DO-1002', { delay_ms: 30_000 }),
-    row('labels:print', 'DO-1001', { version: 1 }),
-    row('labels:print', 'DO-1001', { version: 2 }),
-    row('texts:send', 'DO-1001'),
-    row('stock:update', 'DO-1001'),
-    row('stock:update', 'DO-1002'),
-    row('reports:write', 'DO-1001'),
-    row('archive:store', 'DO-1001'),
-    row('archive:store', 'DO-1002'),
+    job('reminders:send', 'DO-1001', { delay_ms: 2 * HOUR }),
+    job('reminders:send', 'DO-1002', { delay_ms: 24 * HOUR }),
+    job('carrier:book', 'DO-1001', { version: 1 }),
+    job('carrier:book', 'DO-1001', { version: 2 }),
+    job('carrier:book', 'DO-1001', { version: 3 }),
+    job('carrier:book', 'DO-1002', { version: 1 }),
+    ...REJECTED_ORDERS.map((delivery_no) => job('invoices:send', delivery_no)),
+    // The delay gives every pod time to see the pause before these jobs are due.
+    job('mails:send', 'DO-1001', { delay_ms: 30_000 }),
+    job('mails:send', 'DO-1002', { delay_ms: 30_000 }),
+    job('labels:print', 'DO-1001', { version: 1 }),
+    job('labels:print', 'DO-1001', { version: 2 }),
+    job('texts:send', 'DO-1001'),
+    job('stock:update', 'DO-1001'),
+    job('stock:update', 'DO-1002'),
+    job('reports:write', 'DO-1001'),
+    job('archive:store', 'DO-1001'),
+    job('archive:store', 'DO-1002'),
   ];
 }

@@ -1,5 +1,5 @@
-// One pod of `npm run dev`. It answers on loopback only, at `PORT` (3000); `POD` is its name in the log. Ends in order on
-// SIGTERM and SIGINT, and when the command that started it is gone.
+// Entry point of one `npm run dev` pod. It listens on loopback at `PORT` (default 3000) and uses `POD` as its log
+// prefix. It shuts down gracefully on SIGTERM or SIGINT, or when its parent process exits.
 import 'reflect-metadata';
 import { ConsoleLogger } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -9,8 +9,8 @@ import { setUpHttp } from '../../src/examples/delivery_order/http.setup.js';
 import { endOnSignals } from '../../src/index.js';
 import { ADMIN_TOKEN, devEnvironment } from './environment.js';
 
-/** Nest's list of modules and routes; at every restart all partitions by number; a schedule that runs every ten seconds. */
-const NOBODY_READS = [
+/** Log lines to hide: Nest's startup messages, partition rebalancing, and runs of the ten-second schedule. */
+const HIDDEN_LOGS = [
   /^(InstanceLoader|RoutesResolver|RouterExplorer|NestFactory|NestApplication)$/,
   /"msg":"partitions (taken|released)"/,
   /"code":"stock_check"/,
@@ -19,18 +19,19 @@ const NOBODY_READS = [
 class PodLogger extends ConsoleLogger {
   override log(message: unknown, ...rest: unknown[]): void {
     const texts = [message, ...rest].map(String);
-    if (!NOBODY_READS.some((pattern) => texts.some((text) => pattern.test(text)))) super.log(message, ...rest);
+    if (!HIDDEN_LOGS.some((pattern) => texts.some((text) => pattern.test(text)))) super.log(message, ...rest);
   }
 }
 
 // `npm run dev` passes the environment, together with an IPC channel. A debugger passes neither.
 if (!process.send) Object.assign(process.env, await devEnvironment(console.error));
-// Only now: the sample reads its environment while it is loaded.
+// Import the module only now, because the sample application reads environment variables at import time.
 const { DevModule } = await import('./dev.module.js');
 const logger = new PodLogger({ prefix: process.env['POD'] || 'pod' });
 const app = await NestFactory.create<NestExpressApplication>(DevModule, { logger });
-app.set('json spaces', 2); // answers are read by people
-// The console opens without a token: whoever reaches this loopback port may do everything here.
+app.set('json spaces', 2); // pretty-print responses for curl users
+// Add the admin token to same-origin requests, so that the console needs no sign-in. Anyone who can reach this loopback
+// port has full access.
 app.use(({ headers }: IncomingMessage, _: unknown, next: () => void) => {
   if (headers['sec-fetch-site'] === 'same-origin') headers.authorization ??= `Bearer ${ADMIN_TOKEN}`;
   next();

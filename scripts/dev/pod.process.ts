@@ -1,5 +1,5 @@
-// One pod as the command sees it: a process that is started, ended in order and started anew. Never killed: leases that
-// are not given back would keep its work waiting for half a minute.
+// Starts and stops the child process of one `npm run dev` pod. It always shuts down gracefully, because a killed pod's
+// jobs would wait 30 s for its leases to expire.
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 
@@ -8,7 +8,7 @@ const PROGRAM = ['--import', './scripts/dev/typescript.mjs', 'scripts/dev/pod.ma
 export class DevPod {
   private child: ChildProcess | undefined;
   private stopping = false;
-  private over = false;
+  private closed = false;
 
   constructor(
     readonly name: string,
@@ -25,9 +25,9 @@ export class DevPod {
     return `http://127.0.0.1:${this.port}`;
   }
 
-  /** True when it answers requests; false when it ended before. */
+  /** Resolves with true once the pod is listening, or false if it exits first. */
   async start(): Promise<boolean> {
-    if (this.over) return false;
+    if (this.closed) return false;
     this.stopping = false;
     const child = spawn(process.execPath, PROGRAM, {
       env: { ...process.env, ...this.env, NODE_OPTIONS: '', POD: this.name, PORT: String(this.port) },
@@ -37,32 +37,32 @@ export class DevPod {
     for (const stream of [child.stdout, child.stderr]) {
       stream!.on('data', (chunk: Buffer) => this.write(chunk.toString()));
     }
-    const ended = once(child, 'close').then(() => {
-      if (!this.stopping) this.write(`${this.name} ended with ${endOf(child)}\n`);
+    const exited = once(child, 'close').then(() => {
+      if (!this.stopping) this.write(`${this.name} exited with ${describeExit(child)}\n`);
       return false;
     });
-    return Promise.race([once(child, 'message').then(() => true), ended]);
+    return Promise.race([once(child, 'message').then(() => true), exited]);
   }
 
-  /** Answers how it ended. */
+  /** Stops the pod and returns its exit code or signal as text. */
   async stop(): Promise<string> {
     this.stopping = true;
     const { child } = this;
     if (!child) return 'nothing';
     if (child.exitCode === null && child.signalCode === null) {
-      const ended = once(child, 'close');
+      const exited = once(child, 'close');
       child.kill('SIGTERM');
-      await ended;
+      await exited;
     }
-    return endOf(child);
+    return describeExit(child);
   }
 
-  /** For good: a restart that is under way starts it no more. */
+  /** Stops the pod permanently. A restart that is in progress will not start it again. */
   end(): Promise<string> {
-    this.over = true;
+    this.closed = true;
     return this.stop();
   }
 }
 
-const endOf = ({ exitCode, signalCode }: ChildProcess): string =>
+const describeExit = ({ exitCode, signalCode }: ChildProcess): string =>
   exitCode === null ? String(signalCode) : `code ${exitCode}`;

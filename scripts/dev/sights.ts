@@ -1,59 +1,58 @@
-// What there is to look at, one route of the admin API each, and when it can be seen.
+// The example admin API requests that `npm run dev` prints, each with a check that its example data is ready.
 import { setTimeout as wait } from 'node:timers/promises';
 import { ADMIN_TOKEN } from './environment.js';
 
-interface Sight {
-  what: string;
+interface Example {
+  description: string;
   path: string;
-  isThere(answer: unknown): boolean;
+  isReady(body: unknown): boolean;
 }
 
 const POLL_MS = 250;
-const PATIENCE_MS = 30_000;
+const READY_TIMEOUT_MS = 30_000;
 const HEADERS = { authorization: `Bearer ${ADMIN_TOKEN}` };
 
-/** A route that answers a list, or a page of one, of which so many items are to look like this. */
+/** Defines an example for a list route. It is ready when at least `minCount` items satisfy `matches`. */
 function list<Item>(
-  what: string,
+  description: string,
   path: string,
-  least: number,
-  like: (item: Item, index: number, all: Item[]) => unknown = () => true,
-): Sight {
-  const itemsOf = (answer: unknown): Item[] =>
-    Array.isArray(answer) ? answer : ((answer as { data?: Item[] }).data ?? []);
-  return { what, path, isThere: (answer) => itemsOf(answer).filter(like).length >= least };
+  minCount: number,
+  matches: (item: Item, index: number, all: Item[]) => unknown = () => true,
+): Example {
+  const itemsOf = (body: unknown): Item[] => (Array.isArray(body) ? body : ((body as { data?: Item[] }).data ?? []));
+  return { description, path, isReady: (body) => itemsOf(body).filter(matches).length >= minCount };
 }
 
-const SIGHTS: readonly Sight[] = [
+const EXAMPLES: readonly Example[] = [
   list<{ target: string }>(
-    'DEAD jobs: refused, out of attempts, unknown whether it arrived',
+    'Dead jobs (rejected, out of attempts, or outcome unknown)',
     '/jobs?status=DEAD',
     3,
-    ({ target }, index, all) => index === all.findIndex((other) => other.target === target), // each has a target of its own
+    ({ target }, index, all) => index === all.findIndex((other) => other.target === target), // one target per cause
   ),
-  list('jobs that wait until they are due', '/jobs?target=reminders:send', 2),
+  list('Delayed jobs', '/jobs?target=reminders:send', 2),
   list<{ attempts: number }>(
-    'jobs that failed and wait for their next attempt',
+    'Failed jobs that are waiting for a retry',
     '/jobs?target=carrier:book',
     2,
     ({ attempts }) => attempts > 2,
   ),
   list<{ followers: { count: number } }>(
-    'keys whose first job waits, and how many wait behind it',
+    'Blocked keys, with the number of jobs waiting on each',
     '/jobs/blocked',
     1,
     ({ followers }) => followers.count > 0,
   ),
-  list('a job that runs for ten minutes, with its progress', '/jobs?status=RUNNING', 1),
-  list('jobs that are done and kept for a while', '/jobs?status=DONE', 2),
+  list('A ten-minute running job, with its progress', '/jobs?status=RUNNING', 1),
+  list('Completed jobs', '/jobs?status=DONE', 2),
   list<{ state: string }>(
-    'targets: stock:update cannot be reached and is paused',
+    'Targets (stock:update is paused because it is unreachable)',
     '/targets',
     1,
     ({ state }) => state === 'paused',
   ),
   list<{ last_run_at?: string }>(
-    'schedules: last and next slots; weekly_invoices is switched off',
+    'Schedules, with their last and next runs (weekly_invoices is disabled)',
     '/schedules',
     1,
     ({ last_run_at }) => last_run_at,
@@ -61,26 +60,26 @@ const SIGHTS: readonly Sight[] = [
 ];
 
 export interface Seen {
-  what: string;
-  /** The command that shows it. */
+  description: string;
+  /** The `curl` command that fetches the example. */
   curl: string;
-  /** False: whoever works on the engine may have broken what should have made it. */
-  there: boolean;
+  /** False if the data did not appear in time, for example because a local change broke the engine. */
+  ready: boolean;
 }
 
-/** Waits, for a while, until everything can be seen. */
+/** Polls each example until its data is ready or `READY_TIMEOUT_MS` has passed. */
 export async function lookAround(origin: string): Promise<Seen[]> {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + READY_TIMEOUT_MS;
   return Promise.all(
-    SIGHTS.map(async ({ what, path, isThere }) => {
+    EXAMPLES.map(async ({ description, path, isReady }) => {
       const url = `${origin}/api/v1/sidelane${path}`;
-      const look = async (): Promise<boolean> => isThere(await (await fetch(url, { headers: HEADERS })).json());
-      let there = await look();
-      while (!there && performance.now() < deadline) {
+      const check = async (): Promise<boolean> => isReady(await (await fetch(url, { headers: HEADERS })).json());
+      let ready = await check();
+      while (!ready && performance.now() < deadline) {
         await wait(POLL_MS);
-        there = await look();
+        ready = await check();
       }
-      return { what, there, curl: `curl -sw '\\n' -H 'Authorization: ${HEADERS.authorization}' '${url}'` };
+      return { description, ready, curl: `curl -sw '\\n' -H 'Authorization: ${HEADERS.authorization}' '${url}'` };
     }),
   );
 }

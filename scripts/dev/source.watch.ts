@@ -1,11 +1,11 @@
-// Tells when a source was saved. Watches folders, not files: an editor that replaces a file when it saves takes the
-// watched one away. (Of such saves `node --watch` notices only the first one, and `tsx watch` kills a pod that is still
-// giving back its leases when the next save comes.)
+// Watches the source files for changes. It watches folders, because some editors save by replacing the file, which
+// breaks a file watcher. `node --watch` detects only the first such save, and `tsx watch` kills a pod that is still
+// releasing its leases when the next save occurs.
 import { readdirSync, watch } from 'node:fs';
 import { join } from 'node:path';
 
-/** A checkout or a formatter writes many files in a row: one restart is enough. */
-const CALM_MS = 150;
+/** A Git checkout or a formatter writes many files in quick succession, which should cause only one restart. */
+const DEBOUNCE_MS = 150;
 
 const foldersIn = (root: string): string[] => [
   root,
@@ -14,18 +14,18 @@ const foldersIn = (root: string): string[] => [
     .map((entry) => join(entry.parentPath, entry.name)),
 ];
 
-/** Resolves with the last file of the next change, once no more follow. */
+/** Waits for the next burst of changes and resolves with the path of the last changed file. */
 export function nextChange(roots: readonly string[]): Promise<string> {
   return new Promise((resolve) => {
-    let calm: NodeJS.Timeout | undefined;
+    let debounceTimer: NodeJS.Timeout | undefined;
     const watchers = roots.flatMap(foldersIn).map((folder) =>
       watch(folder, { persistent: false }, (_, name) => {
         if (!name || !/\.(tsx?|css|html)$/.test(name)) return;
-        clearTimeout(calm);
-        calm = setTimeout(() => {
+        clearTimeout(debounceTimer);
+        debounceTimer = setTimeout(() => {
           for (const watcher of watchers) watcher.close();
           resolve(join(folder, name));
-        }, CALM_MS);
+        }, DEBOUNCE_MS);
       }),
     );
   });

@@ -1,4 +1,4 @@
-// How Node finds and reads TypeScript: imports name the `.js` that the build makes, here the `.ts` beside it is meant.
+// Node module hooks that resolve relative `.js` imports to their `.ts` sources and compile them with SWC.
 import { transformFile } from '@swc/core';
 import { fileURLToPath } from 'node:url';
 
@@ -15,17 +15,17 @@ const OPTIONS = {
 };
 
 export function resolve(specifier, context, nextResolve) {
-  const ours = specifier.startsWith('.') && context.parentURL?.endsWith('.ts');
-  return nextResolve(ours ? specifier.replace(/\.js$/, '.ts') : specifier, context);
+  const isSourceImport = specifier.startsWith('.') && context.parentURL?.endsWith('.ts');
+  return nextResolve(isSourceImport ? specifier.replace(/\.js$/, '.ts') : specifier, context);
 }
 
 export async function load(url, context, nextLoad) {
   if (!url.endsWith('.ts')) return nextLoad(url, context);
-  const { code } = await transformFile(fileURLToPath(url), OPTIONS).catch(inShort);
+  const { code } = await transformFile(fileURLToPath(url), OPTIONS).catch(throwSyntaxError);
   return { format: 'module', source: code, shortCircuit: true };
 }
 
-/** The compiler tells where the fault is, and then where in the compiler it was found. */
-function inShort(error) {
+/** Rethrows a compile error without SWC's internal backtrace. */
+function throwSyntaxError(error) {
   throw new SyntaxError(String(error.message).split('\n\nCaused by')[0].trim());
 }

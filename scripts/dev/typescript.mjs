@@ -1,5 +1,5 @@
-// `node --import ./scripts/dev/typescript.mjs file.ts` runs TypeScript as the build does: with the types that decorators
-// need. Runners that only strip types (tsx) lose them, and then the sample takes any request body.
+// `node --import ./scripts/dev/typescript.mjs file.ts` runs TypeScript with decorator metadata, as the build does. tsx
+// omits that metadata, which would silently disable request validation in the sample application.
 import { register } from 'node:module';
 
 process.setSourceMapsEnabled(true);

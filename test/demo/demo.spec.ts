@@ -8,7 +8,7 @@ const env = bareMachine();
 let demo: Child | undefined;
 afterAll(() => demo?.end());
 
-it('delivers to a local HTTP receiver without Java and Redis, and says so', async () => {
+it('falls back to a local HTTP receiver when Java and Redis are missing', async () => {
   demo = startNode(['--import', 'tsx', 'scripts/demo/main.ts', '--orders', '30', '--json'], env);
   const [code] = await once(demo.process, 'close');
   expect(demo.output()).toMatch(/no Java.*\nEvents go to a local HTTP receiver/);

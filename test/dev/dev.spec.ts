@@ -1,4 +1,4 @@
-/** `npm run dev` as a person meets it: started as a process, looked at by the commands it prints, ended with Ctrl-C. */
+/** End-to-end test of `npm run dev`: starts it, sends the requests that it prints, and stops it with Ctrl-C. */
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import mongoose from 'mongoose';
 import { randomUUID } from 'node:crypto';
@@ -10,10 +10,10 @@ import { runbookCommands } from './runbook_commands.js';
 
 const SOURCE = fileURLToPath(new URL('../../scripts/dev/partners.ts', import.meta.url));
 const DATABASE = `dev_${randomUUID().slice(0, 8)}`;
-/** Also on a build server that is busy with other suites. */
+/** The startup timeout. Allows for a busy CI server. */
 const START_MS = 200_000;
 jest.setTimeout(2 * START_MS);
-/** A printed command: the value of its header, and its URL. */
+/** Matches a printed `curl` command and captures its Authorization header, origin and route. */
 const CURL = /curl -sw '\\n' -H 'Authorization: (.+)' '(.+)\/api\/v1\/sidelane(.+)'/g;
 
 interface Job {
@@ -28,10 +28,10 @@ let authorization: string;
 let origin: string;
 let routes: string[];
 
-async function get<Answer>(route: string): Promise<Answer> {
-  const answer = await fetch(`${origin}/api/v1/sidelane${route}`, { headers: { authorization } });
-  expect(answer.status).toBe(200);
-  return (await answer.json()) as Answer;
+async function get<Body>(route: string): Promise<Body> {
+  const response = await fetch(`${origin}/api/v1/sidelane${route}`, { headers: { authorization } });
+  expect(response.status).toBe(200);
+  return (await response.json()) as Body;
 }
 
 const jobs = async (filter: string): Promise<Job[]> => (await get<{ data: Job[] }>(`/jobs?${filter}`)).data;
@@ -50,10 +50,10 @@ function isAlive(pid: number): boolean {
 }
 
 beforeAll(async () => {
-  // A pod that does not end in time ends with another code; the database may stand still for seconds.
+  // Use a long grace period: the database can stall for seconds, and a shutdown timeout changes the exit code.
   const env = { DEV_DATABASE: DATABASE, DEV_PORTS: '0,0', SHUTDOWN_GRACE_MS: '30000' };
   command = startNode(['--import', 'tsx', 'scripts/dev/main.ts'], env);
-  await command.said('Ctrl-C ends');
+  await command.said('Ctrl-C stops');
   const printed = [...command.output().matchAll(CURL)];
   [, authorization, origin] = printed[0] as unknown as [string, string, string];
   routes = printed.map(([, , , route]) => route!);
@@ -62,13 +62,13 @@ beforeAll(async () => {
 afterAll(async () => {
   await command.end('SIGKILL');
   const connection = await mongoose.createConnection(process.env['MONGO_URI']!, { dbName: DATABASE }).asPromise();
-  await connection.dropDatabase(); // waits for the transactions of what was killed
+  await connection.dropDatabase(); // blocks until the open transactions of killed pods are aborted
   await connection.close();
 }, 90_000);
 
-it('has something to show behind every command that it prints', async () => {
+it('has example data for every command that it prints', async () => {
   expect(routes).toEqual(expect.arrayContaining(['/jobs?status=DEAD', '/targets', '/schedules']));
-  expect(command.output()).not.toContain('not there yet');
+  expect(command.output()).not.toContain('no data yet');
   await Promise.all(routes.map((route) => get(route)));
 });
 
@@ -81,10 +81,13 @@ it('has jobs in every state', async () => {
   expect(blocked.data).toContainEqual(
     expect.objectContaining({ reason: 'retry', key: 'DO-1001', followers: { count: 2, at_least: false } }),
   );
-  await waitFor('progress of the job that runs', async () => (await jobs('status=RUNNING'))[0]?.progress !== undefined);
+  await waitFor(
+    'the running job to report progress',
+    async () => (await jobs('status=RUNNING'))[0]?.progress !== undefined,
+  );
 });
 
-it('has a paused target, and schedules that ran, will run and are switched off', async () => {
+it('has a paused target, and past, upcoming and disabled schedules', async () => {
   const targets = await get<{ data: object[] }>('/targets');
   expect(targets.data).toContainEqual(expect.objectContaining({ name: 'stock:update', state: 'paused' }));
   const schedules = await get<{ data: object[] }>('/schedules');
@@ -95,25 +98,25 @@ it('has a paused target, and schedules that ran, will run and are switched off',
   ]);
 });
 
-it('adds nothing that is there already, as a second start would', async () => {
-  const answer = await fetch(`${origin}/api/v1/dev/seed`, { method: 'POST' });
-  expect(await answer.json()).toEqual({ added: 0 });
+it('adds no duplicates when seeded again', async () => {
+  const response = await fetch(`${origin}/api/v1/dev/seed`, { method: 'POST' });
+  expect(await response.json()).toEqual({ added: 0 });
 });
 
-it('answers each command of the runbook, with the trouble that it is for', async () => {
-  const [refused, other] = await jobs('status=DEAD&target=invoices:send');
+it('accepts every API command in the runbook', async () => {
+  const [rejected, other] = await jobs('status=DEAD&target=invoices:send');
   const [report] = await jobs('status=RUNNING&target=reports:write');
   const { data: blocked } = await get<{ data: { head: Job }[] }>('/jobs/blocked?target=carrier:book');
   const ago = (ms: number): string => new Date(Date.now() - ms).toISOString();
-  /** What the page's examples are called here. */
-  const names = (section: string): [example: string, here: string][] => [
+  /** Maps the runbook's placeholders to targets and job ids in the example data. */
+  const replacements = (section: string): [example: string, actual: string][] => [
     [
       'kafka:orders',
       section === 'Target down' ? 'stock:update' : section === 'Stuck key' ? 'carrier:book' : 'invoices:send',
     ],
     ['reports:build', 'reports:write'],
     ['65f1c0ffee65f1c0ffee65f1/skip', `${other!._id}/skip`],
-    ['65f1c0ffee65f1c0ffee65f1', (section === 'Long job to cancel' ? report : refused)!._id],
+    ['65f1c0ffee65f1c0ffee65f1', (section === 'Long job to cancel' ? report : rejected)!._id],
     ['<head._id>', blocked[0]!.head._id],
     ['<when it went>', ago(3_600_000)],
     ['<now>', ago(0)],
@@ -121,29 +124,30 @@ it('answers each command of the runbook, with the trouble that it is for', async
   ];
   const failed: unknown[] = [];
   for (const { section, method, path, body } of runbookCommands()) {
-    const here = (text: string): string =>
-      names(section).reduce(
+    const substitute = (text: string): string =>
+      replacements(section).reduce(
         (all, [example, name]) =>
           all.replaceAll(example, name).replaceAll(encodeURIComponent(example), encodeURIComponent(name)),
         text,
       );
     const headers = { authorization, 'content-type': 'application/json' };
-    const request = method === 'POST' ? { method, headers, body: body ? here(body) : '{}' } : { headers };
-    const answer = await fetch(`${origin}/api/v1/sidelane${here(path)}`, request);
-    const isGone = answer.status === 404 && section === 'Long job to cancel'; // as the page says
-    if (!answer.ok && !isGone) failed.push([section, method, here(path), answer.status, await answer.text()]);
+    const request = method === 'POST' ? { method, headers, body: body ? substitute(body) : '{}' } : { headers };
+    const response = await fetch(`${origin}/api/v1/sidelane${substitute(path)}`, request);
+    const isGone = response.status === 404 && section === 'Long job to cancel'; // the runbook documents this 404
+    if (!response.ok && !isGone)
+      failed.push([section, method, substitute(path), response.status, await response.text()]);
   }
   expect(failed).toEqual([]);
 });
 
-it('restarts its pods in order when a source is saved', async () => {
+it('restarts its pods gracefully when a source file changes', async () => {
   const before = await podPids();
   expect(before).toHaveLength(2);
   utimesSync(SOURCE, new Date(), new Date());
   await command.said('pod 2 restarted');
-  // Those that were killed would count as live for half a minute more.
+  // A killed pod would still be listed as live for 30 s.
   await waitFor(
-    'two other pods, and no trace of the first ones',
+    'two new pods to replace the old ones',
     async () => {
       const after = await podPids();
       return after.length === 2 && !after.some((pid) => before.includes(pid));
@@ -152,9 +156,9 @@ it('restarts its pods in order when a source is saved', async () => {
   );
 });
 
-it('ends with exit code 0 on Ctrl-C, and leaves no process behind', async () => {
+it('exits with code 0 on Ctrl-C and leaves no process running', async () => {
   const pids = await podPids();
   expect(await command.end('SIGINT')).toEqual({ code: 0, signal: null });
-  expect(command.output()).toContain('pods ended with code 0, code 0');
+  expect(command.output()).toContain('pods exited with code 0, code 0');
   expect(pids.filter(isAlive)).toEqual([]);
 });

@@ -14,9 +14,9 @@ afterAll(async () => {
 
 it('`npm run dev` starts without Kafka and Redis, and delivers events over HTTP', async () => {
   dev = startNode(['--import', 'tsx', 'scripts/dev/main.ts'], env);
-  await dev.said('Ctrl-C ends');
+  await dev.said('Ctrl-C stops');
   expect(dev.output()).toMatch(/Kafka is missing.*Redis is missing.*a local HTTP receiver/s);
-  expect(dev.output()).not.toContain('not there yet');
+  expect(dev.output()).not.toContain('no data yet');
   const order = { delivery_no: 'DO-7', channel: 'retail', recipient: 'Test', items: [{ sku: 'TEA', quantity: 1 }] };
   const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(order) };
   expect((await fetch(/\S+\/api\/v1\/delivery-orders/.exec(dev.output())![0], request)).status).toBe(201);

@@ -1,4 +1,4 @@
-/** The commands of docs/operations.md, as somebody who follows it would type them. */
+/** Extracts the admin API commands from the shell examples in docs/operations.md. */
 import { readFileSync } from 'node:fs';
 
 export interface RunbookCommand {
@@ -9,7 +9,7 @@ export interface RunbookCommand {
 }
 
 const PAGE = new URL('../../docs/operations.md', import.meta.url);
-/** `get '/jobs?limit=1' # why`, `post /jobs/x/retry '{…}'`; several in a line stand behind semicolons. */
+/** Matches commands such as `get '/jobs?limit=1'` and `post /jobs/x/retry '{…}'`, optionally separated by `;`. */
 const COMMAND = /(?:^|; )(get|post) +'?([^\s';]+)'?(?: +'([^']+)')?/g;
 
 export function runbookCommands(): RunbookCommand[] {

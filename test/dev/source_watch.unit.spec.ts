@@ -1,4 +1,4 @@
-/** When `npm run dev` restarts its pods. */
+/** Tests the file watcher that triggers restarts in `npm run dev`. */
 import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,7 +15,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(root, { recursive: true }));
 
-it('notices every save of an editor that replaces the file', async () => {
+it('detects every save by an editor that replaces the file', async () => {
   for (const text of ['1', '2', '3']) {
     const change = nextChange([root]);
     writeFileSync(`${file}~`, text);
@@ -24,7 +24,7 @@ it('notices every save of an editor that replaces the file', async () => {
   }
 });
 
-it('takes many files written in a row as one change, and others as none', async () => {
+it('debounces a burst of writes and ignores non-source files', async () => {
   const change = nextChange([root]);
   writeFileSync(join(root, 'notes.txt'), '');
   writeFileSync(join(root, 'b.ts'), '');
