@@ -1,5 +1,5 @@
-// An application that does everything the engine can do, so that each of its queries is sent at least once. Whoever adds a
-// query adds here what makes the engine send it.
+// Exercises every engine feature, so that each database query is sent at least once. When you add a query to the
+// engine, add a step here that triggers it.
 import { getConnectionToken } from '@nestjs/mongoose';
 import { Types, type Connection } from 'mongoose';
 import { JobsMetrics, MetricsModule } from '../../src/entries/metrics.js';
@@ -29,34 +29,37 @@ import { record, type Command } from '../bench/query_plans.js';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
-/** Rows of one batch, and rows that a count looks at: so few that a handful is a backlog. */
-const FEW = 2;
+/** The batch size and count limit. It is small so that a few jobs are enough to trigger pagination. */
+const SMALL_LIMIT = 2;
 const OPTIONS = {
   partitions: 4,
-  fast_lane: { batch_size: FEW },
+  fast_lane: { batch_size: SMALL_LIMIT },
   pause: { probe_ms: 10 },
-  admin: { count_limit: FEW },
+  admin: { count_limit: SMALL_LIMIT },
 } as const;
 
-/** Notes what the application sends from its boot to its end. `aside`: for what others do to its database meanwhile. */
-export async function runApplication(database: TestDatabase, aside: Connection, sent: Command[]): Promise<void> {
-  const stop = record(aside, sent);
-  await prepareDatabase(aside, { ...sidelane.JOBS_DEFAULTS, partitions: OPTIONS.partitions }, new JobsEvents());
+/**
+ * Runs the application and appends its database commands to `sent`. `external` is a second connection, used for setup
+ * and to simulate writes by other pods.
+ */
+export async function runApplication(database: TestDatabase, external: Connection, sent: Command[]): Promise<void> {
+  const stop = record(external, sent);
+  await prepareDatabase(external, { ...sidelane.JOBS_DEFAULTS, partitions: OPTIONS.partitions }, new JobsEvents());
   stop();
-  // As an older version of the code declared it.
+  // Store an outdated definition of the schedule, so that startup has to update it.
   const outdated = { code: 'daily', cron: '1 1 * * *', timezone: 'UTC', enabled: true };
-  await aside.collection('schedules').insertOne(outdated);
+  await external.collection('schedules').insertOne(outdated);
 
-  /** Does what its payload says, step by step: `lose` its claim to another pod, `last` for a minute. */
+  /** Runs the steps listed in the payload. `lose` simulates losing the claim; `wait` advances the clock by a minute. */
   const handler = async ({ payload, dedupe_key }: sidelane.Job, ctx?: sidelane.JobContext): Promise<void> => {
     const steps: Record<string, () => unknown> = {
       fail: () => Promise.reject(new Error('no')),
       reject: () => Promise.reject(new sidelane.JobRejected('never')),
       reach_nothing: () => Promise.reject(new sidelane.TargetUnreachable('down')),
       complete: () => ctx!.complete(async () => undefined),
-      tell: () => ctx!.progress(50),
-      lose: () => aside.collection('jobs').updateOne({ dedupe_key }, { $set: { claim_token: 'another' } }),
-      last: () => {
+      progress: () => ctx!.progress(50),
+      lose: () => external.collection('jobs').updateOne({ dedupe_key }, { $set: { claim_token: 'another' } }),
+      wait: () => {
         admin.clock.advance(MINUTE);
         return admin.pod.keeper.look();
       },
@@ -79,41 +82,48 @@ export async function runApplication(database: TestDatabase, aside: Connection, 
       { name: 'orders:strict', lane: 'fast', handler, after_dead: 'block' },
       { name: 'reports:build', lane: 'long', handler, rate_limit: { key: () => 'k', limit: 50, window_ms: 1_000 } },
       { name: 'reports:alone', lane: 'long', handler, exclusive: true },
-      { name: 'reports:per_tenant', lane: 'long', handler, concurrency: FEW, exclusive: true, running_per: 'key' },
+      {
+        name: 'reports:per_tenant',
+        lane: 'long',
+        handler,
+        concurrency: SMALL_LIMIT,
+        exclusive: true,
+        running_per: 'key',
+      },
     ],
     setUp: (app) => void record(app.get<Connection>(getConnectionToken()), sent),
   });
-  await fastLane(admin);
-  await longLane(admin);
-  await pauses(admin);
+  await exerciseFastLane(admin);
+  await exerciseLongLane(admin);
+  await exercisePauses(admin);
   const schedules = admin.app.get(SchedulesService);
   const weekly = { target: 'reports:build', name: 'a', cron: '0 1 * * *', timezone: 'UTC', payload: {} };
   for (const cron of [weekly.cron, '0 1 * * 1-7']) await schedules.set({ ...weekly, cron });
   await schedules.set({ ...weekly, name: 'b' });
   await schedules.remove({ target: 'reports:build', name: 'b' });
   const day = 24 * HOUR;
-  await later(admin, day + HOUR - (admin.clock.now().getTime() % day));
-  await admin.app.get(SchedulesTick).tickOnce(); // both are due; then it is too late for one of them
-  await admin.app.get(SchedulesTick).tickOnce(); // the first round has read all rows, this one reads what comes up
-  await later(admin, day);
-  await admin.app.get(SchedulesTick).tickOnce(); // asks whether the job of the slot before still waits
-  await later(admin, 2 * MINUTE);
+  await advanceTime(admin, day + HOUR - (admin.clock.now().getTime() % day));
+  await admin.app.get(SchedulesTick).tickOnce(); // both schedules are due
+  await admin.app.get(SchedulesTick).tickOnce(); // the first tick read all schedules; this one reads only upcoming ones
+  await advanceTime(admin, day);
+  await admin.app.get(SchedulesTick).tickOnce(); // checks whether the previous slot's job is still waiting
+  await advanceTime(admin, 2 * MINUTE);
   await admin.pod.drain();
-  await adminRoutes(admin);
-  await businessCode(admin);
+  await exerciseAdminRoutes(admin);
+  await exerciseJobControl(admin);
   await admin.app.get(sidelane.EngineHealth).runOnce();
   await admin.app.get(JobsMetrics).text();
   await admin.close();
 }
 
-/** The pod loses its leases. The first heartbeat takes the partitions again, and the second renews them. */
-async function later({ pod, clock }: AdminApp, ms: number): Promise<void> {
+/** Advances the clock and drops the pod's leases. One heartbeat then reacquires them, and a second renews them. */
+async function advanceTime({ pod, clock }: AdminApp, ms: number): Promise<void> {
   clock.advance(ms);
   for (const owned of pod.leases.readable()) pod.leases.lose(owned);
   for (let beat = 0; beat < 2; beat++) await pod.leases.heartbeat();
 }
 
-async function fastLane(admin: AdminApp): Promise<void> {
+async function exerciseFastLane(admin: AdminApp): Promise<void> {
   const { sideEffect, connection } = admin.pod;
   await sideEffect.enqueue('orders:ship', { steps: ['fail'] }, { key: 'A', dedupe_key: 'alone' });
   await sideEffect.enqueue('orders:ship', {}, { key: 'A', version: 1 });
@@ -126,64 +136,71 @@ async function fastLane(admin: AdminApp): Promise<void> {
   const strict = { target: 'orders:strict', key: 'S' };
   await admin.insertMany([{ ...strict, status: 'DEAD', holds_key: true }, strict]);
   await admin.insert({ target: 'orders:nobody_knows' });
-  await admin.app.get(sidelane.EngineHealth).runOnce(); // nobody owns a partition yet
+  await admin.app.get(sidelane.EngineHealth).runOnce(); // runs the health check while no partition has an owner
   await admin.pod.leases.heartbeat();
   await admin.pod.drain();
-  await later(admin, 2 * MINUTE);
+  await advanceTime(admin, 2 * MINUTE);
   await admin.pod.drain();
   await admin.app.get(RetentionWorker).runOnce();
 }
 
-async function longLane(admin: AdminApp): Promise<void> {
+async function exerciseLongLane(admin: AdminApp): Promise<void> {
   const { sideEffect, sweeper } = admin.pod;
   await admin.insert({ lane: 'long', status: 'RUNNING', code: 'busy', running_code: 'busy' });
   for (const code of ['busy', 'monthly']) await sideEffect.enqueue('reports:alone', {}, { code });
-  for (const steps of ['fail', 'reject', 'complete', 'tell last', 'lose last', 'lose reject']) {
+  for (const steps of ['fail', 'reject', 'complete', 'progress wait', 'lose wait', 'lose reject']) {
     await sideEffect.enqueue('reports:build', { steps: steps.split(' ') });
     await admin.pod.drain();
   }
   const ticket = { target: 'reports:build', key: 'k', at: admin.clock.now(), n: 1 };
   await freeRateTickets(admin.pod.collections, ticket);
   const dedupe = { key: 'a', while: 'waiting' } as const;
-  for (let row = 0; row < 20; row++)
-    await sideEffect.enqueue('reports:per_tenant', {}, { key: 'big', dedupe_key: `big${row}` });
+  for (let i = 0; i < 20; i++)
+    await sideEffect.enqueue('reports:per_tenant', {}, { key: 'big', dedupe_key: `big${i}` });
   for (const key of ['a', 'b']) await sideEffect.enqueue('reports:per_tenant', {}, { key, dedupe });
   await admin.pod.drain();
   const at = new Date(0);
-  const left = { lane: 'long', target: 'reports:build', status: 'RUNNING', claim_token: 't', lease_until: at } as const;
-  const gone = await admin.insert({ ...left, target: 'reports:gone', running_code: 'yearly' });
+  const abandoned = {
+    lane: 'long',
+    target: 'reports:build',
+    status: 'RUNNING',
+    claim_token: 't',
+    lease_until: at,
+  } as const;
+  const gone = await admin.insert({ ...abandoned, target: 'reports:gone', running_code: 'yearly' });
   await admin.insertMany([
-    left,
-    { ...left, target: 'orders:once', started_at: at },
-    { ...left, cancel_requested: { at, actor: 'ada', reason: 'no' } },
+    abandoned,
+    { ...abandoned, target: 'orders:once', started_at: at },
+    { ...abandoned, cancel_requested: { at, actor: 'ada', reason: 'no' } },
   ]);
   await letClaimsEnd(admin.pod.collections, [gone], { lease_until: at, interrupted_at: at });
   await claimEach(admin.pod.collections, [gone], { pod: 'a', token: 'a', now: at, until: at, limited: [] });
   await findPlaceHolders(admin.pod.collections, ['yearly']);
   await sweeper.sweep();
-  await admin.insertMany([{ lane: 'long' }, { target: 'reports:build' }]); // each in the lane that its target has left
+  // Each of these jobs is in the wrong lane for its target.
+  await admin.insertMany([{ lane: 'long' }, { target: 'reports:build' }]);
   await admin.app.get(LaneChange).follow();
-  await heldWhileTheyMove(admin);
+  await exerciseLaneChange(admin);
 }
 
-/** What a change of lane asks of rows that somebody else's transaction holds, or that are on their way. */
-async function heldWhileTheyMove({ pod }: AdminApp): Promise<void> {
-  const slice = { target: 'orders:ship', partition: 0, limit: FEW, except: [] };
+/** Sends the queries that moving jobs between lanes needs when the jobs are locked or in flight. */
+async function exerciseLaneChange({ pod }: AdminApp): Promise<void> {
+  const slice = { target: 'orders:ship', partition: 0, limit: SMALL_LIMIT, except: [] };
   await findLocked(pod.collections, slice);
-  const rows = await pod.host.inTransaction(async ({ session }) => {
+  const movedIds = await pod.host.inTransaction(async ({ session }) => {
     const moved = await toLongLane(session, pod.host, slice);
     const ids = moved.map(({ _id }) => _id);
     await backToFastLane(session, pod.host, moved);
     return ids;
   });
   await bringToFastLane(pod.collections, [{ _id: new Types.ObjectId(), target: slice.target }]);
-  await readPlaces(pod.collections, rows);
+  await readPlaces(pod.collections, movedIds);
 }
 
-async function pauses(admin: AdminApp): Promise<void> {
+async function exercisePauses(admin: AdminApp): Promise<void> {
   const { lane, pause } = admin.pod;
   const down = { payload: { steps: ['reach_nothing'] }, key: 'B' };
-  await later(admin, HOUR);
+  await advanceTime(admin, HOUR);
   await admin.pod.drain();
   const { _id } = await admin.insert(down);
   await lane.runOnce();
@@ -192,11 +209,11 @@ async function pauses(admin: AdminApp): Promise<void> {
   await lane.runOnce(); // the probe finds nothing to send
   await admin.insertMany([down, { key: 'C' }]);
   for (let round = 0; round < 4; round++) {
-    await later(admin, MINUTE);
+    await advanceTime(admin, MINUTE);
     await lane.runOnce();
     await pause.refresh();
   }
-  // The pod wants to probe, and learns that an admin has decided meanwhile.
+  // An admin pauses the target during an automatic pause. The pod discovers this when it tries to probe.
   pause.down('orders:ship', 'a job', new Error('down'));
   await pause.written();
   await admin.post('/targets/orders:ship/pause', { reason: 'rest' }).expect(200);
@@ -206,15 +223,15 @@ async function pauses(admin: AdminApp): Promise<void> {
   await pause.refresh();
 }
 
-async function businessCode({ app, pod }: AdminApp): Promise<void> {
+async function exerciseJobControl({ app, pod }: AdminApp): Promise<void> {
   const jobs = app.get(sidelane.JobControl);
   for (const target of ['orders:ship', 'reports:build']) {
     const delay_ms = HOUR;
     const items = ['x', 'y', 'z'].map((key) => ({ target, payload: {}, dedupe_key: `${target} ${key}`, delay_ms }));
     await pod.sideEffect.enqueueMany(items);
     for (const state of ['waiting', 'running'] as const) {
-      const { next } = await jobs.list(target, { state, limit: FEW });
-      if (next !== undefined) await jobs.list(target, { state, limit: FEW * FEW, after: next });
+      const { next } = await jobs.list(target, { state, limit: SMALL_LIMIT });
+      if (next !== undefined) await jobs.list(target, { state, limit: SMALL_LIMIT * SMALL_LIMIT, after: next });
       await jobs.count(target, state);
     }
     await jobs.find(target, [`${target} x`, 'debounced']);
@@ -224,16 +241,16 @@ async function businessCode({ app, pod }: AdminApp): Promise<void> {
   }
 }
 
-async function adminRoutes(admin: AdminApp): Promise<void> {
+async function exerciseAdminRoutes(admin: AdminApp): Promise<void> {
   const next_run_at = new Date(admin.clock.now().getTime() + HOUR);
-  const rows = await admin.insertMany([
-    ...Array.from({ length: 2 * FEW }, () => ({ status: 'DEAD' as const, key: 'K' })),
-    ...Array.from({ length: 1 + FEW }, () => ({ key: 'W', next_run_at })),
+  const jobs = await admin.insertMany([
+    ...Array.from({ length: 2 * SMALL_LIMIT }, () => ({ status: 'DEAD' as const, key: 'K' })),
+    ...Array.from({ length: 1 + SMALL_LIMIT }, () => ({ key: 'W', next_run_at })),
     { lane: 'long', target: 'reports:build', status: 'RUNNING', claim_token: 'x' },
   ]);
-  const ids = rows.map(({ _id }) => _id.toHexString());
+  const ids = jobs.map(({ _id }) => _id.toHexString());
   await admin.insert({ target: 'orders:strict', key: 'K', order_key: 'K' });
-  const heard = await admin.insert({ status: 'DEAD', target: 'orders:once' });
+  const jobWithHook = await admin.insert({ status: 'DEAD', target: 'orders:once' });
   const filters = [
     '',
     'status=DEAD',
@@ -264,12 +281,12 @@ async function adminRoutes(admin: AdminApp): Promise<void> {
     [`pods/${pod}/quiet`, { quiet: false }],
     [`jobs/${ids[0]}/retry`, {}],
     [`jobs/${ids[1]}/skip`, {}],
-    [`jobs/${heard._id.toHexString()}/skip`, {}],
+    [`jobs/${jobWithHook._id.toHexString()}/skip`, {}],
     [`jobs/${ids.at(-2)}/cancel`, {}],
     [`jobs/${ids.at(-1)}/cancel`, {}, 202],
     ['jobs/bulk/retry', { filter: { key: 'K' }, limit: 1, rate_per_s: 1 }],
     ['jobs/bulk/skip', { filter: ship, dry_run: true }],
-    ['jobs/bulk/skip', { filter: ship, limit: 1 }], // counts from there on
+    ['jobs/bulk/skip', { filter: ship, limit: 1 }], // the limit triggers a count of the remaining jobs
     ['jobs/bulk/skip', { filter: ship }],
     ['jobs/bulk/cancel', { filter: { target: 'orders:ship' }, limit: 1 }],
     ['jobs/bulk/cancel', { filter: { ids: [ids[0]] } }],
@@ -281,8 +298,8 @@ async function adminRoutes(admin: AdminApp): Promise<void> {
     ['schedules/daily/enable', {}],
   ];
   for (const [path, body, status = 200] of posts) {
-    const answer = await admin.post(`/${path}`, body);
-    if (answer.status !== status) throw new Error(`${path}: ${answer.status} ${answer.text}`);
+    const response = await admin.post(`/${path}`, body);
+    if (response.status !== status) throw new Error(`${path}: ${response.status} ${response.text}`);
   }
   const { body: changes } = await admin.get('/audit?action=job.skip').expect(200);
   await admin.get(`/audit/${(changes as { data: { _id: string }[] }).data[0]!._id}/outcome`).expect(200);

@@ -1,10 +1,10 @@
-// More of everything than a query may look at, so that a scan shows: rows in every state, of the application's own targets
-// and of others, and as many partitions, pods, pauses and schedules as anybody has.
+// Fills the engine's collections with more documents than any query may examine, so that a scan exceeds its budget.
+// Includes jobs in every state, for both registered and unknown targets.
 import type { Connection } from 'mongoose';
 
-const ROWS = 3_000;
-/** Rows of each collection that holds one per partition, pod, target, schedule or key. */
-const OTHERS = 1_000;
+const DOCS_PER_KIND = 3_000;
+/** The number of documents in each smaller collection, such as partitions, pods and targets. */
+const SMALL_COLLECTION_SIZE = 1_000;
 const PAST = new Date(0);
 const LATER = new Date('2100-01-01');
 
@@ -23,9 +23,9 @@ export async function loadBacklog(connection: Connection): Promise<void> {
     { ...fast, status: 'DEAD', closed_at: PAST },
     { ...fast, status: 'DONE', closed_at: PAST, expire_at: LATER },
   ];
-  for (const [kind, row] of kinds.entries()) {
-    await insert('jobs', ROWS, (i) => ({
-      ...row,
+  for (const [kind, fields] of kinds.entries()) {
+    await insert('jobs', DOCS_PER_KIND, (i) => ({
+      ...fields,
       partition: i % 4,
       order_key: `k${i % 200}`,
       key: `k${i % 200}`,
@@ -33,25 +33,51 @@ export async function loadBacklog(connection: Connection): Promise<void> {
       priority: 2,
       attempts: 0,
       dedupe_key: `${kind} ${i}`,
-      ...(row.lane === 'long' && { waiting_key: `${kind} ${i}` }),
+      ...(fields.lane === 'long' && { waiting_key: `${kind} ${i}` }),
     }));
   }
-  await insert('job_partitions', OTHERS, (i) => ({ partition: 100 + i, owner: `pod${i}`, lease_until: LATER, rev: 0 }));
-  await insert('job_workers', OTHERS, (i) => ({ pod_id: `pod${i}`, heartbeat_at: LATER, lanes: ['fast'] }));
-  await insert('job_targets', OTHERS, (i) => ({ _id: `orders:${i}`, state: 'paused', by: 'engine' }));
-  await insert('job_rate_limits', OTHERS, (i) => ({ _id: `orders:ship ${i}`, slots: [], expire_at: LATER }));
-  await insert('job_counters', OTHERS, (i) => ({ _id: `key${i}`, seq: i }));
-  await insert('job_debounces', OTHERS, (i) => ({ _id: `reports:build ${i}`, enqueues: i, expire_at: LATER }));
-  await insert('job_audit', OTHERS, (i) => ({ at: PAST, actor: 'ada', action: 'job.retry', subject: `${i}` }));
-  await insert('job_history', OTHERS, (i) => ({ _id: `orders:ship minute ${i}`, step: 'minute', expire_at: PAST }));
+  await insert('job_partitions', SMALL_COLLECTION_SIZE, (i) => ({
+    partition: 100 + i,
+    owner: `pod${i}`,
+    lease_until: LATER,
+    rev: 0,
+  }));
+  await insert('job_workers', SMALL_COLLECTION_SIZE, (i) => ({
+    pod_id: `pod${i}`,
+    heartbeat_at: LATER,
+    lanes: ['fast'],
+  }));
+  await insert('job_targets', SMALL_COLLECTION_SIZE, (i) => ({ _id: `orders:${i}`, state: 'paused', by: 'engine' }));
+  await insert('job_rate_limits', SMALL_COLLECTION_SIZE, (i) => ({
+    _id: `orders:ship ${i}`,
+    slots: [],
+    expire_at: LATER,
+  }));
+  await insert('job_counters', SMALL_COLLECTION_SIZE, (i) => ({ _id: `key${i}`, seq: i }));
+  await insert('job_debounces', SMALL_COLLECTION_SIZE, (i) => ({
+    _id: `reports:build ${i}`,
+    enqueues: i,
+    expire_at: LATER,
+  }));
+  await insert('job_audit', SMALL_COLLECTION_SIZE, (i) => ({
+    at: PAST,
+    actor: 'ada',
+    action: 'job.retry',
+    subject: `${i}`,
+  }));
+  await insert('job_history', SMALL_COLLECTION_SIZE, (i) => ({
+    _id: `orders:ship minute ${i}`,
+    step: 'minute',
+    expire_at: PAST,
+  }));
   const schedule = { cron: '0 * * * *', timezone: 'UTC', enabled: true, next_run_at: LATER };
-  await insert('schedules', OTHERS, (i) => ({ ...schedule, code: `s${i}`, target: `schedule:s${i}` }));
-  // From data: of a target that the application knows, and of one whose slots nobody turns into jobs any more.
+  await insert('schedules', SMALL_COLLECTION_SIZE, (i) => ({ ...schedule, code: `s${i}`, target: `schedule:s${i}` }));
+  // Dynamic schedules: future ones for a registered target, and overdue ones for a target that no pod runs.
   for (const [target, next_run_at] of [
     ['reports:build', LATER],
     ['orders:of_another_host', PAST],
   ] as const)
-    await insert('schedules', ROWS, (i) => ({
+    await insert('schedules', DOCS_PER_KIND, (i) => ({
       ...schedule,
       code: `${target}/${i}`,
       target,

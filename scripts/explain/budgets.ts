@@ -1,13 +1,14 @@
-// What a query of the engine may cost, however many rows there are: an index serves it in the order it asks for, and it
-// examines at most twice the rows it asks for. A query without a line here is a fault, and so is a line without a query.
+// The cost budget of each engine query. A query must use its expected index, must not sort in memory, and may examine
+// at most twice as many documents as it requests. A query that is not listed here fails the check, as does an entry
+// that is never used.
 import type { Command, Plan } from '../bench/query_plans.js';
 
-/** By index: command, collection, fields filtered by. What names its rows by `_id` needs no line. */
+/** The queries that each index serves, as "command collection filter-fields". Lookups by `_id` need no entry. */
 const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
   due_fast: [
     'find jobs lane next_run_at partition status target',
     'aggregate jobs lane next_run_at partition status target',
-    'aggregate jobs lane next_run_at partition priority status target', // the oldest due rows of both lanes
+    'aggregate jobs lane next_run_at partition priority status target', // finds the oldest due jobs in both lanes
   ],
   in_order: [
     'find jobs lane order_key partition status target',
@@ -59,7 +60,7 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
     'aggregate jobs closed_at status target',
     'aggregate jobs _id closed_at status target',
     'aggregate jobs status target',
-    'aggregate jobs lane status target', // counts of waiting and of DEAD rows, target by target
+    'aggregate jobs lane status target', // counts waiting and dead jobs per target
   ],
   dead_by_time: [
     'find jobs status',
@@ -77,7 +78,7 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
     'aggregate jobs code dedupe_key status',
     'find jobs status',
     'aggregate jobs status',
-    'aggregate jobs lane status target', // and of all statuses of one target
+    'aggregate jobs lane status target', // counts one target's jobs in every status
   ],
   _id_: [
     'find jobs',
@@ -121,10 +122,10 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
     'find schedules enabled target',
     'find schedules target',
   ],
-  // Collections that hold a row per partition, pod, paused target or schedule: these may be read whole, and sorted.
+  // These collections are small (one document per partition, pod or paused target), so scans and sorts are allowed.
   none: [
     'aggregate job_partitions',
-    'aggregate jobs job_audit job_targets status', // the tops of three indexes, and the targets that were ever paused
+    'aggregate jobs job_audit job_targets status', // reads the newest entry of three indexes, and all of job_targets
     'find job_partitions',
     'find job_partitions inflight.target',
     'find job_partitions lease_until owner',
@@ -136,78 +137,86 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-/** Steps over the due rows of busy codes, inside the index; MongoDB counts these keys. */
-const STEPS_OVER = 'find jobs code lane next_run_at priority status target';
-/** Both lead straight to rows that are named by `_id`; the server takes the one or the other. */
+/**
+ * This query skips jobs whose `code` is at its concurrency limit. MongoDB counts the skipped index keys as examined, so
+ * only documents count toward its budget.
+ */
+const KEY_SKIPPING_QUERY = 'find jobs code lane next_run_at priority status target';
+/** MongoDB may choose either index for a lookup by `_id`. Both are efficient. */
 const BY_ID = ['_id_', 'admin'];
 
-/** What is wrong with the plan of a command; empty: nothing. */
+/** Returns the ways in which the plan violates its budget, or an empty array. */
 export function faultsOf(command: Command, plan: Plan): string[] {
   const query = queryOf(command);
-  const served = namesIds(command) ? BY_ID : Object.keys(SERVED_BY).filter((name) => SERVED_BY[name]!.includes(query));
+  const served = selectsById(command)
+    ? BY_ID
+    : Object.keys(SERVED_BY).filter((name) => SERVED_BY[name]!.includes(query));
   if (served.includes('none')) return [];
-  const strange = served.length === 0 ? [] : plan.indexes.filter((index) => !served.includes(index));
-  const most = 2 * askedFor(command);
-  const keys = query === STEPS_OVER ? 0 : plan.keys - 1; // the one that ends a range belongs to nobody
+  const unexpected = served.length === 0 ? [] : plan.indexes.filter((index) => !served.includes(index));
+  const maxExamined = 2 * askedFor(command);
+  const keys = query === KEY_SKIPPING_QUERY ? 0 : plan.keys - 1; // a range scan reads one extra key to find its end
   return [
     ...(plan.indexes.length === 0 || plan.stages.includes('COLLSCAN') ? ['scans the collection'] : []),
-    ...strange.map((index) => `reads index ${index}`),
+    ...unexpected.map((index) => `reads index ${index}`),
     ...(lacksShardKey(command) ? ['writes without the shard key'] : []),
     ...(plan.sorts ? ['sorts in memory'] : []),
-    ...(Math.max(plan.documents, keys) > most ? [`examines more than ${most}`] : []),
+    ...(Math.max(plan.documents, keys) > maxExamined ? [`examines more than ${maxExamined}`] : []),
   ];
 }
 
 /** Every write to `jobs` must name exactly one target (src/jobs/store/by_target.store.ts). */
 function lacksShardKey(command: Command): boolean {
   const writesJobs = ['update', 'delete', 'findAndModify'].some((name) => command[name] === 'jobs');
-  return writesJobs && questionsOf(command).some(({ filter }) => typeof filter['target'] !== 'string');
+  return writesJobs && subqueriesOf(command).some(({ filter }) => typeof filter['target'] !== 'string');
 }
 
-/** Where this table and what was sent do not agree. */
-export function strayLines(commands: readonly Command[]): { query: string; faults: string[] }[] {
-  const sent = new Set(commands.filter((command) => !namesIds(command)).map(queryOf));
-  const lines = new Set(Object.values(SERVED_BY).flat());
-  const unknown = [...sent].filter((query) => !lines.has(query));
-  const unused = [...lines].filter((query) => !sent.has(query));
+/** Finds queries that are missing from `SERVED_BY`, and entries that no command used. */
+export function strayLines(commands: readonly Command[]): { query: string; problems: string[] }[] {
+  const sent = new Set(commands.filter((command) => !selectsById(command)).map(queryOf));
+  const listed = new Set(Object.values(SERVED_BY).flat());
+  const unknown = [...sent].filter((query) => !listed.has(query));
+  const unused = [...listed].filter((query) => !sent.has(query));
   return [
-    ...unknown.map((query) => ({ query, faults: ['has no budget in budgets.ts'] })),
-    ...unused.map((query) => ({ query, faults: ['is in budgets.ts, and nobody sends it'] })),
+    ...unknown.map((query) => ({ query, problems: ['has no entry in query_budgets.ts'] })),
+    ...unused.map((query) => ({ query, problems: ['is listed in query_budgets.ts but never sent'] })),
   ];
 }
 
-/** As it stands in the table. */
+/** Describes a command in the format of the `SERVED_BY` entries. */
 export function queryOf(command: Command): string {
   const [name, collection] = Object.entries(command)[0]! as [string, string];
-  const filters = JSON.stringify(questionsOf(command).map(({ filter }) => filter));
+  const filters = JSON.stringify(subqueriesOf(command).map(({ filter }) => filter));
   const fields = new Set([...filters.matchAll(/"(\w[\w.]*)":/g)].map(([, field]) => field!));
   const unions = [...JSON.stringify(command['pipeline'] ?? []).matchAll(/"coll":"(\w+)"/g)].map(([, other]) => other!);
   return [name, ...new Set([collection, ...unions]), ...[...fields].sort()].join(' ');
 }
 
-/** Rows that it asks for: those of its limit, or as many as it names. */
+/** Returns how many documents a command requests: its limit, or else the length of its longest `$in` list. */
 export function askedFor(command: Command): number {
-  return questionsOf(command).reduce((sum, { filter, limit }) => {
+  return subqueriesOf(command).reduce((sum, { filter, limit }) => {
     const named = Object.values(filter).map((value: { $in?: unknown[] } | null) => value?.$in?.length ?? 1);
     return sum + (limit ?? Math.max(1, ...named));
   }, 0);
 }
 
-/** What a command asks; of a union, each of its branches. */
-function questionsOf({ filter, query, updates, deletes, pipeline, limit, skip = 0 }: Command): Question[] {
+/** Returns the filter and limit of a command, and of each of its `$unionWith` branches. */
+function subqueriesOf({ filter, query, updates, deletes, pipeline, limit, skip = 0 }: Command): Subquery[] {
   const statement = (updates ?? deletes)?.[0] as Command | undefined;
   if (!pipeline) return [{ filter: filter ?? query ?? statement?.['q'] ?? {}, limit: limit && limit + skip }];
   const all = (name: string): Command[] => (pipeline as Command[]).flatMap((stage) => (stage[name] as Command) ?? []);
-  const [most] = all('$limit') as unknown as number[];
-  return [{ filter: Object.assign({}, ...all('$match')), limit: most }, ...all('$unionWith').flatMap(questionsOf)];
+  const [firstLimit] = all('$limit') as unknown as number[];
+  return [
+    { filter: Object.assign({}, ...all('$match')), limit: firstLimit },
+    ...all('$unionWith').flatMap(subqueriesOf),
+  ];
 }
 
-interface Question {
+interface Subquery {
   readonly filter: Command;
   readonly limit: number | undefined;
 }
 
-/** One by one, or as a list: `$in`, but no other operator. */
-function namesIds(command: Command): boolean {
-  return questionsOf(command).every(({ filter: { _id } }) => _id && !/^{"\$(?!in")/.test(JSON.stringify(_id)));
+/** Whether the command selects by `_id`, using equality or `$in`. */
+function selectsById(command: Command): boolean {
+  return subqueriesOf(command).every(({ filter: { _id } }) => _id && !/^{"\$(?!in")/.test(JSON.stringify(_id)));
 }

@@ -1,4 +1,4 @@
-// Explains what a whole application sends and judges the plans by their budgets: for `npm run explain` and for the tests.
+// Explains every engine query and checks each plan against its budget. Used by `npm run explain` and the tests.
 import type { Connection } from 'mongoose';
 import type { TestDatabase } from '../../test/support/pod.js';
 import { explain, type Command, type Plan } from '../bench/query_plans.js';
@@ -9,32 +9,38 @@ import { uncalledBy } from './store_calls.js';
 
 export interface Judged extends Partial<Plan> {
   readonly query: string;
-  readonly asked?: number;
-  readonly faults: readonly string[];
+  readonly requested?: number;
+  readonly problems: readonly string[];
 }
 
-/** `connection`: to this database, which is new and keeps its backlog. */
+/** `database` must be new, and `connection` must point to it. The loaded documents remain there afterwards. */
 export async function explainEngine(database: TestDatabase, connection: Connection): Promise<Judged[]> {
   const sent: Command[] = [];
   const uncalled = await uncalledBy(() => runApplication(database, connection, sent));
   await loadBacklog(connection);
-  const judged: Judged[] = [];
+  const results: Judged[] = [];
   for (const command of new Map(sent.map((each) => [shapeOf(each), each])).values()) {
-    judged.push(await judge(connection, command));
+    results.push(await judge(connection, command));
   }
   return [
-    ...judged,
+    ...results,
     ...strayLines(sent),
-    ...uncalled.map((query) => ({ query, faults: ['is never called: let application.ts do what needs it'] })),
+    ...uncalled.map((query) => ({
+      query,
+      problems: ['is never called; add a step that calls it to exercise_queries.ts'],
+    })),
   ];
 }
 
 export async function judge(connection: Connection, command: Command): Promise<Judged> {
   const plan = await explain(connection, command);
-  return { query: queryOf(command), asked: askedFor(command), ...plan, faults: faultsOf(command, plan) };
+  return { query: queryOf(command), requested: askedFor(command), ...plan, problems: faultsOf(command, plan) };
 }
 
-/** Commands of one shape differ in ids, times and numbers only, and ask for as many rows. */
+/**
+ * Returns a deduplication key for commands that request equally many documents and differ only in ids, dates and
+ * numbers.
+ */
 function shapeOf(command: Command): string {
   return askedFor(command) + JSON.stringify(command).replace(/"[\da-fTZ:.-]{20,}"|\d+/g, '');
 }

@@ -1,5 +1,5 @@
-// `npm run explain`: the plan of every query of the engine, on a loaded database of its own. Takes half a minute. The exit
-// code is 1 where a plan has a fault.
+// `npm run explain`: prints the plan of every engine query, using a temporary database with a large backlog. Takes
+// about 30 s. Exits with code 1 if a plan violates its budget.
 import { TestDatabase } from '../../test/support/pod.js';
 import { connect, dropAndClose } from '../bench/database.js';
 import { asEnvironment, up } from '../services/services.js';
@@ -9,23 +9,23 @@ Object.assign(process.env, asEnvironment(await up(['mongo'], console.error)));
 const database = new TestDatabase();
 const connection = await connect(database.uri, database.name);
 try {
-  const judged = await explainEngine(database, connection);
-  // Of each query the command that did worst, and what has a fault last.
-  judged.sort((a, b) => a.faults.length - b.faults.length || (a.keys ?? 0) - (b.keys ?? 0));
-  const worst = new Map(judged.map((each) => [`${each.query} ${each.indexes?.join()}`, each]));
+  const results = await explainEngine(database, connection);
+  // Sort from best to worst, so that the map below keeps the worst result for each query.
+  results.sort((a, b) => a.problems.length - b.problems.length || (a.keys ?? 0) - (b.keys ?? 0));
+  const worst = new Map(results.map((each) => [`${each.query} ${each.indexes?.join()}`, each]));
   console.table(
-    [...worst.values()].map(({ query, indexes, asked, documents, keys, faults }) => {
+    [...worst.values()].map(({ query, indexes, requested, documents, keys, problems }) => {
       return {
         query,
         index: indexes && (indexes.join(' ') || 'none'),
-        asked,
+        requested,
         documents,
         keys,
-        faults: faults.join('; '),
+        problems: problems.join('; '),
       };
     }),
   );
-  if (judged.some(({ faults }) => faults.length > 0)) process.exitCode = 1;
+  if (results.some(({ problems }) => problems.length > 0)) process.exitCode = 1;
 } finally {
   await dropAndClose(connection);
 }

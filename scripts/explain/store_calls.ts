@@ -1,5 +1,5 @@
-// Which store functions does a piece of work never call? What these ask of the database, nobody has seen. Arrow functions
-// are left out: stores build values with them.
+// Uses V8 coverage to find store functions that were never called, and whose queries were therefore not checked. Arrow
+// functions are ignored, because stores use them only to build values.
 import { readdirSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
 import { join } from 'node:path';
@@ -17,8 +17,8 @@ export async function uncalledBy(work: () => Promise<unknown>): Promise<string[]
   session.disconnect();
   const uncalled: string[] = [];
   for (const file of readdirSync(SOURCES, { recursive: true, encoding: 'utf8' })) {
-    // The testing kit asks about a test's few rows, the command line is run by hand, and examples are applications.
-    // Migrations run once per database, and their own tests count their commands. `compat` reads by id only.
+    // Skip code that needs no query budget: the testing kit, the CLI, the examples, migrations (which run once and have
+    // their own tests) and `compat` (which reads only by id).
     if (!file.endsWith('.store.ts') || /^(testing|cli|examples|migrations|compat)/.test(file)) continue;
     const functions = result.filter(({ url }) => url.endsWith(file)).flatMap((script) => script.functions);
     const called = new Set(functions.filter(({ ranges }) => ranges[0]!.count > 0).map((each) => each.functionName));
