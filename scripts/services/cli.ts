@@ -1,5 +1,5 @@
-// `npm run services -- up|down|status|env [mongo] [kafka] [redis] [--json]`. Standard output carries only the answer;
-// progress goes to standard error, so that `eval "$(npm run -s services -- env)"` works.
+// `npm run services -- up|down|status|env [mongo] [kafka] [redis] [--json]`. Results go to stdout and progress goes to
+// stderr, so that `eval "$(npm run -s services -- env)"` works.
 import { SERVICE_NAMES } from './services.catalog.js';
 import { asEnvironment, down, ServiceMissingError, status, up } from './services.js';
 import type { ServiceName } from './services.js';
@@ -8,9 +8,9 @@ const USAGE = 'usage: npm run services -- up|down|status|env [mongo] [kafka] [re
 
 const log = (line: string): void => console.error(line);
 
-const isService = (word: string): word is ServiceName => (SERVICE_NAMES as string[]).includes(word);
+const isService = (name: string): name is ServiceName => (SERVICE_NAMES as string[]).includes(name);
 
-function refuse(): void {
+function failWithUsage(): void {
   console.error(USAGE);
   process.exitCode = 2;
 }
@@ -23,16 +23,16 @@ async function printEnvironment(names: ServiceName[], json: boolean): Promise<vo
 
 async function main(args: string[]): Promise<void> {
   const json = args.includes('--json');
-  const [command, ...words] = args.filter((arg) => arg !== '--json');
-  if (!words.every(isService)) return refuse();
-  const names = words.length > 0 ? words : SERVICE_NAMES;
+  const [command, ...requested] = args.filter((arg) => arg !== '--json');
+  if (!requested.every(isService)) return failWithUsage();
+  const names = requested.length > 0 ? requested : SERVICE_NAMES;
   if (command === 'up') {
     await up(names, log);
     console.log((await status(names)).join('\n'));
   } else if (command === 'env') await printEnvironment(names, json);
   else if (command === 'down') await down(names, log);
   else if (command === 'status') console.log((await status(names)).join('\n'));
-  else refuse();
+  else failWithUsage();
 }
 
 try {

@@ -1,4 +1,5 @@
-// Installs Debian packages where we may: as root on a machine with apt. One installation at a time: apt has one lock.
+// Installs missing programs with apt when running as root. Installations run one at a time, because apt has a global
+// lock.
 import { execFile } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -43,7 +44,7 @@ function install(packages: string[], log: Log): Promise<void> {
   });
 }
 
-/** Why this machine lacks the program; undefined when it is on the PATH or may be installed. */
+/** Returns why the program is unavailable, or undefined if it is on the PATH or can be installed. */
 export function lacking(program: string, debianPackage = program): string | undefined {
   if (onPath(program) !== undefined || mayInstall()) return undefined;
   return `no ${program} on the PATH (Debian package ${debianPackage})`;

@@ -1,28 +1,28 @@
-// Remembers for some minutes that a provider failed although a later one worked, so that the next start does not wait
-// for the same failure. Never remembers when nothing worked: then the user changes something and tries again.
+// Caches a service provider's startup failure for ten minutes, so that the next start goes straight to the fallback.
+// Nothing is cached if all providers failed, because the user will probably fix the cause and retry.
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { readJson, writeJson } from './state.store.js';
 
-const KEPT_MS = 10 * 60_000;
+const TTL_MS = 10 * 60_000;
 
-interface Memo {
+interface FailureCache {
   [provider: string]: { reason: string; at: number };
 }
 
 const fileOf = (folder: string): string => join(folder, 'failures.json');
 
 export function recentFailure(folder: string, provider: string, now = Date.now()): string | undefined {
-  const memo = readJson<Memo>(fileOf(folder))?.[provider];
-  return memo !== undefined && Math.abs(now - memo.at) < KEPT_MS ? memo.reason : undefined;
+  const cached = readJson<FailureCache>(fileOf(folder))?.[provider];
+  return cached !== undefined && Math.abs(now - cached.at) < TTL_MS ? cached.reason : undefined;
 }
 
 export function rememberFailures(folder: string, failures: Map<string, string>, now = Date.now()): void {
   if (failures.size === 0) return;
   mkdirSync(folder, { recursive: true });
-  const memo: Memo = readJson<Memo>(fileOf(folder)) ?? {};
-  for (const [provider, reason] of failures) memo[provider] = { reason, at: now };
-  writeJson(fileOf(folder), memo);
+  const cached: FailureCache = readJson<FailureCache>(fileOf(folder)) ?? {};
+  for (const [provider, reason] of failures) cached[provider] = { reason, at: now };
+  writeJson(fileOf(folder), cached);
 }
 
 export const forgetFailures = (folder: string): void => rmSync(fileOf(folder), { force: true });

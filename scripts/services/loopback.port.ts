@@ -1,10 +1,10 @@
-// Ports of the loopback interface: finds free ones and asks whether one answers. Never listens anywhere else.
+// Finds free ports and checks for open ports, on the loopback interface only.
 import { randomInt } from 'node:crypto';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 
 export const LOOPBACK = '127.0.0.1';
-const ANSWER_MS = 500;
+const CONNECT_TIMEOUT_MS = 500;
 
 function tryListen(port: number): Promise<number | undefined> {
   return new Promise((resolve) => {
@@ -17,23 +17,26 @@ function tryListen(port: number): Promise<number | undefined> {
   });
 }
 
-/** Systems give ports from 32768 on to whoever asks for any: one of these stays free until its process has started. */
-const FIRST = 20_000;
-const LAST = 32_000;
-const MOST_TRIES = 100;
-/** Whoever asked for one opens it later: nobody else of this process may get it, nor of Jest's other worker. */
-const given = new Set<number>();
-const ODD = Number(process.env['JEST_WORKER_ID'] ?? 0) % 2;
+/** Stay below the ephemeral range (32768 and up), so that the OS does not assign the port before we bind it. */
+const MIN_PORT = 20_000;
+const MAX_PORT = 32_000;
+const MAX_TRIES = 100;
+/**
+ * Ports that were already returned and may not be bound yet. They are never picked again. The two Jest workers avoid
+ * collisions by using odd and even ports respectively.
+ */
+const reserved = new Set<number>();
+const PORT_PARITY = Number(process.env['JEST_WORKER_ID'] ?? 0) % 2;
 
-/** The preferred port when nobody answers on it and it can be bound, else any free one. */
+/** Returns the preferred port if it is free, otherwise a random free port. */
 export async function freePort(preferred = 0): Promise<number> {
   let port = preferred !== 0 && !(await answers(preferred)) ? await tryListen(preferred) : undefined;
-  for (let tries = 0; port === undefined && tries < MOST_TRIES; tries++) {
-    const drawn = 2 * randomInt(FIRST / 2, LAST / 2) + ODD;
-    if (!given.has(drawn)) port = await tryListen(drawn);
+  for (let tries = 0; port === undefined && tries < MAX_TRIES; tries++) {
+    const candidate = 2 * randomInt(MIN_PORT / 2, MAX_PORT / 2) + PORT_PARITY;
+    if (!reserved.has(candidate)) port = await tryListen(candidate);
   }
   if (port === undefined) throw new Error('no free port on the loopback interface');
-  given.add(port);
+  reserved.add(port);
   return port;
 }
 
@@ -44,13 +47,13 @@ export function answers(port: number): Promise<boolean> {
       socket.destroy();
       resolve(open);
     };
-    socket.setTimeout(ANSWER_MS, () => settle(false));
+    socket.setTimeout(CONNECT_TIMEOUT_MS, () => settle(false));
     socket.once('connect', () => settle(true));
     socket.once('error', () => settle(false));
   });
 }
 
-/** The loopback port inside an address such as `mongodb://127.0.0.1:27017/`. */
+/** Extracts the port from a loopback address such as `mongodb://127.0.0.1:27017/`. */
 export function portOf(address: string): number {
   const port = /127\.0\.0\.1:(\d+)/.exec(address)?.[1];
   if (port === undefined) throw new Error(`no loopback port in ${address}`);

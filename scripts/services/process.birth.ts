@@ -1,5 +1,5 @@
-// Tells whether a pid is still the process that we recorded, and signals only that one: the pid may belong to somebody
-// else's process by now. A process that has exited but was not reaped yet counts as gone.
+// Identifies a process by its pid and start time, so that a signal never reaches an unrelated process that reused the
+// pid. A zombie process counts as exited.
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import type { ProcessRecord } from './services.types.js';
@@ -9,17 +9,17 @@ const POLL_MS = 25;
 
 export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** When the process began, on this boot of this machine; undefined when there is no such process. */
+/** Returns an opaque value for the start time of the process, or undefined if the process does not exist. */
 export function birthOf(pid: number): string | undefined {
-  return existsSync('/proc/self/stat') ? birthFromProc(pid) : birthFromPs(pid);
+  return existsSync('/proc/self/stat') ? startTimeFromProc(pid) : startTimeFromPs(pid);
 }
 
-function birthFromProc(pid: number): string | undefined {
+function startTimeFromProc(pid: number): string | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The command name stands in brackets and may hold spaces and brackets itself: count from its end.
+    // The command name is in parentheses and can contain spaces and parentheses, so parse from the last `)`.
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-    // The first thread of a killed process may be dead while others still hold its ports.
+    // The main thread of a killed process can be a zombie while other threads still hold its ports.
     if (fields[0] === 'Z' && readdirSync(`/proc/${pid}/task`).length <= 1) return undefined;
     const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
     return `${boot}:${fields[19]}`;
@@ -28,7 +28,7 @@ function birthFromProc(pid: number): string | undefined {
   }
 }
 
-function birthFromPs(pid: number): string | undefined {
+function startTimeFromPs(pid: number): string | undefined {
   try {
     const line = execFileSync('ps', ['-o', 'stat=,lstart=', '-p', String(pid)], { encoding: 'utf8' }).trim();
     const [stat, ...start] = line.split(/\s+/);
@@ -40,13 +40,13 @@ function birthFromPs(pid: number): string | undefined {
 
 export function recordOf(pid: number): ProcessRecord {
   const birth = birthOf(pid);
-  if (birth === undefined) throw new Error(`process ${pid} ended right after its start`);
+  if (birth === undefined) throw new Error(`process ${pid} exited immediately after starting`);
   return { pid, birth };
 }
 
 export const isAlive = (record: ProcessRecord): boolean => birthOf(record.pid) === record.birth;
 
-/** Sends the signal if the pid is still that process; tells whether it was. */
+/** Sends the signal if the recorded process is still alive. Returns whether it was sent. */
 export function signal(record: ProcessRecord, name: NodeJS.Signals): boolean {
   if (!isAlive(record)) return false;
   try {
@@ -57,26 +57,26 @@ export function signal(record: ProcessRecord, name: NodeJS.Signals): boolean {
   }
 }
 
-/** Stops the process, and comes back when all its threads stand still: on a busy machine one may still answer a request. */
+/** Sends SIGSTOP and waits until every thread has stopped. Until then, a thread could still serve a request. */
 export function freeze(record: ProcessRecord): void {
-  if (signal(record, 'SIGSTOP')) while (!isStill(record.pid));
+  if (signal(record, 'SIGSTOP')) while (!isSuspended(record.pid));
 }
 
-function isStill(pid: number): boolean {
+function isSuspended(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).every((thread) => {
       const stat = readFileSync(`/proc/${pid}/task/${thread}/stat`, 'latin1');
       return stat.slice(stat.lastIndexOf(')') + 2).startsWith('T');
     });
   } catch {
-    return true; // it has ended, or this system does not tell
+    return true; // the process has exited, or this OS has no /proc
   }
 }
 
-/** Ends the process and waits until it is gone; one that does not heed the first signal is killed. */
+/** Signals the process and waits for it to exit. Sends SIGKILL after `STOP_GRACE_MS`. */
 export async function end(record: ProcessRecord, first: NodeJS.Signals = 'SIGTERM'): Promise<void> {
   if (!signal(record, first)) return;
-  // A frozen process gets no other signal before it runs again.
+  // A suspended process cannot handle the signal until it resumes.
   signal(record, 'SIGCONT');
   const deadline = Date.now() + STOP_GRACE_MS;
   while (isAlive(record)) {

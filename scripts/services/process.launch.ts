@@ -1,5 +1,5 @@
-// Starts a program, writes what it says into a log file and returns when it has said that it is ready. A program that
-// ends early or stays silent until the deadline is an error that carries the end of its log; it is never left running.
+// Starts a program, redirects its output to a log file, and waits until the log matches `ready`. If the program exits
+// early or times out, the error includes the end of the log. A program that times out is killed.
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
@@ -13,8 +13,8 @@ export interface Launch {
   logFile: string;
   ready: RegExp;
   deadlineMs: number;
-  /** The program ends with us, even when we are killed; without it the program outlives us. */
-  leashed?: boolean;
+  /** If true, the program exits when this process exits or is killed (needs `setpriv`). Otherwise it is detached. */
+  exitWithParent?: boolean;
 }
 
 export interface Launched {
@@ -26,52 +26,52 @@ const POLL_MS = 20;
 const LOG_TAIL_CHARS = 600;
 const SETPRIV = '/usr/bin/setpriv';
 
-export async function launch(what: Launch): Promise<Launched> {
-  const child = spawnInto(what);
+export async function launch(options: Launch): Promise<Launched> {
+  const child = spawnWithLog(options);
   const failed = new Promise<string>((resolve) => {
     child.once('error', (error) => resolve(error.message));
-    child.once('exit', (code, signal) => resolve(`it ended with ${signal ?? `code ${code}`}`));
+    child.once('exit', (code, signal) => resolve(`exited with ${signal ?? `code ${code}`}`));
   });
   const state: { failure?: string } = {};
   void failed.then((reason) => (state.failure = reason));
-  const deadline = Date.now() + what.deadlineMs;
+  const deadline = Date.now() + options.deadlineMs;
   for (;;) {
-    const said = readFileSync(what.logFile, 'utf8');
-    const ready = what.ready.exec(said);
-    if (ready !== null && child.pid !== undefined) return settle(child, child.pid, ready);
-    if (state.failure !== undefined) throw failure(what, state.failure, said);
+    const output = readFileSync(options.logFile, 'utf8');
+    const ready = options.ready.exec(output);
+    if (ready !== null && child.pid !== undefined) return unrefChild(child, child.pid, ready);
+    if (state.failure !== undefined) throw launchError(options, state.failure, output);
     if (Date.now() > deadline) {
       if (child.pid !== undefined) await end(recordOf(child.pid), 'SIGKILL');
-      throw failure(what, `no sign of readiness within ${what.deadlineMs / 1000} s`, said);
+      throw launchError(options, `not ready after ${options.deadlineMs / 1000} s`, output);
     }
     await pause(POLL_MS);
   }
 }
 
-function spawnInto(what: Launch): ChildProcess {
-  const log = openSync(what.logFile, 'w');
-  const leash = what.leashed === true && existsSync(SETPRIV);
+function spawnWithLog(options: Launch): ChildProcess {
+  const log = openSync(options.logFile, 'w');
+  const useSetpriv = options.exitWithParent === true && existsSync(SETPRIV);
   try {
-    return spawn(leash ? SETPRIV : what.command, leash ? leashedArgs(what) : what.args, {
-      cwd: what.cwd,
-      env: { ...process.env, ...what.env },
+    return spawn(useSetpriv ? SETPRIV : options.command, useSetpriv ? setprivArgs(options) : options.args, {
+      cwd: options.cwd,
+      env: { ...process.env, ...options.env },
       stdio: ['ignore', log, log],
-      detached: what.leashed !== true,
+      detached: options.exitWithParent !== true,
     });
   } finally {
     closeSync(log);
   }
 }
 
-const leashedArgs = (what: Launch): string[] => ['--pdeathsig', 'KILL', '--', what.command, ...what.args];
+const setprivArgs = (options: Launch): string[] => ['--pdeathsig', 'KILL', '--', options.command, ...options.args];
 
-/** From here on our own event loop does not wait for the child. */
-function settle(child: ChildProcess, pid: number, ready: RegExpExecArray): Launched {
+/** Lets this process exit while the child is still running. */
+function unrefChild(child: ChildProcess, pid: number, ready: RegExpExecArray): Launched {
   child.unref();
   return { pid, ready };
 }
 
-function failure(what: Launch, reason: string, said: string): Error {
-  const tail = said.slice(-LOG_TAIL_CHARS).trim().replace(/\s+/g, ' ');
-  return new Error(`${what.command}: ${reason}${tail === '' ? '' : ` (${tail})`}`);
+function launchError(options: Launch, reason: string, output: string): Error {
+  const tail = output.slice(-LOG_TAIL_CHARS).trim().replace(/\s+/g, ' ');
+  return new Error(`${options.command}: ${reason}${tail === '' ? '' : ` (${tail})`}`);
 }

@@ -1,4 +1,4 @@
-// The three services and, for each, where it may come from, in the order of trying.
+// The development services. Each lists its providers (ways to start it) in order of preference.
 import { apacheKafka, kafkaMock } from './kafka/kafka.providers.js';
 import { mongod } from './mongo/mongo.provider.js';
 import { redisServer } from './redis/redis.provider.js';

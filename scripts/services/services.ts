@@ -1,5 +1,5 @@
-// The development services as tests, the demo and the command line use them: `up` hands out addresses and returns at
-// once when everything runs. Two starts at the same time become one.
+// Starts and stops MongoDB, Kafka and Redis for tests, demos and `npm run services`. `up` reuses running services and
+// returns their addresses. A lock ensures that concurrent calls start each service only once.
 import { forgetFailures } from './failure.memo.js';
 import { running, ServiceMissingError, start, stop } from './service.start.js';
 import { CATALOG, SERVICE_NAMES } from './services.catalog.js';
@@ -10,30 +10,34 @@ import { readRecord, stateFolder } from './state.store.js';
 export { ServiceMissingError };
 export type { Log, ServiceAddresses, ServiceName };
 
-interface Surroundings {
+interface ServicesConfig {
   folder: string;
   env: NodeJS.ProcessEnv;
   catalog: Record<ServiceName, Service>;
 }
 
-const here = (): Surroundings => ({ folder: stateFolder(), env: process.env, catalog: CATALOG });
+const defaultConfig = (): ServicesConfig => ({ folder: stateFolder(), env: process.env, catalog: CATALOG });
 
 const fromEnvironment = (service: Service, env: NodeJS.ProcessEnv): string | undefined =>
   env[service.variable] || undefined;
 
-export async function up(names: ServiceName[], log: Log, where: Surroundings = here()): Promise<ServiceAddresses> {
+export async function up(
+  names: ServiceName[],
+  log: Log,
+  config: ServicesConfig = defaultConfig(),
+): Promise<ServiceAddresses> {
   const addresses: ServiceAddresses = {};
-  const wanted = names.map((name) => where.catalog[name]);
-  const missing = await collect(wanted, addresses, where);
+  const wanted = names.map((name) => config.catalog[name]);
+  const missing = await collectAddresses(wanted, addresses, config);
   if (missing.length === 0) return addresses;
-  await withLock(where.folder, log, async () => {
-    // Another start may have brought them up while we waited for the lock.
-    const still = await collect(missing, addresses, where);
-    const place = { folder: where.folder, log };
+  await withLock(config.folder, log, async () => {
+    // Another process may have started the services while we waited for the lock.
+    const stillMissing = await collectAddresses(missing, addresses, config);
+    const context = { folder: config.folder, log };
     const results = await Promise.allSettled(
-      still.map(async (service) => (addresses[service.key] = (await start(service, place)).address)),
+      stillMissing.map(async (service) => (addresses[service.key] = (await start(service, context)).address)),
     );
-    failTogether(results);
+    throwIfAnyFailed(results);
   });
   return addresses;
 }
@@ -42,12 +46,12 @@ export async function up(names: ServiceName[], log: Log, where: Surroundings = h
 export async function upIfAvailable(
   names: ServiceName[],
   log: Log,
-  where: Surroundings = here(),
+  config: ServicesConfig = defaultConfig(),
 ): Promise<ServiceAddresses> {
   const addresses: ServiceAddresses = {};
   for (const name of names) {
     try {
-      Object.assign(addresses, await up([name], log, where));
+      Object.assign(addresses, await up([name], log, config));
     } catch (error) {
       if (!(error instanceof ServiceMissingError)) throw error;
       log(error.message);
@@ -56,18 +60,22 @@ export async function upIfAvailable(
   return addresses;
 }
 
-/** Fills in the addresses that are known without starting anything; returns the services that are left. */
-async function collect(services: Service[], addresses: ServiceAddresses, where: Surroundings): Promise<Service[]> {
-  const left: Service[] = [];
+/** Adds the addresses of configured or running services to `addresses`. Returns the services that must be started. */
+async function collectAddresses(
+  services: Service[],
+  addresses: ServiceAddresses,
+  config: ServicesConfig,
+): Promise<Service[]> {
+  const missing: Service[] = [];
   for (const service of services) {
-    const address = fromEnvironment(service, where.env) ?? (await running(service, where.folder))?.address;
-    if (address === undefined) left.push(service);
+    const address = fromEnvironment(service, config.env) ?? (await running(service, config.folder))?.address;
+    if (address === undefined) missing.push(service);
     else addresses[service.key] = address;
   }
-  return left;
+  return missing;
 }
 
-function failTogether(results: PromiseSettledResult<unknown>[]): void {
+function throwIfAnyFailed(results: PromiseSettledResult<unknown>[]): void {
   const reasons = results.flatMap((result) => (result.status === 'rejected' ? [result.reason as unknown] : []));
   const first = reasons[0];
   if (first === undefined) return;
@@ -75,34 +83,34 @@ function failTogether(results: PromiseSettledResult<unknown>[]): void {
   throw new ServiceMissingError(reasons.map((reason) => reason.message).join('\n'));
 }
 
-/** Ends what we started and forgets remembered failures, so that the next start tries everything again. */
-export async function down(names: ServiceName[], log: Log, where: Surroundings = here()): Promise<void> {
-  await withLock(where.folder, log, async () => {
+/** Stops the services that `up` started and clears cached failures, so that the next start tries every provider. */
+export async function down(names: ServiceName[], log: Log, config: ServicesConfig = defaultConfig()): Promise<void> {
+  await withLock(config.folder, log, async () => {
     for (const name of names) {
-      const { title } = where.catalog[name];
-      log(`${title}: ${(await stop(where.catalog[name], where.folder)) ? 'ended' : 'was not running'}`);
+      const { title } = config.catalog[name];
+      log(`${title}: ${(await stop(config.catalog[name], config.folder)) ? 'stopped' : 'was not running'}`);
     }
-    forgetFailures(where.folder);
+    forgetFailures(config.folder);
   });
 }
 
-export async function status(names: ServiceName[], where: Surroundings = here()): Promise<string[]> {
-  return Promise.all(names.map((name) => statusOf(where.catalog[name], where)));
+export async function status(names: ServiceName[], config: ServicesConfig = defaultConfig()): Promise<string[]> {
+  return Promise.all(names.map((name) => statusOf(config.catalog[name], config)));
 }
 
-async function statusOf(service: Service, where: Surroundings): Promise<string> {
-  const given = fromEnvironment(service, where.env);
-  if (given !== undefined) return `${service.title}: ${service.variable} says ${given}`;
-  const record = await running(service, where.folder);
+async function statusOf(service: Service, config: ServicesConfig): Promise<string> {
+  const given = fromEnvironment(service, config.env);
+  if (given !== undefined) return `${service.title}: ${given} (from ${service.variable})`;
+  const record = await running(service, config.folder);
   if (record !== undefined) {
     const pids = record.processes.map(({ pid }) => pid).join(', ');
     return `${service.title}: ${record.provider} at ${record.address} (pid ${pids})`;
   }
-  const stale = readRecord(where.folder, service.name) !== undefined;
-  return `${service.title}: ${stale ? 'ended: the next start replaces it' : 'not started'}`;
+  const stale = readRecord(config.folder, service.name) !== undefined;
+  return `${service.title}: ${stale ? 'not responding; the next start replaces it' : 'not started'}`;
 }
 
-/** Variable names and values, as a process that uses the services expects them. */
+/** Converts service addresses to environment variables such as `MONGO_URI`. */
 export function asEnvironment(addresses: ServiceAddresses): Record<string, string> {
   const entries = SERVICE_NAMES.map((name) => [CATALOG[name].variable, addresses[CATALOG[name].key]] as const);
   return Object.fromEntries(entries.filter((entry): entry is [string, string] => entry[1] !== undefined));

@@ -1,4 +1,4 @@
-// Types that the parts of the development services share; no behaviour may live here.
+// Shared types of the development services.
 
 export type ServiceName = 'mongo' | 'kafka' | 'redis';
 
@@ -10,7 +10,9 @@ export interface ServiceAddresses {
   redisUrl?: string;
 }
 
-/** A process that we started. `birth` tells it from a later process that was given the same pid. */
+/**
+ * A process that we started. `birth` is its start time, which distinguishes it from a later process with the same pid.
+ */
 export interface ProcessRecord {
   pid: number;
   birth: string;
@@ -22,7 +24,7 @@ export interface ServiceRecord {
   processes: ProcessRecord[];
 }
 
-/** `folder` keeps what outlives this run: records, logs, data. */
+/** `folder` holds the state that persists between runs: process records, logs and data. */
 export interface Workplace {
   folder: string;
   log: Log;
@@ -30,9 +32,9 @@ export interface Workplace {
 
 export interface Provider {
   name: string;
-  /** Why it cannot even be tried here; answers within seconds. */
-  unavailable(place: Workplace): Promise<string | undefined>;
-  start(place: Workplace): Promise<{ address: string; pids: number[] }>;
+  /** Returns why this provider cannot run on this machine, or undefined if it can. Must finish within seconds. */
+  unavailable(context: Workplace): Promise<string | undefined>;
+  start(context: Workplace): Promise<{ address: string; pids: number[] }>;
 }
 
 export interface Service {

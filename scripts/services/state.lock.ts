@@ -1,5 +1,5 @@
-// One start at a time per state folder. The lock is a file that names its holder; the lock of a dead holder is taken
-// over. Never removes the lock of a living one.
+// A cross-process lock on a folder. The lock file identifies its holder, and is taken over only if that process has
+// exited.
 import { linkSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isAlive, pause, recordOf } from './process.birth.js';
@@ -10,11 +10,11 @@ const POLL_MS = 100;
 export async function withLock<T>(folder: string, log: Log, work: () => Promise<T>): Promise<T> {
   mkdirSync(folder, { recursive: true });
   const file = join(folder, 'lock');
-  const mine = JSON.stringify(recordOf(process.pid));
-  let told = false;
-  while (!tryTake(file, mine)) {
-    if (!told) log('waiting for another start of the services to end');
-    told = true;
+  const identity = JSON.stringify(recordOf(process.pid));
+  let logged = false;
+  while (!tryAcquire(file, identity)) {
+    if (!logged) log('waiting for another process that is setting up the services');
+    logged = true;
     await pause(POLL_MS);
   }
   try {
@@ -24,34 +24,34 @@ export async function withLock<T>(folder: string, log: Log, work: () => Promise<
   }
 }
 
-function tryTake(file: string, mine: string): boolean {
-  // A link to a written draft appears with its content: nobody can read a lock that does not name its holder yet.
-  const draft = `${file}.${process.pid}`;
-  writeFileSync(draft, mine);
+function tryAcquire(file: string, identity: string): boolean {
+  // Write a temporary file and hard-link it, so that the lock file appears atomically with its content.
+  const tempFile = `${file}.${process.pid}`;
+  writeFileSync(tempFile, identity);
   try {
-    linkSync(draft, file);
+    linkSync(tempFile, file);
     return true;
   } catch {
     removeStale(file);
     return false;
   } finally {
-    rmSync(draft, { force: true });
+    rmSync(tempFile, { force: true });
   }
 }
 
 function removeStale(file: string): void {
-  const seen = holderOf(file);
-  if (seen === undefined || isAlive(seen)) return;
-  const aside = `${file}.stale.${process.pid}`;
+  const holder = holderOf(file);
+  if (holder === undefined || isAlive(holder)) return;
+  const staleFile = `${file}.stale.${process.pid}`;
   try {
-    renameSync(file, aside);
-    const moved = holderOf(aside);
-    // Another waiter may have replaced the stale lock between our look and our move: then put the living one back.
-    if (moved !== undefined && isAlive(moved)) linkSync(aside, file);
+    renameSync(file, staleFile);
+    const moved = holderOf(staleFile);
+    // Another process may have replaced the stale lock between our read and our rename. If so, restore its lock.
+    if (moved !== undefined && isAlive(moved)) linkSync(staleFile, file);
   } catch {
-    // Someone else removed it first; the next round sees what is there now.
+    // Another process removed the stale lock first. The next attempt checks again.
   } finally {
-    rmSync(aside, { force: true });
+    rmSync(staleFile, { force: true });
   }
 }
 

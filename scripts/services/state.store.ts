@@ -1,5 +1,5 @@
-// One folder per user, outside of any checkout, says which services run: two clones share them. Records are replaced
-// whole; a record that cannot be read counts as none, so that a broken file never stops a start.
+// Stores which services are running in a per-user folder, so that all checkouts share them. Records are replaced
+// atomically. An unreadable record counts as missing, so that a corrupt file never blocks a start.
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
@@ -24,9 +24,9 @@ export function readJson<T>(file: string): T | undefined {
 }
 
 export function writeJson(file: string, value: unknown): void {
-  const draft = `${file}.${process.pid}`;
-  writeFileSync(draft, JSON.stringify(value, undefined, 2));
-  renameSync(draft, file);
+  const tempFile = `${file}.${process.pid}`;
+  writeFileSync(tempFile, JSON.stringify(value, undefined, 2));
+  renameSync(tempFile, file);
 }
 
 export function readRecord(folder: string, name: ServiceName): ServiceRecord | undefined {

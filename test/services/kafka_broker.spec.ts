@@ -41,7 +41,7 @@ async function createTopic(kafka: Kafka, topic: string): Promise<void> {
   await admin.disconnect();
 }
 
-describe('an Apache Kafka broker of our own', () => {
+describe('a dedicated Apache Kafka broker', () => {
   let broker: KafkaHandle;
   let writer: Producer;
 
@@ -60,26 +60,26 @@ describe('an Apache Kafka broker of our own', () => {
 
   const send = (value: string, topic = 'orders') => writer.send({ topic, messages: [{ key: 'a', value }] });
 
-  it('delivers what was sent, in order', async () => {
+  it('delivers messages in order', async () => {
     await send('1');
     await send('2');
     expect(await consume(client(broker.brokers), 'orders', 2)).toEqual(['1', '2']);
   });
 
-  it('refuses a topic that nobody created', async () => {
+  it('rejects an unknown topic', async () => {
     await expect(send('1', 'misspelt')).rejects.toThrow(/does not host this topic-partition/);
   });
 
-  it('refuses a message over its limit', async () => {
+  it('rejects an oversized message', async () => {
     await expect(send('x'.repeat(2_000_000))).rejects.toThrow(/larger than the max message size/);
   });
 
-  it('does not answer while frozen and goes on when thawed', async () => {
+  it('stops responding while frozen and resumes when thawed', async () => {
     broker.freeze();
     await expect(send('unclear')).rejects.toThrow(/timed out/);
     broker.thaw();
     await send('3');
-    // The frozen broker had received the message that timed out, and took it when it ran again.
+    // The message that timed out was already in the socket buffer, so the broker stored it after resuming.
     expect(await consume(client(broker.brokers), 'orders', 4)).toEqual(['1', '2', 'unclear', '3']);
   });
 
@@ -101,7 +101,7 @@ describe('an Apache Kafka broker of our own', () => {
     for (const address of listening!) expect(address).toMatch(/^127\.0\.0\.1:\d+$/);
   });
 
-  it('leaves nothing behind when removed', async () => {
+  it('exits and closes its port when removed', async () => {
     const other = await startKafka();
     const { pid } = other;
     await other.remove();
@@ -119,7 +119,7 @@ describe("kcat's mock broker", () => {
 
   afterAll(() => broker.remove());
 
-  it('delivers what was sent, in order', async () => {
+  it('delivers messages in order', async () => {
     const kafka = client(broker.brokers);
     const writer = kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner, retry: { retries: 3 } });
     await writer.connect();
@@ -128,7 +128,7 @@ describe("kcat's mock broker", () => {
     expect(await consume(kafka, 'orders', 2)).toEqual(['1', '2']);
   });
 
-  it('says that it cannot be restarted', async () => {
+  it('throws on restart', async () => {
     await expect(broker.restart()).rejects.toThrow(/cannot be restarted/);
   });
 });

@@ -34,7 +34,7 @@ describe('starting a service', () => {
       try {
         process.kill(pid, 'SIGKILL');
       } catch {
-        // Ended by the test itself.
+        // The test already stopped this process.
       }
     }
     server.close();
@@ -49,20 +49,20 @@ describe('starting a service', () => {
   }
 
   function provider(name: string, extra: Partial<Provider> = {}): Provider & { starts: number } {
-    const made = {
+    const fake = {
       name,
       starts: 0,
       unavailable: async (): Promise<string | undefined> => undefined,
       start: async () => {
-        made.starts += 1;
+        fake.starts += 1;
         return { address, pids: [idleProcess()] };
       },
       ...extra,
     };
-    return made;
+    return fake;
   }
 
-  function surroundings(providers: Provider[], env: NodeJS.ProcessEnv = {}) {
+  function createConfig(providers: Provider[], env: NodeJS.ProcessEnv = {}) {
     const service = (name: ServiceName, key: Service['key']): Service => ({
       name,
       title: name,
@@ -78,14 +78,14 @@ describe('starting a service', () => {
     return { folder, env, catalog };
   }
 
-  it('takes the variable before anything else when it is set', async () => {
+  it('prefers the address in the environment variable', async () => {
     const unused = provider('unused');
-    const where = surroundings([unused], { REDIS_ADDRESS: 'redis://elsewhere:1' });
-    expect(await up(['redis'], log, where)).toEqual({ redisUrl: 'redis://elsewhere:1' });
+    const config = createConfig([unused], { REDIS_ADDRESS: 'redis://elsewhere:1' });
+    expect(await up(['redis'], log, config)).toEqual({ redisUrl: 'redis://elsewhere:1' });
     expect(unused.starts).toBe(0);
   });
 
-  it('takes the first provider that is available and starts', async () => {
+  it('uses the first provider that starts successfully', async () => {
     const absent = provider('absent', { unavailable: async () => 'not here' });
     const broken = provider('broken', {
       start: async () => {
@@ -93,34 +93,34 @@ describe('starting a service', () => {
       },
     });
     const [good, never] = [provider('good'), provider('never')];
-    expect(await up(['redis'], log, surroundings([absent, broken, good, never]))).toEqual({ redisUrl: address });
+    expect(await up(['redis'], log, createConfig([absent, broken, good, never]))).toEqual({ redisUrl: address });
     expect([absent.starts, good.starts, never.starts]).toEqual([0, 1, 0]);
   });
 
-  it('says what is missing in one line that names the variable', async () => {
+  it('reports a missing service and its environment variable in one line', async () => {
     const absent = provider('absent', { unavailable: async () => 'not here' });
-    const failure = up(['redis'], log, surroundings([absent]));
+    const failure = up(['redis'], log, createConfig([absent]));
     await expect(failure).rejects.toThrow(ServiceMissingError);
     await expect(failure).rejects.toThrow(/^redis is missing: set REDIS_ADDRESS to use your own \(absent: not here\)$/);
   });
 
   it('names every missing service when several are missing', async () => {
     const absent = provider('absent', { unavailable: async () => 'not here' });
-    await expect(up(['redis', 'kafka'], log, surroundings([absent]))).rejects.toThrow(
+    await expect(up(['redis', 'kafka'], log, createConfig([absent]))).rejects.toThrow(
       /REDIS_ADDRESS.*\n.*KAFKA_ADDRESS/,
     );
   });
 
-  it('finds what runs on the second start', async () => {
+  it('reuses a running service', async () => {
     const good = provider('good');
-    await up(['redis'], log, surroundings([good]));
-    await up(['redis'], log, surroundings([good]));
+    await up(['redis'], log, createConfig([good]));
+    await up(['redis'], log, createConfig([good]));
     expect(good.starts).toBe(1);
   });
 
-  it('makes one start of two at the same time', async () => {
+  it('starts the service only once for concurrent calls', async () => {
     const good = provider('good');
-    const both = await Promise.all([1, 2].map(() => up(['redis'], log, surroundings([good]))));
+    const both = await Promise.all([1, 2].map(() => up(['redis'], log, createConfig([good]))));
     expect(both).toEqual([{ redisUrl: address }, { redisUrl: address }]);
     expect(good.starts).toBe(1);
   });
@@ -128,80 +128,80 @@ describe('starting a service', () => {
   it('takes over the lock of a process that died', async () => {
     writeFileSync(join(folder, 'lock'), JSON.stringify({ pid: 1, birth: 'long ago' }));
     const good = provider('good');
-    expect(await up(['redis'], log, surroundings([good]))).toEqual({ redisUrl: address });
+    expect(await up(['redis'], log, createConfig([good]))).toEqual({ redisUrl: address });
   });
 
-  it('tries a failed provider again only after a stop, when a later one worked', async () => {
-    let asked = 0;
-    const slow = provider('slow', { unavailable: async () => `asked ${++asked}` });
-    const where = surroundings([slow, provider('good')]);
-    await up(['redis'], log, where);
-    await up(['kafka'], log, where);
-    expect(asked).toBe(1);
-    await down(['redis', 'kafka'], log, where);
-    await up(['redis'], log, where);
-    expect(asked).toBe(2);
+  it('skips a failed provider until `down` if a fallback worked', async () => {
+    let checks = 0;
+    const slow = provider('slow', { unavailable: async () => `asked ${++checks}` });
+    const config = createConfig([slow, provider('good')]);
+    await up(['redis'], log, config);
+    await up(['kafka'], log, config);
+    expect(checks).toBe(1);
+    await down(['redis', 'kafka'], log, config);
+    await up(['redis'], log, config);
+    expect(checks).toBe(2);
   });
 
-  it('does not remember a failure when nothing worked', async () => {
-    let asked = 0;
-    const where = surroundings([provider('absent', { unavailable: async () => `asked ${++asked}` })]);
-    await expect(up(['redis'], log, where)).rejects.toThrow('asked 1');
-    await expect(up(['redis'], log, where)).rejects.toThrow('asked 2');
+  it('does not cache failures if every provider failed', async () => {
+    let checks = 0;
+    const config = createConfig([provider('absent', { unavailable: async () => `asked ${++checks}` })]);
+    await expect(up(['redis'], log, config)).rejects.toThrow('asked 1');
+    await expect(up(['redis'], log, config)).rejects.toThrow('asked 2');
   });
 
   it('ignores the record of a process that died', async () => {
     const good = provider('good');
-    const where = surroundings([good]);
+    const config = createConfig([good]);
     writeRecord(folder, 'redis', { provider: 'good', address, processes: [{ pid: 2 ** 22 + 1, birth: 'gone' }] });
-    expect(await status(['redis'], where)).toEqual([expect.stringContaining('the next start replaces it')]);
-    await up(['redis'], log, where);
+    expect(await status(['redis'], config)).toEqual([expect.stringContaining('the next start replaces it')]);
+    await up(['redis'], log, config);
     expect(good.starts).toBe(1);
   });
 
   it('ignores a record that cannot be read', async () => {
     writeFileSync(join(folder, 'redis.json'), '{"provider":');
     const good = provider('good');
-    await up(['redis'], log, surroundings([good]));
+    await up(['redis'], log, createConfig([good]));
     expect(good.starts).toBe(1);
   });
 
-  it('replaces a process of a provider that is no more', async () => {
-    await up(['redis'], log, surroundings([provider('old')]));
+  it('replaces a process that an unknown provider started', async () => {
+    await up(['redis'], log, createConfig([provider('old')]));
     const [old] = readRecord(folder, 'redis')?.processes ?? [];
     const good = provider('good');
-    await up(['redis'], log, surroundings([good]));
+    await up(['redis'], log, createConfig([good]));
     expect(good.starts).toBe(1);
     expect(old && isAlive(old)).toBe(false);
   });
 
-  it('replaces a process that lives but does not answer', async () => {
+  it('replaces a live process whose port is closed', async () => {
     const good = provider('good');
-    const where = surroundings([good]);
-    const deaf = recordOf(idleProcess());
+    const config = createConfig([good]);
+    const unresponsive = recordOf(idleProcess());
     server.close();
     await once(server, 'close');
-    writeRecord(folder, 'redis', { provider: 'good', address, processes: [deaf] });
-    await up(['redis'], log, where);
+    writeRecord(folder, 'redis', { provider: 'good', address, processes: [unresponsive] });
+    await up(['redis'], log, config);
     expect(good.starts).toBe(1);
-    expect(isAlive(deaf)).toBe(false);
+    expect(isAlive(unresponsive)).toBe(false);
   });
 
-  it('ends the processes of its record on a stop', async () => {
-    const where = surroundings([provider('good')]);
-    await up(['redis'], log, where);
+  it('stops the recorded processes on `down`', async () => {
+    const config = createConfig([provider('good')]);
+    await up(['redis'], log, config);
     const [started] = readRecord(folder, 'redis')?.processes ?? [];
-    await down(['redis'], log, where);
+    await down(['redis'], log, config);
     expect(started && isAlive(started)).toBe(false);
     expect(readRecord(folder, 'redis')).toBeUndefined();
-    expect(lines.at(-1)).toBe('redis: ended');
+    expect(lines.at(-1)).toBe('redis: stopped');
   });
 
-  it('never ends a foreign process that was given a recorded pid', async () => {
+  it('never stops an unrelated process that reused a recorded pid', async () => {
     const foreign = recordOf(idleProcess());
-    const where = surroundings([provider('good')]);
+    const config = createConfig([provider('good')]);
     writeRecord(folder, 'redis', { provider: 'good', address, processes: [{ pid: foreign.pid, birth: 'another' }] });
-    await down(['redis'], log, where);
+    await down(['redis'], log, config);
     expect(isAlive(foreign)).toBe(true);
     expect(lines.at(-1)).toBe('redis: was not running');
   });

@@ -1,4 +1,4 @@
-// Runs one Apache Kafka node (KRaft) on loopback. It returns only when the broker has said that it serves.
+// Starts a single Apache Kafka node (KRaft) on loopback and waits until it is ready.
 import { join } from 'node:path';
 import { freePort, LOOPBACK } from '../loopback.port.js';
 import { launch } from '../process.launch.js';
@@ -8,9 +8,9 @@ import { classpath, fetchJars, haveJars } from './kafka_jars.maven.js';
 import { layOut, propertiesFile } from './kafka_storage.files.js';
 import type { BrokerPlace } from './kafka_storage.files.js';
 
-const START_MS = 60_000;
+const START_TIMEOUT_MS = 60_000;
 
-// A small heap and the quick compiler: a broker that is up in seconds matters more here than its throughput.
+// These JVM flags favour fast startup and low memory use over throughput.
 const JVM = ['-Xms64m', '-Xmx512m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-XX:-UsePerfData'];
 const LOGGER = 'org.slf4j.simpleLogger';
 const LOGGING = [`-D${LOGGER}.defaultLogLevel=warn`, `-D${LOGGER}.log.kafka.server.KafkaRaftServer=info`];
@@ -30,16 +30,16 @@ export async function placeFor(folder: string, preferredPort = 0): Promise<Broke
   return { folder, port: await freePort(preferredPort), controllerPort: await freePort() };
 }
 
-/** Starts the broker on the data that its folder holds, or on a new formatted one. */
-export async function runBroker(place: BrokerPlace, java: string, leashed: boolean): Promise<RunningBroker> {
-  await layOut(place, java);
+/** Starts the broker. Reuses the data in its folder, or creates empty storage if there is none. */
+export async function runBroker(config: BrokerPlace, java: string, exitWithParent: boolean): Promise<RunningBroker> {
+  await layOut(config, java);
   const { pid } = await launch({
     command: java,
-    args: [...JVM, ...LOGGING, '-cp', classpath(), 'kafka.Kafka', propertiesFile(place.folder)],
-    logFile: join(place.folder, 'kafka.log'),
+    args: [...JVM, ...LOGGING, '-cp', classpath(), 'kafka.Kafka', propertiesFile(config.folder)],
+    logFile: join(config.folder, 'kafka.log'),
     ready: /Kafka Server started/,
-    deadlineMs: START_MS,
-    leashed,
+    deadlineMs: START_TIMEOUT_MS,
+    exitWithParent,
   });
-  return { ...place, brokers: `${LOOPBACK}:${place.port}`, pid };
+  return { ...config, brokers: `${LOOPBACK}:${config.port}`, pid };
 }

@@ -1,5 +1,5 @@
-// Kafka brokers that a test or the demo has for itself: it may stop, freeze and restart them without disturbing the
-// shared one. They end with the process that started them.
+// Starts a dedicated Kafka broker that a test or demo can stop, freeze and restart without affecting the shared broker.
+// It exits with the process that started it.
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -20,9 +20,9 @@ export async function startKafka(log: Log = silent): Promise<KafkaHandle> {
   if (missing !== undefined) throw new Error(`Apache Kafka cannot run here: ${missing}`);
   const java = await prepareKafka(log);
   const folder = newFolder();
-  const place = await placeFor(folder);
-  const run = async (): Promise<ProcessRecord> => recordOf((await runBroker(place, java, true)).pid);
-  return handle('Apache Kafka', `127.0.0.1:${place.port}`, folder, await run(), run);
+  const config = await placeFor(folder);
+  const run = async (): Promise<ProcessRecord> => recordOf((await runBroker(config, java, true)).pid);
+  return createHandle('Apache Kafka', `127.0.0.1:${config.port}`, folder, await run(), run);
 }
 
 export async function startKafkaMock(log: Log = silent): Promise<KafkaHandle> {
@@ -32,12 +32,12 @@ export async function startKafkaMock(log: Log = silent): Promise<KafkaHandle> {
   const folder = newFolder();
   mkdirSync(folder, { recursive: true });
   const { brokers, pid } = await runMockBroker(command, join(folder, 'kafka_mock.log'), true);
-  return handle('kcat mock', brokers, folder, recordOf(pid), async () => {
-    throw new Error("kcat's mock broker chooses its port and keeps nothing: it cannot be restarted");
+  return createHandle('kcat mock', brokers, folder, recordOf(pid), async () => {
+    throw new Error("kcat's mock broker cannot be restarted, because it keeps neither its port nor its data");
   });
 }
 
-function handle(
+function createHandle(
   kind: KafkaHandle['kind'],
   brokers: string,
   folder: string,

@@ -1,5 +1,5 @@
-// The shared Kafka of the development services: an Apache Kafka broker, else kcat's mock broker. A new start begins
-// with an empty broker: development data is not worth a recovery after a crash.
+// Starts the shared development broker: Apache Kafka, or kcat's mock broker as a fallback. Each start deletes the old
+// data, which avoids crash recovery.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ensure, lacking } from '../debian.packages.js';

@@ -1,16 +1,16 @@
-// What a test or the demo may do to a Kafka broker of its own.
+// Controls a dedicated Kafka broker in a test or demo.
 
 export interface KafkaHandle {
   kind: 'Apache Kafka' | 'kcat mock';
   brokers: string;
   readonly pid: number;
-  /** Ends the process; topics and records stay for `restart`. */
+  /** Stops the process but keeps its topics and records for `restart`. */
   stop(): Promise<void>;
   /** Starts again on the same port with the same data. The mock broker keeps no data, and throws. */
   restart(): Promise<void>;
-  /** Stops every answer; connections stay open. */
+  /** Suspends the process. Connections stay open but get no responses. */
   freeze(): void;
   thaw(): void;
-  /** Ends the process and removes its data. */
+  /** Kills the process and deletes its data. */
   remove(): Promise<void>;
 }

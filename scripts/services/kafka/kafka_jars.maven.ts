@@ -1,5 +1,4 @@
-// Fetches Apache Kafka's published jars with Maven, once per user, and gives the classpath. Asks the network only when
-// the cache holds no complete set.
+// Downloads Apache Kafka's jars with Maven into a per-user cache, and provides the classpath.
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,9 +7,9 @@ import { cacheFolder } from '../state.store.js';
 import type { Log } from '../services.types.js';
 
 const run = promisify(execFile);
-const MAVEN_MS = 300_000;
+const MAVEN_TIMEOUT_MS = 300_000;
 
-/** docker-compose.yml names the same version. */
+/** Keep in sync with docker-compose.yml. */
 export const KAFKA_VERSION = '4.1.0';
 
 // The SLF4J binding has to match Kafka's SLF4J 1.7.
@@ -35,20 +34,20 @@ export async function fetchJars(maven: string, log: Log): Promise<void> {
   log("fetching Apache Kafka's jars with Maven (once)");
   const parent = join(cacheFolder(), 'kafka');
   mkdirSync(parent, { recursive: true });
-  const draft = mkdtempSync(join(parent, 'draft-'));
+  const tempFolder = mkdtempSync(join(parent, 'draft-'));
   try {
-    writeFileSync(join(draft, 'pom.xml'), POM);
-    const jars = join(draft, 'jars');
+    writeFileSync(join(tempFolder, 'pom.xml'), POM);
+    const jars = join(tempFolder, 'jars');
     await run(maven, ['-B', '-q', 'dependency:copy-dependencies', `-DoutputDirectory=${jars}`], {
-      cwd: draft,
-      timeout: MAVEN_MS,
+      cwd: tempFolder,
+      timeout: MAVEN_TIMEOUT_MS,
     });
-    // The folder appears whole or not at all; if another start was faster, its set is as good.
+    // The rename is atomic, so the cache is never incomplete. If another process finished first, use its jars.
     if (!haveJars()) renameSync(jars, jarFolder());
   } catch (error) {
     if (!haveJars()) throw new Error(`Maven could not fetch Apache Kafka: ${firstErrorLine(error)}`, { cause: error });
   } finally {
-    rmSync(draft, { recursive: true, force: true });
+    rmSync(tempFolder, { recursive: true, force: true });
   }
 }
 

@@ -1,19 +1,19 @@
-// Runs librdkafka's mock broker inside a kcat process. It keeps everything in memory, chooses its own port and creates
-// any topic that is asked for: enough to deliver to, not enough to show a broker's refusals.
+// Runs librdkafka's in-memory mock broker in a kcat process. It chooses its own port and creates topics on demand, so
+// it can test delivery but not broker errors.
 import { LOOPBACK } from '../loopback.port.js';
 import { launch } from '../process.launch.js';
 
-const START_MS = 10_000;
+const START_TIMEOUT_MS = 10_000;
 
-export async function runMockBroker(command: string, logFile: string, leashed: boolean) {
+export async function runMockBroker(command: string, logFile: string, exitWithParent: boolean) {
   const { pid, ready } = await launch({
     command,
-    // A consumer of a topic that nobody writes to keeps the process, and with it the broker, alive.
+    // Consume an unused topic to keep kcat, and therefore the broker, running.
     args: ['-b', 'x', '-X', 'test.mock.num.brokers=1', '-C', '-t', 'hold', '-q'],
     logFile,
     ready: /replaced with 127\.0\.0\.1:(\d+)/,
-    deadlineMs: START_MS,
-    leashed,
+    deadlineMs: START_TIMEOUT_MS,
+    exitWithParent,
   });
   return { brokers: `${LOOPBACK}:${ready[1]}`, pid };
 }

@@ -1,5 +1,5 @@
-// The files that an Apache Kafka broker starts from: its properties and a formatted data folder. Formatting takes a
-// second of Java, so it is done once per broker version and copied; nothing in it depends on the ports.
+// Creates a Kafka broker's properties file and data folder. Formatting the folder takes about a second and does not
+// depend on the ports, so it is done once per Kafka version and then copied.
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -15,15 +15,15 @@ export interface BrokerPlace {
   folder: string;
   port: number;
   controllerPort: number;
-  /** What differs from the properties of a plain broker. */
+  /** Overrides for the default broker properties. */
   properties?: Readonly<Record<string, string | number>>;
 }
 
 export const propertiesFile = (folder: string): string => join(folder, 'server.properties');
 const dataFolder = (folder: string): string => join(folder, 'data');
 
-/** One node that is broker and controller; its internal topics have one replica because there is one node. */
-export function writeProperties({ folder, port, controllerPort, properties: own }: BrokerPlace): void {
+/** Configures a single node as both broker and controller, so internal topics have one replica. */
+export function writeProperties({ folder, port, controllerPort, properties: overrides }: BrokerPlace): void {
   const properties = {
     'process.roles': 'broker,controller',
     'node.id': 1,
@@ -35,7 +35,7 @@ export function writeProperties({ folder, port, controllerPort, properties: own 
     'inter.broker.listener.name': 'PLAINTEXT',
     'log.dirs': dataFolder(folder),
     'num.partitions': 4,
-    // A misspelt topic has to be an error here as it is in production.
+    // As in production, sending to an unknown topic must fail.
     'auto.create.topics.enable': false,
     'offsets.topic.replication.factor': 1,
     'offsets.topic.num.partitions': 1,
@@ -44,32 +44,32 @@ export function writeProperties({ folder, port, controllerPort, properties: own 
     'transaction.state.log.num.partitions': 1,
     'group.initial.rebalance.delay.ms': 0,
     'log.cleaner.dedupe.buffer.size': 2_097_152,
-    ...own,
+    ...overrides,
   };
   const lines = Object.entries(properties).map(([name, value]) => `${name}=${value}`);
   writeFileSync(propertiesFile(folder), `${lines.join('\n')}\n`);
 }
 
-export async function layOut(place: BrokerPlace, java: string): Promise<void> {
-  const { folder } = place;
+export async function layOut(config: BrokerPlace, java: string): Promise<void> {
+  const { folder } = config;
   mkdirSync(folder, { recursive: true });
-  writeProperties(place);
+  writeProperties(config);
   if (existsSync(join(dataFolder(folder), 'meta.properties'))) return;
-  cpSync(await formatted(java), dataFolder(folder), { recursive: true });
+  cpSync(await getStorageTemplate(java), dataFolder(folder), { recursive: true });
 }
 
-async function formatted(java: string): Promise<string> {
-  const ready = join(cacheFolder(), 'kafka', `formatted-${KAFKA_VERSION}`);
-  if (existsSync(ready)) return ready;
-  const draft = mkdtempSync(join(cacheFolder(), 'kafka', 'draft-'));
+async function getStorageTemplate(java: string): Promise<string> {
+  const template = join(cacheFolder(), 'kafka', `formatted-${KAFKA_VERSION}`);
+  if (existsSync(template)) return template;
+  const tempFolder = mkdtempSync(join(cacheFolder(), 'kafka', 'draft-'));
   try {
-    writeProperties({ folder: draft, port: 1, controllerPort: 2 });
+    writeProperties({ folder: tempFolder, port: 1, controllerPort: 2 });
     const clusterId = randomBytes(16).toString('base64url');
     const tool = ['-cp', classpath(), 'kafka.tools.StorageTool', 'format'];
-    await run(java, [...tool, `--cluster-id=${clusterId}`, '-c', propertiesFile(draft)]);
-    if (!existsSync(ready)) renameSync(dataFolder(draft), ready);
+    await run(java, [...tool, `--cluster-id=${clusterId}`, '-c', propertiesFile(tempFolder)]);
+    if (!existsSync(template)) renameSync(dataFolder(tempFolder), template);
   } finally {
-    rmSync(draft, { recursive: true, force: true });
+    rmSync(tempFolder, { recursive: true, force: true });
   }
-  return ready;
+  return template;
 }

@@ -1,15 +1,15 @@
-// Topics of a broker that has just started, or just made them: its metadata may not name them yet, and name a leader before
-// that one answers. KafkaJS waits for neither.
+// Topic helpers that wait until the broker is ready. Just after startup or topic creation, the metadata may omit a
+// topic or list a leader that is not serving yet. KafkaJS does not wait in either case.
 import type { Admin, ITopicConfig } from 'kafkajs';
 import { setTimeout as delay } from 'node:timers/promises';
 
-/** Comes back once every partition takes and gives records. */
+/** Creates the topics and waits until every partition is ready. */
 export async function createTopics(admin: Admin, topics: ITopicConfig[]): Promise<void> {
   await admin.createTopics({ topics, waitForLeaders: false });
   for (const { topic } of topics) await sizeOfTopic(admin, topic);
 }
 
-/** Number of records in a topic, once its broker serves every partition. */
+/** Returns the number of records in a topic. Retries until every partition is ready. */
 export async function sizeOfTopic(admin: Admin, topic: string, deadlineMs = 60_000): Promise<number> {
   const end = performance.now() + deadlineMs;
   for (;;) {

@@ -1,5 +1,5 @@
-// The shared MongoDB of the development services: a replica set of one member. A new start begins with an empty server:
-// development data is not worth a recovery after a crash.
+// Starts the shared development MongoDB as a single-member replica set. Each start deletes the old data, which avoids
+// crash recovery.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../loopback.port.js';
@@ -17,6 +17,6 @@ export const mongod: Provider = {
     const home = join(folder, 'mongo');
     rmSync(home, { recursive: true, force: true });
     const port = await freePort(DEFAULT_PORT);
-    return { address: uriOf(port), pids: [await runMongod({ binary, home, port, leashed: false })] };
+    return { address: uriOf(port), pids: [await runMongod({ binary, home, port, exitWithParent: false })] };
   },
 };

@@ -1,5 +1,4 @@
-// Where a mongod comes from: the PATH, conda-forge, or MongoDB's download host when it answers quickly. What was fetched
-// once is used again.
+// Finds a mongod binary. Tries the PATH, then conda-forge, then MongoDB's download server. Downloads are cached.
 import { execFile } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,38 +17,38 @@ const DOWNLOAD_HOST = 'https://fastdl.mongodb.org';
 const PROBE_MS = 2_000;
 const INSTALL_MS = 300_000;
 
-/** An older one does not log what `mongod.server.ts` waits for. */
-const KNOWN = /^db version v(?:[5-9]|\d\d)\./m;
+/** Requires MongoDB 5 or later, for the log format that `mongod.server.ts` uses to detect readiness. */
+const SUPPORTED_VERSION = /^db version v(?:[5-9]|\d\d)\./m;
 
 const condaFolder = (): string => join(cacheFolder(), `mongodb-${SERIES}`);
-const fromConda = (): string => join(condaFolder(), 'bin', 'mongod');
+const condaBinary = (): string => join(condaFolder(), 'bin', 'mongod');
 const conda = (): string | undefined => onPath('micromamba') ?? onPath('mamba') ?? onPath('conda');
 
-/** Why this machine cannot have one; undefined when it can. */
+/** Returns why mongod is unavailable, or undefined if it is installed or can be downloaded. */
 export async function mongodUnavailable(): Promise<string | undefined> {
-  if ((await installed()) !== undefined || conda() !== undefined || (await downloadable())) return undefined;
-  return 'neither mongod nor conda is on the PATH, and its download host is silent';
+  if ((await findInstalled()) !== undefined || conda() !== undefined || (await isDownloadable())) return undefined;
+  return "neither mongod nor conda is on the PATH, and MongoDB's download server is unreachable";
 }
 
 export async function findMongod(log: Log): Promise<string> {
-  return (await installed()) ?? withLock(cacheFolder(), log, () => fetched(log));
+  return (await findInstalled()) ?? withLock(cacheFolder(), log, () => installMongod(log));
 }
 
-async function installed(): Promise<string | undefined> {
-  for (const binary of [onPath('mongod'), fromConda()]) if (binary && (await isKnown(binary))) return binary;
+async function findInstalled(): Promise<string | undefined> {
+  for (const binary of [onPath('mongod'), condaBinary()]) if (binary && (await isSupported(binary))) return binary;
   return undefined;
 }
 
-async function fetched(log: Log): Promise<string> {
-  const binary = await installed(); // by who held the lock
+async function installMongod(log: Log): Promise<string> {
+  const binary = await findInstalled(); // another process may have installed it while we waited for the lock
   if (binary !== undefined) return binary;
   const program = conda();
   if (program !== undefined) {
     try {
       return await installWith(program, log);
     } catch (error) {
-      if (!(await downloadable())) throw error;
-      log('conda-forge does not answer');
+      if (!(await isDownloadable())) throw error;
+      log('could not install MongoDB from conda-forge');
     }
   }
   log('downloading MongoDB (once)');
@@ -58,28 +57,28 @@ async function fetched(log: Log): Promise<string> {
 
 async function installWith(program: string, log: Log): Promise<string> {
   log('installing MongoDB from conda-forge (once)');
-  rmSync(condaFolder(), { recursive: true, force: true }); // what an installation that was killed has left
+  rmSync(condaFolder(), { recursive: true, force: true }); // clean up after an interrupted installation
   const from = ['--override-channels', '-c', 'conda-forge', `mongodb=${SERIES}`];
   await run(program, ['create', '--yes', '--quiet', '--prefix', condaFolder(), ...from], { timeout: INSTALL_MS });
-  return fromConda();
+  return condaBinary();
 }
 
-const isKnown = (binary: string): Promise<boolean> =>
+const isSupported = (binary: string): Promise<boolean> =>
   run(binary, ['--version']).then(
-    ({ stdout }) => KNOWN.test(stdout),
+    ({ stdout }) => SUPPORTED_VERSION.test(stdout),
     () => false,
   );
 
-async function downloadable(): Promise<boolean> {
-  const there = await DryMongoBinary.locateBinary(DOWNLOADED);
-  return there !== undefined || reachable(process.env.MONGOMS_DOWNLOAD_MIRROR ?? DOWNLOAD_HOST);
+async function isDownloadable(): Promise<boolean> {
+  const cached = await DryMongoBinary.locateBinary(DOWNLOADED);
+  return cached !== undefined || isReachable(process.env.MONGOMS_DOWNLOAD_MIRROR ?? DOWNLOAD_HOST);
 }
 
-/** Any answer counts: it shows that the host can be reached. */
-async function reachable(url: string): Promise<boolean> {
+/** Any HTTP response counts as reachable, even an error status. */
+async function isReachable(url: string): Promise<boolean> {
   try {
-    const answer = await fetch(url, { method: 'HEAD', redirect: 'manual', signal: AbortSignal.timeout(PROBE_MS) });
-    await answer.body?.cancel();
+    const response = await fetch(url, { method: 'HEAD', redirect: 'manual', signal: AbortSignal.timeout(PROBE_MS) });
+    await response.body?.cancel();
     return true;
   } catch {
     return false;

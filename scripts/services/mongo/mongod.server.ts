@@ -1,4 +1,4 @@
-// Runs a mongod on the loopback interface as a replica set of one member: without one MongoDB has no transactions.
+// Runs mongod on loopback as a single-member replica set, because transactions require a replica set.
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import mongoose from 'mongoose';
@@ -7,46 +7,46 @@ import { end, pause, recordOf } from '../process.birth.js';
 import { launch } from '../process.launch.js';
 
 const REPLICA_SET = 'rs0';
-const START_MS = 60_000;
+const START_TIMEOUT_MS = 60_000;
 const ALREADY_INITIALIZED = 23;
-// Its own choice is half of the machine's memory, and a development machine runs more than one.
+// The default cache is about half of the RAM, which is too much when tests run several servers.
 const CACHE_GB = '1';
 
 export interface Mongod {
   binary: string;
-  /** For its data and its log. On the data of an earlier run it goes on, if the port is the same. */
+  /** The folder for data and logs. Data from an earlier run can be reused if the port is the same. */
   home: string;
   port: number;
-  /** It ends with us, even when we are killed. */
-  leashed: boolean;
+  /** Whether mongod exits when this process exits or is killed. */
+  exitWithParent: boolean;
 }
 
 export const uriOf = (port: number): string => `mongodb://${LOOPBACK}:${port}/?replicaSet=${REPLICA_SET}`;
 
-/** Resolves with its pid once it takes writes. */
+/** Starts mongod and resolves with its pid once it accepts writes. */
 export async function runMongod(mongod: Mongod): Promise<number> {
   const pid = await startMember(mongod);
   try {
     await becomePrimary(mongod.port);
   } catch (error) {
-    await end(recordOf(pid), 'SIGKILL'); // nobody else knows of it yet
+    await end(recordOf(pid), 'SIGKILL'); // the caller never gets the pid, so it cannot clean up
     throw error;
   }
   return pid;
 }
 
-/** Resolves with its pid. Until a replica set takes it in, it takes no writes. */
-export async function startMember({ binary, home, port, leashed }: Mongod): Promise<number> {
+/** Starts mongod and resolves with its pid. It accepts no writes until it joins a replica set. */
+export async function startMember({ binary, home, port, exitWithParent }: Mongod): Promise<number> {
   const data = join(home, 'data');
   mkdirSync(data, { recursive: true });
-  const where = ['--bind_ip', LOOPBACK, '--port', String(port), '--dbpath', data, '--nounixsocket', '--quiet'];
+  const baseArgs = ['--bind_ip', LOOPBACK, '--port', String(port), '--dbpath', data, '--nounixsocket', '--quiet'];
   const { pid } = await launch({
     command: binary,
-    args: [...where, '--replSet', REPLICA_SET, '--wiredTigerCacheSizeGB', CACHE_GB],
+    args: [...baseArgs, '--replSet', REPLICA_SET, '--wiredTigerCacheSizeGB', CACHE_GB],
     logFile: join(home, 'mongod.log'),
     ready: /"Waiting for connections"/,
-    deadlineMs: START_MS,
-    leashed,
+    deadlineMs: START_TIMEOUT_MS,
+    exitWithParent,
   });
   return pid;
 }

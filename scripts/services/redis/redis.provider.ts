@@ -1,4 +1,4 @@
-// A Redis server of our own: nothing on disk, loopback only.
+// Starts the development Redis server on loopback, without persistence.
 import { join } from 'node:path';
 import { ensure, lacking } from '../debian.packages.js';
 import { freePort, LOOPBACK } from '../loopback.port.js';
@@ -6,7 +6,7 @@ import { launch } from '../process.launch.js';
 import type { Provider } from '../services.types.js';
 
 const DEFAULT_PORT = 6379;
-const START_MS = 15_000;
+const START_TIMEOUT_MS = 15_000;
 
 export const redisServer: Provider = {
   name: 'redis-server',
@@ -14,14 +14,14 @@ export const redisServer: Provider = {
   async start({ folder, log }) {
     const command = await ensure('redis-server', ['redis-server'], log);
     const port = await freePort(DEFAULT_PORT);
-    const where = ['--port', String(port), '--bind', LOOPBACK, '--dir', folder];
+    const baseArgs = ['--port', String(port), '--bind', LOOPBACK, '--dir', folder];
     const { pid } = await launch({
       command,
-      // Bull's own requirement: a queue's keys must not be evicted.
-      args: [...where, '--save', '', '--appendonly', 'no', '--maxmemory-policy', 'noeviction'],
+      // Bull requires `noeviction`, so that Redis never drops queue keys.
+      args: [...baseArgs, '--save', '', '--appendonly', 'no', '--maxmemory-policy', 'noeviction'],
       logFile: join(folder, 'redis.log'),
       ready: /Ready to accept connections/,
-      deadlineMs: START_MS,
+      deadlineMs: START_TIMEOUT_MS,
     });
     return { address: `redis://${LOOPBACK}:${port}`, pids: [pid] };
   },
