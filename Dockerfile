@@ -1,4 +1,4 @@
-# The sample application as an image, for docker-compose.yml. The library itself ships through npm, not through this.
+# Builds the sample application for docker-compose.yml. The library itself is distributed as an npm package.
 FROM node:24-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
@@ -7,14 +7,14 @@ RUN npm ci --ignore-scripts
 COPY tsconfig.json ./
 COPY scripts scripts
 COPY src src
-# The console brings it along.
+# The console build bundles this runbook.
 COPY docs/operations.md docs/
 RUN npm run build
 
 FROM node:24-bookworm-slim
 WORKDIR /app
 ENV NODE_ENV=production
-# The sample needs NestJS and Mongoose, which the library leaves to its users: they are development dependencies here.
+# Keep the development dependencies: they include NestJS and Mongoose, which the sample needs at runtime.
 COPY --from=build /app/node_modules node_modules
 COPY --from=build /app/package.json ./
 COPY --from=build /app/dist dist

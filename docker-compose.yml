@@ -1,6 +1,7 @@
-# For those who have Docker: the three services and two pods of the sample application.
+# Runs MongoDB, Kafka, Redis and two pods of the sample application.
 #   docker compose up --build
-# They answer on localhost:3001 and localhost:3002. The services alone: docker compose up mongo kafka kafka-topics redis
+# The pods listen on localhost:3001 and localhost:3002. To start only the services:
+#   docker compose up mongo kafka kafka-topics redis
 # The console is at http://localhost:3001/api/jobs-console/. Sign in with the token sidelane-compose-admin, or set your own
 # ADMIN_TOKENS=name:role:token.
 # Every published port is on loopback.
@@ -13,7 +14,7 @@ x-pod: &pod
     kafka-topics: { condition: service_completed_successfully }
     redis: { condition: service_healthy }
   restart: on-failure
-  # A pod needs up to 29 s to end in order. Docker would kill it after 10.
+  # A pod needs up to 29 s for a graceful shutdown. By default, Docker kills it after 10 s.
   stop_grace_period: 30s
 
 x-pod-environment: &pod-environment
@@ -22,7 +23,7 @@ x-pod-environment: &pod-environment
   QUEUE_REDIS_URL: redis://redis:6379
   ADMIN_TOKENS: ${ADMIN_TOKENS:-admin:admin:sidelane-compose-admin}
   PORT: '3000'
-  # Inside a container loopback would be reachable by nobody; what is published stays on the host's loopback.
+  # Docker cannot forward to a container's loopback interface. The published ports still bind to the host's loopback.
   HOST: 0.0.0.0
 
 services:
@@ -31,7 +32,7 @@ services:
     command: [mongod, --replSet, rs0, --bind_ip_all]
     ports: ['127.0.0.1:27017:27017']
     healthcheck:
-      # Initiates the replica set on its first run; healthy only once there is a primary, since only then can it commit.
+      # Initiates the replica set on the first run. Reports healthy once there is a primary that accepts writes.
       test:
         - CMD
         - mongosh
@@ -54,7 +55,7 @@ services:
       KAFKA_NODE_ID: '1'
       KAFKA_PROCESS_ROLES: broker,controller
       KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka:9093
-      # Containers reach it as kafka:19092, programs on the host as localhost:9092.
+      # Containers connect to kafka:19092. Programs on the host connect to localhost:9092.
       KAFKA_LISTENERS: PODS://:19092,HOST://:9092,CONTROLLER://:9093
       KAFKA_ADVERTISED_LISTENERS: PODS://kafka:19092,HOST://localhost:9092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PODS:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
@@ -72,7 +73,7 @@ services:
       timeout: 10s
       retries: 20
 
-  # The broker creates no topic by itself, as in production; these are the sample's two.
+  # Creates the sample's two topics, because automatic topic creation is disabled, as in production.
   kafka-topics:
     image: apache/kafka:4.1.0
     depends_on:

@@ -59,7 +59,7 @@ function collect(reference: ts.Symbol): void {
   const text = parts
     .map((part) => printer.printNode(ts.EmitHint.Unspecified, part, statements[0]!.getSourceFile()))
     .join('\n');
-  // Paths of files are not part of the API.
+  // Strip import paths, because file locations are not part of the API.
   signatures.set(symbol, text.replace(/^(export )?(declare )?/gm, '').replace(/import\("\.[^"]*"\)\./g, ''));
   for (const part of parts) collectReferences(part);
 }

@@ -1,12 +1,12 @@
-// `npm run build`: dist/ as it is published. CommonJS, which every host can load, ES modules included
-// (docs/decisions/0023-one-build-for-every-host.md); the sources are ES modules, so dist/ has to say what it is.
-// Installs, demos and tests all run this, so it compiles only if an input has changed.
+// `npm run build`: compiles the published package into dist/. The output is CommonJS, which both CommonJS and ESM
+// applications can load (docs/decisions/0023-one-build-for-every-host.md). The sources are ES modules, so dist/ needs
+// its own package.json. Installs, demos and tests all run this script, so it compiles only if an input has changed.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { withLock } from './services/state.lock.js';
 
-const STAMP = 'dist/.inputs';
+const INPUT_HASH_FILE = 'dist/.inputs';
 const SETTINGS = ['package.json', 'tsconfig.json', 'scripts/tsconfig.build.json', 'scripts/build.ts'];
 
 function hashInputs(): string {
@@ -23,11 +23,11 @@ await withLock(
   () => undefined,
   async () => {
     const inputs = hashInputs();
-    if (!existsSync(STAMP) || readFileSync(STAMP, 'utf8') !== inputs) {
+    if (!existsSync(INPUT_HASH_FILE) || readFileSync(INPUT_HASH_FILE, 'utf8') !== inputs) {
       rmSync('dist', { recursive: true, force: true });
       execFileSync('tsc', ['-p', 'scripts/tsconfig.build.json'], { stdio: 'inherit' });
       writeFileSync('dist/package.json', '{ "type": "commonjs" }\n');
-      writeFileSync(STAMP, inputs);
+      writeFileSync(INPUT_HASH_FILE, inputs);
     }
     execFileSync('tsx', ['scripts/console.ts'], { stdio: 'inherit' });
   },

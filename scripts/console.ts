@@ -1,5 +1,5 @@
-// Builds the page of the console into dist/console/app, if its sources are newer: a second or two. Its files are named by
-// their hash, so a browser keeps them for ever. `npm run build`, `npm run dev` and the tests run this.
+// Bundles the web console into dist/console/app if its sources have changed. Asset names include a content hash, so
+// browsers can cache them indefinitely. `npm run build`, `npm run dev` and the tests run this script.
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -15,7 +15,7 @@ const PAGE = join(FOLDER, 'app');
 
 const changedAt = (file: string): number => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
 
-function isOld(): boolean {
+function isOutdated(): boolean {
   const built = changedAt(join(PAGE, 'index.html'));
   const sources = readdirSync(SOURCES, { recursive: true, encoding: 'utf8' }).map((name) => join(SOURCES, name));
   return [fileURLToPath(import.meta.url), RUNBOOK, ...sources].some((file) => changedAt(file) >= built);
@@ -27,9 +27,9 @@ const runbook: Plugin = {
     html.replace('<!-- docs/operations.md -->', () => runbookHtml(readFileSync(RUNBOOK, 'utf8'))),
 };
 
-/** The browser fetches what `main.tsx` imports later while it still reads the page. */
-const early: Plugin = {
-  name: 'early',
+/** Adds preload links for the dynamic imports of `main.tsx`, so that the browser fetches them early. */
+const preload: Plugin = {
+  name: 'preload',
   transformIndexHtml: {
     order: 'post',
     handler: (_, { bundle = {}, chunk }) =>
@@ -41,19 +41,19 @@ const early: Plugin = {
 };
 
 async function buildPage(): Promise<void> {
-  process.env['NODE_ENV'] = 'production'; // a test run says `test`, and would get the larger React of developers
+  process.env['NODE_ENV'] = 'production'; // Jest sets `test`, which would bundle React's development build
   await build({
     configFile: false,
     logLevel: 'warn',
     root: SOURCES,
-    base: './', // wherever the host serves it
-    plugins: [runbook, early],
+    base: './', // relative URLs let the application serve the console under any path
+    plugins: [runbook, preload],
     build: {
       rolldownOptions: { input: ['index.html', 'runbook.html'].map((name) => join(SOURCES, name)) },
       outDir: PAGE,
       emptyOutDir: true,
-      target: ['chrome123', 'firefox120', 'safari17.5'], // the first that know light-dark()
-      assetsInlineLimit: 0, // the page's Content-Security-Policy allows no data: addresses
+      target: ['chrome123', 'firefox120', 'safari17.5'], // the first versions that support CSS light-dark()
+      assetsInlineLimit: 0, // the Content-Security-Policy forbids data: URLs
       modulePreload: false,
     },
   });
@@ -61,5 +61,5 @@ async function buildPage(): Promise<void> {
 
 const silent = (): void => undefined;
 await withLock(FOLDER, silent, async () => {
-  if (isOld()) await buildPage();
+  if (isOutdated()) await buildPage();
 });
