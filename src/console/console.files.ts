@@ -1,4 +1,4 @@
-/** The files of the built page, read once: a few hundred kB. Only what stands in the list can be asked for. */
+/** Loads the built console (a few hundred kB) into memory. Only the files loaded here can be served. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { extname, join, posix, sep } from 'node:path';
 import { gzipSync } from 'node:zlib';
@@ -6,14 +6,14 @@ import { gzipSync } from 'node:zlib';
 export interface PageFile {
   readonly type: string;
   readonly body: Buffer;
-  /** Only of files that become smaller by it. */
+  /** Set only for compressible file types. */
   readonly gzipped?: Buffer;
 }
 
-// The sources are ES modules, which have no `__dirname`: they run in this project only, on the page that it built.
+// The published build has `__dirname`. In this repository the sources run as ES modules, which do not, and use dist/.
 export const PAGE_FOLDER = join(typeof __dirname === 'string' ? __dirname : `${process.cwd()}/dist/console`, 'app');
 
-const TYPES: Readonly<Record<string, string>> = {
+const CONTENT_TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
   '.js': 'text/javascript; charset=utf-8',
   '.css': 'text/css; charset=utf-8',
@@ -22,15 +22,17 @@ const TYPES: Readonly<Record<string, string>> = {
   '.txt': 'text/plain; charset=utf-8',
 };
 
-/** By their address, from that of the page: `index.html`, `assets/index-B2x9.js`. Empty while nothing was built. */
+/** Returns the files by relative URL, such as `assets/index-B2x9.js`. The map is empty if the console is not built. */
 export function readPage(folder = PAGE_FOLDER): ReadonlyMap<string, PageFile> {
   if (!existsSync(folder)) return new Map();
-  const names = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) => extname(name) in TYPES);
-  return new Map(names.map((name) => [name.replaceAll(sep, posix.sep), readOne(join(folder, name))]));
+  const names = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter(
+    (name) => extname(name) in CONTENT_TYPES,
+  );
+  return new Map(names.map((name) => [name.replaceAll(sep, posix.sep), loadFile(join(folder, name))]));
 }
 
-function readOne(path: string): PageFile {
-  const type = TYPES[extname(path)]!;
+function loadFile(path: string): PageFile {
+  const type = CONTENT_TYPES[extname(path)]!;
   const body = readFileSync(path);
   return { type, body, ...(/text|svg/.test(type) && { gzipped: gzipSync(body) }) };
 }

@@ -1,4 +1,3 @@
-/** The web console: one page that talks to the admin API. `ConsoleModule.forRoot({ environment: 'production' })` */
 import { Inject, Module, RequestMethod, VERSION_NEUTRAL } from '@nestjs/common';
 import type { DynamicModule, MiddlewareConsumer, NestModule } from '@nestjs/common';
 import { ApplicationConfig, ModuleRef } from '@nestjs/core';
@@ -10,6 +9,7 @@ import { ConsoleServer } from './console.server.js';
 
 const CONSOLE_CONFIG = Symbol('sidelane.console_config');
 
+/** Serves the web console, a single-page app for the admin API. Requires `JobsAdminModule`. */
 @Module({})
 export class ConsoleModule implements NestModule {
   constructor(
@@ -18,6 +18,7 @@ export class ConsoleModule implements NestModule {
     @Inject(ModuleRef) private readonly modules: ModuleRef,
   ) {}
 
+  /** Registers the console, for example `ConsoleModule.forRoot({ environment: 'production' })`. */
   static forRoot(options: ConsoleModuleOptions = {}): DynamicModule {
     const config = resolveConsoleOptions(options);
     return { module: ConsoleModule, providers: [{ provide: CONSOLE_CONFIG, useValue: config }] };
@@ -25,19 +26,20 @@ export class ConsoleModule implements NestModule {
 
   configure(consumer: MiddlewareConsumer): void {
     const server = new ConsoleServer(this.config, {
-      place: adminPlace(this.application, this.adminPath()),
+      basePath: adminPlace(this.application, this.adminPath()),
       headers: adminHeaders(this.application),
     });
-    const every = { method: RequestMethod.ALL, version: VERSION_NEUTRAL } as const;
+    const allMethods = { method: RequestMethod.ALL, version: VERSION_NEUTRAL } as const;
     const { path } = this.config;
-    consumer.apply(server.answer.bind(server)).forRoutes({ path, ...every }, { path: `${path}/*file`, ...every });
+    consumer
+      .apply(server.handle.bind(server))
+      .forRoutes({ path, ...allMethods }, { path: `${path}/*file`, ...allMethods });
   }
 
   private adminPath(): string {
     const admin = this.adminConfigs().findLast(({ legacy }) => !legacy);
     if (admin) return admin.path;
-    const message =
-      'ConsoleModule shows what the admin API answers: import JobsAdminModule.forRoot({ guards }) as well';
+    const message = 'ConsoleModule requires the admin API: import JobsAdminModule.forRoot({ guards }) as well';
     throw new BootError('module_missing', message, 'JobsAdminModule');
   }
 
@@ -45,7 +47,7 @@ export class ConsoleModule implements NestModule {
     try {
       return this.modules.get<AdminHttpConfig>(ADMIN_HTTP, { strict: false, each: true });
     } catch {
-      return []; // no module provides it
+      return []; // JobsAdminModule is not imported
     }
   }
 }

@@ -1,23 +1,24 @@
-/** Options of `ConsoleModule.forRoot()`. All but `path` stand in the page, which is served to anybody: no secrets. */
+/** Options of `ConsoleModule`, with their defaults and validation. */
 import { BootError } from '../common/errors.js';
 import { checkOptions, type Rules } from '../common/setup/options_check.js';
 
 export interface ConsoleConfig {
-  /** Where the page stands, behind the host's global prefix. */
+  /** URL path of the console, after the application's global prefix. Default: `jobs-console`. */
   readonly path: string;
-  /** Shown beside the name, so that nobody takes one system for the other: `production`. */
+  /** Environment label shown in the header, such as `production`. Up to 30 characters. Default: none. */
   readonly environment: string;
-  /** Zone of all times on the page: `+07:00` or `Asia/Bangkok`. Empty: that of whoever looks. */
+  /** Time zone for all displayed times, such as `+07:00` or `Asia/Bangkok`. Default: the browser's time zone. */
   readonly zone: string;
-  /** What people call the jobs of a target: `{ 'http:invoices': 'invoice' }`. */
+  /** Display names for jobs, by target: `{ 'http:invoices': 'invoice' }`. Default: the target's name. */
   readonly names: Readonly<Record<string, string>>;
   /**
-   * Pages of your own that say what to do, by target, schedule or kind of trouble (`dead_jobs`). For all else the console
-   * brings docs/operations.md along.
+   * URLs of your own runbook pages, by target, schedule or issue kind (such as `dead_jobs`). Issues without an entry
+   * link to the bundled copy of docs/operations.md.
    */
   readonly runbook: Readonly<Record<string, string>>;
 }
 
+/** Options of `ConsoleModule.forRoot()`. Do not include secrets: the page exposes them without authentication. */
 export type ConsoleModuleOptions = Partial<ConsoleConfig>;
 
 export const CONSOLE_DEFAULTS: ConsoleConfig = {
@@ -30,20 +31,23 @@ export const CONSOLE_DEFAULTS: ConsoleConfig = {
 
 const RULES: Rules = {
   path: { text: [/^\/?[\w.-]+(\/[\w.-]+)*\/?$/, 'a path such as jobs-console'] },
-  environment: { text: [/^.{0,30}$/, 'a text of up to 30 characters'] },
+  environment: { text: [/^.{0,30}$/, 'a string of up to 30 characters'] },
   zone: { text: [/^([+-]\d\d:\d\d|[A-Za-z][\w+/-]*)?$/, 'a time zone such as +07:00 or Asia/Bangkok'] },
   names: { textsByName: true },
   runbook: { urlsByName: ['http:', 'https:'] },
 };
 
-const GUARDS = 'console.guards: unknown option';
+const GUARDS_ERROR = 'console.guards: unknown option';
 
-/** Throws `BootError('invalid_options')` that lists every fault. */
+/** Validates the options and applies defaults. Throws a `BootError('invalid_options')` that lists every problem. */
 export function resolveConsoleOptions(raw: ConsoleModuleOptions): ConsoleConfig {
   const { value, errors } = checkOptions<ConsoleConfig>('console', raw, CONSOLE_DEFAULTS, RULES);
   const text = errors
     .join('\n')
-    .replace(GUARDS, `${GUARDS}, guards belong to JobsAdminModule.forRoot(): the page holds no data`);
+    .replace(
+      GUARDS_ERROR,
+      `${GUARDS_ERROR}; pass guards to JobsAdminModule.forRoot(), which serves all of the console's data`,
+    );
   if (errors.length > 0) throw new BootError('invalid_options', text, errors[0]?.split(':')[0]);
   return { ...value, path: value.path.replaceAll(/^\/|\/$/g, '') };
 }

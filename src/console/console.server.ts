@@ -1,7 +1,7 @@
 /**
- * Answers requests for the page. It stands before the host's guards and filters, because its files hold no data: what they
- * show comes from the admin API, which asks the guards. Everything on the page is addressed from where the page stands, so
- * a proxy may serve it under any path.
+ * Middleware that serves the console's static files. It runs before the application's guards and filters, which is safe
+ * because all job data comes from the guarded admin API. The page uses only relative URLs, so a proxy can serve it
+ * under any path.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { posix } from 'node:path';
@@ -9,17 +9,17 @@ import type { ConsoleConfig } from './console.options.js';
 import { readPage, type PageFile } from './console.files.js';
 import { SECTIONS } from '../jobs/policy/runbook.js';
 
-/** Where the admin API stands on this host, and what its requests need. */
+/** The admin API's base path, and the headers that its requests need. */
 export interface AdminAddress {
-  readonly place: string;
+  readonly basePath: string;
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** Express changes `url` on the way; it and Fastify keep what was asked for here. */
+/** Express rewrites `url` during routing. Express and Fastify both keep the requested URL in `originalUrl`. */
 type Request = IncomingMessage & { originalUrl?: string };
 
-/** Nothing from elsewhere, nothing inline, in no frame: a text out of a payload that got into the page could do nothing. */
-const POLICY = [
+/** Blocks other origins, inline code and framing, so that markup injected through a job payload cannot run. */
+const CONTENT_SECURITY_POLICY = [
   "default-src 'none'",
   "script-src 'self'",
   "style-src 'self'",
@@ -32,21 +32,21 @@ const POLICY = [
 ].join('; ');
 
 const HEADERS = {
-  'Content-Security-Policy': POLICY,
+  'Content-Security-Policy': CONTENT_SECURITY_POLICY,
   'X-Content-Type-Options': 'nosniff',
-  'Referrer-Policy': 'no-referrer', // addresses hold keys of jobs
+  'Referrer-Policy': 'no-referrer', // console URLs contain job keys
   'Cross-Origin-Opener-Policy': 'same-origin',
   'Cross-Origin-Resource-Policy': 'same-origin',
 };
 
-/** By kind of trouble: sections of the page that comes along. */
+/** Default runbook links: the section of the bundled runbook page for each issue kind. */
 const RUNBOOK = Object.fromEntries(
-  Object.entries(SECTIONS).map(([trouble, section]) => [trouble, `runbook.html#${section}`]),
+  Object.entries(SECTIONS).map(([kind, section]) => [kind, `runbook.html#${section}`]),
 );
 
-const NOT_BUILT = 'The console is not built: npm run build\n';
-/** In index.html; what the page must know before its first question. */
-const SETTINGS = 'content="{}"';
+const NOT_BUILT = 'The console is not built. Run: npm run build\n';
+/** Placeholder in index.html that is replaced with the page's settings. */
+const SETTINGS_PLACEHOLDER = 'content="{}"';
 
 export class ConsoleServer {
   private files: ReadonlyMap<string, PageFile> = new Map();
@@ -56,35 +56,35 @@ export class ConsoleServer {
     private readonly admin: AdminAddress,
   ) {}
 
-  answer(request: Request, response: ServerResponse, next: () => void): void {
-    const [address = ''] = (request.originalUrl ?? request.url ?? '').split('?');
-    const start = address.lastIndexOf(`/${this.config.path}`);
+  handle(request: Request, response: ServerResponse, next: () => void): void {
+    const [pathname = ''] = (request.originalUrl ?? request.url ?? '').split('?');
+    const start = pathname.lastIndexOf(`/${this.config.path}`);
     if (start < 0 || !['GET', 'HEAD'].includes(request.method ?? '')) return next();
-    const base = address.slice(0, start + this.config.path.length + 1);
-    const name = address.slice(base.length);
+    const base = pathname.slice(0, start + this.config.path.length + 1);
+    const name = pathname.slice(base.length);
     if (name === '') return redirect(response, `${posix.basename(base)}/`);
     if (this.files.size === 0) this.files = readPage();
-    if (name === '/') return this.answerPage(response, base);
+    if (name === '/') return this.sendPage(response, base);
     const file = this.files.get(name.slice(1));
     if (!file || name === '/index.html') return next();
-    answerFile(request, response, file, name.startsWith('/assets/'));
+    sendFile(request, response, file, name.startsWith('/assets/'));
   }
 
-  private answerPage(response: ServerResponse, base: string): void {
+  private sendPage(response: ServerResponse, base: string): void {
     const page = this.files.get('index.html');
     if (!page) return send(response, 503, { 'Content-Type': 'text/plain' }, NOT_BUILT);
     const { environment, zone, names } = this.config;
     const runbook = { ...RUNBOOK, ...this.config.runbook };
-    const { place, headers } = this.admin;
-    const text = JSON.stringify({ api: posix.relative(base, place), headers, environment, zone, names, runbook });
-    const html = page.body.toString().replace(SETTINGS, () => `content="${escaped(text)}"`);
-    // A page that is kept would ask for files that the next version no longer has.
+    const { basePath, headers } = this.admin;
+    const text = JSON.stringify({ api: posix.relative(base, basePath), headers, environment, zone, names, runbook });
+    const html = page.body.toString().replace(SETTINGS_PLACEHOLDER, () => `content="${escapeHtml(text)}"`);
+    // Never cache the page: after an upgrade it would refer to assets that no longer exist.
     send(response, 200, { 'Content-Type': page.type, 'Cache-Control': 'no-store' }, html);
   }
 }
 
-/** Files under `assets` have the hash of their text in their name. */
-function answerFile(request: Request, response: ServerResponse, file: PageFile, hashed: boolean): void {
+/** Sends a static file. Files with a content hash in their name (`hashed`) can be cached forever. */
+function sendFile(request: Request, response: ServerResponse, file: PageFile, hashed: boolean): void {
   const zip = file.gzipped && /\bgzip\b/.test(String(request.headers['accept-encoding'] ?? ''));
   const headers = {
     'Content-Type': file.type,
@@ -95,14 +95,14 @@ function answerFile(request: Request, response: ServerResponse, file: PageFile, 
   send(response, 200, headers, zip ? file.gzipped! : file.body);
 }
 
-/** From where it was asked for, so that it stays behind a proxy that serves it under another path. */
+/** Sends a redirect. `location` is relative, so that it works behind a proxy that changes the path. */
 function redirect(response: ServerResponse, location: string): void {
   send(response, 302, { Location: location, 'Cache-Control': 'no-store' }, '');
 }
 
 function send(response: ServerResponse, status: number, headers: Record<string, string>, body: string | Buffer): void {
   response.writeHead(status, { ...HEADERS, ...headers, 'Content-Length': Buffer.byteLength(body) });
-  response.end(body); // to a HEAD request Node sends the headers alone
+  response.end(body); // Node omits the body for a HEAD request
 }
 
-const escaped = (text: string): string => text.replace(/[&<>"]/g, (char) => `&#${char.charCodeAt(0)};`);
+const escapeHtml = (text: string): string => text.replace(/[&<>"]/g, (char) => `&#${char.charCodeAt(0)};`);

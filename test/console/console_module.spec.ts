@@ -1,4 +1,4 @@
-/** The page as a host serves it: without its guards, under any prefix, with headers that let nothing foreign in. */
+/** Tests how `ConsoleModule` serves the page: without guards, under any prefix and with security headers. */
 import { Global, Module, VersioningType, type CanActivate, type INestApplication } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
@@ -13,23 +13,23 @@ import { builtPage } from './support/built_page.js';
 
 const ASSETS = 'dist/console/app/assets';
 
-class NobodyPasses implements CanActivate {
+class DenyAllGuard implements CanActivate {
   canActivate(): boolean {
     return false;
   }
 }
 
-/** Stands for `JobsAdminModule`: the console asks it for nothing but its path. */
+/** Fake `JobsAdminModule`. The console needs only its path. */
 @Global()
 @Module({ providers: [{ provide: ADMIN_HTTP, useValue: { path: 'ops/sidelane' } }] })
-class Admin {}
+class FakeAdminModule {}
 
 let app: INestApplication<Server> | undefined;
 
 async function start(options: ConsoleModuleOptions = {}, setUp?: (app: INestApplication) => void): Promise<Server> {
   const module = await Test.createTestingModule({
-    imports: [Admin, ConsoleModule.forRoot(options)],
-    providers: [{ provide: APP_GUARD, useClass: NobodyPasses }],
+    imports: [FakeAdminModule, ConsoleModule.forRoot(options)],
+    providers: [{ provide: APP_GUARD, useClass: DenyAllGuard }],
   }).compile();
   app = module.createNestApplication<INestApplication<Server>>();
   setUp?.(app);
@@ -48,16 +48,16 @@ function settingsIn(html: string): Record<string, unknown> {
 beforeAll(builtPage, 120_000);
 afterEach(async () => app?.close());
 
-it('is served although the host lets nobody pass, and names the place of the admin API from where it stands', async () => {
+it('serves the page despite a global guard, with a relative URL for the admin API', async () => {
   const server = await start(
     {
       environment: 'production',
       names: { 'http:invoices': 'invoice "A" & co' },
       runbook: { 'http:invoices': 'https://wiki.example/x' },
     },
-    (host) => {
-      host.setGlobalPrefix('api');
-      host.enableVersioning({ type: VersioningType.URI, defaultVersion: '3' });
+    (application) => {
+      application.setGlobalPrefix('api');
+      application.enableVersioning({ type: VersioningType.URI, defaultVersion: '3' });
     },
   );
   const page = await request(server).get('/api/jobs-console/').expect(200);
@@ -79,27 +79,27 @@ it('is served although the host lets nobody pass, and names the place of the adm
   expect(page.text).not.toMatch(/<style|<script(?![^>]* src=)|(src|href)="(\/|https?:)/);
 });
 
-it('names the version where a header chooses it', async () => {
-  const server = await start({ path: 'ops/console' }, (host) =>
-    host.enableVersioning({ type: VersioningType.HEADER, header: 'x-version' }),
+it('passes the version header to the page if the application uses header versioning', async () => {
+  const server = await start({ path: 'ops/console' }, (application) =>
+    application.enableVersioning({ type: VersioningType.HEADER, header: 'x-version' }),
   );
   const page = await request(server).get('/ops/console/').expect(200);
   expect(settingsIn(page.text)).toMatchObject({ api: '../sidelane', headers: { 'x-version': '1' } });
 });
 
-it.each(['/jobs-console', 'jobs-console/'])('may stand at %s, written as paths of routes are', async (path) => {
+it.each(['/jobs-console', 'jobs-console/'])('accepts a leading or trailing slash in the path: %s', async (path) => {
   const server = await start({ path });
   const page = await request(server).get('/jobs-console/').expect(200);
   expect(settingsIn(page.text)).toMatchObject({ api: '../ops/sidelane' });
 });
 
-it('leads to its address with a slash, from which all its files are named, also behind a proxy', async () => {
+it('adds a missing trailing slash with a relative redirect', async () => {
   const server = await start();
-  const answer = await request(server).get('/jobs-console?x=1').expect(302);
-  expect(answer.headers['location']).toBe('jobs-console/');
+  const response = await request(server).get('/jobs-console?x=1').expect(302);
+  expect(response.headers['location']).toBe('jobs-console/');
 });
 
-it('is kept by browsers file by file, smaller where they take gzip', async () => {
+it('serves assets with cache headers, gzipped if the browser accepts it', async () => {
   const server = await start();
   const [script] = readdirSync(ASSETS).filter((name) => name.endsWith('.js'));
   const zipped = await request(server)
@@ -120,7 +120,7 @@ it('is kept by browsers file by file, smaller where they take gzip', async () =>
   expect(plain.text).toBe(zipped.text);
 });
 
-it('serves its own files only, and leaves all else to the host', async () => {
+it('serves only its own files and passes other requests to the application', async () => {
   const server = await start();
   for (const path of ['assets/none.js', '..%2f..%2fpackage.json', 'index.html', 'assets/']) {
     await request(server).get(`/jobs-console/${path}`).expect(404);
@@ -129,21 +129,21 @@ it('serves its own files only, and leaves all else to the host', async () => {
   await request(server).get('/jobs-console-2/').expect(404);
 });
 
-it('weighs less than 120 kB of JavaScript', () => {
+it('ships less than 120 kB of gzipped JavaScript', () => {
   const scripts = readdirSync(ASSETS).filter((name) => name.endsWith('.js'));
   const bytes = scripts.map((name) => gzipSync(readFileSync(`${ASSETS}/${name}`)).length);
   expect(bytes.reduce((sum, size) => sum + size, 0)).toBeLessThan(120_000);
 });
 
-it('says which option is wrong, and what else it needs', async () => {
+it('reports invalid options and a missing JobsAdminModule', async () => {
   expect(() => ConsoleModule.forRoot({ zone: 'in the east', names: { a: 1 } as never })).toThrow(
     /console.zone.*\n.*console.names/,
   );
   expect(() => ConsoleModule.forRoot({ runbook: { a: 'https://wiki.example', b: 'javascript:alert(1)' } })).toThrow(
     'console.runbook: expected an object of URLs that begin with http:// or https://, got another for b',
   );
-  expect(() => ConsoleModule.forRoot({ guards: [NobodyPasses] } as never)).toThrow(
-    'console.guards: unknown option, guards belong to JobsAdminModule.forRoot(): the page holds no data',
+  expect(() => ConsoleModule.forRoot({ guards: [DenyAllGuard] } as never)).toThrow(
+    "console.guards: unknown option; pass guards to JobsAdminModule.forRoot(), which serves all of the console's data",
   );
   const alone = Test.createTestingModule({ imports: [ConsoleModule.forRoot()] }).compile();
   await expect(alone.then((module) => module.createNestApplication().init())).rejects.toThrow('import JobsAdminModule');

@@ -1,98 +1,99 @@
-/** A server that is slow or gone, and people who were faster: what the page shows, and what it must not. */
+/** Browser tests of races: slow or failed responses, and concurrent changes by other users. */
 import { describe, expect, it } from '@jest/globals';
 import type { Page, Route } from 'playwright-core';
 import { waitFor } from '../support/wait_for.js';
 import { stage } from './support/stage.js';
 import { faultsSoFar, hold } from './support/visit.js';
 
-const here = stage();
+const ctx = stage();
 
 const dialog = (page: Page): ReturnType<Page['locator']> => page.locator('dialog[open]');
 const press = (page: Page, name: string | RegExp): Promise<void> => page.getByRole('button', { name }).first().click();
-const titled = (page: Page, title: string | RegExp): Promise<void> =>
+const waitForTitle = (page: Page, title: string | RegExp): Promise<void> =>
   page.locator('main h1').filter({ hasText: title }).waitFor();
-const watch = (page: Page, text: string | RegExp): Promise<void> => page.locator('.watch').getByText(text).waitFor();
+const waitForProgress = (page: Page, text: string | RegExp): Promise<void> =>
+  page.locator('.action-progress').getByText(text).waitFor();
 const focused = (page: Page): Promise<string> =>
   page.evaluate<string>('document.activeElement.getAttribute("href") ?? document.activeElement.tagName');
 
-describe('while the next view waits for its answer', () => {
-  it('the last one stays whole: no rows of one target stand under the name of another', async () => {
-    const page = await here.open('#/jobs?target=http%3Ainvoices', '41 jobs of http:invoices are dead');
+describe('while the next view loads', () => {
+  it('keeps the previous list and its headline together', async () => {
+    const page = await ctx.open('#/jobs?target=http%3Ainvoices', '41 jobs in http:invoices are dead');
     const release = await hold(page, '**/jobs/dead/groups?target=kafka%3Aorders*');
     await page.getByLabel(/^Select “422/).check();
     await page.evaluate("location.hash = '#/jobs?target=kafka%3Aorders'");
     await page.locator('main.leaving').waitFor();
-    await titled(page, '41 jobs of http:invoices are dead');
+    await waitForTitle(page, '41 jobs in http:invoices are dead');
     expect(await page.locator('.groups').textContent()).toContain('422: tax number missing');
     release();
-    await titled(page, '2 jobs of kafka:orders are dead');
+    await waitForTitle(page, '2 jobs in kafka:orders are dead');
     expect(await page.locator('.groups').textContent()).not.toContain('422');
     expect(await page.locator('.selection, main.leaving').count()).toBe(0);
   });
 
-  it('and so does the page of a job', async () => {
-    const [one, other] = here.api.data.jobs.filter(({ status }) => status === 'DEAD');
-    const page = await here.open(`#/jobs/${one!._id}`, one!.key);
+  it('keeps the previous job page', async () => {
+    const [one, other] = ctx.api.data.jobs.filter(({ status }) => status === 'DEAD');
+    const page = await ctx.open(`#/jobs/${one!._id}`, one!.key);
     const release = await hold(page, `**/jobs/${other!._id}`);
     await page.evaluate(`location.hash = '#/jobs/${other!._id}'`);
     await page.locator('main.leaving').waitFor();
-    await titled(page, one!.key!);
+    await waitForTitle(page, one!.key!);
     release();
-    await titled(page, other!.key!);
+    await waitForTitle(page, other!.key!);
   });
 });
 
-describe('somebody was faster', () => {
-  it('with one of three: the others are retried, and it is said', async () => {
-    const page = await here.open('#/jobs?target=http%3Ainvoices&together=no', '41 jobs');
+describe('when another user changes the selected jobs first', () => {
+  it('retries the remaining jobs and reports the excluded job', async () => {
+    const page = await ctx.open('#/jobs?target=http%3Ainvoices&together=no', '41 jobs');
     const boxes = page.locator('main tbody input[type=checkbox]');
     for (const index of [0, 1, 2]) await boxes.nth(index).check();
     const label = await boxes.nth(1).getAttribute('aria-label');
-    here.api.data.jobs = here.api.data.jobs.filter(
+    ctx.api.data.jobs = ctx.api.data.jobs.filter(
       ({ key, status }) => status !== 'DEAD' || !label!.includes(`${key} in`),
     );
     await press(page, 'Retry…');
     await dialog(page).getByRole('button', { name: 'Retry 3 jobs' }).click();
-    await watch(page, '1 left out: somebody was faster');
-    await watch(page, 'All 2 went through.');
+    await waitForProgress(page, '1 excluded: changed or failed again since you selected it');
+    await waitForProgress(page, 'All 2 succeeded.');
   });
 
-  it('with some of those that are removed for good, and the last thing said is not silence', async () => {
-    const page = await here.open('#/jobs');
+  it('skips the remaining jobs and reports the excluded job', async () => {
+    const page = await ctx.open('#/jobs');
     await page.getByLabel(/^Select “in flight/).check();
-    await press(page, 'Remove…');
-    await page.keyboard.type('2'); // the field has the focus
-    const [gone] = here.api.data.jobs.filter(({ status, target }) => status === 'DEAD' && target === 'kafka:orders');
-    here.api.data.jobs = here.api.data.jobs.filter((job) => job !== gone);
-    await dialog(page).getByRole('button', { name: 'Remove 2 jobs' }).click();
-    await watch(page, 'Removed 1 job.');
-    await watch(page, '1 left out: somebody was faster');
+    await press(page, 'Skip…');
+    await page.keyboard.type('2'); // the confirmation field already has the focus
+    const [gone] = ctx.api.data.jobs.filter(({ status, target }) => status === 'DEAD' && target === 'kafka:orders');
+    ctx.api.data.jobs = ctx.api.data.jobs.filter((job) => job !== gone);
+    await dialog(page).getByRole('button', { name: 'Skip 2 jobs' }).click();
+    await waitForProgress(page, 'Skipped 1 job.');
+    await waitForProgress(page, '1 excluded: changed or failed again since you selected it');
     expect(await focused(page)).toBe('MAIN');
   });
 
-  it('with all of a group: nothing "went through"', async () => {
-    const page = await here.open('#/jobs');
+  it('reports a conflict if no job of the group remains', async () => {
+    const page = await ctx.open('#/jobs');
     await page.getByLabel(/^Select “in flight/).check();
     await press(page, 'Retry…');
-    here.api.data.jobs = here.api.data.jobs.filter(({ target }) => target !== 'kafka:orders');
+    ctx.api.data.jobs = ctx.api.data.jobs.filter(({ target }) => target !== 'kafka:orders');
     await dialog(page).getByRole('checkbox').check();
     await dialog(page).getByRole('button', { name: 'Retry 2 jobs' }).click();
-    await dialog(page).getByText('Somebody was faster.').waitFor();
+    await dialog(page).getByText('The state has changed.').waitFor();
   });
 });
 
-it('a pause that somebody has just set is opened by nobody who has not seen it', async () => {
-  const page = await here.open('#/targets');
+it('does not resume a target that another user paused after the dialog opened', async () => {
+  const page = await ctx.open('#/targets');
   const resume = page.getByRole('row', { name: 'webhook:partners' }).getByRole('button', { name: 'Resume…' });
   await resume.click();
-  await dialog(page).getByText('Cannot be reached: connect ECONNREFUSED').waitFor();
+  await dialog(page).getByText('Unreachable: connect ECONNREFUSED').waitFor();
   const reason = 'restore running, send nothing until 04:00';
   const since = new Date().toISOString();
-  const target = here.api.data.targets.find(({ name }) => name === 'webhook:partners')!;
+  const target = ctx.api.data.targets.find(({ name }) => name === 'webhook:partners')!;
   Object.assign(target, { paused_by: 'admin', actor: 'ben', reason, since });
   await dialog(page).getByLabel('Reason').fill('the partner is back');
   await dialog(page).getByRole('button', { name: 'Resume' }).click();
-  await dialog(page).getByText(`Somebody was faster. Nothing was changed: ben has paused it: ${reason}.`).waitFor();
+  await dialog(page).getByText(`The state has changed. Nothing was changed: ben has paused it: ${reason}.`).waitFor();
   await dialog(page).getByRole('button', { name: 'Close' }).click();
 
   await resume.click();
@@ -102,117 +103,117 @@ it('a pause that somebody has just set is opened by nobody who has not seen it',
   await dialog(page).waitFor({ state: 'hidden' });
 });
 
-it('a target that cannot be read is not resumed unseen', async () => {
-  const page = await here.open('#/targets');
-  here.api.instead.set(/^GET targets\/./, { status: 500, code: 'internal_error', message: ['the request failed'] });
+it('disables Resume if the target fails to load', async () => {
+  const page = await ctx.open('#/targets');
+  ctx.api.overrides.set(/^GET targets\/./, { status: 500, code: 'internal_error', message: ['the request failed'] });
   await press(page, 'Resume…');
-  await dialog(page).getByText('It could not be read').waitFor();
+  await dialog(page).getByText('Failed to load the target').waitFor();
   expect(await dialog(page).getByRole('button', { name: 'Resume' }).isDisabled()).toBe(true);
 });
 
-describe('a job that was refused, was sent again since, and may have arrived then', () => {
-  const again = (key: string): void => {
-    const job = here.api.data.jobs.find((one) => one.key === key && one.status === 'DEAD')!;
+describe('a dead job that failed again with an unknown outcome after the user saw it', () => {
+  const failAgain = (key: string): void => {
+    const job = ctx.api.data.jobs.find((one) => one.key === key && one.status === 'DEAD')!;
     Object.assign(job, { closed_at: new Date().toISOString(), death: { class: 'unknown', error: 'no answer' } });
   };
-  const refused = 'Somebody was faster. Nothing was changed: it died again since.';
+  const rejection = 'The state has changed. Nothing was changed: it died again since.';
 
-  it('is not sent by who saw the refusal', async () => {
-    const { _id } = here.api.data.jobs.find(({ key }) => key === 'DO-48290')!;
-    const page = await here.open(`#/jobs/${_id}`);
+  it('is not retried from the outdated dialog', async () => {
+    const { _id } = ctx.api.data.jobs.find(({ key }) => key === 'DO-48290')!;
+    const page = await ctx.open(`#/jobs/${_id}`);
     await press(page, 'Retry…');
-    await dialog(page).getByText('Nothing can arrive twice').waitFor();
-    again('DO-48290');
-    await dialog(page).getByRole('button', { name: 'Retry the job' }).click();
-    await dialog(page).getByText(refused).waitFor();
+    await dialog(page).getByText('No risk of duplicates').waitFor();
+    failAgain('DO-48290');
+    await dialog(page).getByRole('button', { name: 'Retry job' }).click();
+    await dialog(page).getByText(rejection).waitFor();
   });
 
   it.each([
-    ['Retry…', 'Retry the job'],
-    ['Remove…', 'Remove the job'],
-  ])('nor chosen any more: %s', async (button, yes) => {
-    const page = await here.open('#/jobs');
+    ['Retry…', 'Retry job'],
+    ['Skip…', 'Skip job'],
+  ])('is deselected after the conflict: %s', async (button, confirm) => {
+    const page = await ctx.open('#/jobs');
     await page.getByLabel('Select DO-48290').check();
-    again('DO-48290');
+    failAgain('DO-48290');
     await press(page, button);
-    if (button === 'Remove…') await page.keyboard.type('1');
-    await dialog(page).getByRole('button', { name: yes }).click();
-    await dialog(page).getByText(refused).waitFor();
+    if (button === 'Skip…') await page.keyboard.type('1');
+    await dialog(page).getByRole('button', { name: confirm }).click();
+    await dialog(page).getByText(rejection).waitFor();
     await dialog(page).getByRole('button', { name: 'Close' }).click();
     expect(await page.locator('.selection').count()).toBe(0);
   });
 });
 
-describe('an answer that comes late', () => {
-  it('is told also after the question was closed', async () => {
-    const page = await here.open('#/jobs?target=http%3Ainvoices&together=no', '41 jobs');
+describe('a slow or failed response', () => {
+  it('is reported even after the dialog was closed', async () => {
+    const page = await ctx.open('#/jobs?target=http%3Ainvoices&together=no', '41 jobs');
     await page.locator('main tbody input[type=checkbox]').first().check();
-    let answer = (): void => undefined;
-    const held = new Promise<void>((resolve) => (answer = resolve));
+    let respond = (): void => undefined;
+    const held = new Promise<void>((resolve) => (respond = resolve));
     await page.route('**/retry', async (route) => {
       await held;
       await route.fulfill({ status: 503, json: { code: 'commit_unknown', message: ['unknown'] } });
     });
     await press(page, 'Retry…');
-    await dialog(page).getByRole('button', { name: 'Retry the job' }).click();
+    await dialog(page).getByRole('button', { name: 'Retry job' }).click();
     await dialog(page).getByRole('button', { name: 'Close' }).waitFor();
     await page.keyboard.press('Escape');
-    answer();
-    await watch(page, 'Retry the job? It may have been done.');
+    respond();
+    await waitForProgress(page, 'Retry this job? The action may have been applied.');
   });
 
-  it('of the search opens what was asked for last', async () => {
-    const page = await here.open('#/');
+  it('does not make Enter open the result of the previous search', async () => {
+    const page = await ctx.open('#/');
     await page.keyboard.press('/');
     await page.keyboard.type('DO-48213');
     await page.locator('.found').getByText('The invoice failed, dead since').waitFor();
     await page.keyboard.press('ControlOrMeta+a');
     await page.keyboard.type('DO-48290');
     await page.keyboard.press('Enter');
-    await titled(page, /DO-48290/);
+    await waitForTitle(page, /DO-48290/);
   });
 
-  it('or not at all does not say that an order is not there', async () => {
-    const page = await here.open('#/');
+  it('is not shown as an empty search result', async () => {
+    const page = await ctx.open('#/');
     await page.route('**/search*', (route) =>
       route.fulfill({ status: 503, json: { code: 'unavailable', message: ['the database is away'] } }),
     );
     await page.keyboard.press('/');
     await page.keyboard.type('DO-48213');
-    await page.locator('.found').getByText('Nobody could look for it.').waitFor();
-    expect(await page.locator('.found').textContent()).not.toContain('Nothing waits');
+    await page.locator('.found').getByText('Search failed.').waitFor();
+    expect(await page.locator('.found').textContent()).not.toContain('No waiting');
   });
 });
 
-it('a job that still waits after "run now" says what for', async () => {
-  const page = await here.open('#/jobs?status=PENDING');
+it('shows the wait reason if a job is still waiting after Run now', async () => {
+  const page = await ctx.open('#/jobs?status=PENDING');
   await page.route('**/run_now', async (route) =>
-    route.fulfill({ json: { ...here.api.data.jobs[0], status: 'PENDING', wait_reason: 'target_paused' } }),
+    route.fulfill({ json: { ...ctx.api.data.jobs[0], status: 'PENDING', wait_reason: 'target_paused' } }),
   );
   await page.locator('main a.key').first().click();
   await press(page, 'Run now…');
-  await dialog(page).getByRole('button', { name: 'Run it now' }).click();
-  await watch(page, 'its target is paused.');
+  await dialog(page).getByRole('button', { name: 'Run now' }).click();
+  await waitForProgress(page, 'waiting for a paused target.');
 });
 
-describe('an open question', () => {
-  const beside = (page: Page): Promise<void> => page.mouse.click(5, 5);
+describe('an open dialog', () => {
+  const clickBackdrop = (page: Page): Promise<void> => page.mouse.click(5, 5);
 
-  it('is closed by a click beside it, but not with what was typed, nor by the key of the search', async () => {
-    const page = await here.open('#/targets');
+  it('closes on a backdrop click, but never loses typed text to a click or the search shortcut', async () => {
+    const page = await ctx.open('#/targets');
     await press(page, 'Pause…');
-    await beside(page);
+    await clickBackdrop(page);
     await dialog(page).waitFor({ state: 'hidden' });
     await press(page, 'Pause…');
     const field = dialog(page).getByLabel('Reason');
     await field.fill('a long reason');
-    await beside(page);
+    await clickBackdrop(page);
     await page.keyboard.press('ControlOrMeta+k');
     expect(await field.inputValue()).toBe('a long reason');
   });
 
-  it('is not closed by letting go of the mouse beside it', async () => {
-    const page = await here.open('#/targets');
+  it('stays open if a drag ends on the backdrop', async () => {
+    const page = await ctx.open('#/targets');
     await press(page, 'Pause…');
     const box = (await dialog(page).getByLabel('Reason').boundingBox())!;
     await page.mouse.move(box.x + box.width / 2, box.y + box.height / 2);
@@ -222,25 +223,25 @@ describe('an open question', () => {
     expect(await dialog(page).count()).toBe(1);
   });
 
-  it('does not stop half way what it has begun', async () => {
-    here.api.portion = 1;
-    const page = await here.open('#/jobs');
+  it('continues a running action after a backdrop click or the search shortcut', async () => {
+    ctx.api.batchSize = 1;
+    const page = await ctx.open('#/jobs');
     await page.getByLabel(/^Select “no answer within/).check();
     await press(page, 'Retry…');
     await dialog(page).getByRole('checkbox').check();
     const release = await hold(page, '**/jobs/bulk/retry');
-    await hold(page, '**/audit/*/outcome'); // what came of it would replace what is waited for
+    await hold(page, '**/audit/*/outcome'); // the outcome would replace the text that this test waits for
     await dialog(page).getByRole('button', { name: 'Retry 3 jobs' }).click();
     await dialog(page).getByRole('button', { name: 'Close' }).waitFor();
-    await beside(page);
+    await clickBackdrop(page);
     await page.keyboard.press('ControlOrMeta+k');
     release();
-    await watch(page, 'Retried 3 jobs.');
+    await waitForProgress(page, 'Retried 3 jobs.');
   });
 });
 
-it('who goes back stands on the row that was opened, and goes on from there', async () => {
-  const page = await here.open('#/jobs?target=http%3Ainvoices&together=no', '41 jobs');
+it('restores the focus to the opened row after going back', async () => {
+  const page = await ctx.open('#/jobs?target=http%3Ainvoices&together=no', '41 jobs');
   const rows = page.locator('main a.key');
   const [second, third] = [await rows.nth(1).getAttribute('href'), await rows.nth(2).getAttribute('href')];
   await page.keyboard.press('j');
@@ -248,173 +249,178 @@ it('who goes back stands on the row that was opened, and goes on from there', as
   await page.keyboard.press('Enter');
   await page.locator('.crumbs').waitFor();
   await page.goBack();
-  await titled(page, '41 jobs');
+  await waitForTitle(page, '41 jobs');
   expect(await focused(page)).toBe(second);
   await page.keyboard.press('j');
   expect(await focused(page)).toBe(third);
 });
 
-it('j goes through what needs somebody', async () => {
-  const page = await here.open('#/');
+it('focuses the first issue on the overview when j is pressed', async () => {
+  const page = await ctx.open('#/');
   await page.keyboard.press('j');
   expect(await focused(page)).toMatch(/^#\//);
 });
 
-describe('when only some questions have an answer', () => {
-  const says = (status: number, code = 'internal_error') => ({
+describe('when only some requests fail', () => {
+  const errorResponse = (status: number, code = 'internal_error') => ({
     status,
     json: { code, message: ['the request failed'] },
   });
 
-  it.each([500, 503])('a first answer that was a %i is asked for again', async (status) => {
-    const page = await here.open('#/');
+  it.each([500, 503])('retries the session request after a %i', async (status) => {
+    const page = await ctx.open('#/');
     let failed = 0;
-    await page.route('**/me', (route) => (failed++ === 0 ? route.fulfill(says(status)) : route.continue()));
+    await page.route('**/me', (route) => (failed++ === 0 ? route.fulfill(errorResponse(status)) : route.continue()));
     await page.reload();
-    await titled(page, /./);
+    await waitForTitle(page, /./);
     expect(failed).toBe(2);
   });
 
-  it('one that always fails is not asked again and again, nor are all others', async () => {
-    const page = await here.open('#/');
+  it('throttles requests to an endpoint that always fails', async () => {
+    const page = await ctx.open('#/');
     let failed = 0;
-    await page.route('**/jobs/stats*', (route) => (failed++, route.fulfill(says(503))));
+    await page.route('**/jobs/stats*', (route) => (failed++, route.fulfill(errorResponse(503))));
     const began = performance.now();
     await page.evaluate("location.hash = '#/jobs'");
-    await titled(page, '43 jobs are dead');
-    await waitFor('it is asked a third time', () => failed > 2, 40_000);
+    await waitForTitle(page, '43 jobs are dead');
+    await waitFor('the third request', () => failed > 2, 40_000);
     expect(performance.now() - began).toBeGreaterThan(5_000);
   });
 
-  it('what could not be read anew says since when', async () => {
-    const page = await here.open('#/');
+  it('shows when stale data was last updated', async () => {
+    const page = await ctx.open('#/');
     let fails = true;
-    await page.route('**/overview', (route) => (fails ? route.fulfill(says(500)) : route.continue()));
-    await page.locator('.banner').getByText('Some of this is as it was at').waitFor();
+    await page.route('**/overview', (route) => (fails ? route.fulfill(errorResponse(500)) : route.continue()));
+    await page.locator('.banner').getByText('Some data was last updated at').waitFor();
     fails = false;
-    await page.locator('.banner').getByText('Some of this').waitFor({ state: 'detached' });
+    await page.locator('.banner').getByText('Some data').waitFor({ state: 'detached' });
   });
 
-  it('what failed after somebody had gone on is no news on the next view', async () => {
-    const page = await here.open('#/targets');
-    await titled(page, /paused/);
-    const asked = new Promise<Route>((resolve) => void page.route('**/targets', (route) => resolve(route)));
-    const refused = page.waitForResponse('**/targets');
-    const held = await asked;
+  it('ignores a failed request of a view that the user has left', async () => {
+    const page = await ctx.open('#/targets');
+    await waitForTitle(page, /paused/);
+    const intercepted = new Promise<Route>((resolve) => void page.route('**/targets', (route) => resolve(route)));
+    const rejection = page.waitForResponse('**/targets');
+    const held = await intercepted;
     await page.evaluate("location.hash = '#/audit'");
-    await titled(page, /^The last change/);
-    await held.fulfill(says(500));
-    await refused;
+    await waitForTitle(page, /^The last change/);
+    await held.fulfill(errorResponse(500));
+    await rejection;
     await page.evaluate("location.hash = '#/jobs'");
-    await titled(page, '43 jobs are dead');
+    await waitForTitle(page, '43 jobs are dead');
     expect(await page.locator('.banner p').count()).toBe(0);
   });
 
-  it('a 403 on the way is noticed, and its end as well', async () => {
-    const page = await here.open('#/targets');
-    let refuses = true;
-    await page.route('**/api/v1/**', (route) => (refuses ? route.fulfill(says(403, 'forbidden')) : route.continue()));
-    await titled(page, 'You may not look at these jobs.');
+  it('detects that access was revoked and restored', async () => {
+    const page = await ctx.open('#/targets');
+    let forbidden = true;
+    await page.route('**/api/v1/**', (route) =>
+      forbidden ? route.fulfill(errorResponse(403, 'forbidden')) : route.continue(),
+    );
+    await waitForTitle(page, 'Access denied.');
     expect(await page.locator('.banner p').count()).toBe(0);
-    refuses = false;
-    await titled(page, /paused/);
+    forbidden = false;
+    await waitForTitle(page, /paused/);
   });
 
-  it('a view that breaks leaves the page whole', async () => {
-    const page = await here.open('#/');
+  it('keeps the navigation working if a view fails to render', async () => {
+    const page = await ctx.open('#/');
     await page.route('**/targets', (route) => route.fulfill({ json: { data: [{}] } }));
     await page.evaluate("location.hash = '#/targets'");
-    await titled(page, 'This view broke.');
+    await waitForTitle(page, 'This view failed to render.');
     await page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name: 'Jobs' }).click();
-    await titled(page, '43 jobs are dead');
-    faultsSoFar(); // React tells of it on the console
+    await waitForTitle(page, '43 jobs are dead');
+    faultsSoFar(); // discard the error that React logs
   });
 });
 
-it('a job that went through while somebody looked at it is an answer, not old data', async () => {
-  const { jobs } = here.api.data;
+it('shows no stale-data warning if the displayed job completes and is deleted', async () => {
+  const { jobs } = ctx.api.data;
   const job = jobs.find(({ key }) => key === 'DO-48290')!;
-  const page = await here.open(`#/jobs/${job._id}`);
-  here.api.data.jobs = jobs.filter((one) => one !== job);
-  await titled(page, 'It is gone: it went through, or somebody removed it.');
+  const page = await ctx.open(`#/jobs/${job._id}`);
+  ctx.api.data.jobs = jobs.filter((one) => one !== job);
+  await waitForTitle(page, 'This job has completed or was deleted.');
   expect(await page.locator('.banner p').count()).toBe(0);
 });
 
-it.each(['running', 'stats', '0', 'f'.repeat(24)])('the address of a job that is none: %s', async (id) => {
-  await here.open(`#/jobs/${id}`, 'This job is not here.');
-});
+it.each(['running', 'stats', '0', 'f'.repeat(24)])(
+  'shows "not found" for an invalid or unknown job id: %s',
+  async (id) => {
+    await ctx.open(`#/jobs/${id}`, 'Job not found.');
+  },
+);
 
-it('filters that are typed faster than the server answers add up', async () => {
-  const page = await here.open('#/jobs?status=PENDING');
+it('combines filters that are entered before the list has loaded', async () => {
+  const page = await ctx.open('#/jobs?status=PENDING');
   const release = await hold(page, '**/jobs?*target=*');
-  const field = page.getByLabel('Narrow the list');
+  const field = page.getByLabel('Filter the list');
   for (const text of ['http:invoices', 'DO-1']) {
     await field.fill(text);
     await field.press('Enter');
   }
   release();
-  await titled(page, 'No job of http:invoices with the key DO-1 waits.');
-  expect(await page.evaluate<string>('document.activeElement.getAttribute("aria-label")')).toBe('Narrow the list');
+  await waitForTitle(page, 'No waiting jobs in http:invoices with key DO-1.');
+  expect(await page.evaluate<string>('document.activeElement.getAttribute("aria-label")')).toBe('Filter the list');
 });
 
-it('the name of a target is known as one, however early it is typed', async () => {
-  const page = await here.open('#/jobs');
+it('recognizes a target name that is typed before the targets have loaded', async () => {
+  const page = await ctx.open('#/jobs');
   await hold(page, '**/jobs/stats');
   const release = await hold(page, '**/overview');
   await page.reload();
-  await titled(page, '43 jobs are dead');
-  const field = page.getByLabel('Narrow the list');
+  await waitForTitle(page, '43 jobs are dead');
+  const field = page.getByLabel('Filter the list');
   for (const text of ['kafka:orders', 'DO-48198']) {
     await field.fill(text);
     await field.press('Enter');
   }
   release();
-  await titled(page, '1 job of kafka:orders with the key DO-48198 is dead.');
+  await waitForTitle(page, '1 job in kafka:orders with key DO-48198 is dead.');
   expect(await field.inputValue()).toBe('');
 });
 
-it('who types a filter and goes elsewhere stays there', async () => {
-  const page = await here.open('#/jobs');
+it('discards a pending filter if the user navigates away', async () => {
+  const page = await ctx.open('#/jobs');
   await hold(page, '**/jobs/stats');
   const release = await hold(page, '**/overview');
   await page.reload();
-  await titled(page, '43 jobs are dead');
-  await page.getByLabel('Narrow the list').fill('kafka:orders');
+  await waitForTitle(page, '43 jobs are dead');
+  await page.getByLabel('Filter the list').fill('kafka:orders');
   await page.keyboard.press('Enter');
   await page.evaluate("location.hash = '#/audit'");
-  await titled(page, /^The last change/);
-  const answered = page.waitForResponse('**/overview');
+  await waitForTitle(page, /^The last change/);
+  const response = page.waitForResponse('**/overview');
   release();
-  await (await answered).finished();
-  await page.locator('.badge.dead').waitFor(); // the page has it
+  await (await response).finished();
+  await page.locator('.badge.dead').waitFor(); // the page has processed the overview response
   expect(new URL(page.url()).hash).toBe('#/audit');
 });
 
-describe('a filter that was taken away does not come back while the view still shows it', () => {
-  // By keyboard: the view takes no clicks then.
-  const takeAway = (page: Page, name: string): Promise<void> =>
+describe('a removed filter that is still visible while the list loads', () => {
+  // Use the keyboard, because a view ignores clicks while the next one loads.
+  const removeFilter = (page: Page, name: string): Promise<void> =>
     page.getByRole('link', { name: `${name} Remove this filter` }).press('Enter');
 
   it.each([
     ['#/jobs?status=PENDING&target=http%3Ainvoices&key=DO-1', 'http:invoices', '#/jobs?status=PENDING'],
     ['#/audit?actor=mara&about=DO-1', 'mara', '#/audit'],
-  ])('with the next one that is taken away: %s', async (hash, first, rest) => {
-    const page = await here.open(hash, 'DO-1');
+  ])('stays removed when another filter is removed: %s', async (hash, first, rest) => {
+    const page = await ctx.open(hash, 'DO-1');
     const release = await hold(page, /sidelane\/(jobs|audit)\?/);
-    await takeAway(page, first);
+    await removeFilter(page, first);
     await page.locator('main.leaving').waitFor();
-    await takeAway(page, 'DO-1');
+    await removeFilter(page, 'DO-1');
     expect(new URL(page.url()).hash).toBe(rest);
     release();
     await page.locator('.chip').first().waitFor({ state: 'detached' });
   });
 
-  it('with one that is typed, nor with another tab', async () => {
-    const page = await here.open('#/jobs?status=PENDING&target=http%3Ainvoices');
+  it('stays removed when the user adds a filter or switches tabs', async () => {
+    const page = await ctx.open('#/jobs?status=PENDING&target=http%3Ainvoices');
     await hold(page, '**/jobs?*');
-    await takeAway(page, 'http:invoices');
+    await removeFilter(page, 'http:invoices');
     await page.locator('main.leaving').waitFor();
-    await page.getByLabel('Narrow the list').fill('DO-48198');
+    await page.getByLabel('Filter the list').fill('DO-48198');
     await page.keyboard.press('Enter');
     await page.waitForURL(/#\/jobs\?status=PENDING&key=DO-48198$/);
     await page.getByRole('link', { name: /^Dead/ }).press('Enter');
@@ -422,12 +428,12 @@ describe('a filter that was taken away does not come back while the view still s
   });
 });
 
-it('Enter in the search opens what has exactly this name, and nothing where nothing was found', async () => {
-  const page = await here.open('#/');
+it('does not navigate on Enter if the search has no results', async () => {
+  const page = await ctx.open('#/');
   await page.keyboard.press('/');
   await page.keyboard.type('nobody-knows-it');
   await page.keyboard.press('Enter');
-  await page.locator('.found').getByText('Nothing waits, runs or is dead').waitFor();
+  await page.locator('.found').getByText('No waiting, running or dead jobs').waitFor();
   await page.keyboard.press('Enter');
   expect(await dialog(page).count()).toBe(1);
   expect(new URL(page.url()).hash).toBe('#/');

@@ -1,7 +1,6 @@
 /**
- * The console on the sample application as `npm run dev` starts it: four pods, a hundred thousand jobs, trouble of every
- * kind. What is done on the page changes what the engine does, and the page says so. With `SCREENSHOTS=docs/console` this
- * run makes the pictures of docs/console.md.
+ * End-to-end tests of the console against the sample application (`npm run dev`), with four pods, 100,000 jobs and
+ * various failures. Set `SCREENSHOTS=docs/console` to regenerate the screenshots in docs/console.md.
  */
 import { afterAll, afterEach, beforeAll, expect, it, jest } from '@jest/globals';
 import mongoose from 'mongoose';
@@ -16,18 +15,18 @@ import { answers, barriers, faultsSoFar, visit } from './support/visit.js';
 
 const DATABASE = `console_${randomUUID().slice(0, 8)}`;
 const WAITING = 100_000;
-/** Pods, rows and a browser start, also on a build server that is busy with other suites. */
+/** Timeout for starting the pods and the browser and inserting the jobs. Allows for a busy CI server. */
 const START_MS = 300_000;
-/** A pod counts as live for so long after it was killed, and then the page has to hear of it. */
-const SILENT_MS = 120_000;
-jest.setTimeout(2 * SILENT_MS);
+/** Timeout for a killed pod's heartbeat to expire and for the page to show the pod as lost. */
+const POD_LOST_MS = 120_000;
+jest.setTimeout(2 * POD_LOST_MS);
 
 let sample: Child;
 let browser: Browser;
 let page: Page;
-let home: string;
+let consoleUrl: string;
 
-/** Of a target that cannot be reached: they wait, and cost nothing. */
+/** Inserts a large backlog for an unreachable target, so the jobs stay waiting and cause no load. */
 async function insertWaiting(): Promise<void> {
   const connection = await mongoose.createConnection(process.env['MONGO_URI']!, { dbName: DATABASE }).asPromise();
   const now = new Date();
@@ -58,12 +57,12 @@ async function insertWaiting(): Promise<void> {
 }
 
 beforeAll(async () => {
-  // Whoever saves a source meanwhile, such as another suite, restarts nothing here.
+  // An empty DEV_SOURCES disables file watching, so that a changed source file does not restart the pods.
   const env = { DEV_DATABASE: DATABASE, DEV_PORTS: '0,0,0,0', DEV_SOURCES: '' };
   sample = startNode(['--import', 'tsx', 'scripts/dev/main.ts'], env);
   browser = await startBrowser();
   await sample.said('Ctrl-C ends');
-  home = /Console +(\S+)/.exec(sample.output())![1]!;
+  consoleUrl = /Console +(\S+)/.exec(sample.output())![1]!;
   await insertWaiting();
 }, START_MS);
 
@@ -79,190 +78,193 @@ afterEach(() => expect(faultsSoFar()).toEqual([]));
 
 async function open(hash: string, title: RegExp | string): Promise<void> {
   await page?.context().close();
-  page = await visit(browser, home + hash);
+  page = await visit(browser, consoleUrl + hash);
   await answers(page, title);
 }
 
 const DOCS = readFileSync('docs/console.md', 'utf8');
 
-/** Looks at the whole page, and keeps a picture where one is wanted and docs/console.md shows it. */
-async function look(name: string): Promise<void> {
+/** Checks accessibility and layout. With SCREENSHOTS set, also saves a screenshot if docs/console.md uses it. */
+async function checkAndCapture(name: string): Promise<void> {
   expect(await barriers(page)).toEqual([]);
   const folder = process.env['SCREENSHOTS'];
   if (folder && DOCS.includes(`${name}.png`)) await page.screenshot({ path: join(folder, `${name}.png`) });
 }
 
 const press = (name: string | RegExp): Promise<void> => page.getByRole('button', { name }).first().click();
-const sayYes = async (name: string | RegExp): Promise<void> => {
+const clickInDialog = async (name: string | RegExp): Promise<void> => {
   await page.locator('dialog').getByRole('button', { name }).click();
   await page.locator('dialog').waitFor({ state: 'detached' });
 };
 
-it('says what needs somebody, and what the engine deals with', async () => {
-  await open('#/', 'Three things need you.');
+it('shows the current issues and run counts on the overview', async () => {
+  await open('#/', 'Three issues need attention.');
   await page.getByText('12 jobs are dead').waitFor();
-  await page.getByText('1,000+ jobs wait.').first().waitFor();
-  // What was done is written down once a minute.
+  await page.getByText('1,000+ jobs are waiting.').first().waitFor();
+  // Pods write their run statistics only once a minute.
   await page.locator('.tally', { hasText: '14 dead' }).waitFor({ timeout: 90_000 });
-  await page.getByText(/\d jobs got through in the last hour/).waitFor();
-  await look('overview');
+  await page.getByText(/\d jobs succeeded in the last hour/).waitFor();
+  await checkAndCapture('overview');
 });
 
-it('tries five first, and tells that they died again', async () => {
-  await open('#/jobs', '14 jobs are dead, for 3 reasons.');
-  await look('jobs');
+it('retries five jobs first and reports that they failed again', async () => {
+  await open('#/jobs', '14 jobs are dead (3 causes).');
+  await checkAndCapture('jobs');
   await page.getByLabel(/^Select “422/).check();
   await press('Retry…');
-  await page.getByText('Nothing can arrive twice').waitFor();
-  await look('retry');
-  await sayYes('Retry 5 jobs');
-  await page.getByText('All 5 died again.').waitFor();
-  await look('watch');
+  await page.getByText('No risk of duplicates').waitFor();
+  await checkAndCapture('retry');
+  await clickInDialog('Retry 5 jobs');
+  await page.getByText('All 5 failed again.').waitFor();
+  await checkAndCapture('watch');
 });
 
-it('shows one job: what happened to it, and the others of its key', async () => {
+it('shows a job and the other jobs with the same key', async () => {
   await open('#/jobs?status=DEAD&target=labels%3Aprint', /is dead/);
   await page.getByRole('link', { name: 'DO-1001' }).click();
   await answers(page, 'The labels:print job for DO-1001 failed.');
-  await page.getByText('Everything of DO-1001').waitFor();
-  await look('job');
+  await page.getByText('Jobs with key DO-1001').waitFor();
+  await checkAndCapture('job');
 });
 
-it('says why jobs wait, however many they are', async () => {
-  await open('#/jobs?status=PENDING', '10,000+ jobs wait, most of them for paused targets.');
-  await look('waiting');
+it('shows wait reasons for a large backlog', async () => {
+  await open('#/jobs?status=PENDING', '10,000+ jobs are waiting, mostly for paused targets.');
+  await checkAndCapture('waiting');
 });
 
-it('cancels what waits for a target, counted first, and nothing else', async () => {
-  await open('#/jobs?status=PENDING&target=stock%3Aupdate', '10,000+ jobs of stock:update wait while it is paused.');
+it('counts and cancels the waiting jobs of one target', async () => {
+  await open(
+    '#/jobs?status=PENDING&target=stock%3Aupdate',
+    '10,000+ jobs in stock:update are waiting because the target is paused.',
+  );
   await page.getByLabel('Select all').check();
   await press('Cancel…');
-  await page.getByText('They never run').waitFor();
-  await look('cancel');
-  await sayYes('Keep them');
-  await open('#/jobs?status=PENDING&target=carrier%3Abook', '4 jobs of carrier:book wait.');
+  await page.getByText('The jobs will be deleted permanently').waitFor();
+  await checkAndCapture('cancel');
+  await clickInDialog('Keep jobs');
+  await open('#/jobs?status=PENDING&target=carrier%3Abook', '4 jobs in carrier:book are waiting.');
   await page.getByLabel('Select all').check();
   await press('Cancel…');
-  await page.getByLabel('Type 4 to go on').fill('4');
-  await sayYes('Cancel 4 jobs');
+  await page.getByLabel('Type 4 to confirm').fill('4');
+  await clickInDialog('Cancel 4 jobs');
   await page.getByText('Cancelled 4 jobs.').waitFor();
-  await answers(page, 'No job of carrier:book waits.');
+  await answers(page, 'No waiting jobs in carrier:book.');
 });
 
-it('resumes a target, whose jobs then go out', async () => {
+it('resumes a target and records the action in the audit log', async () => {
   await open('#/targets', '2 of 14 targets are paused.');
-  await look('targets');
+  await checkAndCapture('targets');
   await page
     .getByRole('row', { name: /^mails:send/ })
     .getByRole('button', { name: 'Resume…' })
     .click();
   await page.getByLabel('Reason').fill('the mail server has moved');
-  await sayYes('Resume');
+  await clickInDialog('Resume');
   await answers(page, '1 of 14 targets is paused.');
   await open('#/audit', /^The last change was at .*, by dev\.$/);
   await page.getByText('the mail server has moved').waitFor();
-  await look('audit');
+  await checkAndCapture('audit');
 });
 
-it('tells of schedules, and starts one', async () => {
-  await open('#/schedules', /stock_check went well\.$/);
-  await look('schedules');
+it('lists schedules and runs one now', async () => {
+  await open('#/schedules', /stock_check succeeded\.$/);
+  await checkAndCapture('schedules');
   await page
     .getByRole('row', { name: /^daily_delivery_summary/ })
     .getByRole('button', { name: 'Run now…' })
     .click();
-  await sayYes('Run it');
-  await page.getByRole('row', { name: /^daily_delivery_summary.*(Well|Runs)/ }).waitFor();
+  await clickInDialog('Run now');
+  await page.getByRole('row', { name: /^daily_delivery_summary.*(Succeeded|Running)/ }).waitFor();
 });
 
-it('runs a waiting job now, cancels another, and tells what became of them', async () => {
-  await open('#/jobs?status=PENDING&target=reminders%3Asend', '2 jobs of reminders:send wait');
+it('runs a waiting job now and cancels another', async () => {
+  await open('#/jobs?status=PENDING&target=reminders%3Asend', '2 jobs in reminders:send are waiting');
   await page.locator('main a.key').first().click();
   await press('Run now…');
-  await sayYes('Run it now');
-  await answers(page, /^It is gone|went through/);
-  await open('#/jobs?status=PENDING&target=reminders%3Asend', '1 job of reminders:send waits');
+  await clickInDialog('Run now');
+  await answers(page, /^This job has completed or was deleted/);
+  await open('#/jobs?status=PENDING&target=reminders%3Asend', '1 job in reminders:send is waiting');
   await page.locator('main a.key').first().click();
   await press('Cancel…');
-  await sayYes('Cancel the job');
-  await answers(page, 'It is gone');
-  await open('#/jobs?status=PENDING&target=reminders%3Asend', 'No job of reminders:send waits.');
+  await clickInDialog('Cancel job');
+  await answers(page, 'This job has completed or was deleted.');
+  await open('#/jobs?status=PENDING&target=reminders%3Asend', 'No waiting jobs in reminders:send.');
 });
 
-it('removes a dead job for good', async () => {
-  await open('#/jobs?target=texts%3Asend', '1 job of texts:send is dead');
+it('skips a dead job', async () => {
+  await open('#/jobs?target=texts%3Asend', '1 job in texts:send is dead');
   await page.getByLabel(/^Select “/).check();
-  await press('Remove…');
-  await page.getByLabel('Type 1 to go on').fill('1');
-  await look('remove');
-  await sayYes('Remove the job');
-  await page.getByText('Removed 1 job.').waitFor();
-  await answers(page, 'No job of texts:send is dead.');
+  await press('Skip…');
+  await page.getByLabel('Type 1 to confirm').fill('1');
+  await checkAndCapture('remove');
+  await clickInDialog('Skip job');
+  await page.getByText('Skipped 1 job.').waitFor();
+  await answers(page, 'No dead jobs in texts:send.');
 });
 
-it('pauses a target, on its own page', async () => {
+it('pauses a target from its detail page', async () => {
   await open('#/targets/labels%3Aprint', 'labels:print');
-  await look('target');
+  await checkAndCapture('target');
   await press('Pause…');
   await page.getByLabel('Reason').fill('the printer is being cleaned');
-  await sayYes('Pause');
+  await clickInDialog('Pause');
   await page.getByText('the printer is being cleaned').waitFor();
 });
 
-it('switches a schedule on and off, and changes its time', async () => {
-  await open('#/schedules/weekly_invoices', 'weekly_invoices is switched off.');
-  await look('schedule');
-  await press('Switch on…');
-  await sayYes('Switch on');
+it('enables, overrides and disables a schedule', async () => {
+  await open('#/schedules/weekly_invoices', 'weekly_invoices is disabled.');
+  await checkAndCapture('schedule');
+  await press('Enable…');
+  await clickInDialog('Enable');
   await answers(page, 'weekly_invoices has not run yet.');
-  await press('Change its time…');
-  await page.getByLabel('Cron line').fill('0 7 * * 2');
-  await sayYes('Change the time');
-  await page.getByText('changed by hand').waitFor();
-  await press('Change its time…');
-  await page.getByLabel('Cron line').fill('');
-  await sayYes('Use its own time');
-  await page.getByText('changed by hand').waitFor({ state: 'detached' });
-  await press('Switch off…');
-  await sayYes('Switch off');
-  await answers(page, 'weekly_invoices is switched off.');
+  await press('Override cron…');
+  await page.locator('dialog').getByLabel('Cron expression').fill('0 7 * * 2');
+  await clickInDialog('Override');
+  await page.getByText('(overridden)').waitFor();
+  await press('Override cron…');
+  await page.locator('dialog').getByLabel('Cron expression').fill('');
+  await clickInDialog('Clear override');
+  await page.getByText('(overridden)').waitFor({ state: 'detached' });
+  await press('Disable…');
+  await clickInDialog('Disable');
+  await answers(page, 'weekly_invoices is disabled.');
 });
 
-it('shows what runs and what is done, and lets a pod rest', async () => {
-  await open('#/jobs?status=RUNNING', '1 job runs.');
-  await look('running');
-  await open('#/jobs?status=DONE', /finished jobs? (is|are) still kept/);
-  await look('done');
+it('lists running and completed jobs, and drains a pod', async () => {
+  await open('#/jobs?status=RUNNING', '1 job is running.');
+  await checkAndCapture('running');
+  await open('#/jobs?status=DONE', /completed jobs? (is|are) retained/);
+  await checkAndCapture('done');
   await open('#/', /need/);
-  await press('Rest…');
-  await sayYes('Let it rest');
-  await page.getByText('takes no new work').waitFor();
-  await press('Wake…');
-  await sayYes('Wake it');
-  await page.getByText('takes no new work').waitFor({ state: 'detached' });
+  await press('Drain…');
+  await clickInDialog('Drain');
+  await page.getByText('draining').waitFor();
+  await press('Undrain…');
+  await clickInDialog('Undrain');
+  await page.getByText('draining').waitFor({ state: 'detached' });
   await page.keyboard.press('?');
-  await look('help');
+  await checkAndCapture('help');
 });
 
-it('finds an order in every target', async () => {
+it('finds the jobs of a key across targets', async () => {
   await open('#/', /need/);
   await page.keyboard.press('/');
   await page.keyboard.type('DO-1001');
-  await page.locator('.found .story').waitFor();
-  await look('find');
+  await page.locator('.found .key-history').waitFor();
+  await checkAndCapture('find');
 });
 
-it('shows a pod that is killed while somebody watches', async () => {
+it('shows a killed pod as lost without a reload', async () => {
   await open('#/', /need/);
-  const answer = await fetch(new URL('../v1/sidelane/overview', home), {
+  const response = await fetch(new URL('../v1/sidelane/overview', consoleUrl), {
     headers: { 'sec-fetch-site': 'same-origin' },
   });
-  const { pods } = (await answer.json()) as Overview;
+  const { pods } = (await response.json()) as Overview;
   expect(pods).toHaveLength(4);
-  // Not the first one: it serves this page.
+  // Do not kill pod 1, because it serves the console.
   const pid = Number(/pod 4 .*\(pid (\d+)\)/.exec(sample.output())![1]);
   process.kill(pid, 'SIGKILL');
-  await page.locator('.pods .gone').getByText(`:${pid}`).waitFor({ timeout: SILENT_MS });
-  await page.getByText('The others take over its work.').waitFor();
-  await look('pod-lost');
+  await page.locator('.pods .gone').getByText(`:${pid}`).waitFor({ timeout: POD_LOST_MS });
+  await page.getByText('Other pods take over its work.').waitFor();
+  await checkAndCapture('pod-lost');
 });

@@ -1,4 +1,4 @@
-/** Who looks, and what the page asks of the server: as little as it can, and nothing while nobody looks. */
+/** Browser tests of sign-in, outages and live updates. */
 import { describe, expect, it } from '@jest/globals';
 import type { ServerResponse } from 'node:http';
 import type { Page } from 'playwright-core';
@@ -7,27 +7,27 @@ import { waitFor } from '../support/wait_for.js';
 import { stage } from './support/stage.js';
 import { barriers, faultsSoFar } from './support/visit.js';
 
-const here = stage();
-const titled = (page: Page, title: string | RegExp): Promise<void> =>
+const ctx = stage();
+const waitForTitle = (page: Page, title: string | RegExp): Promise<void> =>
   page.locator('main h1').filter({ hasText: title }).waitFor();
 
-it('asks for a token once, keeps it in the tab, and forgets it when told', async () => {
-  here.api.token = 'open-sesame-123456';
-  const page = await here.open('#/jobs', 'Who are you?');
+it('asks for a token once, stores it in the tab and clears it on request', async () => {
+  ctx.api.token = 'open-sesame-123456';
+  const page = await ctx.open('#/jobs', 'Sign in');
   expect(await barriers(page)).toEqual([]);
   await page.getByLabel('Token').fill('wrong');
   await page.keyboard.press('Enter');
   await page.getByText('This token was not accepted.').waitFor();
-  await page.getByLabel('Token').fill(here.api.token);
+  await page.getByLabel('Token').fill(ctx.api.token);
   await page.keyboard.press('Enter');
-  await titled(page, '43 jobs are dead');
+  await waitForTitle(page, '43 jobs are dead');
   await page.reload();
-  await titled(page, '43 jobs are dead');
+  await waitForTitle(page, '43 jobs are dead');
   expect(await page.evaluate('JSON.stringify(localStorage) + document.cookie')).not.toContain('sesame');
 
   await page.keyboard.press('?');
-  await page.getByRole('button', { name: 'Forget the token' }).click();
-  await titled(page, 'Who are you?');
+  await page.getByRole('button', { name: 'Clear token' }).click();
+  await waitForTitle(page, 'Sign in');
 });
 
 describe('behind a proxy', () => {
@@ -35,154 +35,160 @@ describe('behind a proxy', () => {
     response.writeHead(302, { Location: location }).end();
     return true;
   };
-  const answerPage = (_: unknown, response: ServerResponse): boolean => {
+  const sendSignInPage = (_: unknown, response: ServerResponse): boolean => {
     response.writeHead(200, { 'Content-Type': 'text/html' }).end('<form>Sign in</form>');
     return true;
   };
 
   it.each([
-    ['leads to its page', redirect('/login')],
-    ['leads elsewhere', redirect('http://login.invalid/')],
-    ['answers with its page', answerPage],
-  ])('whose session has ended, and that %s, one has to sign in, and goes on after it', async (_, proxy) => {
-    const page = await here.open('#/targets', /paused/);
-    here.api.proxy = proxy;
-    await titled(page, 'Who are you?');
-    await page.getByText('Your session has ended.').waitFor();
+    ['redirects to its sign-in page', redirect('/login')],
+    ['redirects to another origin', redirect('http://login.invalid/')],
+    ['responds with its sign-in page', sendSignInPage],
+  ])('asks the user to sign in and then continues if the proxy %s', async (_, proxy) => {
+    const page = await ctx.open('#/targets', /paused/);
+    ctx.api.proxy = proxy;
+    await waitForTitle(page, 'Sign in');
+    await page.getByText('Your session has expired.').waitFor();
     expect(await page.locator('.banner p').count()).toBe(0);
     expect(await barriers(page)).toEqual([]);
-    here.api.proxy = undefined;
+    ctx.api.proxy = undefined;
     await page.getByRole('button', { name: 'Sign in again' }).click();
-    await titled(page, /paused/);
-    faultsSoFar(); // the browser tells that the page may ask nobody else
+    await waitForTitle(page, /paused/);
+    faultsSoFar(); // discard the Content Security Policy error caused by the redirect
   });
 
-  it('whose session is still over, nothing changes by trying again', async () => {
-    const page = await here.open('#/targets', /paused/);
-    let asked = 0;
-    here.api.proxy = (...call) => (asked++, answerPage(...call));
-    await titled(page, 'Who are you?');
-    const before = asked;
+  it('stays on the sign-in page if the session is still expired', async () => {
+    const page = await ctx.open('#/targets', /paused/);
+    let requests = 0;
+    ctx.api.proxy = (...call) => (requests++, sendSignInPage(...call));
+    await waitForTitle(page, 'Sign in');
+    const before = requests;
     await page.getByRole('button', { name: 'try again' }).click();
-    await waitFor('one more question', () => asked > before);
-    await titled(page, 'Who are you?');
+    await waitFor('another request', () => requests > before);
+    await waitForTitle(page, 'Sign in');
   });
 
-  it('that only adds a slash everything works', async () => {
-    here.api.proxy = (request, response) => {
+  it('follows redirects that only add a trailing slash', async () => {
+    ctx.api.proxy = (request, response) => {
       const [path, query] = request.url!.split('?');
       if (path!.endsWith('/')) return false;
       response.writeHead(308, { Location: `${path}/${query ? `?${query}` : ''}` }).end();
       return true;
     };
-    const page = await here.open('#/targets', /paused/);
+    const page = await ctx.open('#/targets', /paused/);
     await page.getByRole('button', { name: 'Pause…' }).first().click();
     await page.getByLabel('Reason').fill('why not');
     await page.getByRole('button', { name: 'Pause', exact: true }).click();
     await page.locator('dialog').waitFor({ state: 'detached' });
-    expect(here.api.changes).toHaveLength(1);
+    expect(ctx.api.changes).toHaveLength(1);
   });
 });
 
-it('says in words that somebody may not look', async () => {
-  here.api.instead.set(/me$/, { status: 403, code: 'forbidden', message: ['this needs an administrator'] });
-  const page = await here.open('#/', 'You may not look at these jobs.');
+it('shows the reason when access is denied', async () => {
+  ctx.api.overrides.set(/me$/, { status: 403, code: 'forbidden', message: ['this needs an administrator'] });
+  const page = await ctx.open('#/', 'Access denied.');
   await page.getByText('“this needs an administrator”').waitFor();
-  expect(here.api.reads.toSorted()).toEqual(['me', 'overview']); // they go out together
+  expect(ctx.api.reads.toSorted()).toEqual(['me', 'overview']); // both are requested at startup
 });
 
-it('keeps what was seen when nobody answers, changes nothing then, and goes on by itself', async () => {
-  const page = await here.open('#/', 'Four things need you.');
-  here.api.instead.set(/./, undefined);
-  here.api.pulse({ jobs: '1' });
-  await page.getByText('No answer. The engine itself may be well. What you see is from').waitFor();
-  await titled(page, 'Four things need you.');
+it('keeps the data and disables actions during an outage, then recovers', async () => {
+  const page = await ctx.open('#/', 'Four issues need attention.');
+  ctx.api.overrides.set(/./, undefined);
+  ctx.api.pulse({ jobs: '1' });
+  await page
+    .getByText('The admin API is not responding. Jobs may still be running normally. Showing data from')
+    .waitFor();
+  await waitForTitle(page, 'Four issues need attention.');
   expect(await page.getByRole('button', { name: 'Resume…' }).isDisabled()).toBe(true);
-  here.api.instead.clear();
-  await page.getByRole('button', { name: 'Ask now' }).click();
-  await page.getByText('What you see is from').waitFor({ state: 'detached' });
+  ctx.api.overrides.clear();
+  await page.getByRole('button', { name: 'Reconnect' }).click();
+  await page.getByText('Showing data from').waitFor({ state: 'detached' });
   expect(await page.getByRole('button', { name: 'Resume…' }).isDisabled()).toBe(false);
 });
 
-it('says that the database is away until something that needs it is answered, and of when the old data is', async () => {
-  const page = await here.open('#/', 'Four things need you.');
-  // Who asks is known without it, and the stream opens.
-  const away = { status: 503, code: 'unavailable', message: 'what this needs cannot be reached' };
-  here.api.instead.set(/^(?!GET (me|events)$)/, away);
+it('shows a database outage and the age of the data until a database query succeeds', async () => {
+  const page = await ctx.open('#/', 'Four issues need attention.');
+  // `me` and `events` do not need the database, so they keep working.
+  const unavailable = { status: 503, code: 'unavailable', message: 'what this needs cannot be reached' };
+  ctx.api.overrides.set(/^(?!GET (me|events)$)/, unavailable);
   const banner = page.locator('.banner');
-  await banner.getByText(/^The database cannot be reached\. What you see is from \d\d:\d\d:\d\d\. Ask now$/).waitFor();
+  await banner.getByText(/^The database is unavailable\. Showing data from \d\d:\d\d:\d\d\. Reconnect$/).waitFor();
   await page.evaluate(`new MutationObserver(() => (document.body.dataset.blinked = 'yes'))
     .observe(document.querySelector('.banner'), { childList: true, subtree: true })`);
-  here.api.reads.length = 0;
-  await waitFor('three more tries', () => here.api.reads.filter((path) => path === 'overview').length > 2, 60_000);
+  ctx.api.reads.length = 0;
+  await waitFor('three more requests', () => ctx.api.reads.filter((path) => path === 'overview').length > 2, 60_000);
   expect(await page.evaluate('document.body.dataset.blinked')).toBeUndefined();
   expect(await page.getByRole('button', { name: 'Resume…' }).isDisabled()).toBe(true);
 
   await page.reload();
-  await banner.getByText(/^The database cannot be reached\. Ask now$/).waitFor();
-  await titled(page, 'This could not be read.');
-  here.api.instead.clear();
-  await titled(page, 'Four things need you.');
+  await banner.getByText(/^The database is unavailable\. Reconnect$/).waitFor();
+  await waitForTitle(page, 'Failed to load.');
+  ctx.api.overrides.clear();
+  await waitForTitle(page, 'Four issues need attention.');
   expect(await banner.locator('p').count()).toBe(0);
 });
 
-it('moves nothing under the pointer: what is new waits behind one line', async () => {
-  const page = await here.open('#/jobs');
+it('defers new rows while the pointer is over the list', async () => {
+  const page = await ctx.open('#/jobs');
   await page.locator('.groups > li').first().hover();
-  const [job] = here.api.data.jobs;
-  here.api.data.jobs.unshift({ ...job!, _id: 'f'.repeat(24), death: { class: 'answered', error: 'a new error' } });
-  await waitFor('the stream', () => Promise.resolve(here.api.streams.size === 1));
-  here.api.pulse({ dead: new Date().toISOString() });
-  const line = page.getByRole('button', { name: /^1 more since \d\d:\d\d:\d\d$/ });
-  await line.waitFor();
+  const [job] = ctx.api.data.jobs;
+  ctx.api.data.jobs.unshift({ ...job!, _id: 'f'.repeat(24), death: { class: 'answered', error: 'a new error' } });
+  await waitFor('the stream', () => Promise.resolve(ctx.api.streams.size === 1));
+  ctx.api.pulse({ dead: new Date().toISOString() });
+  const notice = page.getByRole('button', { name: /^1 more since \d\d:\d\d:\d\d$/ });
+  await notice.waitFor();
   expect(await page.getByText('a new error').count()).toBe(0);
-  await line.click();
+  await notice.click();
   await page.getByText('a new error').waitFor();
 });
 
-it('holds back the list under the pointer, never the answer above it', async () => {
-  const { overview } = here.api.data;
+it('updates the headline even while list updates are deferred', async () => {
+  const { overview } = ctx.api.data;
   const { needs } = overview;
   overview.needs = [];
-  const page = await here.open('#/', 'Nothing needs you.');
+  const page = await ctx.open('#/', 'Nothing needs attention.');
   await page.locator('.handled li').first().hover();
   overview.needs = needs;
-  await titled(page, 'Four things need you.');
-  expect(await page.title()).toMatch(/^Four things need you\./);
+  await waitForTitle(page, 'Four issues need attention.');
+  expect(await page.title()).toMatch(/^Four issues need attention\./);
   await page.getByRole('button', { name: /^4 more since/ }).waitFor();
-  expect(await page.locator('.needs').count()).toBe(0);
+  expect(await page.locator('.issues').count()).toBe(0);
 });
 
-it.each(['#/jobs?together=no', '#/jobs'])('further pages of %s stay open when one more job dies', async (hash) => {
-  const { jobs } = here.api.data;
-  const [job] = jobs;
-  const die = (no: number): number => jobs.unshift({ ...job!, _id: `${no}`.padStart(24, 'f') });
-  for (let no = 0; no < 150; no++) die(no);
-  const page = await here.open(hash);
-  const rows = page.locator('main a.key');
-  const more = page.getByRole('button', { name: 'Show more' });
-  await more.waitFor();
-  const first = await rows.count();
-  for (const pages of [2, 3]) {
-    await more.click();
-    await rows.nth(pages * first - 1).waitFor();
-  }
-  await page.mouse.move(0, 0);
-  await waitFor('the stream', () => here.api.streams.size === 1);
-  die(150);
-  here.api.pulse({ dead: '1', changes: '1' });
-  await page.getByRole('button', { name: /^1 more since/ }).waitFor();
-  expect(await rows.count()).toBe(3 * first);
-});
+it.each(['#/jobs?together=no', '#/jobs'])(
+  'keeps the extra pages of %s open when another job becomes DEAD',
+  async (hash) => {
+    const { jobs } = ctx.api.data;
+    const [job] = jobs;
+    const addDeadJob = (no: number): number => jobs.unshift({ ...job!, _id: `${no}`.padStart(24, 'f') });
+    for (let no = 0; no < 150; no++) addDeadJob(no);
+    const page = await ctx.open(hash);
+    const rows = page.locator('main a.key');
+    const more = page.getByRole('button', { name: 'Show more' });
+    await more.waitFor();
+    const first = await rows.count();
+    for (const pages of [2, 3]) {
+      await more.click();
+      await rows.nth(pages * first - 1).waitFor();
+    }
+    await page.mouse.move(0, 0);
+    await waitFor('the stream', () => ctx.api.streams.size === 1);
+    addDeadJob(150);
+    ctx.api.pulse({ dead: '1', changes: '1' });
+    await page.getByRole('button', { name: /^1 more since/ }).waitFor();
+    expect(await rows.count()).toBe(3 * first);
+  },
+);
 
-it('reads anew what a pulse concerns, and nothing once it is stopped', async () => {
-  const page = await here.open('#/audit');
-  await waitFor('the stream', () => Promise.resolve(here.api.streams.size === 1));
-  await pause(3_100); // what was read just now is not read again
-  here.api.reads.length = 0;
-  here.api.pulse({ changes: new Date().toISOString() });
-  await waitFor('the new audit', () => Promise.resolve(here.api.reads.includes('audit')), 15_000); // without a pulse, 30 s
+it('refetches after a change event, and closes the stream when live updates are off', async () => {
+  const page = await ctx.open('#/audit');
+  await waitFor('the stream', () => Promise.resolve(ctx.api.streams.size === 1));
+  await pause(3_100); // wait out the minimum refetch interval of 3 s
+  ctx.api.reads.length = 0;
+  ctx.api.pulse({ changes: new Date().toISOString() });
+  // Without the change event, the next poll would come after 30 s.
+  await waitFor('the audit refetch', () => Promise.resolve(ctx.api.reads.includes('audit')), 15_000);
   await page.keyboard.press('l');
-  await waitFor('the end of the stream', () => Promise.resolve(here.api.streams.size === 0));
-  await page.getByText('Stopped').waitFor();
+  await waitFor('the end of the stream', () => Promise.resolve(ctx.api.streams.size === 0));
+  await page.getByText('Not live').waitFor();
 });

@@ -1,56 +1,56 @@
-/** What a page asks for while it is open: with others that show the same, after a change of one's own, and when hidden. */
+/** Browser tests of polling and caching: hidden tabs, cached responses, refetches after an action, and clock skew. */
 import { describe, expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import { waitFor } from '../support/wait_for.js';
 import { stage } from './support/stage.js';
 import { answers, hold } from './support/visit.js';
 
-const here = stage();
+const ctx = stage();
 
 const GROUPS = 'jobs/dead/groups';
-const reads = (path: string): number => here.api.reads.filter((each) => each === path).length;
+const reads = (path: string): number => ctx.api.reads.filter((each) => each === path).length;
 const dialog = (page: Page): ReturnType<Page['locator']> => page.locator('dialog[open]');
 const press = (page: Page, name: string): Promise<void> => page.getByRole('button', { name }).first().click();
-const listens = (): Promise<void> => waitFor('the page listens', () => here.api.streams.size === 1);
+const waitForStream = (): Promise<void> => waitFor('the event stream', () => ctx.api.streams.size === 1);
 
-it('in a hidden tab nothing, and all of it when the tab is shown again', async () => {
-  const page = await here.open('#/jobs');
+it('sends no requests in a hidden tab and refetches when the tab is visible again', async () => {
+  const page = await ctx.open('#/jobs');
   await page.clock.install();
   const show = (shown: boolean): Promise<void> =>
     page.evaluate(`Object.defineProperty(document, 'hidden', { configurable: true, value: ${!shown} });
       document.dispatchEvent(new Event('visibilitychange'));`);
-  here.api.reads.length = 0;
+  ctx.api.reads.length = 0;
   await page.reload();
   await answers(page, '43 jobs are dead');
-  await listens();
-  await waitFor('everything was asked for', () => ['overview', 'jobs/stats', GROUPS].every(reads));
+  await waitForStream();
+  await waitFor('the initial requests', () => ['overview', 'jobs/stats', GROUPS].every(reads));
 
   await show(false);
-  await waitFor('the stream is closed', () => here.api.streams.size === 0);
-  here.api.reads.length = 0;
+  await waitFor('the stream is closed', () => ctx.api.streams.size === 0);
+  ctx.api.reads.length = 0;
   await page.clock.runFor(120_000);
-  expect(here.api.reads).toEqual([]);
+  expect(ctx.api.reads).toEqual([]);
 
   await show(true);
-  await listens();
+  await waitForStream();
   await page.clock.runFor(2_000);
-  await waitFor('it is asked for again', () => ['overview', 'jobs/stats', GROUPS].every(reads));
+  await waitFor('the refetches', () => ['overview', 'jobs/stats', GROUPS].every(reads));
 });
 
-/** All answers are so old. */
-const age = (ms: number): void => {
-  here.api.proxy = (_, response) => (response.setHeader('Sidelane-Age-Ms', ms), false);
+/** Makes every response report that it has been in the server's cache for `ms`. */
+const setResponseAge = (ms: number): void => {
+  ctx.api.proxy = (_, response) => (response.setHeader('Sidelane-Age-Ms', ms), false);
 };
 
-describe('what a pod has read for somebody else', () => {
-  it('will do, but not after a change of one’s own, nor on the page that is loaded anew then', async () => {
-    const said: (string | undefined)[] = [];
-    here.api.proxy = ({ url, headers }) => {
-      if (url!.includes(GROUPS)) said.push(headers['cache-control']);
+describe("a response from the server's cache", () => {
+  it('is accepted, except after a user action, even across a reload', async () => {
+    const cacheHeaders: (string | undefined)[] = [];
+    ctx.api.proxy = ({ url, headers }) => {
+      if (url!.includes(GROUPS)) cacheHeaders.push(headers['cache-control']);
       return false;
     };
-    const page = await here.open('#/jobs');
-    expect(said).toEqual(['max-age=15']);
+    const page = await ctx.open('#/jobs');
+    expect(cacheHeaders).toEqual(['max-age=15']);
     await page.getByLabel(/^Select “in flight/).check();
     await press(page, 'Retry…');
     await dialog(page).getByRole('checkbox').check();
@@ -59,120 +59,121 @@ describe('what a pod has read for somebody else', () => {
     await answers(page, '41 jobs are dead');
     await page.reload();
     await answers(page, '41 jobs are dead');
-    expect(said.slice(1).every((each) => each !== 'max-age=15')).toBe(true);
-    expect(said.length).toBeGreaterThan(2);
+    expect(cacheHeaders.slice(1).every((each) => each !== 'max-age=15')).toBe(true);
+    expect(cacheHeaders.length).toBeGreaterThan(2);
   });
 
-  it('is as old as it is: jobs that died since are not in a selection', async () => {
-    age(60_000);
-    const page = await here.open('#/jobs');
+  it('moves the cutoff time of a selection back by its age', async () => {
+    setResponseAge(60_000);
+    const page = await ctx.open('#/jobs');
     const opened_at = Date.now();
     await page.getByLabel(/^Select “in flight/).check();
     await press(page, 'Retry…');
     await dialog(page).getByRole('checkbox').check();
     await dialog(page).getByRole('button', { name: 'Retry 2 jobs' }).click();
-    await waitFor('it is sent', () => here.api.changes.length > 0);
-    const { to } = here.api.changes[0]!.body['filter'] as { to: string };
+    await waitFor('the retry request', () => ctx.api.changes.length > 0);
+    const { to } = ctx.api.changes[0]!.body['filter'] as { to: string };
     expect(Date.parse(to)).toBeLessThanOrEqual(opened_at - 60_000);
   });
 
-  it('is read anew if something has happened since', async () => {
-    age(8_000);
-    await here.open('#/jobs');
-    await listens();
+  it('is refetched if it is older than the last change event', async () => {
+    setResponseAge(8_000);
+    await ctx.open('#/jobs');
+    await waitForStream();
     const before = reads(GROUPS);
-    here.api.pulse({ dead: 'now' });
-    await waitFor('it is asked for until it is newer', () => reads(GROUPS) === before + 2, 15_000);
+    ctx.api.pulse({ dead: 'now' });
+    await waitFor('two refetches', () => reads(GROUPS) === before + 2, 15_000);
   });
 
-  it('is read anew also by a view that is opened after it has happened', async () => {
-    age(14_000);
-    const page = await here.open('#/');
-    await listens();
+  it('is refetched even if the change event arrived before the view opened', async () => {
+    setResponseAge(14_000);
+    const page = await ctx.open('#/');
+    await waitForStream();
     const before = reads('overview');
-    here.api.pulse({ changes: 'by somebody' });
-    await waitFor('the page has heard of it', () => reads('overview') > before);
+    ctx.api.pulse({ changes: 'by somebody' });
+    await waitFor('the overview refetch', () => reads('overview') > before);
     await page.evaluate("location.hash = '#/targets'");
-    await waitFor('it is asked for', () => reads('targets') === 1);
-    await waitFor('it is asked for again', () => reads('targets') === 2, 9_500); // else in ten
+    await waitFor('the first request', () => reads('targets') === 1);
+    await waitFor('the refetch', () => reads('targets') === 2, 9_500); // a regular poll would take 10 s
   });
 
-  it('replaces nothing that is newer, as another pod may have told it', async () => {
-    const page = await here.open('#/jobs', '43 jobs are dead');
-    await listens();
-    here.api.data.jobs = here.api.data.jobs.filter(({ target }) => target !== 'kafka:orders');
-    age(60_000);
+  it('does not replace newer data from another pod', async () => {
+    const page = await ctx.open('#/jobs', '43 jobs are dead');
+    await waitForStream();
+    ctx.api.data.jobs = ctx.api.data.jobs.filter(({ target }) => target !== 'kafka:orders');
+    setResponseAge(60_000);
     const before = reads(GROUPS);
-    here.api.pulse({ dead: 'now' });
-    await waitFor('the first has been answered', () => reads(GROUPS) === before + 2, 15_000);
+    ctx.api.pulse({ dead: 'now' });
+    await waitFor('two refetches', () => reads(GROUPS) === before + 2, 15_000);
     expect(await page.locator('main h1').textContent()).toMatch(/^43 jobs are dead/);
-    here.api.proxy = undefined;
+    ctx.api.proxy = undefined;
     await answers(page, '41 jobs are dead');
   });
 });
 
-it('after a change also what was asked for before it is asked for anew', async () => {
-  const page = await here.open('#/targets');
+it('repeats a request that was in progress during a user action', async () => {
+  const page = await ctx.open('#/targets');
   await press(page, 'Resume…');
   await dialog(page).getByLabel('Reason').fill('it is back');
   const release = await hold(page, '**/targets');
-  const under_way = page.waitForRequest('**/targets');
-  here.api.pulse({ changes: 'by somebody' });
-  await under_way;
+  const pendingRequest = page.waitForRequest('**/targets');
+  ctx.api.pulse({ changes: 'by somebody' });
+  await pendingRequest;
   await dialog(page).getByRole('button', { name: 'Resume' }).click();
   await dialog(page).waitFor({ state: 'detached' });
   const before = reads('targets');
   release();
-  await waitFor('it is asked for twice', () => reads('targets') === before + 2, 5_000); // else in ten
+  // a regular poll would take 10 s
+  await waitFor('both requests', () => reads('targets') === before + 2, 5_000);
 });
 
-it('after a change nothing old will do for the other tabs either', async () => {
-  const page = await here.open('#/targets');
+it("bypasses the server's cache in other tabs after a user action", async () => {
+  const page = await ctx.open('#/targets');
   const other = await page.context().newPage();
-  await other.goto(`${here.api.url}#/schedules`);
+  await other.goto(`${ctx.api.url}#/schedules`);
   await answers(other, /./);
   await press(page, 'Resume…');
   await dialog(page).getByLabel('Reason').fill('it is back');
   await dialog(page).getByRole('button', { name: 'Resume' }).click();
   await dialog(page).waitFor({ state: 'detached' });
-  const asked = await other.waitForRequest('**/schedules');
-  expect(asked.headers()['cache-control']).not.toBe('max-age=15');
+  const request = await other.waitForRequest('**/schedules');
+  expect(request.headers()['cache-control']).not.toBe('max-age=15');
 });
 
-describe('on a machine whose clock', () => {
-  const WRONG_MS = 600_000;
+describe('with a wrong browser clock', () => {
+  const SKEW_MS = 600_000;
 
-  it('is ahead, the overview is read anew as on any other', async () => {
-    const page = await here.open('#/');
-    await page.clock.install({ time: Date.now() + WRONG_MS });
+  it('refreshes the overview if the clock is ahead', async () => {
+    const page = await ctx.open('#/');
+    await page.clock.install({ time: Date.now() + SKEW_MS });
     await page.reload();
-    await answers(page, 'Four things need you.');
-    await listens();
-    here.api.data.overview.needs = [];
-    age(1_000);
-    here.api.pulse({ dead: 'now' });
-    await answers(page, 'Nothing needs you.');
+    await answers(page, 'Four issues need attention.');
+    await waitForStream();
+    ctx.api.data.overview.needs = [];
+    setResponseAge(1_000);
+    ctx.api.pulse({ dead: 'now' });
+    await answers(page, 'Nothing needs attention.');
   });
 
-  it('is set back while the page is open, too, and the page asks for the time', async () => {
-    const page = await here.open('#/');
+  it('keeps refreshing and fetches the database time if the clock is set back', async () => {
+    const page = await ctx.open('#/');
     await page.clock.install();
     await page.reload();
-    await answers(page, 'Four things need you.');
-    await listens();
+    await answers(page, 'Four issues need attention.');
+    await waitForStream();
     const before = reads('me');
-    await page.clock.setSystemTime(Date.now() - WRONG_MS);
-    here.api.data.overview.needs = [];
-    age(1_000);
-    await answers(page, 'Nothing needs you.');
-    await waitFor('it asks for the time', () => reads('me') > before);
+    await page.clock.setSystemTime(Date.now() - SKEW_MS);
+    ctx.api.data.overview.needs = [];
+    setResponseAge(1_000);
+    await answers(page, 'Nothing needs attention.');
+    await waitFor('the request for the database time', () => reads('me') > before);
   });
 
-  it('was set back after a change, what others have read will do again', async () => {
-    const page = await here.open('#/targets');
-    await page.evaluate(`localStorage.setItem('sidelane.changed_at', ${Date.now() + WRONG_MS})`);
-    const asked = page.waitForRequest('**/targets');
+  it('accepts cached responses again if the clock was set back after an action', async () => {
+    const page = await ctx.open('#/targets');
+    await page.evaluate(`localStorage.setItem('sidelane.changed_at', ${Date.now() + SKEW_MS})`);
+    const request = page.waitForRequest('**/targets');
     await page.reload();
-    expect((await asked).headers()['cache-control']).toBe('max-age=15');
+    expect((await request).headers()['cache-control']).toBe('max-age=15');
   });
 });

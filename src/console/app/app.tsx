@@ -1,4 +1,4 @@
-/** The page: its frame, the view that the address names, and what is being asked. */
+/** Root component: the header, the view for the current route, and the open dialog. */
 import { Suspense, useDeferredValue, type ReactNode } from 'react';
 import { useLost, useSession } from './api/session.js';
 import { Questions } from './dialogs/questions.js';
@@ -31,7 +31,7 @@ function viewOf([name, id]: readonly string[]): ReactNode {
       return <Audit />;
     default:
       return (
-        <Nothing title="This page does not exist.">
+        <Nothing title="Page not found.">
           <a href="#/">Overview</a>
         </Nothing>
       );
@@ -40,25 +40,25 @@ function viewOf([name, id]: readonly string[]): ReactNode {
 
 export function App(): ReactNode {
   const session = useSession();
-  const lost = useLost() !== undefined;
-  // Deferred, for what React shows while a view waits for its first answer would stand for 300 ms at least.
+  const disconnected = useLost() !== undefined;
+  // Deferred to avoid the Suspense fallback, which React would keep visible for at least 300 ms.
   const state = useDeferredValue(session.state, 'unknown');
-  const shown = useArrival();
-  const leaving = useGoal() !== shown;
-  const gates = {
+  const route = useArrival();
+  const leaving = useGoal() !== route;
+  const viewsByState = {
     unknown: () => <Loading />,
-    known: () => viewOf(shown.path),
-    asked: () => <SignIn session={session} />,
+    signed_in: () => viewOf(route.path),
+    signed_out: () => <SignIn session={session} />,
     forbidden: () => <Forbidden session={session} />,
   };
   return (
-    <div className={lost ? 'page lost' : 'page'}>
+    <div className={disconnected ? 'page lost' : 'page'}>
       <Header />
       <Banner />
       <main tabIndex={-1} className={leaving ? 'leaving' : undefined} aria-busy={leaving}>
-        <Shown value={shown}>
+        <Shown value={route}>
           <Suspense fallback={<Loading />}>
-            <Guarded view={shown}>{gates[state]()}</Guarded>
+            <Guarded view={route}>{viewsByState[state]()}</Guarded>
           </Suspense>
         </Shown>
       </main>

@@ -1,4 +1,4 @@
-/** What stands around every view: where one is, how fresh it is, what is wrong with the connection. */
+/** The header and status banner shown on every view: navigation, search, display settings and connection errors. */
 import type { ReactNode } from 'react';
 import { useAnswer, useStale } from './api/answers.js';
 import type { Overview } from '../../admin/contract/index.js';
@@ -20,18 +20,18 @@ const VIEWS: readonly { path: string; name: string; icon: IconName }[] = [
   { path: 'audit', name: 'Audit', icon: 'audit' },
 ];
 
-const toContent = (): void => document.querySelector('main')?.focus();
+const focusContent = (): void => document.querySelector('main')?.focus();
 
 export function Header(): ReactNode {
   const {
-    path: [here = ''],
+    path: [currentPath = ''],
   } = useGoal();
   const { state } = useSession();
-  const badges = useBadges(state === 'known');
+  const badges = useBadges(state === 'signed_in');
   return (
     <>
-      <button type="button" className="skip" onClick={toContent}>
-        To the content
+      <button type="button" className="skip" onClick={focusContent}>
+        Skip to content
       </button>
       <header className="top">
         <a className="brand" href="#/" aria-label="Sidelane, overview">
@@ -44,7 +44,7 @@ export function Header(): ReactNode {
         {settings.environment && <span className="environment">{settings.environment}</span>}
         <nav className="nav" aria-label="Views">
           {VIEWS.map(({ path, name, icon }) => (
-            <a key={path} href={`#/${path}`} aria-current={path === here ? 'page' : undefined}>
+            <a key={path} href={`#/${path}`} aria-current={path === currentPath ? 'page' : undefined}>
               <Icon name={icon} />
               {name} {badges[path]}
             </a>
@@ -53,11 +53,11 @@ export function Header(): ReactNode {
         <button
           type="button"
           className="find-button"
-          aria-label="Find an order, key or id"
-          onClick={() => ask({ kind: 'find' })}
+          aria-label="Search by key or ID"
+          onClick={() => ask({ kind: 'search' })}
         >
           <Icon name="find" />
-          <span>Find an order, key or id</span>
+          <span>Search by key or ID</span>
           <kbd>/</kbd>
         </button>
         <Tools />
@@ -66,8 +66,8 @@ export function Header(): ReactNode {
   );
 }
 
-function useBadges(known: boolean): Record<string, ReactNode> {
-  const { data } = useAnswer<Overview>(known ? 'overview' : undefined, {
+function useBadges(signedIn: boolean): Record<string, ReactNode> {
+  const { data } = useAnswer<Overview>(signedIn ? 'overview' : undefined, {
     topics: ['jobs', 'dead', 'changes'],
     every_ms: 10_000,
   });
@@ -78,13 +78,13 @@ function useBadges(known: boolean): Record<string, ReactNode> {
     jobs: dead.count > 0 && (
       <b className="badge dead">
         {countText(dead)}
-        <span className="unseen"> dead</span>
+        <span className="sr-only"> dead</span>
       </b>
     ),
     targets: paused > 0 && (
       <b className="badge">
         {paused}
-        <span className="unseen"> paused</span>
+        <span className="sr-only"> paused</span>
       </b>
     ),
   };
@@ -92,19 +92,24 @@ function useBadges(known: boolean): Record<string, ReactNode> {
 
 function Tools(): ReactNode {
   const live = useLive();
-  const lost = useLost();
+  const connectionError = useLost();
   const times = useTimes();
-  const word = lost ? 'No answer' : live ? 'Live' : 'Stopped';
+  const label = connectionError ? 'Offline' : live ? 'Live' : 'Not live';
   return (
     <div className="tools">
-      <button type="button" onClick={switchLive} title="Stop and go on refreshing (l)">
-        <i className={lost ? 'lost' : live ? undefined : 'off'} />
-        {word}
+      <button type="button" onClick={switchLive} title="Toggle live updates (l)">
+        <i className={connectionError ? 'lost' : live ? undefined : 'off'} />
+        {label}
       </button>
-      <button type="button" className="zone" onClick={switchZone} title={`Local time or UTC (u); now ${times.zone}`}>
+      <button
+        type="button"
+        className="zone"
+        onClick={switchZone}
+        title={`Toggle local time and UTC (u). Current: ${times.zone}`}
+      >
         {zoneText(times.now, times.zone)}
       </button>
-      <button type="button" onClick={switchTheme} title="Light or dark (t)" aria-label="Light or dark">
+      <button type="button" onClick={switchTheme} title="Toggle dark mode (t)" aria-label="Toggle dark mode">
         <Icon name="theme" />
       </button>
     </div>
@@ -112,38 +117,38 @@ function Tools(): ReactNode {
 }
 
 export function Banner(): ReactNode {
-  const lost = useLost();
+  const connectionError = useLost();
   const stale = useStale();
   const times = useTimes();
   const { state, me } = useSession();
   const mayChange = useMay('operate');
   return (
     <div className="banner" role="status">
-      {lost && (
+      {connectionError && (
         <p>
-          {lost.code === 'unavailable' ? (
-            <b>The database cannot be reached.</b>
+          {connectionError.code === 'unavailable' ? (
+            <b>The database is unavailable.</b>
           ) : (
             <>
-              <b>No answer.</b> The engine itself may be well.
+              <b>The admin API is not responding.</b> Jobs may still be running normally.
             </>
           )}{' '}
-          {stale && `What you see is from ${times.clock(stale.at, true)}. `}
+          {stale && `Showing data from ${times.clock(stale.at, true)}. `}
           <button type="button" className="quiet" onClick={askAgain}>
-            Ask now
+            Reconnect
           </button>
         </p>
       )}
-      {!lost && stale && state === 'known' && (
+      {!connectionError && stale && state === 'signed_in' && (
         <p>
-          <b>Some of this is as it was at {times.clock(stale.at, true)}.</b> Since then the server says:{' '}
+          <b>Some data was last updated at {times.clock(stale.at, true)}.</b> Refresh failed:{' '}
           <span className="error">{stale.error?.message}</span>
         </p>
       )}
-      {!lost && state === 'known' && !mayChange && (
+      {!connectionError && state === 'signed_in' && !mayChange && (
         <p>
-          You are {me?.actor} and may look at everything. For retries and pauses ask somebody with the role{' '}
-          <b>operate</b> or <b>admin</b>.
+          Signed in as {me?.actor} with read-only access. Retrying and pausing require the role <b>operate</b> or{' '}
+          <b>admin</b>.
         </p>
       )}
     </div>

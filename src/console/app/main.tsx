@@ -1,4 +1,4 @@
-/** What the first view shows is asked for before the page itself has been loaded. */
+/** Entry point. Starts the first API requests while the rest of the JavaScript is still loading. */
 import { readAhead } from './api/answers.js';
 import { signIn } from './api/session.js';
 import './styles/tokens.css';

@@ -1,18 +1,18 @@
-/** What the server wrote into the page: where the admin API stands from here, and what the host said about itself. */
+/** Settings that the server embeds in a `<meta>` tag: the admin API's location and the `ConsoleModule` options. */
 export interface Settings {
-  /** From the address of the page. */
+  /** Base URL of the admin API, relative to the page. */
   api: string;
-  /** Of each request. */
+  /** Headers to send with every request. */
   headers: Record<string, string>;
   environment: string;
   zone: string;
-  /** What people call the jobs of a target. */
+  /** Display names for jobs, by target. */
   names: Record<string, string>;
-  /** Where it says what to do, by target, schedule or kind of trouble. */
+  /** Runbook URLs by target, schedule or issue kind. */
   runbook: Record<string, string>;
 }
 
 const DEFAULTS: Settings = { api: '../sidelane', headers: {}, environment: '', zone: '', names: {}, runbook: {} };
-const written = document.querySelector<HTMLMetaElement>('meta[name=sidelane]')?.content;
+const embedded = document.querySelector<HTMLMetaElement>('meta[name=sidelane]')?.content;
 
-export const settings: Settings = { ...DEFAULTS, ...(JSON.parse(written || '{}') as Partial<Settings>) };
+export const settings: Settings = { ...DEFAULTS, ...(JSON.parse(embedded || '{}') as Partial<Settings>) };

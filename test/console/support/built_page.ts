@@ -1,4 +1,4 @@
-/** Builds the page if its sources are newer, as `npm run build` does. */
+/** Builds the console if its sources have changed since the last build. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 

@@ -1,6 +1,6 @@
 /**
- * A small server that answers as the admin API does, with the page of the console beside it. For states that the real one
- * is hard to bring into: a connection that is lost, an answer that is, somebody who was faster.
+ * A fake admin API that also serves the console. It simulates situations that are hard to produce with the real API:
+ * dropped connections, lost responses and concurrent changes.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -18,9 +18,9 @@ export interface Change {
 }
 
 interface ChangeBody {
-  /** Of one dead job: its death that was seen. */
+  /** For retry and skip: the `closed_at` that the user saw. A mismatch returns 409. */
   closed_at?: string;
-  /** Of a paused target: its pause that was seen. */
+  /** For resume: the start of the pause that the user saw. A mismatch returns 409. */
   since?: string;
   filter?: Api.BulkFilter;
   limit?: number;
@@ -28,26 +28,25 @@ interface ChangeBody {
   rate_per_s?: number;
 }
 
-type Answer = object | { status: number; code: string; message: string };
-const statusOf = (answer: Answer): number =>
-  'status' in answer && typeof answer.status === 'number' ? answer.status : 200;
+type Reply = object | { status: number; code: string; message: string };
+const statusOf = (reply: Reply): number => ('status' in reply && typeof reply.status === 'number' ? reply.status : 200);
 
 export class FakeApi {
   data: Night;
   role: Api.Role = 'admin';
-  /** Wanted of each request, where it is set. */
+  /** If set, every request must carry this bearer token. */
   token: string | undefined;
-  /** A proxy before it; true where it has answered itself. */
+  /** Simulates a proxy in front of the API. Returns true if it has sent the response itself. */
   proxy: ((request: IncomingMessage, response: ServerResponse) => boolean) | undefined;
-  /** Answers for paths that the test wants otherwise; `undefined`: the connection breaks. */
-  readonly instead = new Map<RegExp, Answer | undefined>();
+  /** Canned responses, matched against "METHOD path". `undefined` drops the connection. */
+  readonly overrides = new Map<RegExp, Reply | undefined>();
   readonly changes: Change[] = [];
-  /** What was read, to count it. */
+  /** Paths of all GET requests received. */
   readonly reads: string[] = [];
   readonly streams = new Set<ServerResponse>();
-  /** Most jobs that one call changes. */
-  portion = Infinity;
-  /** Ids of jobs that are being sent: a cancel leaves them alone. */
+  /** Maximum number of jobs that one bulk request changes. */
+  batchSize = Infinity;
+  /** Ids of in-flight jobs, which a bulk cancel does not delete. */
   readonly sending = new Set<string>();
   private retried = 0;
   private readonly server: Server;
@@ -61,11 +60,11 @@ export class FakeApi {
         zone: '+07:00',
         names: { 'http:invoices': 'invoice', 'email:customers': 'mail', 'kafka:orders': 'order' },
       },
-      { place: BASE.slice(0, -1), headers: {} },
+      { basePath: BASE.slice(0, -1), headers: {} },
     );
     this.server = createServer((request, response) => {
-      if (request.url!.startsWith(BASE)) void this.answer(request, response);
-      else page.answer(request, response, () => response.writeHead(404).end());
+      if (request.url!.startsWith(BASE)) void this.handle(request, response);
+      else page.handle(request, response, () => response.writeHead(404).end());
     });
   }
 
@@ -89,7 +88,7 @@ export class FakeApi {
     await new Promise((resolve) => this.server.close(resolve));
   }
 
-  private async answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  private async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     if (this.proxy?.(request, response)) return;
     const { pathname, searchParams } = new URL(request.url!, 'http://x');
     const path = decodeURIComponent(pathname.slice(BASE.length).replace(/\/$/, ''));
@@ -99,15 +98,15 @@ export class FakeApi {
     const body = JSON.parse(text || '{}') as Record<string, unknown>;
     if (method === 'GET') this.reads.push(path);
     else this.changes.push({ method, path, body });
-    const send = (status: number, answer: object): void => {
-      response.writeHead(status, { 'Content-Type': 'application/json' }).end(JSON.stringify(answer));
+    const send = (status: number, reply: object): void => {
+      response.writeHead(status, { 'Content-Type': 'application/json' }).end(JSON.stringify(reply));
     };
-    const known = this.token === undefined || request.headers.authorization === `Bearer ${this.token}`;
-    if (!known) return send(401, { statusCode: 401, code: 'unauthorized', message: ['a bearer token is needed'] });
-    for (const [pattern, answer] of this.instead) {
+    const authorized = this.token === undefined || request.headers.authorization === `Bearer ${this.token}`;
+    if (!authorized) return send(401, { statusCode: 401, code: 'unauthorized', message: ['a bearer token is needed'] });
+    for (const [pattern, reply] of this.overrides) {
       if (!pattern.test(`${method} ${path}`)) continue;
-      if (answer === undefined) return void request.socket.destroy();
-      return send(statusOf(answer), answer);
+      if (reply === undefined) return void request.socket.destroy();
+      return send(statusOf(reply), reply);
     }
     if (path === 'events') {
       response.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(': hello\n\n');
@@ -115,8 +114,8 @@ export class FakeApi {
       response.on('close', () => this.streams.delete(response));
       return;
     }
-    const answer = method === 'GET' ? this.read(path, searchParams) : this.change(path, body);
-    if (answer) send(statusOf(answer), answer);
+    const reply = method === 'GET' ? this.read(path, searchParams) : this.change(path, body);
+    if (reply) send(statusOf(reply), reply);
     else send(404, { statusCode: 404, code: 'not_found', message: ['nothing has this name or id'] });
   }
 
@@ -215,11 +214,11 @@ export class FakeApi {
   }
 
   private find(params: URLSearchParams): Api.Job[] {
-    const fits = (job: Api.Job): boolean =>
+    const matches = (job: Api.Job): boolean =>
       (['status', 'target', 'code', 'key'] as const).every((name) => [job[name], null].includes(params.get(name))) &&
       [job.death?.class as string, null].includes(params.get('class')) &&
       [job.death?.error as string, null].includes(params.get('error'));
-    return this.data.jobs.filter(fits);
+    return this.data.jobs.filter(matches);
   }
 
   private groups(params: URLSearchParams): Api.DeadGroup[] {
@@ -227,7 +226,7 @@ export class FakeApi {
     for (const { target, code, death, closed_at } of this.find(new URLSearchParams([...params, ['status', 'DEAD']]))) {
       const { class: kind, error } = death!;
       const id = [target, kind, error].join();
-      const known = groups.get(id) ?? {
+      const group = groups.get(id) ?? {
         target,
         code,
         class: kind,
@@ -237,14 +236,14 @@ export class FakeApi {
         first: closed_at!,
         last: closed_at!,
       };
-      known.count.count++;
-      known.first = closed_at!;
-      groups.set(id, known);
+      group.count.count++;
+      group.first = closed_at!;
+      groups.set(id, group);
     }
     return [...groups.values()].sort((a, b) => b.count.count - a.count.count);
   }
 
-  /** What is retried goes through at once, so it is gone, like what is removed. */
+  /** Applies an admin action. Retried jobs succeed immediately, so they are deleted just like skipped jobs. */
   private change(
     path: string,
     { filter, limit = Infinity, dry_run = false, rate_per_s, closed_at, since }: ChangeBody,
@@ -268,10 +267,10 @@ export class FakeApi {
     }
     const cancels = third === 'cancel';
     const { ids, ...others } = filter as Record<string, string>;
-    const wanted = new URLSearchParams({ ...others, status: cancels ? 'PENDING' : 'DEAD' });
-    const found = this.find(wanted).filter(({ _id }) => !ids || ids.includes(_id));
+    const params = new URLSearchParams({ ...others, status: cancels ? 'PENDING' : 'DEAD' });
+    const found = this.find(params).filter(({ _id }) => !ids || ids.includes(_id));
     const sent = cancels && !dry_run ? found.filter(({ _id }) => this.sending.has(_id)) : [];
-    const taken = dry_run ? [] : found.slice(0, Math.min(limit, this.portion)).filter((job) => !sent.includes(job));
+    const taken = dry_run ? [] : found.slice(0, Math.min(limit, this.batchSize)).filter((job) => !sent.includes(job));
     this.data.jobs = this.data.jobs.filter((job) => !taken.includes(job));
     this.retried = taken.length;
     return {

@@ -1,6 +1,6 @@
 /**
- * One night as the admin API would tell it: refused invoices, a target that somebody forgot to resume, a pod that is gone.
- * Data of the component tests and of nothing else; times are counted from `now`.
+ * Fixture data for the fake admin API: rejected invoices, a target left paused, a lost pod and more. All times are
+ * relative to `now`.
  */
 import type * as Api from '../../../src/admin/contract/index.js';
 
@@ -9,11 +9,11 @@ const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 
-const some = (count: number, at_least = false): Api.Count => ({ count, at_least });
+const countOf = (count: number, at_least = false): Api.Count => ({ count, at_least });
 export const list = <T>(data: T[], total = data.length): Api.List<T> => ({ data, total, total_at_least: false });
 
-const NO_COUNTS = { DEAD: some(0), PENDING: some(0), RUNNING: some(0), DONE: some(0) };
-const REFUSED = 38;
+const NO_COUNTS = { DEAD: countOf(0), PENDING: countOf(0), RUNNING: countOf(0), DONE: countOf(0) };
+const REJECTED_COUNT = 38;
 const ERROR = '422: tax number missing';
 
 export type Night = ReturnType<typeof night>;
@@ -21,17 +21,17 @@ export type Night = ReturnType<typeof night>;
 export function night(now: number) {
   const ago = (ms: number): string => new Date(now - ms).toISOString();
   const soon = (ms: number): string => new Date(now + ms).toISOString();
-  let made = 0;
+  let sequence = 0;
 
   const job = (target: string, status: Api.Status, more: Partial<Api.Job> = {}): Api.Job => {
-    const _id = (0x65f0b4f0a9d0 + ++made).toString(16).padEnd(24, '0');
+    const _id = (0x65f0b4f0a9d0 + ++sequence).toString(16).padEnd(24, '0');
     const created_at = more.created_at ?? ago(20 * MINUTE);
     return {
       _id,
       code: target.split(':')[1]!,
       target,
       lane: target.startsWith('reports') ? 'long' : 'fast',
-      partition: made % 64,
+      partition: sequence % 64,
       version: 1,
       dedupe_key: `${target}:${more.key}:${more.version ?? 1}`,
       status,
@@ -66,10 +66,10 @@ export function night(now: number) {
       attempts: 0,
       holds_key: true,
     }),
-    ...Array.from({ length: REFUSED }, (_, i) =>
+    ...Array.from({ length: REJECTED_COUNT }, (_, i) =>
       dead('http:invoices', 'answered', ERROR, 16 * MINUTE + i * 27 * SECOND, {
-        key: `DO-${i === REFUSED - 1 ? 48213 : 48290 - 2 * i}`,
-        version: i === REFUSED - 1 ? 7 : 1 + (i % 5 === 2 ? 1 : 0),
+        key: `DO-${i === REJECTED_COUNT - 1 ? 48213 : 48290 - 2 * i}`,
+        version: i === REJECTED_COUNT - 1 ? 7 : 1 + (i % 5 === 2 ? 1 : 0),
       }),
     ),
     ...['DO-48331', 'DO-48330', 'DO-48318'].map((key, i) =>
@@ -144,7 +144,7 @@ export function night(now: number) {
   const target = (name: string, more: Partial<Api.Target> & { rate?: number } = {}): Api.Target => {
     const { rate = 0, ...rest } = more;
     const count = (status: Api.Status): Api.Count =>
-      some(jobs.filter((each) => each.target === name && each.status === status).length);
+      countOf(jobs.filter((each) => each.target === name && each.status === status).length);
     return {
       name,
       known: true,
@@ -166,7 +166,7 @@ export function night(now: number) {
       reason: 'broker upgrade until 20:00',
       since: ago(9 * HOUR + 10 * MINUTE),
       oldest_due_at: ago(9 * HOUR),
-      counts: { ...NO_COUNTS, PENDING: some(1_204) },
+      counts: { ...NO_COUNTS, PENDING: countOf(1_204) },
     }),
     target('webhook:partners', {
       ...paused,
@@ -175,12 +175,12 @@ export function night(now: number) {
       since: ago(12 * MINUTE),
       next_probe_at: soon(19 * SECOND),
       oldest_due_at: ago(12 * MINUTE),
-      counts: { ...NO_COUNTS, PENDING: some(318) },
+      counts: { ...NO_COUNTS, PENDING: countOf(318) },
     }),
     target('kafka:orders', { rate: 2_840, delivery_mode: 'at_most_once', oldest_due_at: ago(3 * MINUTE) }),
     target('email:customers', { rate: 250, oldest_due_at: ago(110 * SECOND) }),
     target('reports:build', { rate: 11, oldest_due_at: ago(38 * SECOND) }),
-    target('search:index', { rate: 1_190, counts: { ...NO_COUNTS, DONE: some(10_000, true) } }),
+    target('search:index', { rate: 1_190, counts: { ...NO_COUNTS, DONE: countOf(10_000, true) } }),
   ];
 
   const needs: Api.Matter[] = [
@@ -188,10 +188,10 @@ export function night(now: number) {
       kind: 'dead_jobs',
       target: 'http:invoices',
       since: ago(33 * MINUTE),
-      count: some(41),
-      may_have_arrived: some(3),
+      count: countOf(41),
+      may_have_arrived: countOf(3),
       error: ERROR,
-      error_count: some(REFUSED),
+      error_count: countOf(REJECTED_COUNT),
     },
     {
       kind: 'schedule_failed',
@@ -206,10 +206,10 @@ export function night(now: number) {
       kind: 'dead_jobs',
       target: 'kafka:orders',
       since: ago(5 * MINUTE),
-      count: some(2),
-      may_have_arrived: some(2),
+      count: countOf(2),
+      may_have_arrived: countOf(2),
       error: 'in flight when its partition was taken over',
-      error_count: some(2),
+      error_count: countOf(2),
     },
     {
       kind: 'target_paused',
@@ -217,7 +217,7 @@ export function night(now: number) {
       since: ago(9 * HOUR + 10 * MINUTE),
       actor: 'mara',
       reason: 'broker upgrade until 20:00',
-      waiting: some(1_204),
+      waiting: countOf(1_204),
     },
   ];
   const handled: Api.Matter[] = [
@@ -226,12 +226,12 @@ export function night(now: number) {
       target: 'webhook:partners',
       since: ago(12 * MINUTE),
       reason: 'connect ECONNREFUSED 10.4.0.31:443',
-      waiting: some(318),
+      waiting: countOf(318),
       next_probe_at: soon(19 * SECOND),
     },
     { kind: 'pod_lost', pod: 'jobs-x7t4m', since: ago(5 * MINUTE) },
-    { kind: 'retries', waiting: some(7) },
-    { kind: 'rate_limited', target: 'email:customers', waiting: some(96) },
+    { kind: 'retries', waiting: countOf(7) },
+    { kind: 'rate_limited', target: 'email:customers', waiting: countOf(96) },
   ];
   const overview: Api.Overview = {
     at: new Date(now).toISOString(),
@@ -265,13 +265,13 @@ export function night(now: number) {
   };
   const history: Api.HistoryBin[] = Array.from({ length: 360 }, (_, i) => minute(359 - i));
 
-  const runs = (every: number, marks = '', newest = every): Api.SlotRun[] =>
+  const runs = (every: number, pattern = '', newest = every): Api.SlotRun[] =>
     Array.from({ length: 28 }, (_, i) => {
-      const mark = marks.padStart(28, 'w')[i];
+      const letter = pattern.padStart(28, 'w')[i];
       const slot = ago(newest + (27 - i) * every);
-      if (mark === 'f')
+      if (letter === 'f')
         return { slot, started_at: slot, result: 'failure', ms: 591_000, error: 'ENOSPC: no space left on device' };
-      if (mark === 's') return { slot, result: 'skipped', skip_reason: 'previous_slot_running' };
+      if (letter === 's') return { slot, result: 'skipped', skip_reason: 'previous_slot_running' };
       return { slot, started_at: slot, result: 'success', ms: 402_000 + i * SECOND };
     });
   const schedule = (code: string, cron: string, every: number, more: Partial<Api.Schedule> = {}): Api.Schedule => {
@@ -299,7 +299,7 @@ export function night(now: number) {
     schedule('partner_feed', '*/5 * * * *', 5 * MINUTE, { runs: runs(5 * MINUTE, 's', 4 * MINUTE) }),
     schedule('reminder_mails', '0 7 * * *', DAY, { cron_override: '0 9 * * *', runs: runs(DAY, '', 18 * HOUR) }),
     schedule('daily_delivery_summary', '30 6 * * 1-5', DAY, { runs: runs(DAY, '', 20 * HOUR) }),
-    // From data: it can be asked for by its code, and no list has it.
+    // A dynamic schedule: it can be fetched by code, but the schedule list omits it.
     schedule('mails:send/customer 17', '0 8 * * MON', 7 * DAY, {
       target: 'mails:send',
       name: 'customer 17',
@@ -314,35 +314,35 @@ export function night(now: number) {
     }),
   ];
 
-  const change = (
+  const auditEntry = (
     ms: number,
     actor: string,
     action: string,
     subject: string,
     more: Partial<Api.AuditRow> = {},
   ): Api.AuditRow => {
-    return { _id: `${++made}`, at: ago(ms), actor, action, subject, count: 1, ...more };
+    return { _id: `${++sequence}`, at: ago(ms), actor, action, subject, count: 1, ...more };
   };
   const audit: Api.AuditRow[] = [
-    change(2.5 * HOUR, 'jonas', 'jobs.retry', '{"target":"http:invoices"}', {
+    auditEntry(2.5 * HOUR, 'jonas', 'jobs.retry', '{"target":"http:invoices"}', {
       count: 5,
       reason: 'receiver is back after its deploy',
     }),
-    change(9.2 * HOUR, 'mara', 'target.pause', 'kafka:stock-levels', { reason: 'broker upgrade until 20:00' }),
-    change(10.7 * HOUR, 'lena', 'job.skip', '65f0b4f0a9d04e11c7a02a31', {
+    auditEntry(9.2 * HOUR, 'mara', 'target.pause', 'kafka:stock-levels', { reason: 'broker upgrade until 20:00' }),
+    auditEntry(10.7 * HOUR, 'lena', 'job.skip', '65f0b4f0a9d04e11c7a02a31', {
       jobs: [{ _id: '1', target: 'kafka:orders', key: 'DO-47102' }],
       reason: 'version 9 went out by hand',
     }),
-    change(16 * HOUR, 'ada', 'schedule.override', 'reminder_mails', {
+    auditEntry(16 * HOUR, 'ada', 'schedule.override', 'reminder_mails', {
       detail: '0 9 * * *',
       reason: 'customers complained about mails at 7',
     }),
-    change(30 * HOUR, 'jonas', 'jobs.retry', '{"target":"webhook:partners"}', {
+    auditEntry(30 * HOUR, 'jonas', 'jobs.retry', '{"target":"webhook:partners"}', {
       count: 412,
       reason: 'partner has new certificates',
     }),
-    change(36 * HOUR, 'mara', 'schedule.run_now', 'stock_report'),
-    change(7 * DAY, 'jonas', 'schedule.disable', 'legacy_export', { reason: 'partner_feed replaces it' }),
+    auditEntry(36 * HOUR, 'mara', 'schedule.run_now', 'stock_report'),
+    auditEntry(7 * DAY, 'jonas', 'schedule.disable', 'legacy_export', { reason: 'partner_feed replaces it' }),
   ];
 
   const held: Api.BlockedKey[] = [
@@ -352,7 +352,7 @@ export function night(now: number) {
       head: { _id: jobs.find(({ key }) => key === 'DO-48198')!._id, code: 'orders', version: 5, attempts: 0 },
       reason: 'behind_dead',
       last_error: 'in flight when its partition was taken over',
-      followers: some(3),
+      followers: countOf(3),
     },
     {
       target: 'http:invoices',
@@ -361,7 +361,7 @@ export function night(now: number) {
       until: soon(105 * SECOND),
       reason: 'retry',
       last_error: '503: try again later',
-      followers: some(2),
+      followers: countOf(2),
     },
     {
       target: 'email:customers',
@@ -369,26 +369,26 @@ export function night(now: number) {
       head: { _id: jobs.find(({ key }) => key === 'C-20114')!._id, code: 'customers', version: 1, attempts: 0 },
       until: soon(6 * HOUR),
       reason: 'scheduled',
-      followers: some(1),
+      followers: countOf(1),
     },
   ];
 
-  /** Six tries within half an hour, each answered. */
-  const detail = (one: Api.Job): Api.JobDetail => {
+  /** Adds the detail fields. A dead job with several attempts gets a history of six failed runs in half an hour. */
+  const detail = (base: Api.Job): Api.JobDetail => {
     const waits = [31, 30, 28, 24, 16, 0];
     const history: Api.Run[] = waits.map((minutes, i) => {
-      const at = new Date(Date.parse(one.closed_at ?? one.updated_at) - minutes * MINUTE).toISOString();
-      return { at, pod: 'jobs-2kq8d:1:a', ms: 90 + 13 * i, class: 'answered', error: one.last_error };
+      const at = new Date(Date.parse(base.closed_at ?? base.updated_at) - minutes * MINUTE).toISOString();
+      return { at, pod: 'jobs-2kq8d:1:a', ms: 90 + 13 * i, class: 'answered', error: base.last_error };
     });
     return {
-      ...one,
+      ...base,
       trace_id: '4bf92f3577b34da6a3ce929d0e0e4736',
       actor: { name: 'lena' },
       max_attempts: 6,
       delivery_mode: 'at_most_once',
-      history: one.status === 'DEAD' && one.attempts > 1 ? history : [],
+      history: base.status === 'DEAD' && base.attempts > 1 ? history : [],
       payload: {
-        order_no: one.key,
+        order_no: base.key,
         customer: { id: 'C-20398', name: 'Northfield Garden Supply', tax_no: null, email: '[redacted]' },
         lines: [{ sku: 'SKU-7781', text: 'Watering can 10 l', count: 12, price: '8.40' }],
         total: '285.30',

@@ -1,4 +1,4 @@
-/** A browser and a fresh admin API for each test of a file; whatever broke on the page fails its test. */
+/** Starts one browser per test file and a new fake API per test. Any error on the page fails the test. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, jest } from '@jest/globals';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { startBrowser } from './browser.js';
@@ -9,31 +9,31 @@ import { answers, faultsSoFar, visit } from './visit.js';
 export interface Stage {
   api: FakeApi;
   browser: Browser;
-  /** Opens a view and waits for its answer. */
+  /** Opens a view and waits for its headline. */
   open(hash: string, title?: RegExp | string, options?: BrowserContextOptions): Promise<Page>;
 }
 
 export function stage(): Stage {
   jest.setTimeout(120_000);
-  const here = {
+  const ctx = {
     async open(hash, title = /./, options) {
-      const page = await visit(here.browser, here.api.url + hash, options);
+      const page = await visit(ctx.browser, ctx.api.url + hash, options);
       await answers(page, title);
       return page;
     },
   } as Stage;
   beforeAll(async () => {
     await builtPage();
-    here.browser = await startBrowser();
+    ctx.browser = await startBrowser();
   }, 300_000);
   beforeEach(async () => {
-    here.api = await FakeApi.start();
+    ctx.api = await FakeApi.start();
   });
   afterEach(async () => {
-    await Promise.all(here.browser.contexts().map((context) => context.close()));
-    await here.api.close();
+    await Promise.all(ctx.browser.contexts().map((context) => context.close()));
+    await ctx.api.close();
     expect(faultsSoFar()).toEqual([]);
   });
-  afterAll(async () => here.browser?.close());
-  return here;
+  afterAll(async () => ctx.browser?.close());
+  return ctx;
 }

@@ -1,12 +1,12 @@
-/** Opens the page as a person does, and keeps what must not happen on it. */
+/** Playwright helpers that open the console, collect page errors, and check accessibility and layout. */
 import axe from 'axe-core';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 
-/** Errors on the console, broken rules of the page's policy, and requests to anybody else. */
-const faults: string[] = [];
+/** JavaScript errors, Content Security Policy violations and requests to other origins. */
+const pageErrors: string[] = [];
 
-/** Empties the list. */
-export const faultsSoFar = (): string[] => faults.splice(0);
+/** Returns the collected errors and clears the list. */
+export const faultsSoFar = (): string[] => pageErrors.splice(0);
 
 export async function visit(browser: Browser, url: string, options: BrowserContextOptions = {}): Promise<Page> {
   const context = await browser.newContext({
@@ -14,50 +14,51 @@ export async function visit(browser: Browser, url: string, options: BrowserConte
     reducedMotion: 'reduce',
     ...options,
   });
-  context.setDefaultTimeout(60_000); // only ends what hangs
+  context.setDefaultTimeout(60_000); // generous, because it only guards against hangs
   const page = await context.newPage();
-  const home = new URL(url).origin;
-  page.on('pageerror', (error) => faults.push(String(error)));
+  const origin = new URL(url).origin;
+  page.on('pageerror', (error) => pageErrors.push(String(error)));
   page.on('console', (message) => {
-    // The browser reports each answer that is none; those are what some tests are about.
-    if (message.type() === 'error' && !/Failed to load resource/.test(message.text())) faults.push(message.text());
+    // Ignore the browser's log entries for failed requests: some tests cause those on purpose.
+    if (message.type() === 'error' && !/Failed to load resource/.test(message.text())) pageErrors.push(message.text());
   });
   page.on('request', (request) => {
-    if (!request.url().startsWith(home) && !request.url().startsWith('blob:')) faults.push(`asked ${request.url()}`);
+    if (!request.url().startsWith(origin) && !request.url().startsWith('blob:'))
+      pageErrors.push(`unexpected request to ${request.url()}`);
   });
   await page.goto(url);
   return page;
 }
 
-/** The smallest that people use. */
+/** Viewport of a small phone. */
 const PHONE = { width: 360, height: 740 };
 
-/** What keeps people from using the page, as far as a program can find it: in both themes, and on a phone. */
+/** Returns accessibility violations (light and dark theme) and layout problems (desktop and phone). */
 export async function barriers(page: Page): Promise<string[]> {
   const screen = page.viewportSize()!;
   await page.evaluate(axe.source);
-  const found = [await violations(page), await misplaced(page)];
+  const found = [await violations(page), await layoutProblems(page)];
   await page.emulateMedia({ colorScheme: 'dark' });
   found.push((await violations(page, ['color-contrast'])).map((text) => `dark: ${text}`));
   await page.emulateMedia({ colorScheme: 'light' });
   await page.setViewportSize(PHONE);
-  found.push((await misplaced(page)).map((text) => `on a phone: ${text}`));
+  found.push((await layoutProblems(page)).map((text) => `on a phone: ${text}`));
   await page.setViewportSize(screen);
   return found.flat();
 }
 
 async function violations(page: Page, rules?: readonly string[]): Promise<string[]> {
   const options = { resultTypes: ['violations'], ...(rules && { runOnly: { type: 'rule', values: rules } }) };
-  // A text, because code of the tests knows nothing of a browser's names.
+  // The script is a string because the tests are compiled without DOM types.
   return page.evaluate<string[]>(`axe.run(document, ${JSON.stringify(options)}).then(({ violations }) =>
     violations.flatMap(({ id, nodes }) => nodes.slice(0, 3).map(({ html }) => id + ': ' + html.slice(0, 200))))`);
 }
 
 /**
- * What stands out of the screen or its dialog to the right, where nobody finds it (`pre` and `.wide` can be scrolled), and
- * texts in a column that is too narrow for them: a letter or two on each line.
+ * Finds elements that overflow the right edge of the screen or their dialog (except scrollable ones), and text in
+ * columns so narrow that it wraps after a few letters.
  */
-async function misplaced(page: Page): Promise<string[]> {
+async function layoutProblems(page: Page): Promise<string[]> {
   return page.evaluate<string[]>(`(() => {
     const all = (selector, fault, isFault) => [...document.querySelectorAll(selector)]
       .filter(isFault)
@@ -69,14 +70,14 @@ async function misplaced(page: Page): Promise<string[]> {
     };
     return [
       ...all('body *', 'outside', (element) =>
-        right(element) > edge(element) + 1 && !element.closest('.unseen, pre, svg, .skip, .wide')),
+        right(element) > edge(element) + 1 && !element.closest('.sr-only, pre, svg, .skip, .wide')),
       ...all(':is(main, dialog) :is(h1, h2, p, td, dd, li)', 'squeezed', ({ offsetWidth, offsetHeight }) =>
         offsetWidth > 1 && offsetWidth < 60 && offsetHeight > 90),
     ];
   })()`);
 }
 
-/** Answers to this path wait until somebody lets them go. */
+/** Delays matching requests until the returned function is called. */
 export async function hold(page: Page, path: string | RegExp): Promise<() => void> {
   let release = (): void => undefined;
   const held = new Promise<void>((resolve) => (release = resolve));
@@ -87,7 +88,7 @@ export async function hold(page: Page, path: string | RegExp): Promise<() => voi
   return release;
 }
 
-/** Waits for the answer of a view. */
+/** Waits until the view's headline matches `title`. */
 export async function answers(page: Page, title: RegExp | string): Promise<void> {
   await page.locator('main h1').filter({ hasText: title }).waitFor();
 }

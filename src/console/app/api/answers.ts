@@ -1,6 +1,6 @@
 /**
- * What was read stays: a view shows at once what was seen last, and is read anew while it is looked at. Not oftener than
- * every few seconds, never in a hidden tab.
+ * Cache of admin API responses. A view shows the cached data immediately and refetches it while the view is visible: at
+ * most every few seconds, and never in a hidden tab.
  */
 import { use, useEffect } from 'react';
 import { ageOf, databaseTime, machineTime } from '../state/clock.js';
@@ -12,178 +12,184 @@ import { heard, isKnown, isLost, missed, onReturn, onSession } from './session.j
 
 export interface Answer<T> {
   data?: T;
-  /** Time of the database when it was read. */
+  /** When the data was read, in database time. */
   at: number;
   error?: ApiError;
   loading: boolean;
-  /** Read after a change of one's own: whoever made it wants to see what came of it. */
-  wanted?: boolean;
+  /** True if fetched just after the user's own action. Such data is shown even while list updates are deferred. */
+  after_action?: boolean;
 }
 
-/** Its times are this machine's: the first questions are asked before the database's is known. */
+/** Timestamps use the browser's clock, because the first requests start before the database time is known. */
 interface Entry {
   data?: unknown;
   at: number;
-  /** Also of a question that got no answer: it is not repeated sooner. */
-  asked_at: number;
+  /** Start of the last request. Failed requests set it too, so that they are throttled like successful ones. */
+  requested_at: number;
   error?: ApiError;
   loading: boolean;
-  wanted?: boolean;
+  after_action?: boolean;
 }
 
 export interface Following {
-  /** Read anew when one of these changed. */
+  /** Refetch when the change feed reports a change in one of these topics. */
   topics?: readonly Topic[];
-  /** And as often as this in any case. */
+  /** Polling interval, which applies even if no change is reported. Default: 30 s. */
   every_ms?: number;
 }
 
-const CALM_MS = 3_000;
-const KEPT = 60;
+const MIN_REFETCH_MS = 3_000;
+const MAX_ENTRIES = 60;
 
-const NEVER: Entry = { at: 0, asked_at: 0, loading: false };
-const NOWHERE = store(NEVER);
+const EMPTY_ENTRY: Entry = { at: 0, requested_at: 0, loading: false };
+const EMPTY_STORE = store(EMPTY_ENTRY);
 const entries = new Map<string, Store<Entry>>();
-/** Of the entries that are on the screen. */
-const watched = new Map<string, number>();
+/** Number of mounted components that use each path. */
+const subscriberCounts = new Map<string, number>();
 
 function entryOf(path: string): Store<Entry> {
-  const known = entries.get(path) ?? store<Entry>(NEVER);
-  entries.delete(path); // the newest last
-  entries.set(path, known);
-  const old = [...entries.keys()].find((key) => !watched.has(key));
-  if (entries.size > KEPT && old !== undefined && old !== path) entries.delete(old);
-  return known;
+  const entry = entries.get(path) ?? store<Entry>(EMPTY_ENTRY);
+  entries.delete(path); // re-insert, so that the most recently used entry is last
+  entries.set(path, entry);
+  const old = [...entries.keys()].find((key) => !subscriberCounts.has(key));
+  if (entries.size > MAX_ENTRIES && old !== undefined && old !== path) entries.delete(old);
+  return entry;
 }
 
-/** The oldest answer on the screen that could not be read anew. */
+/** The oldest visible entry whose refetch failed. */
 const stale = store<Entry | undefined>(undefined);
 export function useStale(): Entry | undefined {
   const entry = useStore(stale);
   return entry && { ...entry, at: databaseTime(entry.at) };
 }
-function findStale(): void {
-  const shown = [...entries].filter(([path]) => watched.has(path)).map(([, entry]) => entry.get());
-  // That something is gone is an answer, unless a proxy says so.
+function updateStale(): void {
+  const shown = [...entries].filter(([path]) => subscriberCounts.has(path)).map(([, entry]) => entry.get());
+  // The API's `not_found` is a valid result, not a failed refetch. A 404 from a proxy has a different code.
   const old = shown.filter(({ data, error }) => data !== undefined && error && error.code !== 'not_found');
   stale.set(old.sort((a, b) => a.at - b.at)[0]);
 }
 
-/** What is being asked for now. */
-const open = new Map<string, Promise<void>>();
+/** Requests in progress, by path. */
+const inFlight = new Map<string, Promise<void>>();
 
 function load(path: string): Promise<void> {
-  const asked = open.get(path) ?? ask(path).finally(() => open.delete(path));
-  open.set(path, asked);
-  return asked;
+  const pending = inFlight.get(path) ?? fetchEntry(path).finally(() => inFlight.delete(path));
+  inFlight.set(path, pending);
+  return pending;
 }
 
-async function ask(path: string): Promise<void> {
-  await Promise.resolve(); // a view that is being drawn may ask, and must not change another by it
+async function fetchEntry(path: string): Promise<void> {
+  // Yield first: this may be called during a render, when React forbids updating other components.
+  await Promise.resolve();
   const entry = entryOf(path);
-  const asked_at = machineTime();
-  const wanted = sinceChange() < SETTLED_MS;
-  entry.set({ ...entry.get(), asked_at, loading: true });
+  const requested_at = machineTime();
+  const after_action = sinceChange() < AFTER_ACTION_MS;
+  entry.set({ ...entry.get(), requested_at, loading: true });
   try {
-    // Only an answer of its own tells that somebody answers again.
-    const max_age_s = isLost() || sinceChange() < SHARED_S * 1_000 ? 0 : SHARED_S;
+    // Bypass the server's cache after a user action and while disconnected: only a fresh response proves recovery.
+    const max_age_s = isLost() || sinceChange() < MAX_CACHE_AGE_S * 1_000 ? 0 : MAX_CACHE_AGE_S;
     const { data, age_ms } = await answer(path, { max_age_s });
-    const read = { data, at: asked_at - age_ms };
+    const read = { data, at: requested_at - age_ms };
     const last = entry.get();
-    // The pod that answered before may have known more than this one.
+    // Each pod has its own cache, so this response may be older than the previous one. Keep the newer data.
     const newest = age_ms > 0 && last.data !== undefined && ageOf(last.at) < ageOf(read.at) ? last : read;
-    entry.set({ data: newest.data, at: newest.at, asked_at, loading: false, wanted });
-    findStale();
+    entry.set({ data: newest.data, at: newest.at, requested_at, loading: false, after_action });
+    updateStale();
     if (age_ms === 0) heard();
   } catch (error) {
-    const known = error instanceof ApiError ? error : new ApiError(0, 'failed', String(error));
-    entry.set({ ...entry.get(), loading: false, error: known });
-    findStale();
-    missed(known);
+    const apiError = error instanceof ApiError ? error : new ApiError(0, 'failed', String(error));
+    entry.set({ ...entry.get(), loading: false, error: apiError });
+    updateStale();
+    missed(apiError);
   }
 }
 
-/** What every view needs is asked for at once, not only when it is known who asks. */
+/** Starts loading a path before any view needs it, without waiting for sign-in. */
 export const readAhead = (path: string): void => void load(path);
 
-/** For somebody who is faster than the server: what is known, or else the answer that is awaited. */
+/** Returns the cached data, or waits for the response if nothing is cached yet. */
 export async function answerOf<T>(path: string): Promise<T | undefined> {
   if (entryOf(path).get().data === undefined) await load(path);
   return entryOf(path).get().data as T | undefined;
 }
 
-/** One question that always fails, beside others that do not, must not have all of them asked again and again. */
-function refreshOld(): void {
-  for (const path of watched.keys()) if (ageOf(entryOf(path).get().asked_at) > CALM_MS) void load(path);
+/**
+ * Refetches the visible entries, except those requested recently. Without that exception, one endpoint that always
+ * fails while others succeed would cause an endless loop of disconnects, reconnects and refetches.
+ */
+function refetchVisible(): void {
+  for (const path of subscriberCounts.keys())
+    if (ageOf(entryOf(path).get().requested_at) > MIN_REFETCH_MS) void load(path);
 }
 onReturn(() => {
   for (const entry of entries.values()) {
     const { data, error } = entry.get();
-    if (error && data === undefined) entry.set({ ...NEVER, asked_at: entry.get().asked_at });
+    if (error && data === undefined) entry.set({ ...EMPTY_ENTRY, requested_at: entry.get().requested_at });
   }
-  refreshOld();
+  refetchVisible();
 });
 
-// While there is no answer, `me` is asked for again and again. It needs no database: only what is on the screen tells.
+// While disconnected, the session polls `GET me`. That route does not use the database, so refetch the visible data to
+// find out whether the database is available again.
 onSession(() => {
-  if (isKnown() && isLost()) refreshOld();
+  if (isKnown() && isLost()) refetchVisible();
 });
 
-/** An answer that a pod has read for somebody else may be so old: who has just changed something takes none. */
-const SHARED_S = 15;
-/** So long what comes of a change is shown at once, also under the pointer. */
-const SETTLED_MS = 6_000;
-/** The other tabs know it, too, and a page that is loaded anew. */
+/** Maximum accepted age of a response from the server's cache. After a user action, bypass the cache for this long. */
+const MAX_CACHE_AGE_S = 15;
+/** For this long after a user action, lists update immediately, even under the mouse pointer. */
+const AFTER_ACTION_MS = 6_000;
+/** Time of the user's last action. Stored in localStorage so that it reaches other tabs and survives a reload. */
 let changedAt = remembered('localStorage', 'changed_at');
 addEventListener('storage', () => (changedAt = remembered('localStorage', 'changed_at')));
 const sinceChange = (): number => ageOf(Number(changedAt.get()));
 
-/** After a change of one's own: everything on the screen is read anew, also what was being asked for before it. */
+/** Refetches all visible data after a user action. A request already in progress is repeated when it finishes. */
 export function refreshChanged(): void {
   changedAt.set(String(machineTime()));
-  for (const path of watched.keys()) void Promise.resolve(open.get(path)).then(() => load(path));
+  for (const path of subscriberCounts.keys()) void Promise.resolve(inFlight.get(path)).then(() => load(path));
 }
 
 export function useAnswer<T>(path: string | undefined, { topics = [], every_ms = 30_000 }: Following = {}): Answer<T> {
-  const source = path === undefined ? NOWHERE : (entries.get(path) ?? entryOf(path));
+  const source = path === undefined ? EMPTY_STORE : (entries.get(path) ?? entryOf(path));
   const entry = useStore(source);
-  const wanted = topics.join();
+  const topicList = topics.join();
 
   useEffect(() => {
     if (path === undefined) return undefined;
-    watched.set(path, (watched.get(path) ?? 0) + 1);
-    if (ageOf(source.get().asked_at) > CALM_MS || source.get().error) void load(path);
-    const look = (): void => {
-      const { at, asked_at, error } = source.get();
-      const age = ageOf(asked_at);
-      if (document.hidden || !isLive() || !isKnown() || age < CALM_MS) return;
-      // What was read for somebody else may be older than what the stream has told since.
-      if (sinceTold(wanted.split(',')) < ageOf(error ? asked_at : at) || age >= every_ms) void load(path);
+    subscriberCounts.set(path, (subscriberCounts.get(path) ?? 0) + 1);
+    if (ageOf(source.get().requested_at) > MIN_REFETCH_MS || source.get().error) void load(path);
+    const refetchIfDue = (): void => {
+      const { at, requested_at, error } = source.get();
+      const age = ageOf(requested_at);
+      if (document.hidden || !isLive() || !isKnown() || age < MIN_REFETCH_MS) return;
+      // Compare with the age of the data, not of the request: a cached response may predate the last change event.
+      if (sinceTold(topicList.split(',')) < ageOf(error ? requested_at : at) || age >= every_ms) void load(path);
     };
-    const timer = setInterval(look, 1_000);
-    const forget = onPulse(look);
+    const timer = setInterval(refetchIfDue, 1_000);
+    const unsubscribe = onPulse(refetchIfDue);
     return () => {
       clearInterval(timer);
-      forget();
-      const left = watched.get(path)! - 1;
-      if (left > 0) watched.set(path, left);
+      unsubscribe();
+      const remaining = subscriberCounts.get(path)! - 1;
+      if (remaining > 0) subscriberCounts.set(path, remaining);
       else {
-        watched.delete(path);
-        findStale();
+        subscriberCounts.delete(path);
+        updateStale();
       }
     };
-  }, [path, source, every_ms, wanted]);
+  }, [path, source, every_ms, topicList]);
 
   return { ...entry, at: databaseTime(entry.at), data: entry.data as T | undefined };
 }
 
-/** As React marks a promise that it need not wait for. */
-const HERE = Object.assign(Promise.resolve(), { status: 'fulfilled', value: undefined });
+/** A promise marked as fulfilled, so that React's `use` does not suspend on it. */
+const FULFILLED = Object.assign(Promise.resolve(), { status: 'fulfilled', value: undefined });
 
-/** For what a view cannot be shown without: until there is an answer, the last view stays. */
+/** Like `useQuery`, but suspends until the first response. The previous view stays visible in the meantime. */
 export function useNeeded<T>(path: string, following?: Following): Answer<T> {
   const { data, error } = entryOf(path).get();
-  // Asked in any case: after the wait React goes on with the hooks behind it.
-  use(data === undefined && !error ? load(path) : HERE);
+  // Always call `use`: after suspending, React expects to reach this call again before the hooks that follow.
+  use(data === undefined && !error ? load(path) : FULFILLED);
   return useAnswer<T>(path, following);
 }

@@ -1,133 +1,139 @@
 /**
- * Changes what is selected. A bulk route answers after a bounded number of jobs and says how many remain, so it is asked
- * again until none does; a filter that is frozen at a time has an end. Single jobs go through their own routes, which
- * people may use who may not change many at once.
+ * Retries, skips or cancels the selected jobs. A bulk route changes a limited number of jobs per request, so it is
+ * called until none remain. The loop ends because the filter has a fixed cutoff time. Individually selected dead jobs
+ * use the single-job routes, which do not need the role for bulk actions.
  */
 import { ApiError, change, query, read } from './client.js';
 import type { BulkAnswer, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
-import { unselect, type Pick } from '../state/selection.js';
+import { unselect, type SelectionItem } from '../state/selection.js';
 import { exactly, sumOf } from '../messages/numbers.js';
 import { msOf, SECOND } from '../messages/times.js';
 
 export interface Changed {
   count: number;
-  /** Of bulk actions, which the server can tell the outcome of. */
+  /** Audit ids of the bulk actions, used to query their outcome. */
   actions: string[];
-  /** Of jobs that were changed one by one. */
+  /** Ids of the jobs that were changed through the single-job routes. */
   ids: string[];
-  /** Of those that were selected: somebody else had changed them, or they died after they were seen. */
+  /**
+   * Selected jobs that were not changed: another user changed them first, or they became DEAD after the cutoff time.
+   */
   missed: number;
-  /** Of those that were selected, and are still dead: they were to start before a time that is over. */
+  /** Selected jobs that stay DEAD because their start deadline has passed. */
   late: Count;
-  /** The same, had they waited for their turn at this pace. */
+  /** Selected jobs that stay DEAD because they would miss their start deadline at the requested retry rate. */
   slow: Count;
-  /** Of a retry at a pace: the next ones start behind these, also those of another group. */
+  /** For a throttled retry: when the next batch may start, even if it belongs to another group. */
   next_at?: string;
-  /** Ended it before all were asked for. */
+  /** The error that interrupted the action after some jobs were changed. */
   error?: ApiError;
 }
 
 export interface BulkOptions {
-  picks: readonly Pick[];
+  selection: readonly SelectionItem[];
   reason?: string;
-  /** At most so many. */
+  /** Maximum number of jobs to change. */
   limit?: number;
-  /** Of a retry: not all at once. */
+  /** Throttles a retry to this many jobs per second. */
   rate_per_s?: number;
-  /** False: go no further. */
+  /** Called with the number of jobs changed so far. Return false to stop. */
   progress?(count: number): boolean;
 }
 
-/** Also where the server stopped counting before it found one. */
+/** Also true if the server reached its scan limit before it found a remaining job. */
 const mayRemain = ({ remaining, remaining_at_least }: BulkAnswer): boolean => remaining > 0 || remaining_at_least;
 
-/** Whether another call does more than the last, which began at `cursor`. */
-const getsFurther = (answer: BulkAnswer, cursor: string | undefined): boolean =>
-  mayRemain(answer) && (answer.changed > 0 || answer.next_cursor !== cursor);
+/** True if jobs may remain and the last request, which started at `cursor`, made progress. */
+const madeProgress = (response: BulkAnswer, cursor: string | undefined): boolean =>
+  mayRemain(response) && (response.changed > 0 || response.next_cursor !== cursor);
 
-export const frozenFilter = ({ filter, seen_at }: Pick): BulkFilter => ({
+export const frozenFilter = ({ filter, seen_at }: SelectionItem): BulkFilter => ({
   ...filter,
   to: new Date(seen_at).toISOString(),
 });
 
-/** The newest jobs of a selection. */
-export async function newestOf(pick: Pick, limit: number, status: Status = 'DEAD'): Promise<Job[]> {
-  if (!pick.filter) return [await read<Job>(`jobs/${encodeURIComponent(pick.id)}`)];
-  const { ids: _, to, ...filter } = frozenFilter(pick);
+/** Fetches the newest jobs of a selected group, or the selected job itself. */
+export async function newestOf(item: SelectionItem, limit: number, status: Status = 'DEAD'): Promise<Job[]> {
+  if (!item.filter) return [await read<Job>(`jobs/${encodeURIComponent(item.id)}`)];
+  const { ids: _, to, ...filter } = frozenFilter(item);
   return (await read<List<Job>>(query('jobs', { ...filter, status, limit, ...(status === 'DEAD' && { to }) }))).data;
 }
 
-/** Of waiting jobs: all of a target as they were seen, or single ones. */
-function waitingFilter(picks: readonly Pick[]): BulkFilter {
-  const group = picks.find(({ filter }) => filter);
-  return group ? frozenFilter(group) : { ids: picks.map(({ id }) => id) };
+/** Builds the bulk filter for waiting jobs: a target with a cutoff time, or a list of ids. */
+function waitingFilter(selection: readonly SelectionItem[]): BulkFilter {
+  const group = selection.find(({ filter }) => filter);
+  return group ? frozenFilter(group) : { ids: selection.map(({ id }) => id) };
 }
 
-/** By the request that cancels them, so that both mean the same jobs. */
-export async function countWaiting(picks: readonly Pick[]): Promise<Count> {
-  const body = { filter: waitingFilter(picks), dry_run: true };
+/** Counts with a dry run of the cancel request, so that counting and cancelling use the same filter. */
+export async function countWaiting(selection: readonly SelectionItem[]): Promise<Count> {
+  const body = { filter: waitingFilter(selection), dry_run: true };
   const { remaining, remaining_at_least } = await change<BulkAnswer>('POST', 'jobs/bulk/cancel', body);
   return { count: remaining, at_least: remaining_at_least };
 }
 
-/** Of one request: more could not be asked for together. */
-const MOST_IDS = 1_000;
+/** The API accepts at most this many ids per request. */
+const MAX_IDS = 1_000;
 
 export interface Cancelled {
   count: number;
-  /** Ids of those that were being sent, and left alone. */
+  /** Ids of jobs that were in flight and therefore not cancelled. */
   left: string[];
-  /** Others that were meant too, and wait as before: somebody stopped it, or they were not found in time. */
+  /** Matching jobs that are still waiting, because the user stopped the action or the scan did not reach them. */
   remaining: Count;
 }
 
-export async function cancelWaiting({ picks, reason, progress }: BulkOptions): Promise<Cancelled> {
-  const filter = waitingFilter(picks);
+export async function cancelWaiting({ selection, reason, progress }: BulkOptions): Promise<Cancelled> {
+  const filter = waitingFilter(selection);
   const left = new Set<string>();
   let count = 0;
   let cursor: string | undefined;
   for (;;) {
     const body = { filter, reason, cursor };
-    const answer = await change<BulkAnswer>('POST', 'jobs/bulk/cancel', body).catch((error: unknown) => {
+    const response = await change<BulkAnswer>('POST', 'jobs/bulk/cancel', body).catch((error: unknown) => {
       throw error instanceof ApiError ? error.after(count) : error;
     });
-    count += answer.changed;
-    for (const id of answer.in_flight_ids ?? []) if (left.size < MOST_IDS) left.add(id);
-    if (progress?.(count) === false || !getsFurther(answer, cursor))
-      return { count, left: [...left], remaining: { count: answer.remaining, at_least: answer.remaining_at_least } };
-    cursor = answer.next_cursor;
+    count += response.changed;
+    for (const id of response.in_flight_ids ?? []) if (left.size < MAX_IDS) left.add(id);
+    if (progress?.(count) === false || !madeProgress(response, cursor))
+      return {
+        count,
+        left: [...left],
+        remaining: { count: response.remaining, at_least: response.remaining_at_least },
+      };
+    cursor = response.next_cursor;
   }
 }
 
-/** Throws if nothing was changed. */
+/** Retries or skips the selected dead jobs. Throws if no job was changed. */
 export async function changeSelected(action: 'retry' | 'skip', options: BulkOptions): Promise<Changed> {
-  const { picks, limit = Infinity, reason, progress } = options;
+  const { selection, limit = Infinity, reason, progress } = options;
   const changed: Changed = { count: 0, actions: [], ids: [], missed: 0, late: exactly(0), slow: exactly(0) };
-  let refused = new ApiError(409, 'invalid_status', 'they are dead no more');
+  let lastConflict = new ApiError(409, 'invalid_status', 'the selected jobs are no longer dead');
   try {
-    for (const pick of picks) {
+    for (const item of selection) {
       if (changed.count >= limit || (changed.count > 0 && progress?.(changed.count) === false)) break;
-      if (pick.filter) refused = (await changeGroup(action, pick, options, changed)) ?? refused;
+      if (item.filter) lastConflict = (await changeGroup(action, item, options, changed)) ?? lastConflict;
       else {
-        const refusal = await changeOne(action, pick, reason);
-        refused = refusal ?? refused;
-        if (refusal?.code === 'died_again') unselect(pick.id); // whoever still wants it looks at it first
-        changed[refusal ? 'missed' : 'count']++;
-        if (!refusal) changed.ids.push(pick.id);
+        const conflict = await changeOne(action, item, reason);
+        lastConflict = conflict ?? lastConflict;
+        if (conflict?.code === 'died_again') unselect(item.id); // the user must review the new failure first
+        changed[conflict ? 'missed' : 'count']++;
+        if (!conflict) changed.ids.push(item.id);
       }
     }
   } catch (error) {
     if (!(error instanceof ApiError) || changed.count === 0) throw error;
     changed.error = error.after(changed.count);
   }
-  if (changed.count === 0) throw refused;
+  if (changed.count === 0) throw lastConflict;
   return changed;
 }
 
-/** Answers what was said where somebody was faster: that must not keep the others from being changed. */
+/** Returns a 404 or 409 error instead of throwing it, so that a conflict on one job does not stop the others. */
 async function changeOne(
   action: string,
-  { id, closed_at }: Pick,
+  { id, closed_at }: SelectionItem,
   reason: string | undefined,
 ): Promise<ApiError | undefined> {
   try {
@@ -139,15 +145,15 @@ async function changeOne(
   }
 }
 
-/** Answers why some of the group could not be changed, if somebody was not just faster. */
+/** Adds the group's results to `changed`. Returns an error if some jobs are past their start deadline. */
 async function changeGroup(
   action: string,
-  pick: Pick,
+  item: SelectionItem,
   options: BulkOptions,
   changed: Changed,
 ): Promise<ApiError | undefined> {
   const { limit = Infinity, reason, rate_per_s, progress } = options;
-  const filter = frozenFilter(pick);
+  const filter = frozenFilter(item);
   const before = changed.count;
   let cursor: string | undefined;
   for (;;) {
@@ -160,22 +166,22 @@ async function changeGroup(
       cursor,
       ...(Number.isFinite(left) && { limit: left }),
     };
-    const answer = await change<BulkAnswer>('POST', `jobs/bulk/${action}`, body);
-    changed.count += answer.changed;
-    if (answer.until) changed.next_at = new Date(msOf(answer.until) + SECOND).toISOString();
-    if (answer.action_id) changed.actions.push(answer.action_id);
-    const goOn = progress?.(changed.count) !== false && changed.count < limit;
-    if (goOn && getsFurther(answer, cursor)) {
-      cursor = answer.next_cursor;
+    const response = await change<BulkAnswer>('POST', `jobs/bulk/${action}`, body);
+    changed.count += response.changed;
+    if (response.until) changed.next_at = new Date(msOf(response.until) + SECOND).toISOString();
+    if (response.action_id) changed.actions.push(response.action_id);
+    const shouldContinue = progress?.(changed.count) !== false && changed.count < limit;
+    if (shouldContinue && madeProgress(response, cursor)) {
+      cursor = response.next_cursor;
       continue;
     }
-    const { too_late: late = exactly(0), too_slow: slow = exactly(0) } = answer;
+    const { too_late: late = exactly(0), too_slow: slow = exactly(0) } = response;
     changed.late = sumOf([changed.late, late]);
     changed.slow = sumOf([changed.slow, slow]);
-    const known = sumOf([late, slow, exactly(changed.count - before)]);
-    if (!mayRemain(answer) && !pick.at_least && !known.at_least)
-      changed.missed += Math.max(0, pick.count - known.count);
+    const accountedFor = sumOf([late, slow, exactly(changed.count - before)]);
+    if (!mayRemain(response) && !item.at_least && !accountedFor.at_least)
+      changed.missed += Math.max(0, item.count - accountedFor.count);
     if (late.count === 0) return undefined;
-    return new ApiError(409, 'too_late', 'they were to start before a time that is over: remove them');
+    return new ApiError(409, 'too_late', 'the start deadline of these jobs has passed; skip them instead');
   }
 }

@@ -1,17 +1,17 @@
-/** Asks the admin API. It wants what the host's guard wants: a cookie, which the browser sends, or a token. */
+/** HTTP client for the admin API. Authenticates with the browser's cookies or a bearer token. */
 import { settings } from '../settings.js';
 import { token } from '../state/preferences.js';
 
-const PATIENCE_MS = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 const API = new URL(`${settings.api}/`, new URL(location.pathname, location.origin));
 
-/** What the API said instead of doing it; `lost`: nobody answered, and nobody knows what was done. */
+/** A failed API request. The code `lost` means that no response arrived, so the outcome is unknown. */
 export class ApiError extends Error {
   constructor(
     readonly status: number,
     readonly code: string,
     message: string,
-    /** Jobs that were changed before it. */
+    /** Number of jobs that were changed before the error. */
     readonly done = 0,
   ) {
     super(message);
@@ -21,13 +21,13 @@ export class ApiError extends Error {
     return new ApiError(this.status, this.code, this.message, done);
   }
 
-  /** It may have been done. */
-  get unsure(): boolean {
-    // A proxy that got no answer of the pod does not know either.
+  /** True if the server may have applied the change despite the error. */
+  get outcome_unknown(): boolean {
+    // 502 and 504 come from a proxy that got no valid response from the pod.
     return this.code === 'lost' || this.code === 'commit_unknown' || this.status === 502 || this.status === 504;
   }
 
-  /** Nobody answers at all. A 500 speaks of one question only. */
+  /** True if the API as a whole is unavailable. A 500 affects only one request. */
   get away(): boolean {
     return this.status === 0 || this.status > 501;
   }
@@ -37,65 +37,66 @@ export interface Call {
   method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
   body?: object;
   signal?: AbortSignal;
-  /** What was read for somebody else, so many seconds ago at most, will do. */
+  /** Accept a response from the server's cache if it is at most this many seconds old. */
   max_age_s?: number;
 }
 
-export async function request(path: string, call: Call = {}): Promise<Response> {
-  const { method = 'GET', body, signal, max_age_s } = call;
+export async function request(path: string, options: Call = {}): Promise<Response> {
+  const { method = 'GET', body, signal, max_age_s } = options;
   const headers: Record<string, string> = { accept: 'application/json', ...settings.headers };
-  const shown = token.get();
-  if (shown !== '') headers['authorization'] = `Bearer ${shown}`;
+  const sentToken = token.get();
+  if (sentToken !== '') headers['authorization'] = `Bearer ${sentToken}`;
   if (body) headers['content-type'] = 'application/json';
   if (max_age_s) headers['cache-control'] = `max-age=${max_age_s}`;
   const init = { method, headers, ...(body && { body: JSON.stringify(body) }), ...(signal && { signal }) };
   let response: Response;
   try {
     response = await fetch(new URL(path, API), { ...init, redirect: 'manual' });
-    if (isRedirect(response) && (await leadsToAnswers(headers))) response = await fetch(new URL(path, API), init);
+    if (isRedirect(response) && (await redirectsToApi(headers))) response = await fetch(new URL(path, API), init);
   } catch (error) {
     if (signal?.aborted && (signal.reason as Error).name !== 'TimeoutError') throw error;
-    throw new ApiError(0, 'lost', 'no answer');
+    throw new ApiError(0, 'lost', 'no response');
   }
   const toSignIn = isRedirect(response) || (response.ok && isPage(response));
-  const asked = toSignIn || response.status === 401;
-  if (asked && token.get() !== shown) return request(path, call); // signed in since
-  if (toSignIn) throw new ApiError(401, SIGN_IN_PAGE, 'sign in on its own page first');
+  const needsSignIn = toSignIn || response.status === 401;
+  if (needsSignIn && token.get() !== sentToken) return request(path, options); // the token changed during the request
+  if (toSignIn) throw new ApiError(401, SIGN_IN_PAGE, "sign in on the application's sign-in page first");
   if (!response.ok) throw await errorOf(response);
   return response;
 }
 
-/** A proxy in front of the application wants people to sign in on a page, and sends it in place of an answer. */
+/** Error code used when an authentication proxy responds with its sign-in page instead of the API's response. */
 export const SIGN_IN_PAGE = 'sign_in_page';
 
-/** The browser does not say where to. */
+/** With `redirect: 'manual'`, the browser hides the status and destination of a redirect. */
 const isRedirect = ({ type }: Response): boolean => type === 'opaqueredirect';
 const isPage = ({ headers }: Response): boolean => /html/.test(headers.get('content-type') ?? '');
 
-/** Others redirect for a slash that is missing, say. Found out by a question that changes nothing. */
-async function leadsToAnswers(headers: Record<string, string>): Promise<boolean> {
-  const response = await fetch(new URL('me', API), { headers }).catch(() => undefined); // the page may go nowhere else
+/** Sends a read-only request to distinguish a harmless redirect (such as an added slash) from one to a sign-in page. */
+async function redirectsToApi(headers: Record<string, string>): Promise<boolean> {
+  // The Content Security Policy makes this fetch fail if it is redirected to another origin.
+  const response = await fetch(new URL('me', API), { headers }).catch(() => undefined);
   return /json/.test(response?.headers.get('content-type') ?? '');
 }
 
 async function errorOf(response: Response): Promise<ApiError> {
-  const said = (await response.json().catch(() => ({}))) as { code?: string; message?: string | string[] };
-  const { code = `http_${response.status}`, message = response.statusText } = said;
+  const body = (await response.json().catch(() => ({}))) as { code?: string; message?: string | string[] };
+  const { code = `http_${response.status}`, message = response.statusText } = body;
   return new ApiError(response.status, code, [message].flat().join('; '));
 }
 
 export interface Aged<T> {
   data: T;
-  /** So long before this question it was read, for somebody else; 0: for this question. */
+  /** Age of the response in the server's cache; 0 if the data was read for this request. */
   age_ms: number;
 }
 
-export async function answer<T>(path: string, call: Call = {}): Promise<Aged<T>> {
-  const response = await request(path, { signal: AbortSignal.timeout(PATIENCE_MS), ...call });
+export async function answer<T>(path: string, options: Call = {}): Promise<Aged<T>> {
+  const response = await request(path, { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...options });
   try {
     return { data: (await response.json()) as T, age_ms: Number(response.headers.get('sidelane-age-ms')) };
   } catch {
-    throw new ApiError(0, 'lost', 'the answer broke off');
+    throw new ApiError(0, 'lost', 'incomplete response');
   }
 }
 
@@ -103,7 +104,7 @@ export const read = async <T>(path: string): Promise<T> => (await answer<T>(path
 export const change = async <T>(method: 'POST' | 'PUT' | 'DELETE', path: string, body: object): Promise<T> =>
   (await answer<T>(path, { method, body })).data;
 
-/** `jobs?status=DEAD&target=…`, without what is not given. */
+/** Appends the parameters to `path` as a query string, omitting undefined and empty values. */
 export function query(path: string, params: Readonly<Record<string, string | number | undefined>>): string {
   const given = Object.entries(params).filter(([, value]) => value !== undefined && value !== '');
   const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();

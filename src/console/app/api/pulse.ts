@@ -1,6 +1,6 @@
 /**
- * The stream that says when something changed: one per tab, none while nobody looks. Read with `fetch`, because an
- * `EventSource` cannot send a token.
+ * Client for the change feed (server-sent events). Each visible tab keeps one stream open. It uses `fetch` because
+ * `EventSource` cannot send a bearer token.
  */
 import { ageOf, machineTime } from '../state/clock.js';
 import { isLive, onLive } from '../state/preferences.js';
@@ -19,39 +19,39 @@ export function onPulse(listener: () => void): () => void {
 }
 
 let last: Partial<Pulse> = {};
-const told_at = new Map<string, number>();
-/** Since a change of one of these was told, also to a view that was opened later. */
+const changedAt = new Map<string, number>();
+/** Milliseconds since the last change in any of the topics, including changes from before the current view opened. */
 export const sinceTold = (topics: readonly string[]): number =>
-  Math.min(...topics.map((topic) => ageOf(told_at.get(topic) ?? 0)));
+  Math.min(...topics.map((topic) => ageOf(changedAt.get(topic) ?? 0)));
 
-function tell(pulse: Pulse): void {
+function handleEvent(event: Pulse): void {
   for (const topic of TOPICS) {
-    if (pulse[topic] !== undefined && pulse[topic] !== last[topic]) told_at.set(topic, machineTime());
+    if (event[topic] !== undefined && event[topic] !== last[topic]) changedAt.set(topic, machineTime());
   }
-  last = { ...last, ...pulse };
+  last = { ...last, ...event };
   for (const listener of listeners) listener();
 }
 
-let open: AbortController | undefined;
+let controller: AbortController | undefined;
 let timer: ReturnType<typeof setTimeout> | undefined;
 
-const wanted = (): boolean => !document.hidden && isLive() && isKnown() && !isLost();
+const shouldStream = (): boolean => !document.hidden && isLive() && isKnown() && !isLost();
 
-/** Opens or closes the stream, as it is wanted now. */
-function follow(): void {
-  if (!wanted()) {
-    open?.abort();
-    open = undefined;
-  } else if (!open) {
+/** Opens or closes the stream to match `shouldStream()`. */
+function syncStream(): void {
+  if (!shouldStream()) {
+    controller?.abort();
+    controller = undefined;
+  } else if (!controller) {
     clearTimeout(timer);
-    open = new AbortController();
-    const mine = open;
-    void listen(mine.signal)
-      .catch(() => undefined) // the next question tells whether anybody is there
+    controller = new AbortController();
+    const current = controller;
+    void listen(current.signal)
+      .catch(() => undefined) // the next regular request detects an outage
       .then(() => {
-        if (open !== mine) return;
-        open = undefined;
-        timer = setTimeout(follow, RETRY_MS);
+        if (controller !== current) return;
+        controller = undefined;
+        timer = setTimeout(syncStream, RETRY_MS);
       });
   }
 }
@@ -60,20 +60,20 @@ async function listen(signal: AbortSignal): Promise<void> {
   const { body } = await request('events', { signal });
   if (!body) return;
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = '';
+  let buffer = '';
   for (;;) {
     const { value, done } = await reader.read();
     if (done) return;
-    const events = (rest + value).split(/\r?\n\r?\n/);
-    rest = events.pop()!;
+    const events = (buffer + value).split(/\r?\n\r?\n/);
+    buffer = events.pop()!;
     for (const event of events) {
       const data = /^data: ?(.+)$/m.exec(event)?.[1];
-      if (data && /^event: ?pulse$/m.test(event)) tell(JSON.parse(data) as Pulse);
+      if (data && /^event: ?pulse$/m.test(event)) handleEvent(JSON.parse(data) as Pulse);
     }
   }
 }
 
-document.addEventListener('visibilitychange', follow);
-onLive(follow);
-onSession(follow);
-onReturn(follow);
+document.addEventListener('visibilitychange', syncStream);
+onLive(syncStream);
+onSession(syncStream);
+onReturn(syncStream);

@@ -1,4 +1,4 @@
-/** Who looks, what this person may do, and whether anybody answers. */
+/** Tracks the signed-in user, the user's role, and whether the API is reachable. */
 import { onClockSet, setClock } from '../state/clock.js';
 import { token } from '../state/preferences.js';
 import { store, useStore } from '../state/store.js';
@@ -6,35 +6,35 @@ import { ApiError, read, SIGN_IN_PAGE } from './client.js';
 import { ROLES, type Me, type Role } from '../../../admin/contract/index.js';
 
 export interface Session {
-  /** `asked`: the guard wants to know who this is; `forbidden`: it knows, and says no. */
-  state: 'unknown' | 'known' | 'asked' | 'forbidden';
+  /** `signed_out`: the API responded with 401. `forbidden`: it responded with 403. */
+  state: 'unknown' | 'signed_in' | 'signed_out' | 'forbidden';
   me?: Me;
   message?: string;
-  /** Of `asked`: on a page of its own, not by a token. */
+  /** When `signed_out`: true if the user must use a proxy's sign-in page instead of a token. */
   page?: boolean;
 }
 
 const RETRY_MS = 5_000;
-const FORBIDDEN_MS = 15_000;
+const FORBIDDEN_RETRY_MS = 15_000;
 
 const session = store<Session>({ state: 'unknown' });
-/** What was said last instead of an answer, if anything. */
-const lost = store<ApiError | undefined>(undefined);
+/** The last connection error, or undefined while the API is reachable. */
+const connectionError = store<ApiError | undefined>(undefined);
 
 export const useSession = (): Session => useStore(session);
-export const useLost = (): ApiError | undefined => useStore(lost);
-export const isLost = (): boolean => lost.get() !== undefined;
-export const isKnown = (): boolean => session.get().state === 'known';
+export const useLost = (): ApiError | undefined => useStore(connectionError);
+export const isLost = (): boolean => connectionError.get() !== undefined;
+export const isKnown = (): boolean => session.get().state === 'signed_in';
 export const onSession = session.subscribe;
 
-/** False while nobody answers: what cannot be done now is switched off. */
+/** True if the user has this role or a higher one. */
 export const useMay = (role: Role): boolean => {
   const { me } = useSession();
   return me !== undefined && ROLES.indexOf(me.role) >= ROLES.indexOf(role);
 };
 
 let timer: ReturnType<typeof setTimeout> | undefined;
-function askLater(ms = RETRY_MS): void {
+function scheduleReconnect(ms = RETRY_MS): void {
   timer ??= setTimeout(askAgain, ms);
 }
 function stopTimer(): void {
@@ -42,63 +42,66 @@ function stopTimer(): void {
   timer = undefined;
 }
 
-const returned = new Set<() => void>();
-/** Called when somebody answers again: what is shown is old by then. */
-export const onReturn = (listener: () => void): void => void returned.add(listener);
+const reconnectListeners = new Set<() => void>();
+/** Calls the listener after a reconnect or sign-in, when the visible data may be out of date. */
+export const onReturn = (listener: () => void): void => void reconnectListeners.add(listener);
 
-/** For answers out of the database: `me` and the stream of events need none. */
+/** Clears the connection error. Call it only for responses that needed the database, so not for `me` or `events`. */
 export function heard(): void {
-  if (!isLost() || !isKnown()) return; // until `me` has its answer it is asked for again
+  if (!isLost() || !isKnown()) return; // keep polling until `GET me` succeeds
   stopTimer();
-  lost.set(undefined);
-  for (const listener of returned) listener();
+  connectionError.set(undefined);
+  for (const listener of reconnectListeners) listener();
 }
 
-/** Every answer that is none comes by here. */
+/** Updates the session and connection state after a failed query. */
 export function missed(error: unknown): void {
   if (!(error instanceof ApiError)) return;
   if (error.status === 401) {
     const message = token.get() === '' ? '' : error.message;
-    session.set({ state: 'asked', message, page: error.code === SIGN_IN_PAGE });
-    lost.set(undefined);
+    session.set({ state: 'signed_out', message, page: error.code === SIGN_IN_PAGE });
+    connectionError.set(undefined);
   } else if (error.status === 403 && isKnown())
-    void signIn(); // no longer at all, or not this?
-  else if (error.away) lose(error);
+    void signIn(); // check whether all access was revoked
+  else if (error.away) markDisconnected(error);
 }
 
-function lose(error: ApiError): void {
-  lost.set(error);
-  askLater();
+function markDisconnected(error: ApiError): void {
+  connectionError.set(error);
+  scheduleReconnect();
 }
 
 export function askAgain(): void {
   stopTimer();
-  if (document.hidden) askLater();
+  if (document.hidden) scheduleReconnect();
   else void signIn();
 }
 
-onClockSet(askAgain); // `me` tells the database's time
+onClockSet(askAgain); // `GET me` returns the database time
 
 export async function signIn(): Promise<void> {
   stopTimer();
   try {
     const me = await read<Me>('me');
     setClock(me.at);
-    if (!isKnown()) for (const listener of returned) listener(); // what was refused is asked for again
-    session.set({ state: 'known', me });
-    if (isLost()) askLater();
+    if (!isKnown()) for (const listener of reconnectListeners) listener(); // repeat the queries that were rejected
+    session.set({ state: 'signed_in', me });
+    if (isLost()) scheduleReconnect();
   } catch (error) {
     if (!(error instanceof ApiError) || error.status === 401) return missed(error);
-    if (error.status !== 403) return lose(error); // without this answer nothing else is asked for
+    if (error.status !== 403) return markDisconnected(error); // retry: the views cannot load without a session
     session.set({ state: 'forbidden', message: error.message });
-    lost.set(undefined);
-    askLater(FORBIDDEN_MS); // somebody may be giving a role right now
+    connectionError.set(undefined);
+    scheduleReconnect(FORBIDDEN_RETRY_MS); // the user may be granted a role at any moment
   }
 }
 
-export function useToken(text: string): void {
+export function signInWithToken(text: string): void {
   if (/[^\x21-\x7E]/.test(text.trim())) {
-    return session.set({ state: 'asked', message: 'it has a character that no token has; was it cut off?' });
+    return session.set({
+      state: 'signed_out',
+      message: 'the token contains an invalid character; check that you copied all of it',
+    });
   }
   token.set(text.trim());
   void signIn();

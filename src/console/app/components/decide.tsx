@@ -1,16 +1,16 @@
-/** The two ways to decide about dead jobs. */
+/** The Retry and Skip buttons for dead jobs. */
 import type { ReactNode } from 'react';
 import { ask } from '../state/question.js';
-import type { Pick as Picked } from '../state/selection.js';
+import type { SelectionItem } from '../state/selection.js';
 import { Change } from './small.js';
 
-export const Decide = ({ picks }: { picks: readonly Picked[] }): ReactNode => (
+export const Decide = ({ selection }: { selection: readonly SelectionItem[] }): ReactNode => (
   <>
-    <Change look="main" data-key="r" onClick={() => ask({ kind: 'retry', picks })}>
+    <Change variant="main" data-key="r" onClick={() => ask({ kind: 'retry', selection })}>
       Retry…
     </Change>
-    <Change needs="admin" onClick={() => ask({ kind: 'remove', picks })}>
-      Remove…
+    <Change minRole="admin" onClick={() => ask({ kind: 'skip', selection })}>
+      Skip…
     </Change>
   </>
 );

@@ -1,38 +1,38 @@
-/** What a list is narrowed by: a field for more, and a chip for each that is on. */
+/** Filter bar of a list: an input for adding a filter, and a removable chip for each active filter. */
 import { useId, useState, type FormEvent, type ReactNode } from 'react';
 import { Icon } from './icon.js';
 
 export interface Chip {
   name: string;
   value: string | undefined;
-  /** The address without it. */
+  /** URL of the list without this filter. */
   without: string;
 }
 
 interface FiltersProps {
   chips: readonly Chip[];
   placeholder: string;
-  /** Offered while somebody types. */
-  known: readonly string[];
-  /** The text stays in the field until it is done. */
-  narrow(text: string): void | Promise<void>;
+  /** Autocomplete suggestions. */
+  suggestions: readonly string[];
+  /** Applies the typed filter. The input is cleared when this completes. */
+  applyFilter(text: string): void | Promise<void>;
   children?: ReactNode;
 }
 
-export function Filters({ chips, placeholder, known, narrow, children }: FiltersProps): ReactNode {
-  const [text, type] = useState('');
+export function Filters({ chips, placeholder, suggestions, applyFilter, children }: FiltersProps): ReactNode {
+  const [text, setText] = useState('');
   const list = useId();
   const submit = async (event: FormEvent): Promise<void> => {
     event.preventDefault();
-    if (text.trim() !== '') await narrow(text.trim());
-    type((now) => (now === text ? '' : now)); // somebody may have typed the next one
+    if (text.trim() !== '') await applyFilter(text.trim());
+    setText((current) => (current === text ? '' : current)); // keep any text that the user typed in the meantime
   };
   return (
     <form className="filters" onSubmit={(event) => void submit(event)}>
       {chips.map(
         ({ name, value, without }) =>
           value && (
-            <a key={name} className="chip" href={without} title="Take this filter away">
+            <a key={name} className="chip" href={without} title="Remove this filter">
               <span>{name}</span> <b>{value}</b>
               <Icon name="close" label="Remove this filter" />
             </a>
@@ -40,14 +40,14 @@ export function Filters({ chips, placeholder, known, narrow, children }: Filters
       )}
       <input
         value={text}
-        onChange={({ target }) => type(target.value)}
-        aria-label="Narrow the list"
+        onChange={({ target }) => setText(target.value)}
+        aria-label="Filter the list"
         placeholder={placeholder}
         autoComplete="off"
         list={list}
       />
       <datalist id={list}>
-        {known.map((name) => (
+        {suggestions.map((name) => (
           <option key={name} value={name} />
         ))}
       </datalist>

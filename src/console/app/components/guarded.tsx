@@ -1,25 +1,25 @@
-/** A view that breaks must not take the page with it. */
+/** Error boundary: if a view throws while rendering, the rest of the page keeps working. */
 import { Component, type ReactNode } from 'react';
 import { Nothing } from './small.js';
 
-interface Broken {
+interface ErrorBoundaryState {
   error?: Error;
 }
 
-interface GuardedProps {
-  /** The next one may be whole. */
+interface ErrorBoundaryProps {
+  /** The error is cleared when this value changes. */
   view: unknown;
   children: ReactNode;
 }
 
-export class Guarded extends Component<GuardedProps, Broken> {
-  override state: Broken = {};
+export class Guarded extends Component<ErrorBoundaryProps, ErrorBoundaryState> {
+  override state: ErrorBoundaryState = {};
 
-  static getDerivedStateFromError(error: Error): Broken {
+  static getDerivedStateFromError(error: Error): ErrorBoundaryState {
     return { error };
   }
 
-  override componentDidUpdate({ view }: GuardedProps): void {
+  override componentDidUpdate({ view }: ErrorBoundaryProps): void {
     if (view !== this.props.view && this.state.error) this.setState({ error: undefined });
   }
 
@@ -27,9 +27,9 @@ export class Guarded extends Component<GuardedProps, Broken> {
     const { error } = this.state;
     if (!error) return this.props.children;
     return (
-      <Nothing title="This view broke.">
+      <Nothing title="This view failed to render.">
         <p>
-          That is a fault of the console, not of your jobs: <span className="error">{error.message}</span>.{' '}
+          This is a console error and does not affect your jobs: <span className="error">{error.message}</span>.{' '}
           <a href="#/">Overview</a>
         </p>
       </Nothing>

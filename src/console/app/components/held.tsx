@@ -1,6 +1,6 @@
 /**
- * Nothing moves under the pointer: while somebody points at a list, works in it with the keyboard, has selected some of
- * it or reads its further pages, rows that came or went wait behind one line. Rows that only changed are changed in place.
+ * Keeps list rows from moving while the user works with them. If the list is hovered, focused, has a selection or shows
+ * extra pages, added and removed rows appear only after the user clicks a notice. Other changes appear immediately.
  */
 import { useRef, useState, type ReactNode, type RefObject } from 'react';
 import type { Answer } from '../api/answers.js';
@@ -10,48 +10,48 @@ import { newText } from '../messages/jobs.js';
 
 export interface Held<T> extends Answer<T> {
   region: RefObject<HTMLDivElement | null>;
-  /** The line under which the new rows wait; undefined when there are none. */
-  line?: ReactNode;
+  /** The "N more since …" notice that applies the deferred update. Undefined if no update is pending. */
+  notice?: ReactNode;
 }
 
 interface Shown<T> {
   path: string;
-  answer: Answer<T>;
+  result: Answer<T>;
 }
 
 export interface HeldOptions<T> {
   path: string;
   rows(data: T): readonly string[];
   total(data: T): Count;
-  /** Something of it is selected. */
+  /** Defers updates even without hover or focus. Set while rows are selected. */
   frozen?: boolean;
 }
 
 const isInUse = (list: Element | null): boolean =>
   list !== null && (list.matches(':hover, :focus-within') || list.querySelector('.next-page') !== null);
 
-export function useHeld<T>(answer: Answer<T>, { path, rows, total, frozen = false }: HeldOptions<T>): Held<T> {
+export function useHeld<T>(result: Answer<T>, { path, rows, total, frozen = false }: HeldOptions<T>): Held<T> {
   const region = useRef<HTMLDivElement>(null);
   const times = useTimes();
-  const [, again] = useState(0);
-  const shown = useRef<Shown<T>>({ path, answer });
-  const { data: old, at } = shown.current.answer;
-  const { data: fresh } = answer;
+  const [, rerender] = useState(0);
+  const shown = useRef<Shown<T>>({ path, result });
+  const { data: old, at } = shown.current.result;
+  const { data: fresh } = result;
   const same = shown.current.path === path && old !== undefined && fresh !== undefined;
   const moved = same && old !== fresh && rows(old).join() !== rows(fresh).join();
-  const busy = !answer.wanted && (frozen || isInUse(region.current));
-  if (!moved || !busy) shown.current = { path, answer };
-  const waits = moved && busy;
-  const take = (): void => {
-    shown.current = { path, answer };
-    again((n) => n + 1);
+  const busy = !result.after_action && (frozen || isInUse(region.current));
+  if (!moved || !busy) shown.current = { path, result };
+  const isDeferred = moved && busy;
+  const applyUpdate = (): void => {
+    shown.current = { path, result };
+    rerender((n) => n + 1);
   };
-  const line = waits && (
-    <p className="newer" role="status">
-      <button type="button" className="quiet" onClick={take}>
+  const notice = isDeferred && (
+    <p className="pending-update" role="status">
+      <button type="button" className="quiet" onClick={applyUpdate}>
         {newText(total(old), total(fresh), times.clock(at, true))}
       </button>
     </p>
   );
-  return { ...answer, ...shown.current.answer, loading: answer.loading, region, ...(line && { line }) };
+  return { ...result, ...shown.current.result, loading: result.loading, region, ...(notice && { notice }) };
 }

@@ -1,4 +1,4 @@
-/** Drawn for 16 pixels. An icon stands beside a word; where it stands alone it has a label. */
+/** 16-pixel SVG icons. An icon without adjacent text needs a `label` for screen readers. */
 import type { ReactNode } from 'react';
 
 const clockFace = (
@@ -52,7 +52,7 @@ const SHAPES = {
   pod: <path d="m8 1.8 5.4 3v6.4L8 14.2l-5.4-3V4.8zM2.6 4.8 8 7.9l5.4-3.1M8 7.9v6.3" />,
   limit: <path d="M2.2 11.5a6 6 0 1 1 11.6 0M8 10l2.6-3.6" />,
   behind: <path d="M13 3v10M9.5 8H3m3-3L3 8l3 3" />,
-  well: <path d="m3 8.5 3.3 3.3L13 4.8" />,
+  success: <path d="m3 8.5 3.3 3.3L13 4.8" />,
   running: (
     <>
       <circle cx="8" cy="8" r="3.5" fill="currentColor" />
@@ -67,9 +67,9 @@ const SHAPES = {
 export type IconName = keyof typeof SHAPES;
 
 export function Icon({ name, label }: { name: IconName; label?: string }): ReactNode {
-  const spoken = label ? ({ role: 'img', 'aria-label': label } as const) : ({ 'aria-hidden': true } as const);
+  const ariaProps = label ? ({ role: 'img', 'aria-label': label } as const) : ({ 'aria-hidden': true } as const);
   return (
-    <svg className={`icon ${name}`} viewBox="0 0 16 16" {...spoken}>
+    <svg className={`icon ${name}`} viewBox="0 0 16 16" {...ariaProps}>
       {SHAPES[name]}
     </svg>
   );

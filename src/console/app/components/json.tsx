@@ -1,11 +1,11 @@
-/** JSON as people read it: names quiet, values plain, secret parts marked. */
+/** Pretty-prints JSON with muted keys and highlighted redactions. */
 import type { ReactNode } from 'react';
 
 const SECRET = '[redacted]';
 
 export function Json({ value, depth = 0 }: { value: unknown; depth?: number }): ReactNode {
-  if (value === SECRET) return <i className="masked">kept secret</i>;
-  if (typeof value !== 'object' || value === null) return <b>{JSON.stringify(value) ?? 'nothing'}</b>;
+  if (value === SECRET) return <i className="masked">redacted</i>;
+  if (typeof value !== 'object' || value === null) return <b>{JSON.stringify(value) ?? 'none'}</b>;
   const isList = Array.isArray(value);
   const [open, close] = isList ? '[]' : '{}';
   const items = Object.entries(value);

@@ -1,6 +1,6 @@
 /**
- * A list that goes on by cursor: each page is read once, below those before it. They hang on the cursor of the first page,
- * so `useHeld` keeps that one while they are open.
+ * Cursor pagination with a "Show more" button. Later pages depend on the cursor of the first page, so `useStableList`
+ * defers updates to the first page while they are open.
  */
 import type { ReactNode } from 'react';
 import { useAnswer } from '../api/answers.js';
@@ -8,30 +8,30 @@ import { query } from '../api/client.js';
 import type { List } from '../../../admin/contract/index.js';
 import { useKept } from '../state/kept.js';
 
-interface MoreProps<T> {
-  /** Without its cursor. */
+interface ShowMoreProps<T> {
+  /** API path of the list, without the cursor parameter. */
   path: string;
   cursor?: string;
   text?: string;
   children(items: T[]): ReactNode;
 }
 
-/** The next page, once somebody asks for it. */
-export function More<T>({ path, cursor, text = 'Show more', children }: MoreProps<T>): ReactNode {
+/** A button that loads the next page and is then replaced by it. */
+export function More<T>({ path, cursor, text = 'Show more', children }: ShowMoreProps<T>): ReactNode {
   const [open, setOpen] = useKept(`${path} ${cursor}`, () => false);
   if (cursor === undefined) return null;
   if (open) return <Page path={path} cursor={cursor} text={text} children={children} />;
   return (
-    <button type="button" className="further quiet" onClick={() => setOpen(true)}>
+    <button type="button" className="show-more quiet" onClick={() => setOpen(true)}>
       {text}
     </button>
   );
 }
 
-function Page<T>({ path, cursor, text, children }: MoreProps<T> & { cursor: string }): ReactNode {
-  const at = `${path}${path.includes('?') ? '&' : '?'}${query('', { cursor }).slice(1)}`;
-  // Rows further down do not change under somebody who has scrolled there.
-  const { data, error } = useAnswer<List<T>>(at, { every_ms: Infinity });
+function Page<T>({ path, cursor, text, children }: ShowMoreProps<T> & { cursor: string }): ReactNode {
+  const pagePath = `${path}${path.includes('?') ? '&' : '?'}${query('', { cursor }).slice(1)}`;
+  // Later pages are not polled, so their rows do not move while the user reads them.
+  const { data, error } = useAnswer<List<T>>(pagePath, { every_ms: Infinity });
   return (
     <div className="next-page">
       {data ? (
@@ -40,7 +40,7 @@ function Page<T>({ path, cursor, text, children }: MoreProps<T> & { cursor: stri
           <More path={path} cursor={data.next_cursor} text={text} children={children} />
         </>
       ) : (
-        <p className="soft">{error ? `This could not be read: ${error.message}` : 'Reading…'}</p>
+        <p className="muted">{error ? `Failed to load: ${error.message}` : 'Loading…'}</p>
       )}
     </div>
   );

@@ -1,11 +1,11 @@
-/** How many jobs wait for what. */
+/** Shows the number of waiting jobs for each wait reason. */
 import type { ReactNode } from 'react';
-import type { WaitReasons } from '../../../admin/contract/index.js';
+import type { WaitReasonCounts } from '../../../admin/contract/index.js';
 import { reasonWords } from '../messages/jobs.js';
 import { countText } from '../messages/numbers.js';
 import { Icon } from './icon.js';
 
-export const Reasons = ({ reasons, target }: Pick<WaitReasons, 'reasons'> & { target?: string }): ReactNode => (
+export const Reasons = ({ reasons, target }: { reasons: Partial<WaitReasonCounts>; target?: string }): ReactNode => (
   <ul className="reasons">
     {reasonWords(reasons, target).map(({ reason, icon, count, text }) => (
       <li key={reason}>

@@ -1,4 +1,4 @@
-/** What is selected, and what can be done with it. */
+/** Bar that shows the number of selected jobs and the actions available for them. */
 import type { ReactNode } from 'react';
 import type { Status } from '../../../admin/contract/index.js';
 import { ask } from '../state/question.js';
@@ -8,22 +8,22 @@ import { Decide } from './decide.js';
 import { Change } from './small.js';
 
 export function SelectionBar({ status }: { status: Status }): ReactNode {
-  const picks = useSelection();
-  if (picks.length === 0) return null;
-  const [only] = picks;
-  const waits = status === 'PENDING';
+  const selection = useSelection();
+  if (selection.length === 0) return null;
+  const [only] = selection;
+  const isWaiting = status === 'PENDING';
   return (
     <div className="selection" role="region" aria-label="Selection">
       <p>
-        <b>{countText(totalOf(picks))} selected</b>{' '}
-        {picks.length === 1 && only!.filter && <span>{`all ${waits ? '' : 'with '}${only!.name}`}</span>}
+        <b>{countText(totalOf(selection))} selected</b>{' '}
+        {selection.length === 1 && only!.filter && <span>{`all ${isWaiting ? '' : 'with '}${only!.name}`}</span>}
       </p>
-      {waits ? (
-        <Change needs="admin" look="main" onClick={() => ask({ kind: 'cancel_waiting', picks })}>
+      {isWaiting ? (
+        <Change minRole="admin" variant="main" onClick={() => ask({ kind: 'cancel_waiting', selection })}>
           Cancel…
         </Change>
       ) : (
-        <Decide picks={picks} />
+        <Decide selection={selection} />
       )}
       <button type="button" className="quiet" onClick={selectNothing}>
         Clear <kbd>esc</kbd>

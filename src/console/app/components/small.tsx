@@ -1,4 +1,4 @@
-/** Small parts that every view uses. */
+/** Small components shared by all views. */
 import { useEffect, useState, type ButtonHTMLAttributes, type ReactNode } from 'react';
 import { useLost, useMay } from '../api/session.js';
 import type { Role } from '../../../admin/contract/index.js';
@@ -7,29 +7,29 @@ import { useTimes } from '../state/times.js';
 import { msOf } from '../messages/times.js';
 import { Icon, type IconName } from './icon.js';
 
-/** Absolute first, the distance beside it. */
+/** Shows an absolute time and, unless `short` is set, the relative time. */
 export function When({ at, short }: { at: string; short?: boolean }): ReactNode {
   const times = useTimes();
   return (
     <time dateTime={at} title={new Date(msOf(at)).toISOString()}>
-      {times.date(at)} {!short && <small>{times.away(at)}</small>}
+      {times.date(at)} {!short && <small>{times.relative(at)}</small>}
     </time>
   );
 }
 
-interface ChangeProps extends ButtonHTMLAttributes<HTMLButtonElement> {
-  /** What is needed for it: people who may not do it do not see it. */
-  needs?: Role;
-  look?: 'main' | 'quiet' | 'danger' | '';
+interface ActionButtonProps extends ButtonHTMLAttributes<HTMLButtonElement> {
+  /** The button is hidden from users who lack this role. Default: `operate`. */
+  minRole?: Role;
+  variant?: 'main' | 'quiet' | 'danger' | '';
 }
 
-/** A button that changes something: switched off while nobody answers. */
-export function Change({ needs = 'operate', look = '', children, ...rest }: ChangeProps): ReactNode {
-  const may = useMay(needs);
-  const lost = useLost() !== undefined;
-  if (!may) return null;
+/** Button for an admin action. Disabled while the API is unreachable. */
+export function Change({ minRole = 'operate', variant = '', children, ...rest }: ActionButtonProps): ReactNode {
+  const allowed = useMay(minRole);
+  const disconnected = useLost() !== undefined;
+  if (!allowed) return null;
   return (
-    <button type="button" className={`button ${look}`} disabled={lost} {...rest}>
+    <button type="button" className={`button ${variant}`} disabled={disconnected} {...rest}>
       {children}
     </button>
   );
@@ -44,18 +44,18 @@ export function CopyButton({
   children: ReactNode;
   className?: string;
 }): ReactNode {
-  const [said, say] = useState<string>();
+  const [status, setStatus] = useState<string>();
   const copy = (): void => {
-    // Without https a browser has no clipboard for a page.
+    // The Clipboard API is available only in secure contexts (HTTPS or localhost).
     const done = navigator.clipboard?.writeText(text()) ?? Promise.reject(new Error('no clipboard'));
     void done.then(
-      () => say('Copied'),
-      () => say('This browser does not let a page copy'),
+      () => setStatus('Copied'),
+      () => setStatus('Clipboard not available'),
     );
   };
   return (
     <button type="button" className={className} onClick={copy}>
-      <span role="status">{said ?? children}</span>
+      <span role="status">{status ?? children}</span>
     </button>
   );
 }
@@ -63,14 +63,14 @@ export function CopyButton({
 export function Nothing({ title, children }: { title: string; children?: ReactNode }): ReactNode {
   useTitle(title);
   return (
-    <div className="nothing">
+    <div className="empty-state">
       <h1>{title}</h1>
       <div>{children}</div>
     </div>
   );
 }
 
-/** The shape of what comes; it shows after 300 ms, so that a quick answer shows none of it. */
+/** Loading skeleton. It appears after 300 ms, so that fast responses cause no flicker. */
 export function Loading(): ReactNode {
   return (
     <div className="loading" role="status" aria-label="Loading">
@@ -83,18 +83,18 @@ export function Loading(): ReactNode {
   );
 }
 
-/** Instead of a view that could not be read. While nothing is answered, the line above the view says why. */
+/** Replaces a view whose data has not loaded. During an outage, the banner above it shows the cause. */
 export function Failed({ error }: { error?: Error }): ReactNode {
-  const lost = useLost() !== undefined;
+  const disconnected = useLost() !== undefined;
   if (!error) return <Loading />;
   return (
-    <Nothing title="This could not be read.">
+    <Nothing title="Failed to load.">
       <p>
-        {lost ? (
-          'It comes by itself as soon as there is an answer.'
+        {disconnected ? (
+          'This view loads automatically when the connection is restored.'
         ) : (
           <>
-            The server said: <span className="error">{error.message}</span>
+            Error: <span className="error">{error.message}</span>
           </>
         )}
       </p>
@@ -102,7 +102,7 @@ export function Failed({ error }: { error?: Error }): ReactNode {
   );
 }
 
-/** The answer of a view stands in the tab as well. */
+/** Shows the view's headline as the title of the browser tab. */
 function useTitle(title: string): void {
   useEffect(() => {
     document.title = [title, settings.environment, 'Sidelane'].filter(Boolean).join(' · ');
@@ -110,7 +110,7 @@ function useTitle(title: string): void {
 }
 
 interface HeadProps {
-  /** The answer to the question of the view, not its name. */
+  /** A status summary such as "3 jobs are dead.", not the name of the view. */
   title: string;
   icon?: IconName;
   lead?: ReactNode;

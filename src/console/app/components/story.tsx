@@ -1,4 +1,4 @@
-/** Jobs of one key over all targets: the whole story of an order. */
+/** Lists the jobs that share one key across all targets, for example all jobs for one order. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
@@ -7,17 +7,20 @@ import { troubleFirst } from '../messages/find.js';
 import { stateText } from '../messages/job.js';
 import { Icon } from './icon.js';
 
-const ICONS = { DONE: 'well', DEAD: 'dead', RUNNING: 'running', PENDING: 'late' } as const;
+const ICONS = { DONE: 'success', DEAD: 'dead', RUNNING: 'running', PENDING: 'late' } as const;
 
-export function Story({ jobs, here }: { jobs: readonly Job[]; here?: string }): ReactNode {
+export function Story({ jobs, currentId }: { jobs: readonly Job[]; currentId?: string }): ReactNode {
   const times = useTimes();
   return (
-    <ul className="story">
+    <ul className="key-history">
       {troubleFirst(jobs).map((job) => (
-        <li key={job._id} className={[job.status.toLowerCase(), job._id === here && 'here'].filter(Boolean).join(' ')}>
+        <li
+          key={job._id}
+          className={[job.status.toLowerCase(), job._id === currentId && 'current'].filter(Boolean).join(' ')}
+        >
           <Icon name={ICONS[job.status]} />
           <p>
-            <a href={jobLink(job._id)} aria-current={job._id === here || undefined}>
+            <a href={jobLink(job._id)} aria-current={job._id === currentId || undefined}>
               {job.target}
             </a>
             {job.version > 0 && <small> v{job.version}</small>}

@@ -1,4 +1,4 @@
-/** A table whose rows are laid out as a grid: columns when wide, two or three lines a row when narrow. */
+/** A table laid out with CSS grid. On narrow screens each row wraps to two or three lines. */
 import type { MouseEvent, ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
 import { go } from '../state/address.js';
@@ -11,7 +11,7 @@ export function Table({ name, heads, children }: { name: string; heads: ReactNod
         <tr role="row">
           {heads.map((head, i) => (
             <th key={i} role="columnheader" scope="col">
-              {head || <span className="unseen">What can be done</span>}
+              {head || <span className="sr-only">Actions</span>}
             </th>
           ))}
         </tr>
@@ -24,8 +24,8 @@ export function Table({ name, heads, children }: { name: string; heads: ReactNod
 /** A click anywhere in the row follows its link. */
 export function Row({ cells, href, kind }: { cells: ReactNode[]; href?: string; kind?: string }): ReactNode {
   const open = ({ target }: MouseEvent): void => {
-    const own = (target as Element).closest('a, button, input, label');
-    if (href && !own && !getSelection()?.toString()) go(href);
+    const control = (target as Element).closest('a, button, input, label');
+    if (href && !control && !getSelection()?.toString()) go(href);
   };
   return (
     <tr role="row" className={[kind, href && 'link'].filter(Boolean).join(' ') || undefined} onClick={open}>
@@ -38,7 +38,7 @@ export function Row({ cells, href, kind }: { cells: ReactNode[]; href?: string; 
   );
 }
 
-/** What a job is called in a list: its key, or its id where it has none. */
+/** Links to a job. The label is the job's key, or the end of its id if it has no key. */
 export function KeyLink({ job }: { job: Pick<Job, '_id' | 'key' | 'version'> }): ReactNode {
   return (
     <>

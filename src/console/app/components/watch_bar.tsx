@@ -1,4 +1,4 @@
-/** What becomes of the jobs that were just changed. It stays until somebody closes it. */
+/** Shows the progress and result of the user's last action until the user closes the bar. */
 import type { ReactNode } from 'react';
 import { ask } from '../state/question.js';
 import { totalOf } from '../state/selection.js';
@@ -9,12 +9,12 @@ import { jobsOf, watchWords } from '../messages/retry.js';
 import { Icon } from './icon.js';
 
 export function WatchBar(): ReactNode {
-  const watched = useWatched();
+  const tracked = useWatched();
   return (
-    <div className="watch" role="status">
-      {watched && (
+    <div className="action-progress" role="status">
+      {tracked && (
         <div>
-          {'change' in watched ? <Changed {...watched} /> : <Words {...watched} />}
+          {'change' in tracked ? <Progress {...tracked} /> : <Message {...tracked} />}
           <button type="button" className="quiet" aria-label="Close" onClick={stopWatching}>
             <Icon name="close" />
           </button>
@@ -24,31 +24,31 @@ export function WatchBar(): ReactNode {
   );
 }
 
-const Words = ({ title, text }: Said): ReactNode => (
+const Message = ({ title, text }: Said): ReactNode => (
   <p>
     <b>{title}</b> <span>{text}</span>
   </p>
 );
 
-function Changed({ change, count, outcome, rest = [], left, remaining }: Watched): ReactNode {
+function Progress({ change, count, outcome, rest = [], left, remaining }: Watched): ReactNode {
   const retried = change === 'retry';
-  const words = retried ? watchWords(outcome, count, left) : cancelledWords(outcome, count, remaining);
-  const { over, well } = words;
-  const goOn = (): void =>
-    ask(retried ? { kind: 'retry', picks: rest, rest: true } : { kind: 'cancel_waiting', picks: rest });
+  const message = retried ? watchWords(outcome, count, left) : cancelledWords(outcome, count, remaining);
+  const { finished, success } = message;
+  const openDialogForRest = (): void =>
+    ask(retried ? { kind: 'retry', selection: rest, rest: true } : { kind: 'cancel_waiting', selection: rest });
   return (
     <>
-      <Words {...words} />
-      {retried && !over && (
+      <Message {...message} />
+      {retried && !finished && (
         <progress
           max={jobsOf(outcome)}
           value={jobsOf(outcome) - outcome.waiting - outcome.running}
-          aria-label="Ended"
+          aria-label="Finished jobs"
         />
       )}
-      {(retried ? well : !over) && rest.length > 0 && (
-        <button type="button" className="button main" onClick={goOn}>
-          {retried ? 'Retry' : 'Cancel'} the other {countText(retried ? totalOf(rest) : outcome.waiting)}…
+      {(retried ? success : !finished) && rest.length > 0 && (
+        <button type="button" className="button main" onClick={openDialogForRest}>
+          {retried ? 'Retry' : 'Cancel'} the remaining {countText(retried ? totalOf(rest) : outcome.waiting)}…
         </button>
       )}
     </>

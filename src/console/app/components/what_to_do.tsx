@@ -1,4 +1,4 @@
-/** A link to the page that says what to do about something. It opens beside the console, which stays as it is. */
+/** Link to the runbook section for an issue. Opens in a new tab. */
 import type { ReactNode } from 'react';
 import { settings } from '../settings.js';
 import { runbookOf, type Trouble } from '../messages/runbook.js';
@@ -7,8 +7,8 @@ export function WhatToDo({ about, of }: { about: Trouble; of?: string }): ReactN
   const href = runbookOf(settings.runbook, about, of);
   return (
     href && (
-      <a className="what-to-do" href={href} target="_blank" rel="noreferrer">
-        What to do{of && <span className="unseen"> about {of}</span>}
+      <a className="runbook-link" href={href} target="_blank" rel="noreferrer">
+        Runbook{of && <span className="sr-only"> for {of}</span>}
       </a>
     )
   );

@@ -1,9 +1,9 @@
-/** Cancels jobs that wait. They are counted first: between the list and this question some have run. */
+/** Dialog for cancelling waiting jobs. It counts them again, because some may have run since the list was loaded. */
 import type { ReactNode } from 'react';
 import { useAnswer } from '../api/answers.js';
 import type { Target } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { selectNothing, totalOf, type Pick } from '../state/selection.js';
+import { selectNothing, totalOf, type SelectionItem } from '../state/selection.js';
 import { watchCancelled } from '../state/watch.js';
 import { cancelChecks } from '../messages/cancel.js';
 import { selectedText } from '../messages/jobs.js';
@@ -14,34 +14,34 @@ import { Confirm, type Say } from './confirm.js';
 import { useOnce } from './once.js';
 import { Save, useTypedNumber } from './remove.js';
 
-export function CancelWaiting({ picks }: { picks: readonly Pick[] }): ReactNode {
+export function CancelWaiting({ selection }: { selection: readonly SelectionItem[] }): ReactNode {
   const times = useTimes();
-  const { data: counted, error } = useOnce(picks, () => countWaiting(picks));
-  const [{ target: name }] = picks as [Pick];
-  const one = picks.every((pick) => pick.target === name);
-  const { data: target } = useAnswer<Target>(one ? `targets/${encodeURIComponent(name)}` : undefined);
-  const total = counted ?? totalOf(picks);
-  const [sure, typeNumber] = useTypedNumber(total);
+  const { data: counted, error } = useOnce(selection, () => countWaiting(selection));
+  const [{ target: name }] = selection as [SelectionItem];
+  const hasOneTarget = selection.every((item) => item.target === name);
+  const { data: target } = useAnswer<Target>(hasOneTarget ? `targets/${encodeURIComponent(name)}` : undefined);
+  const total = counted ?? totalOf(selection);
+  const [confirmed, countField] = useTypedNumber(total);
   const jobs = plural(total, 'job');
-  const act = async (reason: string | undefined, say: Say): Promise<void> => {
-    const progress = (count: number): boolean => say(`Cancelled ${countText(count)}…`);
-    const cancelled = await cancelWaiting({ picks, reason, progress });
+  const onConfirm = async (reason: string | undefined, reportProgress: Say): Promise<void> => {
+    const progress = (count: number): boolean => reportProgress(`Cancelled ${countText(count)}…`);
+    const cancelled = await cancelWaiting({ selection, reason, progress });
     selectNothing();
     watchCancelled(cancelled, name);
   };
   return (
     <Confirm
       danger
-      ready={counted !== undefined && sure && numberOf(total) > 0}
+      ready={counted !== undefined && confirmed && numberOf(total) > 0}
       title={`Cancel ${jobs}?`}
-      yes={`Cancel ${jobs}`}
-      no={verb(total, 'Keep it', 'Keep them')}
-      act={act}
+      confirmLabel={`Cancel ${jobs}`}
+      dismissLabel={verb(total, 'Keep job', 'Keep jobs')}
+      onConfirm={onConfirm}
     >
-      <p>{selectedText(picks, times, 'waiting')}</p>
+      <p>{selectedText(selection, times, 'waiting')}</p>
       <Checks checks={cancelChecks(error ?? counted, target)} />
-      <Save picks={picks} of={total} status="PENDING" />
-      {typeNumber}
+      <Save selection={selection} of={total} status="PENDING" />
+      {countField}
     </Confirm>
   );
 }

@@ -1,4 +1,4 @@
-/** The questions before all other changes: of one job, a target, a schedule, a pod. */
+/** Confirmation dialogs for actions on a single job, target, schedule or pod. */
 import { useState, type ReactNode } from 'react';
 import { useAnswer } from '../api/answers.js';
 import { change, read } from '../api/client.js';
@@ -14,35 +14,36 @@ import { Confirm } from './confirm.js';
 import { useOnce } from './once.js';
 
 const path = (...parts: string[]): string => parts.map(encodeURIComponent).join('/');
-type Named = Pick<Job, '_id' | 'key' | 'target'>;
-const nameOf = ({ key, target }: Named): string => `${key ?? 'a job'} of ${target}`;
+type JobRef = Pick<Job, '_id' | 'key' | 'target'>;
+const nameOf = ({ key, target }: JobRef): string => `${key ?? 'a job'} in ${target}`;
 
-export function Cancel({ job }: { job: Named }): ReactNode {
+export function Cancel({ job }: { job: JobRef }): ReactNode {
   return (
     <Confirm
       title={`Cancel ${nameOf(job)}?`}
-      yes="Cancel the job"
-      no="Let it go on"
+      confirmLabel="Cancel job"
+      dismissLabel="Keep job"
       danger
-      act={(reason) => change('POST', path('jobs', job._id, 'cancel'), { reason })}
+      onConfirm={(reason) => change('POST', path('jobs', job._id, 'cancel'), { reason })}
     >
       <p>
-        If it runs, its handler is told to stop within a few seconds. Then it is removed, and nobody can bring it back.
+        If the job is running, its handler receives an abort signal within a few seconds. The job is then deleted
+        permanently.
       </p>
     </Confirm>
   );
 }
 
-export function RunNow({ job }: { job: Named }): ReactNode {
+export function RunNow({ job }: { job: JobRef }): ReactNode {
   const times = useTimes();
-  const act = async (reason: string | undefined): Promise<void> => {
+  const onConfirm = async (reason: string | undefined): Promise<void> => {
     const after = await change<Job>('POST', path('jobs', job._id, 'run_now'), { reason });
     if (after.status !== 'PENDING' || !after.wait_reason || after.wait_reason === 'due') return;
-    tell({ title: `${capital(nameOf(job))} still waits:`, text: `${whyItWaits(after, times).text}.` });
+    tell({ title: `${capital(nameOf(job))} has not started:`, text: `${whyItWaits(after, times).text}.` });
   };
   return (
-    <Confirm title={`Run ${nameOf(job)} now?`} yes="Run it now" act={act}>
-      <p>It does not wait for its time. Older jobs of its key still go first.</p>
+    <Confirm title={`Run ${nameOf(job)} now?`} confirmLabel="Run now" onConfirm={onConfirm}>
+      <p>The job becomes due immediately. Older jobs with the same key still run first.</p>
     </Confirm>
   );
 }
@@ -51,13 +52,13 @@ export function Pause({ target }: { target: string }): ReactNode {
   return (
     <Confirm
       title={`Pause ${target}?`}
-      yes="Pause"
-      reason={{ label: 'Reason, and until when', placeholder: 'Broker upgrade until 04:00', required: true }}
-      act={(reason) => change('POST', path('targets', target, 'pause'), { reason })}
+      confirmLabel="Pause"
+      reason={{ label: 'Reason and expected duration', placeholder: 'Broker upgrade until 04:00', required: true }}
+      onConfirm={(reason) => change('POST', path('targets', target, 'pause'), { reason })}
     >
       <p>
-        Within fifteen seconds nothing new starts, until somebody resumes it. What runs now runs on. Waiting costs no
-        attempts.
+        The pause takes effect within 15 seconds and lasts until the target is resumed. Running jobs continue. Waiting
+        jobs use no attempts.
       </p>
     </Confirm>
   );
@@ -69,10 +70,10 @@ export function Resume({ target }: { target: string }): ReactNode {
   return (
     <Confirm
       title={`Resume ${target}?`}
-      yes="Resume"
+      confirmLabel="Resume"
       ready={data?.state === 'paused'}
       reason={{ label: 'Reason', placeholder: 'The broker is back', required: true }}
-      act={(reason) => change('POST', path('targets', target, 'resume'), { reason, since: data?.since })}
+      onConfirm={(reason) => change('POST', path('targets', target, 'resume'), { reason, since: data?.since })}
     >
       {data ? (
         <>
@@ -80,29 +81,29 @@ export function Resume({ target }: { target: string }): ReactNode {
           {data.state === 'paused' && <p>{resumeText(data, times)}</p>}
         </>
       ) : (
-        <p>{error ? `It could not be read: ${error.message}. Close this and try again.` : 'Reading…'}</p>
+        <p>{error ? `Failed to load the target: ${error.message}. Close this dialog and try again.` : 'Loading…'}</p>
       )}
     </Confirm>
   );
 }
 
-const SCHEDULE = {
+const SCHEDULE_ACTIONS = {
   schedule_run: {
     title: (code: string) => `Run ${code} now?`,
-    yes: 'Run it',
-    text: 'One extra run, beside its usual times. It waits if one runs already.',
+    confirmLabel: 'Run now',
+    text: 'Starts one extra run in addition to the scheduled runs. If a run is in progress, the extra run waits for it.',
     action: 'run_now',
   },
-  schedule_on: {
-    title: (code: string) => `Switch ${code} on?`,
-    yes: 'Switch on',
-    text: 'It runs at its next usual time. What it missed is not made up for.',
+  schedule_enable: {
+    title: (code: string) => `Enable ${code}?`,
+    confirmLabel: 'Enable',
+    text: 'The schedule runs at its next scheduled time. Runs missed while it was disabled are not made up.',
     action: 'enable',
   },
-  schedule_off: {
-    title: (code: string) => `Switch ${code} off?`,
-    yes: 'Switch off',
-    text: 'No new slot comes until somebody switches it on again. What runs now runs on, and a run that waits for its next try still starts.',
+  schedule_disable: {
+    title: (code: string) => `Disable ${code}?`,
+    confirmLabel: 'Disable',
+    text: 'No new runs are scheduled until the schedule is enabled again. A run in progress continues, and a pending retry still starts.',
     action: 'disable',
   },
 } as const;
@@ -111,73 +112,73 @@ export function ScheduleChange({
   kind,
   schedule: { code },
 }: {
-  kind: keyof typeof SCHEDULE;
+  kind: keyof typeof SCHEDULE_ACTIONS;
   schedule: Schedule;
 }): ReactNode {
-  const { title, yes, text, action } = SCHEDULE[kind];
+  const { title, confirmLabel, text, action } = SCHEDULE_ACTIONS[kind];
   return (
     <Confirm
       title={title(code)}
-      yes={yes}
-      act={(reason) => change('POST', path('schedules', code, action), { reason })}
+      confirmLabel={confirmLabel}
+      onConfirm={(reason) => change('POST', path('schedules', code, action), { reason })}
     >
       <p>{text}</p>
     </Confirm>
   );
 }
 
-/** An empty field gives the schedule back the time that stands in its code. */
+/** Overrides a schedule's cron expression. Submitting an empty field or the default expression clears the override. */
 export function ScheduleTime({ schedule }: { schedule: Schedule }): ReactNode {
   const { code, cron, cron_override, timezone, override_timezone = timezone } = schedule;
-  const [line, type] = useState(cron_override ?? cron);
-  const own = line.trim() === '' || line.trim() === cron;
-  const words = cronText(line);
+  const [expression, setExpression] = useState(cron_override ?? cron);
+  const usesDefault = expression.trim() === '' || expression.trim() === cron;
+  const description = cronText(expression);
   return (
     <Confirm
-      title={`Change when ${code} runs?`}
-      yes={own ? 'Use its own time' : 'Change the time'}
-      ready={own ? cron_override !== undefined : line.trim() !== cron_override}
-      act={(reason) =>
-        own
+      title={`Override the cron expression of ${code}?`}
+      confirmLabel={usesDefault ? 'Clear override' : 'Override'}
+      ready={usesDefault ? cron_override !== undefined : expression.trim() !== cron_override}
+      onConfirm={(reason) =>
+        usesDefault
           ? change('DELETE', path('schedules', code, 'cron_override'), { reason })
-          : change('PUT', path('schedules', code, 'cron_override'), { cron_override: line.trim(), reason })
+          : change('PUT', path('schedules', code, 'cron_override'), { cron_override: expression.trim(), reason })
       }
     >
       <p>
-        Its code says {cronText(cron)} <code>{cron}</code> ({timezone}). What you write here stands above that until
-        somebody takes it back.
+        The default is {cronText(cron)} <code>{cron}</code> ({timezone}). An override applies until it is cleared. To
+        clear it, empty the field.
       </p>
       <label className="field">
-        Cron line
+        Cron expression
         <input
           className="code"
-          value={line}
-          onChange={({ target }) => type(target.value)}
+          value={expression}
+          onChange={({ target }) => setExpression(target.value)}
           spellCheck={false}
           autoComplete="off"
         />
         <small>
-          {words} ({own ? timezone : override_timezone})
+          {description} ({usesDefault ? timezone : override_timezone})
         </small>
       </label>
     </Confirm>
   );
 }
 
-export function PodChange({ pod, wake }: { pod: string; wake: boolean }): ReactNode {
+export function PodChange({ pod, undrain }: { pod: string; undrain: boolean }): ReactNode {
   const name = podName(pod);
   const { data } = useAnswer<Pick<Overview, 'pods'>>('overview');
-  const others = data?.pods.some((other) => other.live && !other.quiet && other.pod !== pod) ?? true;
+  const hasOtherPods = data?.pods.some((other) => other.live && !other.quiet && other.pod !== pod) ?? true;
   return (
     <Confirm
-      title={wake ? `Give ${name} new work again?` : `Give ${name} no new work?`}
-      yes={wake ? 'Wake it' : 'Let it rest'}
-      act={(reason) => change('POST', path('pods', pod, 'quiet'), { quiet: !wake, reason })}
+      title={undrain ? `Undrain ${name}?` : `Drain ${name}?`}
+      confirmLabel={undrain ? 'Undrain' : 'Drain'}
+      onConfirm={(reason) => change('POST', path('pods', pod, 'quiet'), { quiet: !undrain, reason })}
     >
       <p>
-        {wake
-          ? 'It takes its share of partitions and long jobs again.'
-          : `What it runs now runs on. ${others ? 'The other pods take its partitions and all new jobs' : 'There is no other pod: nothing new starts at all'}, until somebody wakes it.`}
+        {undrain
+          ? 'The pod takes its share of partitions and long-lane jobs again.'
+          : `Running jobs continue. ${hasOtherPods ? 'The other pods take over its partitions and all new jobs' : 'No other pod is available, so no new jobs start'} until this pod is undrained.`}
       </p>
     </Confirm>
   );

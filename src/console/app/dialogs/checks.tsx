@@ -1,12 +1,12 @@
-/** What a change will do, point by point, and what has to be ticked before it. */
+/** Lists the consequences of an action, with a required checkbox for each one that the user must acknowledge. */
 import type { ReactNode } from 'react';
 import { Icon } from '../components/icon.js';
 import type { Check } from '../messages/retry.js';
 
 export const Checks = ({ checks }: { checks: readonly Check[] }): ReactNode => (
   <ul className="checks">
-    {checks.map(({ icon, careful, text, confirm }) => (
-      <li key={text} className={careful ? 'careful' : undefined}>
+    {checks.map(({ icon, warning, text, confirm }) => (
+      <li key={text} className={warning ? 'warning' : undefined}>
         <Icon name={icon} />
         <span>{text}</span>
         {confirm && (

@@ -1,4 +1,4 @@
-/** Asks before something changes: what will happen, the reason, and afterwards what the server said if it said no. */
+/** Generic confirmation dialog: describes an action, asks for a reason, runs the action and shows any error. */
 import { useEffect, useRef, useState, type FormEvent, type ReactNode } from 'react';
 import { refreshChanged } from '../api/answers.js';
 import { ApiError } from '../api/client.js';
@@ -7,65 +7,65 @@ import { tell } from '../state/watch.js';
 import { refusalOf, type Refusal } from '../messages/refusal.js';
 import { Dialog } from './dialog.js';
 
-/** Tells how far it is. False: somebody has closed the question, and wants no more of it. */
+/** Shows a progress message. Returns false if the user has closed the dialog, which means the action should stop. */
 export type Say = (progress: string) => boolean;
 
 interface ConfirmProps {
   title: string;
-  yes: string;
-  no?: string;
-  /** Removes something for good. */
+  confirmLabel: string;
+  dismissLabel?: string;
+  /** Marks the action as destructive. */
   danger?: boolean;
-  /** What must be true first. */
+  /** The confirm button is disabled while this is false. */
   ready?: boolean;
   reason?: { label: string; placeholder: string; required: boolean };
-  act(reason: string | undefined, say: Say): Promise<unknown>;
+  onConfirm(reason: string | undefined, reportProgress: Say): Promise<unknown>;
   children: ReactNode;
 }
 
-const REASON = { label: 'Reason', placeholder: 'Others read it in the audit', required: false };
+const DEFAULT_REASON = { label: 'Reason', placeholder: 'Recorded in the audit log', required: false };
 
 export function Confirm({
   title,
-  yes,
-  no = 'Cancel',
+  confirmLabel,
+  dismissLabel = 'Cancel',
   danger,
   ready = true,
-  reason = REASON,
-  act,
+  reason = DEFAULT_REASON,
+  onConfirm,
   children,
 }: ConfirmProps): ReactNode {
-  const [refusal, refuse] = useState<Refusal>();
-  const [working, work] = useState<string>();
-  const [typed, type] = useState(false);
+  const [failure, setFailure] = useState<Refusal>();
+  const [progressText, setProgressText] = useState<string>();
+  const [isDirty, setDirty] = useState(false);
   const field = useRef<HTMLInputElement>(null);
   const open = useRef(true);
   useEffect(() => () => void (open.current = false), []);
-  const say: Say = (progress) => {
-    work(progress);
+  const reportProgress: Say = (progress) => {
+    setProgressText(progress);
     return open.current;
   };
 
   const submit = async (event: FormEvent): Promise<void> => {
     event.preventDefault();
-    if (working !== undefined || !ready) return;
-    work('');
-    refuse(undefined);
+    if (progressText !== undefined || !ready) return;
+    setProgressText('');
+    setFailure(undefined);
     try {
-      await act(field.current?.value.trim() || undefined, say);
-      if (open.current) close(); // else another question may be open by now
+      await onConfirm(field.current?.value.trim() || undefined, reportProgress);
+      if (open.current) close(); // if this dialog is closed, `close()` could close a different one
     } catch (error) {
-      const refusal = refusalOf(error instanceof ApiError ? error : new ApiError(400, 'failed', String(error)));
-      if (open.current) refuse(refusal);
-      else tell({ ...refusal, title: `${title} ${refusal.title}` });
+      const failure = refusalOf(error instanceof ApiError ? error : new ApiError(400, 'failed', String(error)));
+      if (open.current) setFailure(failure);
+      else tell({ ...failure, title: `${title} ${failure.title}` });
     }
-    work(undefined);
+    setProgressText(undefined);
     refreshChanged();
   };
 
   return (
-    <Dialog name="ask" stays={typed || working !== undefined}>
-      <form onSubmit={(event) => void submit(event)} onInput={() => type(true)}>
+    <Dialog name="confirm" keepOpen={isDirty || progressText !== undefined}>
+      <form onSubmit={(event) => void submit(event)} onInput={() => setDirty(true)}>
         <h2 id="dialog-title" tabIndex={-1} autoFocus={!danger}>
           {title}
         </h2>
@@ -81,20 +81,20 @@ export function Confirm({
             autoComplete="off"
           />
         </label>
-        {refusal && (
-          <div className="refusal" role="alert">
-            <b>{refusal.title}</b> {refusal.text}
+        {failure && (
+          <div className="action-error" role="alert">
+            <b>{failure.title}</b> {failure.text}
           </div>
         )}
         <footer>
-          {/* First in the page, so that Enter in a field means it; on the screen it stands last. */}
-          {!refusal?.final && (
-            <button className={`button main ${danger ? 'danger' : ''}`} disabled={!ready || working !== undefined}>
-              {working || yes}
+          {/* First in the DOM so that Enter in a field triggers it. CSS displays it last. */}
+          {!failure?.final && (
+            <button className={`button main ${danger ? 'danger' : ''}`} disabled={!ready || progressText !== undefined}>
+              {progressText || confirmLabel}
             </button>
           )}
           <button type="button" className="button" onClick={close}>
-            {refusal?.final || working === '' ? 'Close' : working ? 'Stop here' : no}
+            {failure?.final || progressText === '' ? 'Close' : progressText ? 'Stop' : dismissLabel}
           </button>
         </footer>
       </form>

@@ -1,18 +1,18 @@
-/** A native dialog: the browser keeps the focus inside, and closes on Esc. */
+/** Wraps the native modal `<dialog>`, which traps the focus and closes on Esc. */
 import { useEffect, useRef, type ReactNode } from 'react';
 import { close } from '../state/question.js';
 
 interface DialogProps {
   name: string;
   label?: string;
-  /** Something in it would be lost: a click beside it does not close it. */
-  stays?: boolean;
+  /** Ignores clicks on the backdrop, so that typed input or a running action is not lost. */
+  keepOpen?: boolean;
   children: ReactNode;
 }
 
-export function Dialog({ name, label, stays = false, children }: DialogProps): ReactNode {
+export function Dialog({ name, label, keepOpen = false, children }: DialogProps): ReactNode {
   const dialog = useRef<HTMLDialogElement>(null);
-  /** Whoever selects text with the mouse may let go of it outside. */
+  /** True if the click began on the backdrop. A text selection that only ends there must not close the dialog. */
   const outside = useRef(false);
   useEffect(() => {
     const element = dialog.current;
@@ -21,7 +21,7 @@ export function Dialog({ name, label, stays = false, children }: DialogProps): R
     element?.querySelector<HTMLElement>('[data-first]')?.focus();
     return () => {
       element?.close();
-      // The button may be gone with what it changed.
+      // The action may have removed the button that opened the dialog. In that case, focus `<main>`.
       (opener?.isConnected && opener !== document.body ? opener : document.querySelector('main'))?.focus({
         preventScroll: true,
       });
@@ -35,7 +35,7 @@ export function Dialog({ name, label, stays = false, children }: DialogProps): R
       {...labelled}
       onClose={close}
       onPointerDown={({ target }) => (outside.current = target === dialog.current)}
-      onClick={({ target }) => !stays && outside.current && target === dialog.current && close()}
+      onClick={({ target }) => !keepOpen && outside.current && target === dialog.current && close()}
     >
       {children}
     </dialog>

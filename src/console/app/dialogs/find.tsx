@@ -1,4 +1,4 @@
-/** Finds anything: what a support person asks first. An order gets its story; all else a place to go. */
+/** Global search dialog. Shows the job history for a key, and links to matching jobs, targets and schedules. */
 import {
   Fragment,
   Suspense,
@@ -23,59 +23,59 @@ import { jobName, stateText } from '../messages/job.js';
 import { countText } from '../messages/numbers.js';
 import { Dialog } from './dialog.js';
 
-const CALM_MS = 200;
-const PLACES = 6;
+const DEBOUNCE_MS = 200;
+const MAX_LINKS = 6;
 
 export function Find({ text = '' }: { text?: string }): ReactNode {
-  const [typed, type] = useState(text);
-  const wanted = typed.trim();
-  const [asked, ask] = useState(wanted);
-  const shown = useDeferredValue(asked); // the last answer stays until the next one is there
-  const old = shown !== wanted;
-  const places = usePlaces(shown);
+  const [typed, setTyped] = useState(text);
+  const term = typed.trim();
+  const [debounced, setDebounced] = useState(term);
+  const shown = useDeferredValue(debounced); // keeps the previous results visible while loading
+  const isStale = shown !== term;
+  const links = useNameMatches(shown);
   useEffect(() => {
-    const timer = setTimeout(() => ask(wanted), CALM_MS);
+    const timer = setTimeout(() => setDebounced(term), DEBOUNCE_MS);
     return () => clearTimeout(timer);
-  }, [wanted]);
+  }, [term]);
 
   const region = useRef<HTMLDivElement>(null);
-  const openFirst = (): void => region.current?.querySelector<HTMLElement>('a.main, .places a')?.click();
-  /** Pressed before the answer was there. */
+  const openFirst = (): void => region.current?.querySelector<HTMLElement>('a.main, .result-links a')?.click();
+  /** True if the user pressed Enter before the results arrived. */
   const entered = useRef(false);
   useEffect(() => {
-    if (old || !entered.current) return;
+    if (isStale || !entered.current) return;
     entered.current = false;
     openFirst();
-  }, [old]);
+  }, [isStale]);
 
-  const keys = (event: KeyboardEvent<HTMLDivElement>): void => {
+  const onKeyDown = (event: KeyboardEvent<HTMLDivElement>): void => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     const all = [...event.currentTarget.querySelectorAll<HTMLElement>('input, .found a')];
-    const at = all.indexOf(document.activeElement as HTMLElement);
-    if (event.key === 'Enter' && at === 0) {
+    const index = all.indexOf(document.activeElement as HTMLElement);
+    if (event.key === 'Enter' && index === 0) {
       event.preventDefault();
-      entered.current = old;
-      if (old) ask(wanted);
+      entered.current = isStale;
+      if (isStale) setDebounced(term);
       else openFirst();
     } else if (step) {
       event.preventDefault();
-      all[Math.max(0, Math.min(all.length - 1, at + step))]?.focus();
+      all[Math.max(0, Math.min(all.length - 1, index + step))]?.focus();
     }
   };
 
   return (
-    <Dialog name="find" label="Find">
-      <div onKeyDown={keys} onClick={({ target }) => (target as Element).closest('a') && close()}>
+    <Dialog name="find" label="Search">
+      <div onKeyDown={onKeyDown} onClick={({ target }) => (target as Element).closest('a') && close()}>
         <label>
           <Icon name="find" />
           <input
             type="search"
-            aria-label="Find"
-            placeholder="Order, key, id, dedupe key, trace, target, schedule"
+            aria-label="Search"
+            placeholder="Key, job ID, dedupe key, trace ID, target or schedule"
             value={typed}
             onChange={({ target }) => {
               entered.current = false;
-              type(target.value);
+              setTyped(target.value);
             }}
             autoComplete="off"
             spellCheck={false}
@@ -83,9 +83,9 @@ export function Find({ text = '' }: { text?: string }): ReactNode {
           />
           <kbd>esc</kbd>
         </label>
-        <div ref={region} className={old ? 'found old' : 'found'} aria-live="polite">
-          <Suspense fallback={<p className="soft">Looking…</p>}>
-            {shown === '' ? <Hint /> : <Answers text={shown} forms={formsOf(shown)} places={places} />}
+        <div ref={region} className={isStale ? 'found old' : 'found'} aria-live="polite">
+          <Suspense fallback={<p className="muted">Searching…</p>}>
+            {shown === '' ? <Hint /> : <Results text={shown} variants={formsOf(shown)} links={links} />}
           </Suspense>
         </div>
       </div>
@@ -94,47 +94,48 @@ export function Find({ text = '' }: { text?: string }): ReactNode {
 }
 
 const Hint = (): ReactNode => (
-  <p className="soft">An order number, a key, an id, or the name of a target or schedule: as it stands in the mail.</p>
+  <p className="muted">Enter a job key (such as an order number), an ID, or the name of a target or schedule.</p>
 );
 
-interface AnswersProps {
+interface ResultsProps {
   text: string;
-  /** Asked for one after the other, until one is known. */
-  forms: readonly string[];
-  places: readonly Place[];
+  /** Variants of the search text. They are tried in order until one has results. */
+  variants: readonly string[];
+  links: readonly ResultLink[];
 }
 
-function Answers({ text, forms: [form = text, ...others], places }: AnswersProps): ReactNode {
-  const { data, error } = useNeeded<Found>(query('search', { q: form }));
+function Results({ text, variants: [variant = text, ...others], links }: ResultsProps): ReactNode {
+  const { data, error } = useNeeded<Found>(query('search', { q: variant }));
   const jobs = data?.data ?? [];
-  if (data && jobs.length === 0 && others.length > 0) return <Answers text={text} forms={others} places={places} />;
+  if (data && jobs.length === 0 && others.length > 0) return <Results text={text} variants={others} links={links} />;
   const key = oneStory(jobs);
-  const named = places.filter(({ name }) => name.toLowerCase() === text.toLowerCase());
+  const named = links.filter(({ name }) => name.toLowerCase() === text.toLowerCase());
   return (
     <>
-      {!data && <Unanswered why={error?.message} />}
-      <Places places={named} />
-      {data && (key === undefined ? <Jobs found={data} /> : <OneStory found={data} name={key} />)}
-      <Places places={places.filter((place) => !named.includes(place))} />
-      {data && jobs.length === 0 && places.length === 0 && (
+      {!data && <SearchError message={error?.message} />}
+      <ResultLinks links={named} />
+      {data && (key === undefined ? <Jobs found={data} /> : <KeyResult found={data} name={key} />)}
+      <ResultLinks links={links.filter((link) => !named.includes(link))} />
+      {data && jobs.length === 0 && links.length === 0 && (
         <>
           <h3>{nothingText(text, data)}</h3>
           {data.only_newest !== undefined && (
             <p>
-              More wait than that. Before you send it again, look further for the key{' '}
+              More jobs are waiting. Before you enqueue the job again, search older jobs for the key{' '}
               {formsOf(text).map((key, index) => (
                 <Fragment key={key}>
                   {index > 0 && ' or '}
-                  <FurtherLink of={key}>{key}</FurtherLink>
+                  <OlderJobsLink of={key}>{key}</OlderJobsLink>
                 </Fragment>
               ))}
-              . That list knows keys only, no trace ids.
+              . That search matches keys only, not trace IDs.
             </p>
           )}
           <p>
-            It has to be the whole number. If it is{data.only_newest !== undefined && ' and no older one waits'}, the
-            job went through, somebody removed it, or it was never enqueued. Jobs that went through can be found while
-            their target keeps them; what people removed stands in the <a href="#/audit">audit</a>.
+            Search needs the complete key or ID. If it is complete
+            {data.only_newest !== undefined && ' and no older job is waiting'}, the job has succeeded, was deleted, or
+            was never enqueued. Completed jobs appear only while their target retains them. Skipped and cancelled jobs
+            are listed in the <a href="#/audit">audit log</a>.
           </p>
         </>
       )}
@@ -142,32 +143,32 @@ function Answers({ text, forms: [form = text, ...others], places }: AnswersProps
   );
 }
 
-const Unanswered = ({ why = 'no answer' }: { why?: string }): ReactNode => (
+const SearchError = ({ message = 'no response' }: { message?: string }): ReactNode => (
   <>
-    <h3>Nobody could look for it.</h3>
+    <h3>Search failed.</h3>
     <p>
-      The server said: <span className="error">{why}</span>. The engine itself may be well; try again in a moment.
+      Error: <span className="error">{message}</span>. Jobs may still be running normally. Try again in a moment.
     </p>
   </>
 );
 
-/** Page by page through all that wait. */
-const FurtherLink = ({ of, children = 'Look further' }: { of: string; children?: ReactNode }): ReactNode => (
+/** Links to the paginated list of waiting jobs with this key, which can reach jobs that the search did not scan. */
+const OlderJobsLink = ({ of, children = 'Search older jobs' }: { of: string; children?: ReactNode }): ReactNode => (
   <a href={jobsLink({ key: of, status: 'PENDING' })}>{children}</a>
 );
 
-function OneStory({ found, name }: { found: Found; name: string }): ReactNode {
+function KeyResult({ found, name }: { found: Found; name: string }): ReactNode {
   const { data: jobs } = found;
   const times = useTimes();
-  const open = jobs.find(({ status }) => status === 'DEAD') ?? jobs[0]!;
+  const mainJob = jobs.find(({ status }) => status === 'DEAD') ?? jobs[0]!;
   return (
     <>
       <h3>{name}</h3>
-      <p className="answer">{storyText(jobs, settings.names, times)}</p>
+      <p className="key-summary">{storyText(jobs, settings.names, times)}</p>
       <Story jobs={jobs} />
-      <Rest found={found} of={name} />
-      <a className="button main" href={jobLink(open._id)}>
-        Open {open.status === 'DEAD' ? 'the dead job' : 'the newest job'}
+      <IncompleteNotice found={found} of={name} />
+      <a className="button main" href={jobLink(mainJob._id)}>
+        Open {mainJob.status === 'DEAD' ? 'the dead job' : 'the newest job'}
       </a>
     </>
   );
@@ -175,70 +176,70 @@ function OneStory({ found, name }: { found: Found; name: string }): ReactNode {
 
 function Jobs({ found }: { found: Found }): ReactNode {
   const times = useTimes();
-  const places = found.data.map((job) => {
+  const links = found.data.map((job) => {
     const name = job.key ?? jobName(job, settings.names);
-    return { name, say: `${job.target}, ${stateText(job, times)}`, kind: 'job', href: jobLink(job._id) };
+    return { name, description: `${job.target}, ${stateText(job, times)}`, kind: 'job', href: jobLink(job._id) };
   });
   return (
     <>
-      <Places places={places} />
-      <Rest found={found} />
+      <ResultLinks links={links} />
+      <IncompleteNotice found={found} />
     </>
   );
 }
 
-/** What may be missing of what was found; `of`: its key, where it has one. */
-const Rest = ({ found: { data, more, only_newest }, of }: { found: Found; of?: string }): ReactNode => (
+/** Warns that the results may be incomplete. `of` is the key that all results share, if any. */
+const IncompleteNotice = ({ found: { data, more, only_newest }, of }: { found: Found; of?: string }): ReactNode => (
   <>
-    {more && <p className="soft">There are more.</p>}
+    {more && <p className="muted">Not all results are shown.</p>}
     {data.length > 0 && only_newest !== undefined && (
-      <p className="soft">
-        Of all that wait, only the newest {countText(only_newest)} were looked at.{' '}
-        {of !== undefined && <FurtherLink of={of} />}
+      <p className="muted">
+        Only the newest {countText(only_newest)} waiting jobs were searched.{' '}
+        {of !== undefined && <OlderJobsLink of={of} />}
       </p>
     )}
   </>
 );
 
-interface Place {
+interface ResultLink {
   name: string;
-  say: string;
+  description: string;
   kind: string;
   href: string;
 }
 
-/** Names that this page knows anyway. */
-function usePlaces(text: string): Place[] {
+/** Finds the targets, schedules and views whose name contains the text. */
+function useNameMatches(text: string): ResultLink[] {
   const { data: overview } = useAnswer<Overview>('overview');
   const { data: schedules } = useAnswer<List<Schedule>>('schedules');
-  // Of schedules from data there may be a million: no list has them, but each can be asked for by its full name.
+  // The list omits dynamic schedules, because there may be millions. Fetch such a schedule by its full name.
   const { data: named } = useAnswer<Schedule>(text.includes('/') ? `schedules/${encodeURIComponent(text)}` : undefined);
-  const wanted = text.toLowerCase();
+  const term = text.toLowerCase();
   const targets = (overview?.targets ?? []).map(({ name, state }) => ({
     name,
-    say: state,
+    description: state === 'open' ? 'active' : state,
     kind: 'target',
     href: targetLink(name),
   }));
-  const known = [...(schedules?.data ?? []), ...(named ? [named] : [])].map(({ code, enabled }) => {
-    return { name: code, say: enabled ? 'on' : 'off', kind: 'schedule', href: scheduleLink(code) };
+  const scheduleLinks = [...(schedules?.data ?? []), ...(named ? [named] : [])].map(({ code, enabled }) => {
+    return { name: code, description: enabled ? 'enabled' : 'disabled', kind: 'schedule', href: scheduleLink(code) };
   });
   const views = [
-    { name: 'dead jobs', say: 'all that wait for somebody', kind: 'view', href: jobsLink({ status: 'DEAD' }) },
+    { name: 'dead jobs', description: 'all jobs to retry or skip', kind: 'view', href: jobsLink({ status: 'DEAD' }) },
   ];
-  const found = [...targets, ...known, ...views].filter(({ name }) => name.toLowerCase().includes(wanted));
-  const exact = ({ name }: Place): number => Number(name.toLowerCase() === wanted);
-  return found.sort((a, b) => exact(b) - exact(a)).slice(0, PLACES);
+  const found = [...targets, ...scheduleLinks, ...views].filter(({ name }) => name.toLowerCase().includes(term));
+  const exact = ({ name }: ResultLink): number => Number(name.toLowerCase() === term);
+  return found.sort((a, b) => exact(b) - exact(a)).slice(0, MAX_LINKS);
 }
 
-function Places({ places }: { places: readonly Place[] }): ReactNode {
-  if (places.length === 0) return null;
+function ResultLinks({ links }: { links: readonly ResultLink[] }): ReactNode {
+  if (links.length === 0) return null;
   return (
-    <ul className="places">
-      {places.map(({ name, say, kind, href }) => (
+    <ul className="result-links">
+      {links.map(({ name, description, kind, href }) => (
         <li key={href}>
           <a href={href}>
-            <b>{name}</b> <span>{say}</span>
+            <b>{name}</b> <span>{description}</span>
             <small>{kind}</small>
           </a>
         </li>

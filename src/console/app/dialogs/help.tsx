@@ -1,26 +1,26 @@
-/** The keys, and who one is. */
+/** Help dialog: keyboard shortcuts and the signed-in user. */
 import type { ReactNode } from 'react';
 import { forgetToken, useSession } from '../api/session.js';
 import { token } from '../state/preferences.js';
 import { close } from '../state/question.js';
 import { Dialog } from './dialog.js';
 
-const KEYS: readonly (readonly [keys: string, what: string])[] = [
-  ['/', 'Find anything'],
+const SHORTCUTS: readonly (readonly [keys: string, description: string])[] = [
+  ['/', 'Search'],
   ['g o', 'Overview'],
   ['g j', 'Jobs'],
   ['g t', 'Targets'],
   ['g s', 'Schedules'],
   ['g a', 'Audit'],
-  ['j k', 'Next, previous row or job'],
-  ['enter', 'Open it'],
-  ['x', 'Select it'],
-  ['r', 'Retry what is selected'],
-  ['esc', 'Close, or select nothing'],
-  ['l', 'Stop and go on refreshing'],
-  ['u', 'Local time or UTC'],
-  ['t', 'Light or dark'],
-  ['?', 'These keys'],
+  ['j k', 'Next or previous row or job'],
+  ['enter', 'Open the row'],
+  ['x', 'Select the row'],
+  ['r', 'Retry the selected jobs'],
+  ['esc', 'Close the dialog or clear the selection'],
+  ['l', 'Toggle live updates'],
+  ['u', 'Toggle local time and UTC'],
+  ['t', 'Toggle dark mode'],
+  ['?', 'Show keyboard shortcuts'],
 ];
 
 export function Help(): ReactNode {
@@ -29,35 +29,35 @@ export function Help(): ReactNode {
     <Dialog name="help">
       <form method="dialog">
         <h2 id="dialog-title" tabIndex={-1} autoFocus>
-          Keys
+          Keyboard shortcuts{' '}
         </h2>
         <dl>
-          {KEYS.map(([keys, what]) => (
+          {SHORTCUTS.map(([keys, description]) => (
             <div key={keys}>
               <dt>
                 {keys.split(' ').map((key) => (
                   <kbd key={key}>{key}</kbd>
                 ))}
               </dt>
-              <dd>{what}</dd>
+              <dd>{description}</dd>
             </div>
           ))}
         </dl>
         {me && (
           <p>
-            You are <b>{me.actor}</b>, with the role <b>{me.role}</b>.{' '}
+            Signed in as <b>{me.actor}</b> with the role <b>{me.role}</b>.{' '}
             {token.get() !== '' && (
               <button type="button" className="quiet" onClick={() => (close(), forgetToken())}>
-                Forget the token
+                Clear token
               </button>
             )}
           </p>
         )}
         <p>
           <a href="runbook.html" target="_blank" rel="noreferrer">
-            What to do
+            Runbook
           </a>{' '}
-          in every kind of trouble
+          with troubleshooting steps for each issue
         </p>
         <footer>
           <button className="button">Close</button>

@@ -1,4 +1,4 @@
-/** What is read once, when a question opens: a person decides about what was seen then, not about what it has become. */
+/** Loads data once when a dialog opens and never refreshes it, so that the user confirms the state they have seen. */
 import { useEffect, useState } from 'react';
 
 export interface Once<T> {
@@ -6,13 +6,13 @@ export interface Once<T> {
   error?: Error;
 }
 
-export function useOnce<T>(of: unknown, read: () => Promise<T>): Once<T> {
-  const [once, set] = useState<Once<T>>({});
+export function useOnce<T>(key: unknown, read: () => Promise<T>): Once<T> {
+  const [result, setResult] = useState<Once<T>>({});
   useEffect(() => {
     void read().then(
-      (data) => set({ data }),
-      (error: Error) => set({ error }),
+      (data) => setResult({ data }),
+      (error: Error) => setResult({ error }),
     );
-  }, [of]);
-  return once;
+  }, [key]);
+  return result;
 }

@@ -1,4 +1,4 @@
-/** The dialog that is open now, if any. */
+/** Renders the open dialog, if any. */
 import type { ReactNode } from 'react';
 import { useQuestion } from '../state/question.js';
 import { CancelWaiting } from './cancel_waiting.js';
@@ -9,33 +9,33 @@ import { Remove } from './remove.js';
 import { Retry } from './retry.js';
 
 export function Questions(): ReactNode {
-  const question = useQuestion();
-  if (!question) return null;
-  switch (question.kind) {
+  const dialog = useQuestion();
+  if (!dialog) return null;
+  switch (dialog.kind) {
     case 'retry':
-      return <Retry picks={question.picks} rest={question.rest} />;
-    case 'remove':
-      return <Remove picks={question.picks} />;
+      return <Retry selection={dialog.selection} rest={dialog.rest} />;
+    case 'skip':
+      return <Remove selection={dialog.selection} />;
     case 'cancel_waiting':
-      return <CancelWaiting picks={question.picks} />;
+      return <CancelWaiting selection={dialog.selection} />;
     case 'cancel':
-      return <Cancel job={question.job} />;
+      return <Cancel job={dialog.job} />;
     case 'run_now':
-      return <RunNow job={question.job} />;
+      return <RunNow job={dialog.job} />;
     case 'pause':
-      return <Pause target={question.target} />;
+      return <Pause target={dialog.target} />;
     case 'resume':
-      return <Resume target={question.target} />;
-    case 'schedule_time':
-      return <ScheduleTime schedule={question.schedule} />;
-    case 'pod_quiet':
-    case 'pod_wake':
-      return <PodChange pod={question.pod} wake={question.kind === 'pod_wake'} />;
-    case 'find':
-      return <Find text={question.text} />;
+      return <Resume target={dialog.target} />;
+    case 'schedule_override':
+      return <ScheduleTime schedule={dialog.schedule} />;
+    case 'pod_drain':
+    case 'pod_undrain':
+      return <PodChange pod={dialog.pod} undrain={dialog.kind === 'pod_undrain'} />;
+    case 'search':
+      return <Find text={dialog.text} />;
     case 'help':
       return <Help />;
     default:
-      return <ScheduleChange kind={question.kind} schedule={question.schedule} />;
+      return <ScheduleChange kind={dialog.kind} schedule={dialog.schedule} />;
   }
 }

@@ -1,9 +1,9 @@
-/** Removes dead jobs for good: it wants their number typed, and has no key. */
+/** Dialog for skipping (deleting) dead jobs. The user must type the number of jobs to confirm. */
 import { useState, type ReactNode } from 'react';
 import { ApiError, read } from '../api/client.js';
 import type { Count, Status } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { selectNothing, totalOf, type Pick } from '../state/selection.js';
+import { selectNothing, totalOf, type SelectionItem } from '../state/selection.js';
 import { tell } from '../state/watch.js';
 import { selectedText } from '../messages/jobs.js';
 import { countText, plural } from '../messages/numbers.js';
@@ -11,14 +11,14 @@ import { removedWords } from '../messages/retry.js';
 import { changeSelected, newestOf } from '../api/bulk.js';
 import { Confirm, type Say } from './confirm.js';
 
-export function Remove({ picks }: { picks: readonly Pick[] }): ReactNode {
+export function Remove({ selection }: { selection: readonly SelectionItem[] }): ReactNode {
   const times = useTimes();
-  const total = totalOf(picks);
+  const total = totalOf(selection);
   const many = total.count > 1;
-  const [sure, typeNumber] = useTypedNumber(total);
-  const act = async (reason: string | undefined, say: Say): Promise<void> => {
-    const progress = (count: number): boolean => say(`Removed ${countText(count)}…`);
-    const { count, missed, error } = await changeSelected('skip', { picks, reason, progress });
+  const [confirmed, countField] = useTypedNumber(total);
+  const onConfirm = async (reason: string | undefined, reportProgress: Say): Promise<void> => {
+    const progress = (count: number): boolean => reportProgress(`Skipped ${countText(count)}…`);
+    const { count, missed, error } = await changeSelected('skip', { selection, reason, progress });
     selectNothing();
     tell(removedWords(count, missed));
     if (error) throw error;
@@ -26,38 +26,38 @@ export function Remove({ picks }: { picks: readonly Pick[] }): ReactNode {
   return (
     <Confirm
       danger
-      ready={sure}
-      title={many ? `Remove ${plural(total, 'job')} for good?` : 'Remove this job for good?'}
-      yes={many ? `Remove ${plural(total, 'job')}` : 'Remove the job'}
-      no={many ? 'Keep them' : 'Keep it'}
-      act={act}
+      ready={confirmed}
+      title={many ? `Skip and delete ${plural(total, 'job')}?` : 'Skip and delete this job?'}
+      confirmLabel={many ? `Skip ${plural(total, 'job')}` : 'Skip job'}
+      dismissLabel={many ? 'Keep jobs' : 'Keep job'}
+      onConfirm={onConfirm}
     >
-      <p>{selectedText(picks, times)}</p>
+      <p>{selectedText(selection, times)}</p>
       <p>
         {many
-          ? 'They are never sent, and nobody can bring them back.'
-          : 'It is never sent, and nobody can bring it back.'}
+          ? 'Skipping deletes these jobs permanently. They cannot be retried afterwards.'
+          : 'Skipping deletes this job permanently. It cannot be retried afterwards.'}
       </p>
-      <Save picks={picks} of={total} />
-      {typeNumber}
+      <Save selection={selection} of={total} />
+      {countField}
     </Confirm>
   );
 }
 
 /**
- * A number is read before it is typed, unlike a button. `sure` looks at what stands in the field now: a count that comes
- * later than the typing is another number, which nobody has read.
+ * Makes the user type the job count to confirm a destructive action. The input is compared with the current count on
+ * every render, so the user must confirm again if the count changes.
  */
-export function useTypedNumber({ count }: Count): [sure: boolean, field: ReactNode] {
-  const [typed, type] = useState('');
+export function useTypedNumber({ count }: Count): [confirmed: boolean, field: ReactNode] {
+  const [typed, setTyped] = useState('');
   const field = (
     <label className="field">
       <span>
-        Type <b>{count}</b> to go on
+        Type <b>{count}</b> to confirm
       </span>
       <input
         value={typed}
-        onChange={({ target }) => type(target.value)}
+        onChange={({ target }) => setTyped(target.value)}
         data-first
         inputMode="numeric"
         autoComplete="off"
@@ -67,26 +67,27 @@ export function useTypedNumber({ count }: Count): [sure: boolean, field: ReactNo
   return [typed.replaceAll(/[^\d]/g, '') === String(count), field];
 }
 
-/** The newest hundred of each group, with their payloads: enough to send a few again by hand. */
-const SAVED = 100;
+/** The download includes this many of the newest jobs per group, with payloads, so they can be enqueued again. */
+const MAX_DOWNLOADED = 100;
 
-interface SaveProps {
-  picks: readonly Pick[];
+interface DownloadJobsProps {
+  selection: readonly SelectionItem[];
   of: Count;
   status?: Status;
 }
 
-export function Save({ picks, of: { count }, status }: SaveProps): ReactNode {
-  const what = count === 1 ? 'it' : count > SAVED ? `the newest ${SAVED}` : 'them';
-  const [said, say] = useState<string>();
+export function Save({ selection, of: { count }, status }: DownloadJobsProps): ReactNode {
+  const subject = count === 1 ? 'the job' : count > MAX_DOWNLOADED ? `the newest ${MAX_DOWNLOADED}` : 'the jobs';
+  const [statusText, setStatusText] = useState<string>();
   const save = async (): Promise<void> => {
-    say('Reading…');
+    setStatusText('Loading…');
     try {
-      const found = await Promise.all(picks.map((pick) => newestOf(pick, SAVED, status)));
+      const found = await Promise.all(selection.map((item) => newestOf(item, MAX_DOWNLOADED, status)));
       const jobs: unknown[] = [];
       for (const { _id } of found.flat()) {
         const job = await read(`jobs/${_id}`).catch((error: unknown) => {
-          if (!(error instanceof ApiError && error.status === 404)) throw error; // else it has run meanwhile
+          // 404: the job has finished in the meantime
+          if (!(error instanceof ApiError && error.status === 404)) throw error;
         });
         if (job !== undefined) jobs.push(job);
       }
@@ -95,15 +96,15 @@ export function Save({ picks, of: { count }, status }: SaveProps): ReactNode {
       link.download = 'removed-jobs.json';
       link.click();
       setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
-      say(`Saved ${plural(jobs.length, 'job')}`);
+      setStatusText(`Downloaded ${plural(jobs.length, 'job')}`);
     } catch {
-      say('They could not be read');
+      setStatusText('Download failed');
     }
   };
   return (
     <p>
       <button type="button" className="quiet" onClick={() => void save()}>
-        <span role="status">{said ?? `Save ${what} as a file first`}</span>
+        <span role="status">{statusText ?? `Download ${subject} as JSON first`}</span>
       </button>
     </p>
   );

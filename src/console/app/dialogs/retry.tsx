@@ -1,10 +1,10 @@
-/** Retry: what may arrive twice is said first, five go first, and then the console watches what becomes of them. */
+/** Dialog for retrying dead jobs. Warns about duplicate delivery and offers to retry five jobs first as a trial. */
 import { useState, type ReactNode } from 'react';
 import { useAnswer } from '../api/answers.js';
 import { query, read } from '../api/client.js';
 import type { Found, TargetDetail } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { selectNothing, totalOf, type Pick } from '../state/selection.js';
+import { selectNothing, totalOf, type SelectionItem } from '../state/selection.js';
 import { watchRetried } from '../state/watch.js';
 import { inDoubt, selectedText } from '../messages/jobs.js';
 import { countText, exactly, plural } from '../messages/numbers.js';
@@ -15,24 +15,24 @@ import { Checks } from './checks.js';
 import { Confirm, type Say } from './confirm.js';
 import { useOnce } from './once.js';
 
-/** From here on a receiver that just came back is not given all at once. */
-const MANY = 1_000;
-const GENTLE_PER_S = 50;
+/** Retries of this many jobs or more are throttled by default, to protect a receiver that has just recovered. */
+const THROTTLE_THRESHOLD = 1_000;
+const THROTTLED_RATE_PER_S = 50;
 
-/** So many are looked at: each costs the server one short question. */
-const LOOKED = 20;
+/** Maximum number of jobs to check for newer versions. Each check costs one request. */
+const MAX_CHECKED = 20;
 
-/** Where nobody could look, the person is asked. */
-const UNSEEN: Newer = { count: 0, looked: 0, keyed: true, more: true, died_at: 0 };
+/** Used if the check fails. It makes the dialog warn that a newer version may have been sent. */
+const NOT_CHECKED: Newer = { count: 0, checked: 0, keyed: true, more: true, died_at: 0 };
 
 const SENT = ['RUNNING', 'DONE'];
 
-/** Of the newest jobs of a selection, how many have a later version of their key that was sent already. */
-async function newerOf(picks: readonly Pick[]): Promise<Newer> {
-  const jobs = (await Promise.all(picks.slice(0, LOOKED).map((pick) => newestOf(pick, LOOKED))))
+/** Counts how many of the newest selected jobs have a newer version of their key that was already sent. */
+async function checkNewerVersions(selection: readonly SelectionItem[]): Promise<Newer> {
+  const jobs = (await Promise.all(selection.slice(0, MAX_CHECKED).map((item) => newestOf(item, MAX_CHECKED))))
     .flat()
-    .slice(0, LOOKED);
-  const looks = await Promise.all(
+    .slice(0, MAX_CHECKED);
+  const results = await Promise.all(
     jobs.map(async ({ key, target, version }) => {
       if (key === undefined) return { newer: false, more: false };
       const { data, more } = await read<Found>(query('search', { q: key }));
@@ -43,75 +43,81 @@ async function newerOf(picks: readonly Pick[]): Promise<Newer> {
   );
   const keyed = jobs.some(({ key }) => key !== undefined);
   const died_at = Math.min(...jobs.map(({ closed_at, updated_at }) => msOf(closed_at ?? updated_at)));
-  const count = looks.filter(({ newer }) => newer).length;
-  return { count, looked: jobs.length, keyed, more: looks.some(({ more }) => more), died_at };
+  const count = results.filter(({ newer }) => newer).length;
+  return { count, checked: jobs.length, keyed, more: results.some(({ more }) => more), died_at };
 }
 
-/** Those that were tried are dead no more, or died later: the frozen filter leaves them out. */
-function withoutFirst(picks: readonly Pick[], tried: number): Pick[] {
+/**
+ * Subtracts the trial jobs from the selection's counts. The filters need no change: a retried job is no longer DEAD, or
+ * became DEAD again after the cutoff time.
+ */
+function withoutTrialJobs(selection: readonly SelectionItem[], tried: number): SelectionItem[] {
   let left = tried;
-  return picks.flatMap((pick) => {
-    const gone = Math.min(left, pick.count);
-    left -= gone;
-    return pick.count > gone ? [{ ...pick, count: pick.count - gone }] : [];
+  return selection.flatMap((item) => {
+    const taken = Math.min(left, item.count);
+    left -= taken;
+    return item.count > taken ? [{ ...item, count: item.count - taken }] : [];
   });
 }
 
-export function Retry({ picks, rest = false }: { picks: readonly Pick[]; rest?: boolean }): ReactNode {
+export function Retry({ selection, rest = false }: { selection: readonly SelectionItem[]; rest?: boolean }): ReactNode {
   const times = useTimes();
-  const total = totalOf(picks);
-  const targets = [...new Set(picks.map(({ target }) => target))];
+  const total = totalOf(selection);
+  const targets = [...new Set(selection.map(({ target }) => target))];
   const { data: target } = useAnswer<TargetDetail>(
     targets.length === 1 ? `targets/${encodeURIComponent(targets[0]!)}` : undefined,
   );
-  const { data: newer, error } = useOnce(picks, () => newerOf(picks));
-  const doubtful = totalOf(picks.filter(({ death }) => inDoubt(death)));
-  const checks = retryChecks({ total, doubtful, newer: error ? UNSEEN : newer, target, now: times.now });
-  const canTry = !rest && total.count > FIRST;
-  const [few, setFew] = useState(canTry);
-  const [gentle, setGentle] = useState(total.count >= MANY);
-  const number = few ? exactly(FIRST) : total;
-  const what = total.count === 1 && !total.at_least ? 'the job' : plural(number, 'job');
+  const { data: newer, error } = useOnce(selection, () => checkNewerVersions(selection));
+  const maybe_delivered = totalOf(selection.filter(({ death }) => inDoubt(death)));
+  const checks = retryChecks({ total, maybe_delivered, newer: error ? NOT_CHECKED : newer, target, now: times.now });
+  const offersTrial = !rest && total.count > FIRST;
+  const [isTrial, setTrial] = useState(offersTrial);
+  const [throttled, setThrottled] = useState(total.count >= THROTTLE_THRESHOLD);
+  const number = isTrial ? exactly(FIRST) : total;
+  const subject = total.count === 1 && !total.at_least ? 'job' : plural(number, 'job');
 
-  const act = async (reason: string | undefined, say: Say): Promise<void> => {
+  const onConfirm = async (reason: string | undefined, reportProgress: Say): Promise<void> => {
     const changed = await changeSelected('retry', {
-      picks,
+      selection,
       reason,
-      ...(few && { limit: FIRST }),
-      ...(gentle && !few && { rate_per_s: GENTLE_PER_S }),
-      progress: (count) => say(`Retried ${countText(count)}…`),
+      ...(isTrial && { limit: FIRST }),
+      ...(throttled && !isTrial && { rate_per_s: THROTTLED_RATE_PER_S }),
+      progress: (count) => reportProgress(`Retried ${countText(count)}…`),
     });
     selectNothing();
-    watchRetried(changed, few ? withoutFirst(picks, changed.count + changed.missed) : undefined);
+    watchRetried(changed, isTrial ? withoutTrialJobs(selection, changed.count + changed.missed) : undefined);
     if (changed.error) throw changed.error;
   };
 
   return (
     <Confirm
       title={
-        rest ? `Retry the other ${countText(total)}?` : `Retry ${total.count === 1 ? 'the job' : plural(total, 'job')}?`
+        rest
+          ? `Retry the remaining ${countText(total)}?`
+          : `Retry ${total.count === 1 ? 'this job' : plural(total, 'job')}?`
       }
-      yes={`Retry ${what}`}
-      act={act}
+      confirmLabel={`Retry ${subject}`}
+      onConfirm={onConfirm}
     >
-      <p>{selectedText(picks, times)}</p>
+      <p>{selectedText(selection, times)}</p>
       <Checks checks={checks} />
-      {canTry && (
+      {offersTrial && (
         <fieldset>
-          <legend className="unseen">How many</legend>
+          <legend className="sr-only">Jobs to retry</legend>
           <label>
-            <input type="radio" name="limit" checked={few} onChange={() => setFew(true)} /> Try {FIRST} first, and watch
-            them
+            <input type="radio" name="limit" checked={isTrial} onChange={() => setTrial(true)} /> Retry {FIRST} first
+            and check the result
           </label>
           <label>
-            <input type="radio" name="limit" checked={!few} onChange={() => setFew(false)} /> All {countText(total)}
+            <input type="radio" name="limit" checked={!isTrial} onChange={() => setTrial(false)} /> All{' '}
+            {countText(total)}
           </label>
         </fieldset>
       )}
-      {!few && total.count >= MANY && (
-        <label className="gentle">
-          <input type="checkbox" checked={gentle} onChange={() => setGentle(!gentle)} /> Spread them: {GENTLE_PER_S} a
-          second at most
+      {!isTrial && total.count >= THROTTLE_THRESHOLD && (
+        <label className="throttle">
+          <input type="checkbox" checked={throttled} onChange={() => setThrottled(!throttled)} /> Throttle to{' '}
+          {THROTTLED_RATE_PER_S} jobs per second
         </label>
       )}
     </Confirm>

@@ -1,27 +1,25 @@
-/** Changes by people, in words. */
+/** Display texts for the audit log. */
 import type { AuditRow } from '../../../admin/contract/index.js';
 import { cronText } from './cron.js';
 import { countText, plural } from './numbers.js';
 import { when } from './matters.js';
 import type { Times } from './times.js';
 
-/** Strong parts are names, code is data. */
+/** A fragment of a sentence: plain text, a name in bold, or an id or key in monospace. */
 export type Part = string | { strong: string } | { code: string };
 
-export function auditTitle(rows: readonly AuditRow[], times: Times): string {
-  const last = rows[0];
-  return last
-    ? `The last change was ${when(times.date(last.at))}, by ${last.actor}.`
-    : 'Nobody has changed anything yet.';
+export function auditTitle(entries: readonly AuditRow[], times: Times): string {
+  const last = entries[0];
+  return last ? `The last change was ${when(times.date(last.at))}, by ${last.actor}.` : 'No changes recorded yet.';
 }
 
 const VERBS: Readonly<Record<string, string>> = {
   'job.retry': 'retried',
-  'job.skip': 'removed',
+  'job.skip': 'skipped',
   'job.cancel': 'cancelled',
-  'job.run_now': 'started early',
+  'job.run_now': 'used Run now on',
   'jobs.retry': 'retried',
-  'jobs.skip': 'removed',
+  'jobs.skip': 'skipped',
   'jobs.cancel': 'cancelled',
 };
 
@@ -29,35 +27,35 @@ export function auditParts({ action, subject, count, detail, jobs = [] }: AuditR
   const verb = VERBS[action];
   if (verb && action.startsWith('jobs.')) {
     const { target = sameTarget(jobs), error } = filterOf(subject);
-    const what = [
+    const parts = [
       `${verb} ${plural(count, action === 'jobs.cancel' ? 'waiting job' : 'dead job')}`,
-      ...(target ? [' of ', { strong: target }] : []),
+      ...(target ? [' in ', { strong: target }] : []),
     ];
-    return error ? [...what, ` with “${error}”`] : what;
+    return error ? [...parts, ` with “${error}”`] : parts;
   }
   if (verb) {
     const [job] = jobs;
-    const what = job ? ['a job of ', { strong: job.target }] : ['the job ', { code: subject }];
-    return [`${verb} `, ...what, ...(job?.key ? [' with the key ', { code: job.key }] : [])];
+    const parts = job ? ['a job in ', { strong: job.target }] : ['the job ', { code: subject }];
+    return [`${verb} `, ...parts, ...(job?.key ? [' with key ', { code: job.key }] : [])];
   }
   const name = { strong: subject };
   const others: Readonly<Record<string, Part[]>> = {
     'target.pause': ['paused ', name],
     'target.resume': ['resumed ', name],
-    'schedule.enable': ['switched on ', name],
-    'schedule.disable': ['switched off ', name],
-    'schedule.override': ['changed the time of ', name, ...(detail ? [` to ${cronText(detail)}`] : [])],
-    'schedule.clear_override': ['gave ', name, ' its own time back'],
+    'schedule.enable': ['enabled ', name],
+    'schedule.disable': ['disabled ', name],
+    'schedule.override': ['overrode the cron expression of ', name, ...(detail ? [` to run ${cronText(detail)}`] : [])],
+    'schedule.clear_override': ['cleared the cron override of ', name],
     'schedule.run_now': ['started an extra run of ', name],
-    'pod.quiet': ['gave no new work to ', name],
-    'pod.wake': ['gave new work again to ', name],
+    'pod.quiet': ['drained ', name],
+    'pod.wake': ['undrained ', name],
   };
   return (
     others[action] ?? [`${action.replaceAll(/[._]/g, ' ')} `, name, ...(count > 1 ? [` (${countText(count)})`] : [])]
   );
 }
 
-/** The subject of a bulk action is its filter. */
+/** For a bulk action, the audit entry's `subject` is the filter as JSON. */
 function filterOf(subject: string): { target?: string; error?: string } {
   try {
     return JSON.parse(subject) as { target?: string };
@@ -71,7 +69,7 @@ function sameTarget(jobs: NonNullable<AuditRow['jobs']>): string | undefined {
   return first?.target !== undefined && jobs.every(({ target }) => target === first.target) ? first.target : undefined;
 }
 
-/** `Today`, `Yesterday`, `10 Mar`. */
+/** Formats a day heading: `Today`, `Yesterday` or `10 Mar`. */
 export function dayTitle(at: string, times: Times): string {
   const day = times.day(at);
   return day === times.day(times.now) ? 'Today' : day === times.day(times.now - 86_400_000) ? 'Yesterday' : day;

@@ -1,18 +1,18 @@
-/** The usual forms of cron lines in words; all others stay as they are. */
+/** Describes common cron expressions in English. Other expressions are returned unchanged. */
 import { listed } from './numbers.js';
 
 const DAYS = ['Sunday', 'Monday', 'Tuesday', 'Wednesday', 'Thursday', 'Friday', 'Saturday'];
 const NAMES = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 const NUMBER = /^\d+$/;
 
-/** `every day at 02:00`, `every 5 minutes`, `Monday to Friday at 06:30`. */
+/** Returns, for example, `every day at 02:00`, `every 5 minutes` or `Monday to Friday at 06:30`. */
 export function cronText(cron: string): string {
   const fields = cron.trim().split(/\s+/);
   if (fields.length === 6) {
     const [seconds, ...rest] = fields;
     if (seconds === '0') return cronText(rest.join(' '));
     const each = /^\*\/(\d+)$/.exec(seconds!)?.[1];
-    return rest.every((field) => field === '*') && (each || seconds === '*') && isEven(each, 60)
+    return rest.every((field) => field === '*') && (each || seconds === '*') && dividesEvenly(each, 60)
       ? every(Number(each ?? 1), 'second')
       : cron;
   }
@@ -28,22 +28,23 @@ export function cronText(cron: string): string {
 
 const every = (count: number, unit: string): string => (count === 1 ? `every ${unit}` : `every ${count} ${unit}s`);
 // A step of 45 minutes means :00 and :45, not every 45 minutes.
-const isEven = (step: string | undefined, of: number): boolean => step === undefined || of % Number(step) === 0;
-const two = (value: string): string => value.padStart(2, '0');
+const dividesEvenly = (step: string | undefined, range: number): boolean =>
+  step === undefined || range % Number(step) === 0;
+const padTwo = (value: string): string => value.padStart(2, '0');
 
 function timeText(minute: string, hour: string): string | undefined {
   const minutes = /^\*(?:\/(\d+))?$/.exec(minute);
-  if (minutes && hour === '*' && isEven(minutes[1], 60)) return every(Number(minutes[1] ?? 1), 'minute');
+  if (minutes && hour === '*' && dividesEvenly(minutes[1], 60)) return every(Number(minutes[1] ?? 1), 'minute');
   if (!NUMBER.test(minute)) return undefined;
   const hours = /^\*(?:\/(\d+))?$/.exec(hour);
   if (hours) {
-    if (!isEven(hours[1], 24)) return undefined;
+    if (!dividesEvenly(hours[1], 24)) return undefined;
     const text = every(Number(hours[1] ?? 1), 'hour');
     return minute === '0' ? text : `${text} at minute ${minute}`;
   }
   const each = hour.split(',');
   return each.length <= 3 && each.every((item) => NUMBER.test(item))
-    ? `at ${listed(each.map((item) => `${two(item)}:${two(minute)}`))}`
+    ? `at ${listed(each.map((item) => `${padTwo(item)}:${padTwo(minute)}`))}`
     : undefined;
 }
 

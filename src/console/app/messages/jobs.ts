@@ -1,200 +1,219 @@
-/** Lists of jobs, in words. */
+/** Display texts for the job lists. */
 import type { Count, DeadGroup, DeathClass, Job, WaitReason } from '../../../admin/contract/index.js';
 import { capital, countText, numberOf, plural, sumOf, verb } from './numbers.js';
 import { when } from './matters.js';
 import { msOf, type Times } from './times.js';
 
-interface Narrowed {
+interface ListFilter {
   readonly target?: string;
   readonly key?: string;
   readonly code?: string;
 }
 
-/** What a list was narrowed by: ` of http:invoices with the key DO-1`. */
-const of = ({ target, key, code }: Narrowed = {}): string =>
-  [target && ` of ${target}`, key && ` with the key ${key}`, code && `${key ? ' and' : ' with'} the code ${code}`]
+/** Describes the active filters, for example ` in http:invoices with key DO-1`. */
+const filterText = ({ target, key, code }: ListFilter = {}): string =>
+  [target && ` in ${target}`, key && ` with key ${key}`, code && `${key ? ' and' : ' with'} code ${code}`]
     .filter(Boolean)
     .join('');
 
-/** Where no index helps, the server looks at the newest jobs only, and says that there may be more. */
-const among = ({ at_least }: Count): string => (at_least ? ' among the newest ones' : '');
+/** If no index covers the filter, the server scans only the newest jobs and sets `at_least`. */
+const scanLimitText = ({ at_least }: Count): string => (at_least ? ' (only the newest were searched)' : '');
 
-export function deadTitle(count: Count, reasons: Count | undefined, by?: Narrowed): string {
-  if (count.count === 0) return `No job${of(by)} is dead${among(count)}.`;
-  const why = reasons && reasons.count > 0 ? `, for ${plural(reasons, 'reason')}` : '';
-  return `${plural(count, 'job')}${of(by)} ${verb(count, 'is', 'are')} dead${why}.`;
+export function deadTitle(count: Count, reasons: Count | undefined, listFilter?: ListFilter): string {
+  if (count.count === 0) return `No dead jobs${filterText(listFilter)}${scanLimitText(count)}.`;
+  const reasonText = reasons && reasons.count > 0 ? ` (${plural(reasons, 'cause')})` : '';
+  return `${plural(count, 'job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} dead${reasonText}.`;
 }
 
-/** What most of them wait for, when it is more than half. */
-const MOST: Partial<Record<WaitReason, string>> = {
-  retry: 'for their next try',
-  scheduled: 'for a time that was asked for',
-  rate_limited: 'for a target at its limit',
+/** Headline phrases for a wait reason that applies to more than half of the jobs. */
+const MAIN_REASONS: Partial<Record<WaitReason, string>> = {
+  retry: 'for a retry',
+  scheduled: 'for their scheduled time',
+  rate_limited: 'because of rate limits',
   target_paused: 'for paused targets',
-  behind_key: 'behind an older job of their key',
-  behind_dead: 'behind a dead job of their key',
-  max_running: 'until another has ended',
-  no_owner: 'because nobody serves their partition',
+  behind_key: 'behind an older job with the same key',
+  behind_dead: 'behind a dead job with the same key',
+  max_running: 'for a concurrency slot',
+  no_owner: 'for a partition owner',
 };
 
-/** The same where only one target is looked at. */
-const MOST_OF_ONE: Partial<Record<WaitReason, string>> = {
-  rate_limited: 'while it is at its limit',
-  target_paused: 'while it is paused',
+/** Phrases used instead when the list is filtered to one target. */
+const SINGLE_TARGET_REASONS: Partial<Record<WaitReason, string>> = {
+  rate_limited: 'because of the rate limit',
+  target_paused: 'because the target is paused',
 };
 
-export function waitingTitle(count: Count, reasons: Partial<Record<WaitReason, Count>>, by?: Narrowed): string {
-  if (count.count === 0) return `No job${of(by)} waits${among(count)}.`;
-  const start = `${plural(count, 'job')}${of(by)} ${verb(count, 'waits', 'wait')}`;
+export function waitingTitle(
+  count: Count,
+  reasons: Partial<Record<WaitReason, Count>>,
+  listFilter?: ListFilter,
+): string {
+  if (count.count === 0) return `No waiting jobs${filterText(listFilter)}${scanLimitText(count)}.`;
+  const start = `${plural(count, 'job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} waiting`;
   const counted = Object.entries(reasons) as [WaitReason, Count][];
   const all = counted.reduce((sum, [, { count: n }]) => sum + n, 0);
-  const [reason, most] = counted.reduce<[WaitReason, Count] | []>(
+  const [reason, largest] = counted.reduce<[WaitReason, Count] | []>(
     (best, entry) => (!best[1] || entry[1].count > best[1].count ? entry : best),
     [],
   );
-  const why = reason && ((by?.target && MOST_OF_ONE[reason]) ?? MOST[reason]);
-  if (!why || !most || most.count * 2 <= all || all === 1) return `${start}.`;
-  const share = most.count === all ? (by?.target ? ` ${why}` : `, all of them ${why}`) : `, most of them ${why}`;
+  const reasonText = reason && ((listFilter?.target && SINGLE_TARGET_REASONS[reason]) ?? MAIN_REASONS[reason]);
+  if (!reasonText || !largest || largest.count * 2 <= all || all === 1) return `${start}.`;
+  const share =
+    largest.count === all ? (listFilter?.target ? ` ${reasonText}` : `, all ${reasonText}`) : `, mostly ${reasonText}`;
   return `${start}${share}.`;
 }
 
-export function runningTitle(count: Count, by?: Narrowed): string {
-  if (count.count === 0) return `No job${of(by)} runs right now.`;
-  return `${plural(count, 'job')}${of(by)} ${verb(count, 'runs', 'run')}.`;
+export function runningTitle(count: Count, listFilter?: ListFilter): string {
+  if (count.count === 0) return `No running jobs${filterText(listFilter)}.`;
+  return `${plural(count, 'job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} running.`;
 }
 
-export function doneTitle(count: Count, by?: Narrowed): string {
-  if (count.count === 0) return `No finished job${of(by)} is kept.`;
-  return `${plural(count, 'finished job')}${of(by)} ${verb(count, 'is', 'are')} still kept.`;
+export function doneTitle(count: Count, listFilter?: ListFilter): string {
+  if (count.count === 0) return `No completed jobs${filterText(listFilter)} are retained.`;
+  return `${plural(count, 'completed job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} retained.`;
 }
 
-interface Fate {
-  /** Whether the receiver may have it already. */
-  arrived: string;
+interface FailureExplanation {
+  /** States whether the job may have been delivered. */
+  delivery: string;
   advice: string;
 }
 
-const DOUBT = 'Ask the receiver first: a retry may double';
-const FATES: Record<DeathClass, (them: string) => Fate> = {
+const DUPLICATE_WARNING = 'Check the receiver first: a retry may duplicate';
+const FAILURE_EXPLANATIONS: Record<DeathClass, (them: string) => FailureExplanation> = {
   answered: (them) => ({
-    arrived: 'Not delivered.',
-    advice: `Every attempt was answered with an error. Retry ${them} once the cause is mended.`,
+    delivery: 'Not delivered.',
+    advice: `Every attempt returned an error. Fix the cause, then retry ${them}.`,
   }),
   rejected: (them) => ({
-    arrived: 'Not delivered.',
-    advice: `The receiver refused for good. Retry ${them} once the cause is mended.`,
+    delivery: 'Not delivered.',
+    advice: `The receiver returned a permanent error. Fix the cause, then retry ${them}.`,
   }),
-  unknown: (them) => ({ arrived: 'May have arrived.', advice: `Sent, but never answered. ${DOUBT} ${them}.` }),
-  timed_out: (them) => ({ arrived: 'May have arrived.', advice: `Sent, but not answered in time. ${DOUBT} ${them}.` }),
+  unknown: (them) => ({
+    delivery: 'May have been delivered.',
+    advice: `Sent, but no response was received. ${DUPLICATE_WARNING} ${them}.`,
+  }),
+  timed_out: (them) => ({
+    delivery: 'May have been delivered.',
+    advice: `Sent, but timed out. ${DUPLICATE_WARNING} ${them}.`,
+  }),
   taken_over: (them) => ({
-    arrived: 'May have arrived.',
-    advice: `The pod died while it sent ${them}. ${DOUBT} ${them}.`,
+    delivery: 'May have been delivered.',
+    advice: `The pod crashed while sending ${them}. ${DUPLICATE_WARNING} ${them}.`,
   }),
   lease_expired: (them) => ({
-    arrived: 'May be half done.',
-    advice: `The pod died while it ran ${them}, again and again. Look at what was done before you retry.`,
+    delivery: 'May be partly done.',
+    advice: `Pods crashed repeatedly while running ${them}. Check for partial results before you retry.`,
   }),
 };
 
-/** Says which deaths leave open whether the receiver has the job. */
+/** True if a dead job with this failure class may still have been delivered. */
 export const inDoubt = (death: string | undefined): boolean =>
   death !== undefined && death !== 'answered' && death !== 'rejected';
 
-export function fateOf(death: DeathClass, count: Count): Fate {
+export function fateOf(death: DeathClass, count: Count): FailureExplanation {
   const them = verb(count, 'it', 'them');
-  return (FATES[death] as ((them: string) => Fate) | undefined)?.(them) ?? FATES.unknown(them);
+  return (
+    (FAILURE_EXPLANATIONS[death] as ((them: string) => FailureExplanation) | undefined)?.(them) ??
+    FAILURE_EXPLANATIONS.unknown(them)
+  );
 }
 
-/** One group, told apart from the others: for the selection and for dialogs. */
+/** Label for a group of dead jobs in the selection bar and in dialogs. */
 export const groupName = ({ last_error, error, target }: Pick<DeadGroup, 'last_error' | 'error' | 'target'>): string =>
   `“${last_error ?? error}” in ${target}`;
 
-/** Waiting jobs of one target, as a filter narrows them: `jobs of a:b with the key DO-1`. */
-export const waitingName = (by: Narrowed): string => `jobs${of(by)}`;
+/** Label for a filtered set of waiting jobs, for example `jobs in a:b with key DO-1`. */
+export const waitingName = (listFilter: ListFilter): string => `jobs${filterText(listFilter)}`;
 
 interface Selected extends Count {
   name: string;
   seen_at: number;
-  /** Of a group. */
+  /** Set for a group of jobs, not for a single job. */
   filter?: object;
 }
 
-/** In words, what is selected, and when it was seen: what comes later is not touched. */
-export function selectedText(picks: readonly Selected[], times: Times, state: 'dead' | 'waiting' = 'dead'): string {
-  const [only] = picks;
-  const what = picks.length === 1 ? only!.name : `the ${plural(sumOf(picks), 'job')} you selected`;
-  if (!picks.some(({ filter }) => filter)) return `${capital(what)}.`;
-  const seen = times.clock(Math.min(...picks.map(({ seen_at }) => seen_at)), true);
+/** Describes the selection. For groups, it also states the cutoff time after which jobs are not affected. */
+export function selectedText(selection: readonly Selected[], times: Times, state: 'dead' | 'waiting' = 'dead'): string {
+  const [only] = selection;
+  const subject = selection.length === 1 ? only!.name : `the ${plural(sumOf(selection), 'job')} you selected`;
+  if (!selection.some(({ filter }) => filter)) return `${capital(subject)}.`;
+  const cutoff = times.clock(Math.min(...selection.map(({ seen_at }) => seen_at)), true);
   return state === 'dead'
-    ? `${capital(what)}, dead until ${seen}. Jobs that die later are not touched.`
-    : `All ${what} that waited at ${seen}. Jobs that come later are not touched.`;
+    ? `${capital(subject)}, failed before ${cutoff}. Jobs that fail later are not affected.`
+    : `All ${subject} that were waiting at ${cutoff}. Jobs enqueued later are not affected.`;
 }
 
 export interface Why {
   icon: 'retry' | 'late' | 'limit' | 'paused' | 'behind' | 'slot' | 'dead';
-  /** As the reason of one job. */
+  /** A phrase that completes "The job is …". */
   text: string;
-  /** What somebody can do about it. */
+  /** Suggested action for the user. */
   advice?: string;
 }
 
 type Waiting = Pick<Job, 'run_at' | 'next_run_at' | 'last_error' | 'wait_reason' | 'attempts'>;
 
-const WHYS: Record<WaitReason, (job: Waiting, times: Times) => Why> = {
-  due: () => ({ icon: 'slot', text: 'is about to start' }),
+const WAIT_EXPLANATIONS: Record<WaitReason, (job: Waiting, times: Times) => Why> = {
+  due: () => ({ icon: 'slot', text: 'about to start' }),
   retry: ({ next_run_at, last_error }, { date }) => ({
     icon: 'retry',
-    text: `tries again ${when(date(next_run_at))}${last_error ? `, after “${last_error}”` : ''}`,
+    text: `waiting to retry ${when(date(next_run_at))}${last_error ? ` after “${last_error}”` : ''}`,
   }),
-  scheduled: ({ next_run_at }, { date }) => ({ icon: 'late', text: `was asked to start ${when(date(next_run_at))}` }),
-  rate_limited: () => ({ icon: 'limit', text: 'its target is at its limit' }),
-  target_paused: () => ({ icon: 'paused', text: 'its target is paused' }),
-  behind_key: () => ({ icon: 'behind', text: 'behind an older job of its key' }),
-  behind_dead: () => ({ icon: 'dead', text: 'behind a dead job of its key', advice: 'retry or remove that one' }),
-  max_running: () => ({ icon: 'slot', text: 'until another job of its target has ended' }),
-  no_owner: () => ({ icon: 'dead', text: 'nobody serves its partition' }),
+  scheduled: ({ next_run_at }, { date }) => ({ icon: 'late', text: `scheduled to start ${when(date(next_run_at))}` }),
+  rate_limited: () => ({ icon: 'limit', text: 'rate limited' }),
+  target_paused: () => ({ icon: 'paused', text: 'waiting for a paused target' }),
+  behind_key: () => ({ icon: 'behind', text: 'blocked by an older job with the same key' }),
+  behind_dead: () => ({
+    icon: 'dead',
+    text: 'blocked by a dead job with the same key',
+    advice: 'retry or skip the dead job',
+  }),
+  max_running: () => ({ icon: 'slot', text: 'waiting for a concurrency slot' }),
+  no_owner: () => ({ icon: 'dead', text: 'waiting for a partition owner' }),
 };
 
-/** Where the server did not look for the reason, as in a search, the row tells some of them. */
+/** Infers the wait reason from the job's fields if the server did not supply one, as in search results. */
 function likelyReason({ run_at, next_run_at, attempts, last_error }: Waiting, { now }: Times): WaitReason | undefined {
   if (msOf(next_run_at) <= now) return undefined;
   if (attempts > 0 || last_error) return 'retry';
-  return msOf(run_at) > now ? 'scheduled' : 'behind_key'; // put off although it was due: by the first of its key
+  // A job that is due but was deferred is waiting for the first job of its key.
+  return msOf(run_at) > now ? 'scheduled' : 'behind_key';
 }
 
 export function whyItWaits(job: Waiting, times: Times): Why {
   const reason = job.wait_reason ?? likelyReason(job, times);
-  const say = reason && (WHYS[reason] as (typeof WHYS)[WaitReason] | undefined);
-  return say ? say(job, times) : { icon: 'late', text: 'waits for its turn' };
+  const explain = reason && (WAIT_EXPLANATIONS[reason] as (typeof WAIT_EXPLANATIONS)[WaitReason] | undefined);
+  return explain ? explain(job, times) : { icon: 'late', text: 'queued' };
 }
 
-/** Counts per reason, above the list: `1,204 for paused targets`. The second text is that of a single job. */
+/** Labels for the counts above the list, such as `96 rate limited`. The optional second label is the singular. */
 const REASONS: readonly (readonly [WaitReason, Why['icon'], string, string?])[] = [
-  ['no_owner', 'dead', 'served by nobody'],
-  ['target_paused', 'paused', 'for paused targets', 'for a paused target'],
-  ['rate_limited', 'limit', 'at their limit', 'at its limit'],
-  ['retry', 'retry', 'try again', 'tries again'],
-  ['behind_dead', 'dead', 'behind a dead one of their key', 'behind a dead one of its key'],
-  ['behind_key', 'behind', 'behind another of their key', 'behind another of its key'],
-  ['max_running', 'slot', 'until another has ended'],
-  ['scheduled', 'late', 'with a later start'],
+  ['no_owner', 'dead', 'without a partition owner'],
+  ['target_paused', 'paused', 'in paused targets', 'in a paused target'],
+  ['rate_limited', 'limit', 'rate limited'],
+  ['retry', 'retry', 'waiting to retry'],
+  ['behind_dead', 'dead', 'blocked by a dead job'],
+  ['behind_key', 'behind', 'blocked by an older job'],
+  ['max_running', 'slot', 'waiting for a concurrency slot'],
+  ['scheduled', 'late', 'scheduled for later'],
   ['due', 'slot', 'about to start'],
 ];
 
-interface ReasonWords extends Pick<Why, 'icon' | 'text'> {
+interface WaitReasonLabel extends Pick<Why, 'icon' | 'text'> {
   reason: WaitReason;
   count: Count;
 }
 
-export const reasonWords = (reasons: Partial<Record<WaitReason, Count>>, target?: string): ReasonWords[] =>
+export const reasonWords = (reasons: Partial<Record<WaitReason, Count>>, target?: string): WaitReasonLabel[] =>
   REASONS.flatMap(([reason, icon, many, one = many]) => {
     const count = reasons[reason];
     return count && count.count > 0
-      ? [{ reason, icon, count, text: (target && MOST_OF_ONE[reason]) ?? verb(count, one, many) }]
+      ? [{ reason, icon, count, text: (target && SINGLE_TARGET_REASONS[reason]) ?? verb(count, one, many) }]
       : [];
   });
 
-/** Behind the line under which new rows wait: nothing moves under the pointer. */
+/** Text of the notice that a list shows while its updates are deferred. */
 export function newText(before: Count, after: Count, since: string): string {
   const more = numberOf(after) - numberOf(before);
   return more > 0 && !after.at_least ? `${countText(more)} more since ${since}` : `Changed since ${since}`;

@@ -1,4 +1,4 @@
-/** Numbers in sentences. Counts that stopped somewhere say so: `10,000+`. */
+/** Number and plural formatting. A count that is only a lower bound is shown as `10,000+`. */
 import type { Count } from '../../../admin/contract/index.js';
 
 const FORMAT = new Intl.NumberFormat('en-GB');
@@ -15,16 +15,16 @@ export function countText(amount: Amount): string {
     : `${FORMAT.format(amount.count)}${amount.at_least ? '+' : ''}`;
 }
 
-/** One exactly, not "at least one". */
+/** True for exactly one, false for "at least one". */
 export const isOne = (amount: Amount): boolean => countText(amount) === '1';
 
 export const plural = (amount: Amount, one: string, many = `${one}s`): string =>
   `${countText(amount)} ${isOne(amount) ? one : many}`;
 
-/** `is` or `are`, `waits` or `wait`. */
+/** Chooses the singular or plural form of a word, such as `is` or `are`. */
 export const verb = (amount: Amount, one: string, many: string): string => (isOne(amount) ? one : many);
 
-/** Small numbers as words, for headlines. */
+/** Spells out numbers up to ten, for headlines. */
 export const numberWord = (count: number): string => WORDS[count] ?? countText(count);
 
 export const capital = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
@@ -36,6 +36,6 @@ export function sumOf(amounts: readonly Count[]): Count {
   };
 }
 
-/** `a`, `a and b`, `a, b and c`. */
+/** Joins items as `a`, `a and b` or `a, b and c`. */
 export const listed = (items: readonly string[]): string =>
   items.length < 2 ? (items[0] ?? '') : `${items.slice(0, -1).join(', ')} and ${items.at(-1)}`;

@@ -1,40 +1,41 @@
-/** The answer of the overview: may I go back to sleep? */
+/** Headline and summary texts for the overview page. */
 import type { Overview } from '../../../admin/contract/index.js';
 import { matterWords } from './matters.js';
 import { capital, countText, numberWord, plural } from './numbers.js';
 import { MINUTE, msOf, span, type Times } from './times.js';
 
 export function overviewTitle(needs: number): string {
-  if (needs === 0) return 'Nothing needs you.';
-  return `${capital(numberWord(needs))} ${needs === 1 ? 'thing needs' : 'things need'} you.`;
+  if (needs === 0) return 'Nothing needs attention.';
+  return `${capital(numberWord(needs))} ${needs === 1 ? 'issue needs' : 'issues need'} attention.`;
 }
 
-/** `at`: when the server was asked. An old answer sends nobody to sleep. */
+/** The summary below the headline. `at` is when the data was read: the night-time all-clear requires fresh data. */
 export function overviewLead(overview: Overview, times: Times, at = times.now): string {
   const { needs, handled, last_hour } = overview;
   const done = last_hour.succeeded;
-  const through =
-    done === 0 ? 'No job got through in the last hour.' : `${plural(done, 'job')} got through in the last hour.`;
-  if (needs.length > 0) return handled.length > 0 ? `The rest looks after itself. ${through}` : through;
+  const throughput =
+    done === 0 ? 'No jobs succeeded in the last hour.' : `${plural(done, 'job')} succeeded in the last hour.`;
+  if (needs.length > 0)
+    return handled.length > 0 ? `Other issues are handled automatically. ${throughput}` : throughput;
   const hour = times.hour(times.now);
   const isNight = hour >= 22 || hour < 6;
-  const sleep = isNight && Math.abs(times.now - at) < MINUTE ? ' Go back to sleep.' : '';
-  return `${waitingText(overview, times)} ${through}${sleep}`;
+  const sleep = isNight && Math.abs(times.now - at) < MINUTE ? ' You can go back to sleep.' : '';
+  return `${waitingText(overview, times)} ${throughput}${sleep}`;
 }
 
 function waitingText({ targets }: Overview, { now }: Times): string {
   const oldest = targets.filter(({ state }) => state === 'open').flatMap(({ oldest_due_at }) => oldest_due_at ?? []);
   const longest = Math.max(0, ...oldest.map((at) => now - msOf(at)));
-  return longest < MINUTE ? 'Nothing waits for long.' : `Nothing has waited for longer than ${span(longest + MINUTE)}.`;
+  return longest < MINUTE ? 'Active targets have no backlog.' : `The longest wait is under ${span(longest + MINUTE)}.`;
 }
 
-/** What somebody who is woken pastes into the chat. */
+/** A plain-text summary that the on-call engineer can paste into a chat. */
 export function overviewForChat({ needs, last_hour }: Overview, times: Times, environment: string): string {
-  const lines = needs.map((matter) => {
-    const { subject, title, text } = matterWords(matter, times);
+  const lines = needs.map((issue) => {
+    const { subject, title, text } = matterWords(issue, times);
     return `- ${subject ? `${subject}: ` : ''}${title}. ${text}`;
   });
   const head = `${environment ? `${environment}, ` : ''}${times.day(times.now)} ${times.clock(times.now)}`;
-  const last = `${plural(last_hour.succeeded, 'job')} got through in the last hour, ${countText(last_hour.dead)} died.`;
+  const last = `Last hour: ${plural(last_hour.succeeded, 'job')} succeeded, ${countText(last_hour.dead)} dead.`;
   return [`${head}: ${overviewTitle(needs.length)}`, ...lines, last].join('\n');
 }

@@ -1,4 +1,7 @@
-/** A pod's id has more than its name. `jobs-2kq8d:1:9f3c` is `jobs-2kq8d`; several on one machine have a process each. */
+/**
+ * Shortens a pod id (`host:pid:suffix`) for display: `jobs-2kq8d:1:9f3c` becomes `jobs-2kq8d`. A pid other than 1 is
+ * kept, because several pods may share the machine.
+ */
 export function podName(id: string): string {
   const [host, process] = id.split(':');
   return host && process && process !== '1' ? `${host}:${process}` : host || id;

@@ -1,57 +1,61 @@
-/** Why a change was not made, or may have been. */
+/** Error messages for admin actions that failed or whose outcome is unknown. */
 import { capital, plural, verb } from './numbers.js';
 
 export interface Refusal {
   title: string;
   text: string;
-  /** Doing it again could do it twice: first somebody has to look. */
+  /** True if the dialog must not offer to repeat the action, because that would fail again or apply it twice. */
   final: boolean;
 }
 
-interface Said {
+interface ErrorDetails {
   status: number;
   code: string;
   message: string;
-  unsure: boolean;
-  /** Jobs that were changed before that. */
+  outcome_unknown: boolean;
+  /** Number of jobs that were changed before the error. */
   done?: number;
 }
 
-export function refusalOf({ status, code, message, unsure, done = 0 }: Said): Refusal {
+export function refusalOf({ status, code, message, outcome_unknown, done = 0 }: ErrorDetails): Refusal {
   const changed =
-    done === 0 ? 'Nothing was changed' : `${plural(done, 'job')} ${verb(done, 'was', 'were')} changed before that`;
-  if (unsure) {
-    const text = 'The answer was lost on the way. Look at the state behind this window before you repeat it.';
-    return { title: 'It may have been done.', text, final: true };
+    done === 0 ? 'Nothing was changed' : `${plural(done, 'job')} ${verb(done, 'was', 'were')} changed before the error`;
+  if (outcome_unknown) {
+    const text = 'No confirmation was received. Close this dialog and check the current state before you try again.';
+    return { title: 'The action may have been applied.', text, final: true };
   }
   if (code === 'in_flight') {
     return {
-      title: 'It is being sent right now.',
-      text: 'Wait until that run has ended, then look again.',
+      title: 'The job is in flight.',
+      text: 'Wait for the run to finish, then check the job again.',
       final: true,
     };
   }
   if (code === 'behind_key') {
-    const text = 'Another job of its key comes first: run that one.';
-    return { title: 'It is not its turn.', text, final: true };
+    const text = 'An older job with the same key must run first. Run that job instead.';
+    return { title: 'The job is blocked.', text, final: true };
   }
   if (code === 'other_pod') {
-    return { title: 'Another pod has to do it.', text: `${changed}: ${message}.`, final: false };
+    return { title: 'This pod cannot perform the action.', text: `${changed}: ${message}.`, final: false };
   }
-  if (code === 'too_late') return { title: 'It is too late for that.', text: `${capital(message)}.`, final: true };
-  if (status === 409) return { title: 'Somebody was faster.', text: `${changed}: ${message}.`, final: true };
+  if (code === 'too_late') return { title: 'Deadline passed.', text: `${capital(message)}.`, final: true };
+  if (status === 409) return { title: 'The state has changed.', text: `${changed}: ${message}.`, final: true };
   if (status === 404) {
-    const text = `It went through meanwhile, or somebody removed it. ${changed}.`;
-    return { title: 'It is no longer there.', text, final: true };
+    const text = `It has completed or was deleted. ${changed}.`;
+    return { title: 'Not found.', text, final: true };
   }
   if (status === 403)
     return {
-      title: 'You may not do this.',
-      text: `${changed}. Ask somebody with a higher role.`,
+      title: 'Permission denied.',
+      text: `${changed}. This action requires a higher role.`,
       final: true,
     };
   if (status === 401) return { title: 'You are no longer signed in.', text: `${changed}.`, final: true };
   if (status === 503)
-    return { title: 'Not now.', text: `The database cannot be reached. ${changed}; try again.`, final: done > 0 };
-  return { title: 'That was not accepted.', text: `${message}. ${changed}.`, final: done > 0 };
+    return {
+      title: 'Service unavailable.',
+      text: `The database is unavailable. ${changed}; try again.`,
+      final: done > 0,
+    };
+  return { title: 'Request failed.', text: `${message}. ${changed}.`, final: done > 0 };
 }

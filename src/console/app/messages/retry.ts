@@ -1,102 +1,115 @@
-/** What a retry may do, said before it is done. */
+/** Warnings shown before a retry, and the progress and result texts shown after it. */
 import type { Count, Target, TargetDetail } from '../../../admin/contract/index.js';
 import { countText, numberOf, plural, verb } from './numbers.js';
 import { msOf } from './times.js';
 
 export interface Check {
-  icon: 'well' | 'late' | 'paused' | 'behind' | 'dead';
-  /** Needs a second look. */
-  careful: boolean;
+  icon: 'success' | 'late' | 'paused' | 'behind' | 'dead';
+  /** Highlights the item as a warning. */
+  warning: boolean;
   text: string;
-  /** A tick that is asked for. */
+  /** Label of a checkbox that the user must tick to continue. */
   confirm?: string;
 }
 
-/** Of the newest `looked`: those with a later version of their key that was sent already. */
+/**
+ * Result of the newer-version check: for `count` of the `checked` jobs, a newer version of the key was already sent.
+ */
 export interface Newer {
   count: number;
-  looked: number;
-  /** Some have a key, of which newer versions may have gone out. */
+  checked: number;
+  /** True if at least one checked job has a key. */
   keyed: boolean;
-  /** Some key has more jobs than one answer tells, and those told are no newer ones that were sent. */
+  /** True if a search result was truncated, so the check may have missed a newer version. */
   more: boolean;
-  /** When the first of them died. */
+  /** The earliest time at which a checked job became DEAD. */
   died_at: number;
 }
 
-interface Facts {
+interface RetryContext {
   total: Count;
-  /** Of the selection, whose receiver may have them. */
-  doubtful: Count;
+  /** Selected jobs that may already have been delivered. */
+  maybe_delivered: Count;
   newer?: Newer;
   target?: Target & Pick<TargetDetail, 'settings'>;
   now: number;
 }
 
-export function retryChecks({ total, doubtful, newer, target, now }: Facts): Check[] {
-  const them = verb(doubtful, 'it', 'them');
-  const who = numberOf(doubtful) < numberOf(total) ? `${countText(doubtful)} of them` : verb(total, 'It', 'They');
+export function retryChecks({ total, maybe_delivered, newer, target, now }: RetryContext): Check[] {
+  const them = verb(maybe_delivered, 'it', 'them');
+  const subject =
+    numberOf(maybe_delivered) < numberOf(total)
+      ? `${countText(maybe_delivered)} of them`
+      : verb(total, 'This job', 'These jobs');
   const checks: Check[] = [
-    numberOf(doubtful) > 0
+    numberOf(maybe_delivered) > 0
       ? {
           icon: 'late',
-          careful: true,
-          text: `${who} may have arrived already. Ask the receiver first: it could get ${them} twice.`,
-          confirm: `The receiver does not have ${them}, or can get ${them} twice`,
+          warning: true,
+          text: `${subject} may already have been delivered. Check the receiver first: a retry may duplicate ${them}.`,
+          confirm: `The receiver does not have ${them}, or can handle duplicates`,
         }
-      : { icon: 'well', careful: false, text: refusedText(target) },
+      : { icon: 'success', warning: false, text: rejectedText(target) },
   ];
   if (newer && newer.count > 0) {
-    const { count, looked } = newer;
-    const some = looked < numberOf(total) ? `Of the newest ${looked}, ${count}` : countText(count);
-    const late = `${some} ${verb(count, 'has', 'have')} a newer version of ${verb(count, 'its', 'their')} key`;
-    checks.push({ icon: 'behind', careful: true, text: `${late}. The receiver gets the older one after it.` });
-  } else if (newer?.keyed && !(seenAll(newer, total) && now - newer.died_at < keptFor(target)))
+    const { count, checked } = newer;
+    const affected = checked < numberOf(total) ? `${count} of the newest ${checked} jobs` : plural(count, 'job');
+    const finding = `A newer version was already sent for ${affected}`;
     checks.push({
       icon: 'behind',
-      careful: false,
-      text: 'Has a newer version of its key gone out already? The receiver gets the older one after it.',
+      warning: true,
+      text: `${finding}. A retry delivers the older version out of order.`,
     });
-  const works = target && targetCheck(target, total, now);
-  return works ? [...checks, works] : checks;
+  } else if (newer?.keyed && !(checkedAll(newer, total) && now - newer.died_at < retentionMs(target)))
+    checks.push({
+      icon: 'behind',
+      warning: false,
+      text: 'A newer version of the same key may have been sent. If so, a retry delivers the older version out of order.',
+    });
+  const targetStatus = target && targetCheck(target, total, now);
+  return targetStatus ? [...checks, targetStatus] : checks;
 }
 
-const seenAll = ({ looked, more }: Newer, total: Count): boolean => looked >= numberOf(total) && !more;
+const checkedAll = ({ checked, more }: Newer, total: Count): boolean => checked >= numberOf(total) && !more;
 
-/** What went out is gone, unless its target keeps it for a while: then all that went out since can still be seen. */
-const keptFor = (target: Facts['target']): number => target?.settings?.keep_done_ms ?? 0;
+/** How long the target retains completed jobs. A newer version that was sent before that period cannot be detected. */
+const retentionMs = (target: RetryContext['target']): number => target?.settings?.keep_done_ms ?? 0;
 
-/** At least once, a try before the last may have arrived unheard, and been refused when it came again. */
-const refusedText = (target: Target | undefined): string =>
+/** With at-least-once delivery, an earlier attempt may have been delivered even though the last attempt failed. */
+const rejectedText = (target: Target | undefined): string =>
   target?.delivery_mode === 'at_most_once'
-    ? 'Nothing can arrive twice: the receiver said no to every try.'
-    : 'The receiver said no to the last try.';
+    ? 'No risk of duplicates: the receiver rejected every attempt.'
+    : 'The receiver rejected the last attempt.';
 
-/** So long after a pause some pods may not know of it yet: each asks ten seconds after its last answer, which may be slow. */
-const PAUSE_MS = 15_000;
+/** Time for a pause to reach all pods: the 10 s polling interval plus a margin for slow queries. */
+const PAUSE_PROPAGATION_MS = 15_000;
 
 function targetCheck({ name, state, since, last_hour }: Target, total: Count, now: number): Check | undefined {
   if (state === 'paused') {
-    const waits = verb(total, 'it waits', 'they wait');
-    const early = since !== undefined && now - msOf(since) < PAUSE_MS;
-    const text = early
-      ? `${name} has just been paused: wait fifteen seconds, or some may still go out.`
+    const waits = verb(total, 'the job will wait', 'the jobs will wait');
+    const justPaused = since !== undefined && now - msOf(since) < PAUSE_PROPAGATION_MS;
+    const text = justPaused
+      ? `${name} was just paused. Wait 15 seconds, or some jobs may still be sent.`
       : `${name} is paused: ${waits} until it is resumed.`;
-    return { icon: 'paused', careful: true, text };
+    return { icon: 'paused', warning: true, text };
   }
   const { succeeded, failed, dead } = last_hour;
   if (succeeded > 0 && failed + dead > 0) {
-    const text = `In the last hour ${plural(succeeded, 'job')} got through, and ${countText(failed + dead)} failed. Is the cause mended?`;
-    return { icon: 'late', careful: false, text };
+    const text = `In the last hour, ${plural(succeeded, 'job')} succeeded and ${countText(failed + dead)} failed. Check that the cause is fixed.`;
+    return { icon: 'late', warning: false, text };
   }
   if (succeeded > 0) {
-    return { icon: 'well', careful: false, text: `Others get through: ${plural(succeeded, 'job')} in the last hour.` };
+    return {
+      icon: 'success',
+      warning: false,
+      text: `The target is working: ${plural(succeeded, 'job')} succeeded in the last hour.`,
+    };
   }
   if (failed + dead === 0) return undefined;
-  return { icon: 'late', careful: true, text: 'Nothing got through in the last hour. Is the cause mended?' };
+  return { icon: 'late', warning: true, text: 'No jobs succeeded in the last hour. Check that the cause is fixed.' };
 }
 
-/** So many are tried first, and watched. */
+/** Number of jobs in a trial retry. */
 export const FIRST = 5;
 
 export interface Outcome {
@@ -104,80 +117,79 @@ export interface Outcome {
   waiting: number;
   running: number;
   dead: number;
-  /** By people, or by the application. */
+  /** Jobs deleted by an admin or by the application. */
   removed: number;
-  /** Done, or removed since: nobody knows. */
+  /** Jobs that no longer exist. It is unknown whether they succeeded or were deleted. */
   gone: number;
 }
 
 export interface WatchWords {
   title: string;
   text: string;
-  over: boolean;
-  well: boolean;
+  finished: boolean;
+  success: boolean;
 }
 
-/** Of those that were selected, these were not retried. */
+/** Counts of selected jobs that were not retried, by reason. */
 export interface LeftOut {
-  /** Somebody else had changed them, or they died after they were seen. */
+  /** Jobs that another user changed first, or that became DEAD after the selection's cutoff time. */
   missed: number;
-  /** They were to start before a time that is over. */
+  /** Jobs whose start deadline has passed. */
   late: Count;
-  /** It would be over when their turn comes, at the pace that was asked for. */
+  /** Jobs that would miss their start deadline at the requested retry rate. */
   slow: Count;
 }
 
 export const jobsOf = ({ done, waiting, running, dead, removed, gone }: Outcome): number =>
   done + waiting + running + dead + removed + gone;
 
-/** What became of `count` retried jobs, or of the first of them, while and after they ran. */
-export function watchWords(outcome: Outcome, count: number, left?: LeftOut): WatchWords {
+/** Describes the progress of `count` retried jobs. For a large retry, `outcome` covers only the first jobs. */
+export function watchWords(outcome: Outcome, count: number, excluded?: LeftOut): WatchWords {
   const { done, waiting, running, dead, removed, gone } = outcome;
   const total = jobsOf(outcome);
-  const way = waiting + running;
-  const over = way === 0;
+  const inProgress = waiting + running;
+  const finished = inProgress === 0;
   const parts = [
-    `${countText(done)} done`,
-    way > 0 && `${countText(way)} under way`,
+    `${countText(done)} succeeded`,
+    inProgress > 0 && `${countText(inProgress)} in progress`,
     `${countText(dead)} dead again`,
-    removed > 0 && `${countText(removed)} removed`,
-    gone > 0 && `${countText(gone)} gone: delivered, too late, or removed since`,
-    ...(left ? leftOutTexts(left) : []),
+    removed > 0 && `${countText(removed)} deleted`,
+    gone > 0 && `${countText(gone)} not found (delivered, expired or deleted)`,
+    ...(excluded ? excludedTexts(excluded) : []),
   ];
-  const text = `${count > total ? `Of the first ${total}: ` : ''}${parts.filter(Boolean).join(' · ')}`;
-  const title = over && count <= total ? endText(outcome) : `Retried ${plural(count, 'job')}.`;
-  return { title, text, over, well: over && dead + gone === 0 };
+  const text = `${count > total ? `First ${total}: ` : ''}${parts.filter(Boolean).join(' · ')}`;
+  const title = finished && count <= total ? resultTitle(outcome) : `Retried ${plural(count, 'job')}.`;
+  return { title, text, finished, success: finished && dead + gone === 0 };
 }
 
-const leftOutTexts = ({ missed, late, slow }: LeftOut): (string | false)[] => [
+const excludedTexts = ({ missed, late, slow }: LeftOut): (string | false)[] => [
   missed > 0 && missedText(missed),
-  numberOf(late) > 0 && `${countText(late)} too late: remove ${verb(late, 'it', 'them')}`,
-  numberOf(slow) > 0 &&
-    `${countText(slow)} left out: spread like this, ${verb(slow, 'it', 'they')} would come too late`,
+  numberOf(late) > 0 && `${countText(late)} past the start deadline: skip ${verb(late, 'it', 'them')}`,
+  numberOf(slow) > 0 && `${countText(slow)} excluded: would miss the start deadline at this rate`,
 ];
 
 const missedText = (missed: number): string =>
-  `${countText(missed)} left out: somebody was faster, or ${missed === 1 ? 'it' : 'they'} died later`;
+  `${countText(missed)} excluded: changed or failed again since you selected ${missed === 1 ? 'it' : 'them'}`;
 
-function endText({ done, dead, removed, gone }: Outcome): string {
+function resultTitle({ done, dead, removed, gone }: Outcome): string {
   const total = done + dead + removed + gone;
-  const it = total === 1 ? 'It' : `All ${countText(total)}`;
-  if (gone > 0) return `${it} ${verb(total, 'has', 'have')} ended.`;
-  if (done === total) return `${it} went through.`;
-  if (dead === total) return `${it} died again.`;
-  if (removed === total) return `${it} ${verb(total, 'was', 'were')} removed.`;
-  return `${countText(done)} of ${countText(total)} went through.`;
+  const subject = total === 1 ? 'The job' : `All ${countText(total)}`;
+  if (gone > 0) return `${subject} finished.`;
+  if (done === total) return `${subject} succeeded.`;
+  if (dead === total) return `${subject} failed again.`;
+  if (removed === total) return `${subject} ${verb(total, 'was', 'were')} deleted.`;
+  return `${countText(done)} of ${countText(total)} succeeded.`;
 }
 
 export const removedWords = (count: number, missed: number): { title: string; text: string } => ({
-  title: `Removed ${plural(count, 'job')}.`,
+  title: `Skipped ${plural(count, 'job')}.`,
   text: missed > 0 ? `${missedText(missed)}.` : '',
 });
 
-/** In the audit, behind the reason. */
+/** The outcome of a retry as a short phrase, shown after the reason in the audit log. */
 export function outcomeText(outcome: Outcome, count: number): string {
-  const { title, text, over } = watchWords(outcome, count);
-  return over && outcome.gone === 0 && !title.startsWith('Retried')
+  const { title, text, finished } = watchWords(outcome, count);
+  return finished && outcome.gone === 0 && !title.startsWith('Retried')
     ? `${title.charAt(0).toLowerCase()}${title.slice(1, -1)}`
     : text;
 }

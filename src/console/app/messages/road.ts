@@ -1,4 +1,4 @@
-/** The road of one job: when it ran, when it waited, how it ended. From its newest failures and the first one. */
+/** Builds a job's timeline (runs, waits and current state) from its first failure and its most recent failures. */
 import type { JobDetail, Run } from '../../../admin/contract/index.js';
 import { triesOf } from './job.js';
 import { podName } from './pods.js';
@@ -9,91 +9,91 @@ export interface Stop {
   kind: 'start' | 'run' | 'gap' | 'retry' | 'end' | 'dead' | 'now';
   at?: string;
   title: string;
-  /** What came out of a run. */
+  /** The error of a failed run. */
   error?: string;
-  small?: string;
-  /** How long it waited after it. */
+  note?: string;
+  /** How long the job waited after this event. */
   wait_ms?: number;
 }
 
 export function roadOf(job: JobDetail, times: Times): Stop[] {
   const runs = runsOf(job);
   const numbered = numberRuns(runs, job);
-  const stops: Stop[] = [{ kind: 'start', at: job.created_at, title: 'Enqueued', small: actorText(job.actor) }];
+  const events: Stop[] = [{ kind: 'start', at: job.created_at, title: 'Enqueued', note: actorText(job.actor) }];
   numbered.forEach(({ run, number }, i) => {
     const before = numbered[i - 1];
-    const left = number - (before?.number ?? 0) - 1;
-    if (left > 0) stops.push({ kind: 'gap', title: `${plural(left, 'more run')}`, small: 'not kept' });
-    stops.push({
+    const omitted = number - (before?.number ?? 0) - 1;
+    if (omitted > 0) events.push({ kind: 'gap', title: `${plural(omitted, 'more run')}`, note: 'not retained' });
+    events.push({
       kind: 'run',
       at: run.at,
       title: `Run ${number}`,
       error: run.error ?? run.class,
-      small: `after ${span(run.ms)} on ${podName(run.pod)}`,
+      note: `took ${span(run.ms)} on ${podName(run.pod)}`,
     });
   });
-  if (job.retried_at) insertByTime(stops, { kind: 'retry', at: job.retried_at, title: 'Retried by hand' });
-  stops.push(endOf(job, (numbered.at(-1)?.number ?? 0) + 1, times));
+  if (job.retried_at) insertByTime(events, { kind: 'retry', at: job.retried_at, title: 'Retried manually' });
+  events.push(finalEvent(job, (numbered.at(-1)?.number ?? 0) + 1, times));
   return withWaits(
-    stops,
+    events,
     numbered.map(({ run }) => run),
   );
 }
 
-/** Oldest first, each once: the first failure may be the oldest of the history. */
+/** Returns the failed runs, oldest first. Adds `first_failure` only if `history` does not already contain it. */
 function runsOf({ history = [], first_failure: first }: JobDetail): Run[] {
   const runs = history.toSorted((a, b) => msOf(a.at) - msOf(b.at));
   return first && !runs.some(({ at }) => at === first.at) ? [first, ...runs] : runs;
 }
 
-/** The newest run that failed has the number of attempts; one that runs now is not among them. */
+/** Numbers the runs backwards from the total, because runs after the first may be missing from the history. */
 function numberRuns(runs: readonly Run[], job: JobDetail): { run: Run; number: number }[] {
   const ended = Math.max(runs.length, triesOf(job));
   return runs.map((run, i) => ({ run, number: i === 0 ? 1 : ended - (runs.length - 1 - i) }));
 }
 
-function insertByTime(stops: Stop[], stop: Stop): void {
-  const next = stops.findIndex(({ at }) => at !== undefined && msOf(at) > msOf(stop.at!));
-  stops.splice(next < 0 ? stops.length : next, 0, stop);
+function insertByTime(events: Stop[], event: Stop): void {
+  const next = events.findIndex(({ at }) => at !== undefined && msOf(at) > msOf(event.at!));
+  events.splice(next < 0 ? events.length : next, 0, event);
 }
 
-function endOf(job: JobDetail, next: number, { now }: Times): Stop {
+function finalEvent(job: JobDetail, next: number, { now }: Times): Stop {
   if (job.status === 'DEAD') {
-    const spent = job.max_attempts !== undefined && job.attempts >= job.max_attempts;
-    const small = spent ? `all ${plural(job.attempts, 'attempt')} are used up` : 'waits for somebody to decide';
+    const exhausted = job.max_attempts !== undefined && job.attempts >= job.max_attempts;
+    const note = exhausted ? `all ${plural(job.attempts, 'attempt')} used` : 'needs a manual retry or skip';
     return {
       kind: 'dead',
       at: job.closed_at,
       title: 'Dead',
-      small: job.attempts === 1 && spent ? 'its only attempt' : small,
+      note: job.attempts === 1 && exhausted ? 'only 1 attempt allowed' : note,
     };
   }
   if (job.status === 'DONE') return { kind: 'end', at: job.closed_at, title: 'Done' };
-  if (job.status === 'RUNNING') return { kind: 'now', at: job.started_at, title: `Run ${next}`, small: 'under way' };
+  if (job.status === 'RUNNING') return { kind: 'now', at: job.started_at, title: `Run ${next}`, note: 'in progress' };
   const due = msOf(job.next_run_at) > now ? { at: job.next_run_at } : {};
   return {
     kind: 'now',
     ...due,
-    title: job.attempts > 0 ? 'Next try' : 'Its turn',
-    small: due.at ? undefined : 'waits for it',
+    title: job.attempts > 0 ? 'Next attempt' : 'First attempt',
+    note: due.at ? undefined : 'queued',
   };
 }
 
-/** The time between the end of a stop and the start of the next run. */
-function withWaits(stops: Stop[], runs: readonly Run[]): Stop[] {
-  const begins = ({ at, kind }: Stop): number | undefined => {
+/** Sets each event's `wait_ms` to the time between its end and the start of the next event. */
+function withWaits(events: Stop[], runs: readonly Run[]): Stop[] {
+  const startTime = ({ at, kind }: Stop): number | undefined => {
     if (at === undefined) return undefined;
     return msOf(at) - (kind === 'run' ? (runs.find((run) => run.at === at)?.ms ?? 0) : 0);
   };
-  return stops.map((stop, i) => {
-    const next = stops[i + 1];
-    const until = next && !['dead', 'end', 'gap'].includes(next.kind) ? begins(next) : undefined;
-    const wait = stop.at === undefined || until === undefined ? 0 : until - msOf(stop.at);
-    return wait >= SECOND ? { ...stop, wait_ms: Math.round(wait / SECOND) * SECOND } : stop;
+  return events.map((event, i) => {
+    const next = events[i + 1];
+    const until = next && !['dead', 'end', 'gap'].includes(next.kind) ? startTime(next) : undefined;
+    const wait = event.at === undefined || until === undefined ? 0 : until - msOf(event.at);
+    return wait >= SECOND ? { ...event, wait_ms: Math.round(wait / SECOND) * SECOND } : event;
   });
 }
 
-/** The host says who caused a job in a form of its own. */
+/** The application defines the shape of `actor`, so try the common field names. */
 export function actorText(actor: Record<string, unknown> | undefined): string | undefined {
   const name = ['name', 'email', 'username', 'login', 'id', 'type']
     .map((key) => actor?.[key])

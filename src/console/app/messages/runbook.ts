@@ -1,12 +1,12 @@
-/** Where it says what to do. The server knows the section for each kind of trouble; the host may have pages of its own. */
+/** Resolves runbook links. The server supplies a default for each issue kind, and the application can add its own. */
 import type { Matter } from '../../../admin/contract/index.js';
 
 export type Trouble = Matter['kind'] | 'stuck_key';
 
-/** The page about this very target or schedule goes before that about its kind of trouble. */
-export const runbookOf = (runbook: Readonly<Record<string, string>>, trouble: Trouble, name = ''): string | undefined =>
-  runbook[name] ?? runbook[trouble];
+/** A link configured for the specific target or schedule takes priority over the link for the issue kind. */
+export const runbookOf = (runbook: Readonly<Record<string, string>>, topic: Trouble, name = ''): string | undefined =>
+  runbook[name] ?? runbook[topic];
 
-/** What a matter is about, as a host would name a page for it. */
-export const nameIn = (matter: Matter): string | undefined =>
-  'target' in matter ? matter.target : 'code' in matter ? matter.code : undefined;
+/** Returns the target name or schedule code that an issue refers to. */
+export const nameIn = (issue: Matter): string | undefined =>
+  'target' in issue ? issue.target : 'code' in issue ? issue.code : undefined;

@@ -1,10 +1,10 @@
-/** Targets, in words. */
+/** Display texts for the target list and the target detail page. */
 import type { BlockedKey, Target, TargetDetail } from '../../../admin/contract/index.js';
 import { capital, countText, listed, numberWord, plural, verb } from './numbers.js';
 import type { Trouble } from './runbook.js';
 import { HOUR, MINUTE, SECOND, span, type Times } from './times.js';
 
-/** What no live pod knows is not open, whatever the switch says. */
+/** A target that is not paused, but that no live pod has registered, has the state `unknown`. */
 export const stateOf = ({ state, known }: Pick<Target, 'state' | 'known'>): 'open' | 'paused' | 'unknown' =>
   state === 'open' && !known ? 'unknown' : state;
 
@@ -12,62 +12,62 @@ export function targetsTitle(targets: readonly Target[]): string {
   const all = targets.length;
   if (all === 0) return 'There are no targets yet.';
   const countOf = (wanted: string): number => targets.filter((target) => stateOf(target) === wanted).length;
-  const troubles = [
-    { count: countOf('paused'), how: 'paused' },
-    { count: countOf('unknown'), how: 'known to no live pod' },
+  const problems = [
+    { count: countOf('paused'), label: 'paused' },
+    { count: countOf('unknown'), label: 'not registered' },
   ].filter(({ count }) => count > 0);
-  if (troubles.length === 0) return all === 1 ? 'The target is open.' : `All ${all} targets are open.`;
-  const said = troubles.map(({ count, how }, i) => {
-    const who = all === 1 ? 'The target' : i === 0 ? `${count} of ${all} targets` : count;
-    return `${who} ${verb(count, 'is', 'are')} ${how}`;
+  if (problems.length === 0) return all === 1 ? 'The target is active.' : `All ${all} targets are active.`;
+  const phrases = problems.map(({ count, label }, i) => {
+    const subject = all === 1 ? 'The target' : i === 0 ? `${count} of ${all} targets` : count;
+    return `${subject} ${verb(count, 'is', 'are')} ${label}`;
   });
-  return `${said.join(', ')}.`;
+  return `${phrases.join(', ')}.`;
 }
 
 export function targetsLead(targets: readonly Target[]): string {
   const paused = targets.filter(({ state }) => state === 'paused');
-  const byHand = paused.filter(({ paused_by }) => paused_by === 'admin').length;
-  const away = paused.length - byHand;
+  const adminPaused = paused.filter(({ paused_by }) => paused_by === 'admin').length;
+  const unreachable = paused.length - adminPaused;
   const parts = [
-    byHand > 0 && `${numberWord(byHand)} by hand`,
-    away > 0 && `${numberWord(away)} because nothing reaches ${away === 1 ? 'it' : 'them'}`,
+    adminPaused > 0 && `${numberWord(adminPaused)} paused by an admin`,
+    unreachable > 0 && `${numberWord(unreachable)} paused automatically (unreachable)`,
   ].filter((part) => part !== false);
-  const said = [
-    parts.length > 0 && `${capital(listed(parts))}. Waiting costs no attempts.`,
+  const phrases = [
+    parts.length > 0 && `${capital(listed(parts))}. Waiting jobs use no attempts.`,
     targets.some((target) => stateOf(target) === 'unknown') &&
-      'Jobs of a target that no pod knows wait until one does.',
+      'Jobs for an unregistered target wait until a pod registers it.',
   ].filter((part) => part !== false);
-  return said.join(' ') || 'Jobs go out as they come.';
+  return phrases.join(' ') || 'Jobs run as soon as they are due.';
 }
 
 export interface TargetState {
   paused: boolean;
   text: string;
-  small?: string;
+  note?: string;
 }
 
 export function targetState(target: Target, times: Times): TargetState {
   const { paused_by, actor, reason, since, next_probe_at } = target;
   const state = stateOf(target);
-  if (state === 'open') return { paused: false, text: 'Open' };
+  if (state === 'open') return { paused: false, text: 'Active' };
   if (state === 'unknown') {
-    const small = 'deploy the code that registers it, or cancel its jobs';
-    return { paused: false, text: 'No live pod knows it', small };
+    const note = 'deploy the code that registers it, or cancel its jobs';
+    return { paused: false, text: 'Not registered on any live pod', note };
   }
   const from = since ? `since ${times.date(since)}` : 'paused';
   if (paused_by === 'admin') {
-    const text = `Paused${actor ? ` by ${actor}` : ' by hand'}${reason ? `: “${reason}”` : ''}`;
-    return { paused: true, text, small: `${from}; only a person resumes it` };
+    const text = `Paused${actor ? ` by ${actor}` : ' by an admin'}${reason ? `: “${reason}”` : ''}`;
+    return { paused: true, text, note: `${from}; must be resumed manually` };
   }
-  const next = next_probe_at ? `; asked again ${times.away(next_probe_at)}` : '';
-  return { paused: true, text: `Cannot be reached${reason ? `: ${reason}` : ''}`, small: `${from}${next}` };
+  const next = next_probe_at ? `; next probe ${times.relative(next_probe_at)}` : '';
+  return { paused: true, text: `Unreachable${reason ? `: ${reason}` : ''}`, note: `${from}${next}` };
 }
 
-/** Of a target that is paused, or that nobody knows. */
+/** Returns the runbook topic for a target that is paused or not registered. */
 export const troubleOf = ({ state, paused_by }: Pick<Target, 'state' | 'paused_by'>): Trouble =>
   state === 'open' ? 'unknown_target' : paused_by === 'admin' ? 'target_paused' : 'target_down';
 
-/** `fast, at most once` */
+/** Formats the lane and delivery mode, for example `fast, at most once`. */
 export const targetKind = ({ lane, delivery_mode }: Pick<Target, 'lane' | 'delivery_mode'>): string =>
   [lane, delivery_mode?.replaceAll('_', ' ')].filter(Boolean).join(', ');
 
@@ -77,17 +77,17 @@ export function heldWhy({ reason, head, last_error }: BlockedKey): {
   error?: string;
 } {
   if (reason === 'retry')
-    return { icon: 'retry', text: `run ${head.attempts} failed`, ...(last_error && { error: last_error }) };
-  if (reason === 'scheduled') return { icon: 'late', text: 'was asked to start later' };
-  if (reason === 'behind_dead') return { icon: 'dead', text: 'is dead', ...(last_error && { error: last_error }) };
-  if (reason === 'rate_limited') return { icon: 'limit', text: 'its rate limit is used up' };
-  if (reason === 'target_paused') return { icon: 'paused', text: 'its target is paused' };
+    return { icon: 'retry', text: `attempt ${head.attempts} failed`, ...(last_error && { error: last_error }) };
+  if (reason === 'scheduled') return { icon: 'late', text: 'scheduled for later' };
+  if (reason === 'behind_dead') return { icon: 'dead', text: 'dead', ...(last_error && { error: last_error }) };
+  if (reason === 'rate_limited') return { icon: 'limit', text: 'rate limited' };
+  if (reason === 'target_paused') return { icon: 'paused', text: 'target paused' };
   return { icon: 'slot', text: reason.replaceAll('_', ' ') };
 }
 
 type Settings = NonNullable<TargetDetail['settings']>;
 
-/** How a target is set, as pairs for a list of facts. */
+/** Formats a target's settings as label and value pairs. */
 export function settingsWords(settings: Settings): [name: string, value: string][] {
   const {
     max_attempts,
@@ -99,25 +99,25 @@ export function settingsWords(settings: Settings): [name: string, value: string]
     keep_done_ms,
     keep_dead_ms,
   } = settings;
-  const facts: [string, string | undefined | false][] = [
-    ['Attempts', max_attempts === 1 ? 'one' : `${countText(max_attempts)}${delaysText(retry_delays_ms)}`],
-    ['A run may take', span(timeout_ms)],
-    ['Limit', rate_limit && rateText(rate_limit)],
-    ['At once', max_running !== undefined && plural(max_running, 'job')],
-    ['In flight', max_in_flight !== undefined && plural(max_in_flight, 'job')],
-    ['Keeps what is done', keep_done_ms ? span(keep_done_ms) : 'no'],
-    ['Keeps what is dead', keep_dead_ms ? span(keep_dead_ms) : 'until somebody decides'],
+  const entries: [string, string | undefined | false][] = [
+    ['Attempts', max_attempts === 1 ? '1' : `${countText(max_attempts)}${delaysText(retry_delays_ms)}`],
+    ['Timeout', span(timeout_ms)],
+    ['Rate limit', rate_limit && rateText(rate_limit)],
+    ['Max running', max_running !== undefined && plural(max_running, 'job')],
+    ['Max in flight', max_in_flight !== undefined && plural(max_in_flight, 'job')],
+    ['Keep done jobs', keep_done_ms ? span(keep_done_ms) : 'no'],
+    ['Keep dead jobs', keep_dead_ms ? span(keep_dead_ms) : 'until retried or skipped'],
   ];
-  return facts.filter((fact): fact is [string, string] => typeof fact[1] === 'string');
+  return entries.filter((entry): entry is [string, string] => typeof entry[1] === 'string');
 }
 
-/** The last wait is that of all further attempts. */
+/** Describes the retry backoff. The last delay applies to all further attempts. */
 function delaysText(delays: readonly number[]): string {
   const last = delays.at(-1);
   if (last === undefined) return '';
   const first = delays.slice(0, delays.findLastIndex((delay) => delay !== last) + 1);
   const then = `every ${span(last)}`;
-  return first.length === 0 ? `, ${then}` : `, after ${listed(first.map(span))}, then ${then}`;
+  return first.length === 0 ? `, retry ${then}` : `, retry after ${listed(first.map(span))}, then ${then}`;
 }
 
 const UNITS: readonly (readonly [number, string])[] = [
@@ -126,48 +126,50 @@ const UNITS: readonly (readonly [number, string])[] = [
   [HOUR, 'hour'],
 ];
 
-/** `50 a minute`, `5 in 10 s` */
+/** Formats a rate limit: `50 per minute per key` or `5 per 10 s per key`. */
 export function rateText({ limit, window_ms }: { limit: number; window_ms: number }): string {
   const unit = UNITS.find(([ms]) => ms === window_ms)?.[1];
-  return unit ? `${countText(limit)} a ${unit} and key` : `${countText(limit)} in ${span(window_ms)} and key`;
+  return unit ? `${countText(limit)} per ${unit} per key` : `${countText(limit)} per ${span(window_ms)} per key`;
 }
 
-/** Before somebody opens it: another person may have a reason to keep it closed. */
+/** Shown in the Resume dialog, so that the user sees who paused the target and why. */
 export function whyPaused(target: Target, times: Times): string {
-  const { paused, text, small } = targetState(target, times);
-  return paused ? `${text}, ${small}.` : 'It is paused no more.';
+  const { paused, text, note } = targetState(target, times);
+  return paused ? `${text}, ${note}.` : 'The target is no longer paused.';
 }
 
 export function resumeText({ counts, oldest_due_at, paused_by }: Target, times: Times): string {
   const { PENDING: waiting } = counts;
-  const from = oldest_due_at ? `, ${verb(waiting, '', 'the first ')}since ${times.date(oldest_due_at)}` : '';
+  const from = oldest_due_at ? `, ${verb(waiting, '', 'the oldest ')}since ${times.date(oldest_due_at)}` : '';
   const then = verb(
     waiting,
-    'If it is due, it goes out at once.',
-    'What is due goes out at once, in the order of its keys.',
+    'If it is due, it starts immediately.',
+    'Due jobs start immediately, in order within each key.',
   );
-  const held =
+  const waitingText =
     waiting.count === 0
-      ? 'Nothing waits for it. What comes goes out at once.'
-      : `${plural(waiting, 'job')} ${verb(waiting, 'waits', 'wait')}${from}. ${then}`;
+      ? 'No jobs are waiting. New jobs start immediately.'
+      : `${plural(waiting, 'job')} ${verb(waiting, 'is', 'are')} waiting${from}. ${then}`;
   const engine =
-    paused_by === 'engine' ? ' If it still cannot be reached, the engine pauses it again; no attempt is lost.' : '';
-  return `${held}${engine}`;
+    paused_by === 'engine'
+      ? ' If the target is still unreachable, the engine pauses it again without using any attempts.'
+      : '';
+  return `${waitingText}${engine}`;
 }
 
-/** One target: its answer. */
+/** Headline of the target detail page. */
 export function targetTitle({ name, state, paused_by, counts, known }: Target): string {
-  if (state === 'paused') return paused_by === 'admin' ? `${name} is paused.` : `${name} cannot be reached.`;
-  if (!known) return `No live pod knows ${name}.`;
+  if (state === 'paused') return paused_by === 'admin' ? `${name} is paused.` : `${name} is unreachable.`;
+  if (!known) return `${name} is not registered on any live pod.`;
   if (counts.DEAD.count > 0) return `${name} has ${plural(counts.DEAD, 'dead job')}.`;
-  return `${name} is open.`;
+  return `${name} is active.`;
 }
 
 export function targetLead(target: Target, times: Times): string {
-  const { text, small } = targetState(target, times);
-  const state = target.state === 'open' && target.known ? '' : `${text}${small ? `, ${small}` : ''}. `;
+  const { text, note } = targetState(target, times);
+  const state = target.state === 'open' && target.known ? '' : `${text}${note ? `, ${note}` : ''}. `;
   const { succeeded, failed } = target.last_hour;
-  const trouble = failed > 0 ? `, and ${plural(failed, 'run')} failed` : '';
-  const went = `${succeeded === 0 ? 'Nothing' : plural(succeeded, 'job')} went out in the last hour${trouble}.`;
-  return `${state}${went}`;
+  const failures = failed > 0 ? `, and ${plural(failed, 'run')} failed` : '';
+  const throughput = `${succeeded === 0 ? 'No jobs' : plural(succeeded, 'job')} succeeded in the last hour${failures}.`;
+  return `${state}${throughput}`;
 }

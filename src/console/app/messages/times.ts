@@ -1,4 +1,4 @@
-/** Times in words: absolute first, the distance beside it, all in one zone. */
+/** Formats absolute times, relative times and durations in a given time zone. */
 import { plural } from './numbers.js';
 
 export const SECOND = 1_000;
@@ -11,14 +11,14 @@ export type Instant = string | number;
 export interface Times {
   readonly now: number;
   readonly zone: string;
-  /** `03:14`, or `03:14:20` */
+  /** Time of day: `03:14`, or `03:14:20` with `seconds`. */
   clock(at: Instant, seconds?: boolean): string;
-  /** `12 Mar`, with the year where it is another */
+  /** Day and month: `12 Mar`. Includes the year if it is not the current year. */
   day(at: Instant): string;
-  /** `03:14`, `yesterday 18:04`, `10 Mar, 22:15` */
+  /** Time, with the day if it is not today: `03:14`, `yesterday 18:04`, `10 Mar, 22:15`. */
   date(at: Instant, seconds?: boolean): string;
-  /** `4 min ago`, `in 2 h` */
-  away(at: Instant): string;
+  /** Relative time: `4 min ago`, `in 2 h`. */
+  relative(at: Instant): string;
   /** Hour of the day, 0 to 23. */
   hour(at: Instant): number;
 }
@@ -27,9 +27,9 @@ export const msOf = (at: Instant): number => (typeof at === 'number' ? at : Date
 
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec'];
 
-/** `zone`: an offset such as `+07:00`, an IANA name, or `UTC`. */
+/** Creates a formatter. `zone` is an offset such as `+07:00`, an IANA name, or `UTC`. */
 export function times(now: number, zone: string): Times {
-  /** The time of the wall clock there, as if it were UTC. */
+  /** Shifts a time so that its UTC fields hold the local time in `zone`. */
   const wall = (at: Instant): Date => new Date(msOf(at) + offsetOf(msOf(at), zone));
   const clock = (at: Instant, seconds = false): string =>
     wall(at)
@@ -40,37 +40,37 @@ export function times(now: number, zone: string): Times {
     return `${date.getUTCDate()} ${MONTHS[date.getUTCMonth()]}${year}`;
   };
   const day = (at: Instant): string => dayOf(wall(at));
-  /** On the wall clock, where each day has 24 hours. */
+  /** Adds days in wall-clock time, so that daylight saving changes have no effect. */
   const dayFromNow = (days: number): string => dayOf(new Date(wall(now).getTime() + days * DAY));
   const date = (at: Instant, seconds = false): string => {
     const near = { [day(now)]: '', [dayFromNow(-1)]: 'yesterday ', [dayFromNow(1)]: 'tomorrow ' }[day(at)];
     return near === undefined ? `${day(at)}, ${clock(at, seconds)}` : `${near}${clock(at, seconds)}`;
   };
-  const away = (at: Instant): string => {
+  const relative = (at: Instant): string => {
     const distance = msOf(at) - now;
     if (Math.abs(distance) < SECOND) return 'now';
     return distance > 0 ? `in ${span(distance)}` : `${span(-distance)} ago`;
   };
-  return { now, zone, clock, day, date, away, hour: (at) => wall(at).getUTCHours() };
+  return { now, zone, clock, day, date, relative, hour: (at) => wall(at).getUTCHours() };
 }
 
-/** One measure never breaks over two lines. */
-const measure = (amount: number, unit: string): string => `${amount}\u00a0${unit}`;
+/** Joins a number and its unit with a non-breaking space. */
+const withUnit = (amount: number, unit: string): string => `${amount}\u00a0${unit}`;
 
-/** How long something takes: `87 ms`, `4 min`, `9 h 10 min`, `3 days`. */
+/** Formats a duration: `87 ms`, `4 min`, `9 h 10 min`, `3 days`. */
 export function span(ms: number): string {
-  if (ms < SECOND) return measure(Math.round(ms), 'ms');
-  if (ms < MINUTE) return measure(Math.floor(ms / SECOND), 's');
-  if (ms < HOUR) return measure(Math.floor(ms / MINUTE), 'min');
+  if (ms < SECOND) return withUnit(Math.round(ms), 'ms');
+  if (ms < MINUTE) return withUnit(Math.floor(ms / SECOND), 's');
+  if (ms < HOUR) return withUnit(Math.floor(ms / MINUTE), 'min');
   if (ms >= 2 * DAY) return plural(Math.floor(ms / DAY), 'day').replace(' ', '\u00a0');
   const minutes = Math.floor((ms % HOUR) / MINUTE);
-  return `${measure(Math.floor(ms / HOUR), 'h')}${minutes > 0 ? `\u00a0${measure(minutes, 'min')}` : ''}`;
+  return `${withUnit(Math.floor(ms / HOUR), 'h')}${minutes > 0 ? `\u00a0${withUnit(minutes, 'min')}` : ''}`;
 }
 
 const OFFSET = /^([+-])(\d\d):(\d\d)$/;
 const formats = new Map<string, Intl.DateTimeFormat>();
 
-/** How far the wall clock of a zone is from UTC at a time. */
+/** Returns the zone's UTC offset in milliseconds at the given time. */
 export function offsetOf(at: number, zone: string): number {
   const [, sign, hours, minutes] = OFFSET.exec(zone) ?? [];
   if (sign) return (sign === '-' ? -1 : 1) * (Number(hours) * HOUR + Number(minutes) * MINUTE);
@@ -86,10 +86,10 @@ export function offsetOf(at: number, zone: string): number {
   return wall - Math.floor(at / SECOND) * SECOND;
 }
 
-/** `+07:00`; `UTC` for no offset. */
+/** Formats the zone's offset as `+07:00`, or as `UTC` if it is zero. */
 export function zoneText(at: number, zone: string): string {
   const minutes = offsetOf(at, zone) / MINUTE;
   if (minutes === 0) return 'UTC';
-  const two = (value: number): string => String(Math.floor(value)).padStart(2, '0');
-  return `${minutes < 0 ? '-' : '+'}${two(Math.abs(minutes) / 60)}:${two(Math.abs(minutes) % 60)}`;
+  const padTwo = (value: number): string => String(Math.floor(value)).padStart(2, '0');
+  return `${minutes < 0 ? '-' : '+'}${padTwo(Math.abs(minutes) / 60)}:${padTwo(Math.abs(minutes) % 60)}`;
 }

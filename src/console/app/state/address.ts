@@ -1,10 +1,10 @@
-/** The address is the view: filters and jobs stand behind the `#`, so that a link in the chat shows the same. */
+/** Hash router. The view and its filters are stored in the URL fragment, so a shared link opens the same view. */
 import { createContext, useContext, useDeferredValue, useLayoutEffect, useRef } from 'react';
 import { selectNothing } from './selection.js';
 import { store, useStore } from './store.js';
 
 export interface Address {
-  /** `jobs`, and what of them: `['jobs', '65f0…']` */
+  /** Path segments, for example `['jobs', '65f0…']`. */
   path: readonly string[];
   params: Readonly<Record<string, string>>;
 }
@@ -15,7 +15,7 @@ export function parseAddress(hash: string): Address {
   return { path: parts.map(decode), params: Object.fromEntries(new URLSearchParams(query)) };
 }
 
-/** An address that was cut off in a chat must not end in an empty page. */
+/** Tolerates invalid percent-encoding, so that a truncated link does not cause a blank page. */
 function decode(part: string): string {
   try {
     return decodeURIComponent(part);
@@ -24,13 +24,13 @@ function decode(part: string): string {
   }
 }
 
-const address = store(parseAddress(location.hash));
-/** Where somebody wants to be, also before the page has heard of it. */
+const route = store(parseAddress(location.hash));
+/** Reads the route directly from the URL, so it is current even before `hashchange` fires. */
 export const goal = (): Address => parseAddress(location.hash);
-export const useGoal = (): Address => useStore(address);
+export const useGoal = (): Address => useStore(route);
 
-/** The address of the view that is on the screen: it stays, as it is, until the next one has its answer. */
-export const Shown = createContext(address.get());
+/** The route of the visible view. It lags behind the URL until the next view's data has loaded. */
+export const Shown = createContext(route.get());
 export const useAddress = (): Address => useContext(Shown);
 
 let forward = false;
@@ -39,34 +39,40 @@ export function go(link: string): void {
   location.hash = link;
 }
 
-/** What links narrow the view by. Until its next list is there, it still shows a filter that was just taken away. */
+/**
+ * The filters to use when building links. They come from the URL, because the visible view still shows a removed filter
+ * until the next list has loaded.
+ */
 export function useFilters(): Address['params'] {
-  const [shown, wanted] = [useAddress(), useGoal()];
-  return linkOf(shown) === linkOf(wanted) ? wanted.params : shown.params;
+  const [shown, requested] = [useAddress(), useGoal()];
+  return linkOf(shown) === linkOf(requested) ? requested.params : shown.params;
 }
 
 const linkOf = ({ path }: Address): string => `#/${path.map(encodeURIComponent).join('/')}`;
-const placeOf = (address: Address): string => JSON.stringify(address);
-/** How far down each view was scrolled when it was left. */
-const left = new Map<string, number>();
-let followed = false;
-/** What had the focus then: the view that comes may have the same, such as the field of its filters. */
-let label: string | null | undefined;
+const routeKey = (route: Address): string => JSON.stringify(route);
+/** Scroll position of each route when the user left it. */
+const scrollPositions = new Map<string, number>();
+let followedLink = false;
+/** `aria-label` of the element that had the focus before navigation, used to focus the same element afterwards. */
+let focusedLabel: string | null | undefined;
 
-history.scrollRestoration = 'manual'; // the browser would scroll the view that is about to go
+history.scrollRestoration = 'manual'; // the browser would scroll before the next view is rendered
 addEventListener('click', ({ target, button, metaKey, ctrlKey, shiftKey }) => {
-  const elsewhere = button !== 0 || metaKey || ctrlKey || shiftKey; // a tab of its own
-  if (!elsewhere && (target as Element).closest?.('a[href^="#/"]')) forward = true;
+  const opensNewTab = button !== 0 || metaKey || ctrlKey || shiftKey; // opens a new tab or window
+  if (!opensNewTab && (target as Element).closest?.('a[href^="#/"]')) forward = true;
 });
 addEventListener('hashchange', () => {
-  left.set(placeOf(address.get()), scrollY);
-  label = document.activeElement?.getAttribute('aria-label');
-  followed = forward;
+  scrollPositions.set(routeKey(route.get()), scrollY);
+  focusedLabel = document.activeElement?.getAttribute('aria-label');
+  followedLink = forward;
   forward = false;
-  address.set(parseAddress(location.hash));
+  route.set(parseAddress(location.hash));
 });
 
-/** Whoever follows a link begins at the top; whoever goes back is where he was, on the row that he had opened. */
+/**
+ * Returns the route to display, and manages scroll and focus. Following a link scrolls to the top. Going back restores
+ * the scroll position and focuses the row that the user had opened.
+ */
 export function useArrival(): Address {
   const shown = useDeferredValue(useGoal());
   const before = useRef(shown);
@@ -80,11 +86,12 @@ export function useArrival(): Address {
       return element !== null;
     };
     if (from === to) {
-      if (document.activeElement === document.body && label) focus(`main [aria-label="${CSS.escape(label)}"]`);
+      if (document.activeElement === document.body && focusedLabel)
+        focus(`main [aria-label="${CSS.escape(focusedLabel)}"]`);
       return;
     }
-    scrollTo(0, followed ? 0 : (left.get(placeOf(shown)) ?? 0));
-    if (followed || !focus(`main a[href="${CSS.escape(from)}"]`)) focus('main');
+    scrollTo(0, followedLink ? 0 : (scrollPositions.get(routeKey(shown)) ?? 0));
+    if (followedLink || !focus(`main a[href="${CSS.escape(from)}"]`)) focus('main');
   }, [shown]);
   return shown;
 }

@@ -1,38 +1,40 @@
 /**
- * The time of the database, as far as this page knows it. It is known late, and machines are set: how old something is, the
- * page tells by its machine's clock alone.
+ * Estimates the database time from the browser's clock. Data ages use only the browser's clock, because the offset to
+ * the database is unknown at startup and changes if that clock is adjusted.
  */
 import { store } from './store.js';
 
 const TICK_MS = 5_000;
 
-let ahead = 0;
-/** Now, to a few seconds. */
+let offsetMs = 0;
+/** The current database time, updated every few seconds. */
 export const tick = store(Date.now());
 
-/** Called with a time of the database that was just read. */
+/** Sets the clock offset from a database time that was just received. */
 export function setClock(at: string): void {
-  ahead = Date.parse(at) - Date.now();
+  offsetMs = Date.parse(at) - Date.now();
   tick.set(now());
 }
 
 export const machineTime = (): number => Date.now();
-/** The database's, when this machine had that one. */
-export const databaseTime = (machine_time: number): number => machine_time + ahead;
+/** Converts a browser timestamp to database time. */
+export const databaseTime = (browser_time: number): number => browser_time + offsetMs;
 export const now = (): number => databaseTime(machineTime());
 
-/** Of a time of this machine. One that is still to come is from before somebody set the clock back: nobody knows how old. */
-export function ageOf(machine_time: number): number {
-  const age = machineTime() - machine_time;
+/**
+ * Age of a browser timestamp in ms. A future timestamp means the clock was set back, so it counts as infinitely old.
+ */
+export function ageOf(browser_time: number): number {
+  const age = machineTime() - browser_time;
   return age < 0 ? Infinity : age;
 }
 
-/** Moves when somebody sets the machine's clock, or the machine has slept. */
-const zeroOfMachine = (): number => machineTime() - performance.now();
-const zero = store(zeroOfMachine());
-export const onClockSet = zero.subscribe;
+/** This value changes only if the system clock is adjusted or the computer sleeps. */
+const readTimeOrigin = (): number => machineTime() - performance.now();
+const timeOrigin = store(readTimeOrigin());
+export const onClockSet = timeOrigin.subscribe;
 
 setInterval(() => {
-  if (Math.abs(zeroOfMachine() - zero.get()) > 1_000) zero.set(zeroOfMachine());
+  if (Math.abs(readTimeOrigin() - timeOrigin.get()) > 1_000) timeOrigin.set(readTimeOrigin());
   if (!document.hidden) tick.set(now());
 }, TICK_MS);

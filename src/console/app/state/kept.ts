@@ -1,13 +1,13 @@
-/** As `useState`, for what should be as it was when somebody comes back to a view: what was open, how much was shown. */
+/** Like `useState`, but the value survives navigation. Remembers which groups and pages the user has expanded. */
 import { useState } from 'react';
 
-const kept = new Map<string, boolean>();
+const savedValues = new Map<string, boolean>();
 
-export function useKept(name: string, first: () => boolean): [boolean, (value: boolean) => void] {
-  const [value, set] = useState(() => kept.get(name) ?? first());
-  const keep = (next: boolean): void => {
-    kept.set(name, next);
+export function useKept(name: string, initial: () => boolean): [boolean, (value: boolean) => void] {
+  const [value, set] = useState(() => savedValues.get(name) ?? initial());
+  const save = (next: boolean): void => {
+    savedValues.set(name, next);
     set(next);
   };
-  return [value, keep];
+  return [value, save];
 }

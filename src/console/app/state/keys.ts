@@ -1,4 +1,4 @@
-/** Everything can be done without a mouse. Removing has no key, on purpose. */
+/** Keyboard shortcuts. Destructive actions deliberately have no shortcut. */
 import { go } from './address.js';
 import { switchLive, switchTheme, switchZone } from './preferences.js';
 import { ask, asked } from './question.js';
@@ -14,18 +14,18 @@ const VIEWS: Readonly<Record<string, string>> = {
 
 const click = (selector: string): void => document.querySelector<HTMLElement>(selector)?.click();
 
-/** Moves to the next row that can be opened; on a job's own page, to the next job of its list. */
+/** Focuses the next or previous row. On a job's detail page, opens the next or previous job in the list. */
 function step(by: 1 | -1): void {
   const neighbour = document.querySelector<HTMLElement>(by === 1 ? 'a[rel=next]' : 'a[rel=prev]');
   if (neighbour) return neighbour.click();
-  const places = [...document.querySelectorAll<HTMLElement>('main a.key, main summary, .needs .button')].filter(
-    (place) => place.checkVisibility(),
+  const elements = [...document.querySelectorAll<HTMLElement>('main a.key, main summary, .issues .button')].filter(
+    (element) => element.checkVisibility(),
   );
-  const at = places.indexOf(document.activeElement as HTMLElement);
-  places[Math.max(0, Math.min(places.length - 1, at + by))]?.focus();
+  const index = elements.indexOf(document.activeElement as HTMLElement);
+  elements[Math.max(0, Math.min(elements.length - 1, index + by))]?.focus();
 }
 
-const KEYS: Readonly<Record<string, () => void>> = {
+const SHORTCUTS: Readonly<Record<string, () => void>> = {
   j: () => step(1),
   k: () => step(-1),
   x: () => document.activeElement?.closest('li, tr')?.querySelector<HTMLElement>('input[type=checkbox]')?.click(),
@@ -37,20 +37,20 @@ const KEYS: Readonly<Record<string, () => void>> = {
   t: switchTheme,
 };
 
-let before = '';
+let previousKey = '';
 function onKey(event: KeyboardEvent): void {
   const { key, target, metaKey, ctrlKey, altKey } = event;
   const typing = (target as Element).matches('input:not([type=checkbox]), textarea');
   if ((key === 'k' && (metaKey || ctrlKey)) || (key === '/' && !typing)) {
     event.preventDefault();
-    if (!asked()) ask({ kind: 'find' }); // an open question keeps what was typed into it
+    if (!asked()) ask({ kind: 'search' }); // do not replace an open dialog and lose its input
     return;
   }
   if (metaKey || ctrlKey || altKey || typing || asked()) return;
-  const view = before === 'g' ? VIEWS[key] : undefined;
-  before = key;
+  const view = previousKey === 'g' ? VIEWS[key] : undefined;
+  previousKey = key;
   if (view) go(view);
-  else KEYS[key]?.();
+  else SHORTCUTS[key]?.();
 }
 
 export const listenToKeys = (): void => addEventListener('keydown', onKey);

@@ -1,6 +1,6 @@
-/** Addresses of views. What a colleague needs to see the same stands in them. */
+/** Builds the URLs of the console's views. */
 
-/** What the job list can be narrowed by; `together`: `no` shows jobs instead of groups of equal errors. */
+/** URL parameters of the job list. `together: 'no'` lists dead jobs individually instead of grouping them by error. */
 export interface JobsFilter {
   status?: string;
   target?: string;

@@ -1,15 +1,15 @@
-/** The list from which a job was opened: its page leads to the next one, and back. */
+/** Remembers the list from which a job was opened, for the Previous, Next and back links on the job's page. */
 import type { Job } from '../../../admin/contract/index.js';
 
 let ids: readonly string[] = [];
-let back = '';
+let listLink = '';
 
 export function rememberList(jobs: readonly Pick<Job, '_id'>[], link: string): void {
   ids = jobs.map(({ _id }) => _id);
-  back = link;
+  listLink = link;
 }
 
 export function neighboursOf(id: string): { before?: string; after?: string; list?: string } {
-  const at = ids.indexOf(id);
-  return at < 0 ? {} : { before: ids[at - 1], after: ids[at + 1], list: back };
+  const index = ids.indexOf(id);
+  return index < 0 ? {} : { before: ids[index - 1], after: ids[index + 1], list: listLink };
 }

@@ -1,7 +1,7 @@
-/** What a person chose on this machine: light or dark, local time or UTC, refreshing or not. */
+/** Per-browser user state: theme, time zone, access token and live updates. */
 import { store, useStore, type Store } from './store.js';
 
-/** The storage of a browser may be switched off. */
+/** A store backed by browser storage. Falls back to memory if storage is disabled. */
 export function remembered(storage: 'localStorage' | 'sessionStorage', name: string): Store<string> {
   const key = `sidelane.${name}`;
   const read = (): string => {
@@ -11,39 +11,39 @@ export function remembered(storage: 'localStorage' | 'sessionStorage', name: str
       return '';
     }
   };
-  const kept = store(read());
+  const memory = store(read());
   return {
-    ...kept,
+    ...memory,
     set(value) {
-      kept.set(value);
+      memory.set(value);
       try {
         if (value === '') window[storage].removeItem(key);
         else window[storage].setItem(key, value);
       } catch {
-        // it holds until the page is left
+        // The value stays in memory until the page is closed.
       }
     },
   };
 }
 
-/** `light`, `dark`, or empty: as the system has it. */
+/** `light`, `dark`, or empty to follow the system theme. */
 const theme = remembered('localStorage', 'theme');
-/** `utc`, or empty: the zone of the console. */
+/** `utc`, or empty for the console's default time zone. */
 export const zoneChoice = remembered('localStorage', 'zone');
-/** Typed in once; gone with the tab. */
+/** The bearer token that the user entered. It is discarded when the tab closes. */
 export const token = remembered('sessionStorage', 'token');
 
-const showTheme = (): void => {
+const applyTheme = (): void => {
   const { dataset } = document.documentElement;
   if (theme.get() === '') delete dataset['theme'];
   else dataset['theme'] = theme.get();
 };
-showTheme();
+applyTheme();
 
 export function switchTheme(): void {
   const dark = (theme.get() || (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light')) === 'dark';
   theme.set(dark ? 'light' : 'dark');
-  showTheme();
+  applyTheme();
 }
 
 export const switchZone = (): void => zoneChoice.set(zoneChoice.get() === 'utc' ? '' : 'utc');

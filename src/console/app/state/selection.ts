@@ -1,35 +1,35 @@
 /**
- * What is selected. A group is a filter frozen at the time at which it was seen, never the rows that happen to be on the
- * screen: a job that dies later belongs to nobody's selection.
+ * The selected jobs and groups. A group is stored as a filter with a cutoff time, not as the visible rows. Jobs that
+ * become DEAD after the user saw the group are therefore not included.
  */
 import type { BulkFilter, Count, DeathClass, Job } from '../../../admin/contract/index.js';
 import { exactly, sumOf } from '../messages/numbers.js';
 import { store, useStore } from './store.js';
 
-export interface Pick extends Count {
+export interface SelectionItem extends Count {
   id: string;
-  /** In words, for the bar and the dialogs. */
+  /** Label for the selection bar and dialogs. */
   name: string;
   target: string;
   death?: DeathClass;
-  /** Of a single job: when it died of that. It may be retried meanwhile, and die of something else. */
+  /** For a single job: when it became DEAD. Lets the server detect that the job was retried and failed again since. */
   closed_at?: string;
-  /** Of a group; a single job has its id alone. */
+  /** Set for a group. A single job is identified by `id`. */
   filter?: BulkFilter;
-  /** Time of the database when it was seen. */
+  /** When the displayed data was read, in database time. This is the cutoff time of a group. */
   seen_at: number;
 }
 
-export const totalOf = (chosen: readonly Pick[]): Count => sumOf(chosen);
+export const totalOf = (chosen: readonly SelectionItem[]): Count => sumOf(chosen);
 
-const picks = store<readonly Pick[]>([]);
-export const useSelection = (): readonly Pick[] => useStore(picks);
-export const isSelected = (id: string): boolean => picks.get().some((pick) => pick.id === id);
-export const selectNothing = (): void => picks.set([]);
-export const unselect = (id: string): void => picks.set(picks.get().filter((pick) => pick.id !== id));
+const selection = store<readonly SelectionItem[]>([]);
+export const useSelection = (): readonly SelectionItem[] => useStore(selection);
+export const isSelected = (id: string): boolean => selection.get().some((item) => item.id === id);
+export const selectNothing = (): void => selection.set([]);
+export const unselect = (id: string): void => selection.set(selection.get().filter((item) => item.id !== id));
 
-/** One job, as it was seen. */
-export const pickOf = ({ _id: id, target, death, closed_at }: Job, name: string, seen_at: number): Pick => ({
+/** Creates the selection item for a single job. */
+export const pickOf = ({ _id: id, target, death, closed_at }: Job, name: string, seen_at: number): SelectionItem => ({
   id,
   ...exactly(1),
   name,
@@ -39,8 +39,8 @@ export const pickOf = ({ _id: id, target, death, closed_at }: Job, name: string,
   seen_at,
 });
 
-/** `covered`: picks of single jobs that this group holds already. */
-export function toggle(pick: Pick, covered: (id: string) => boolean = () => false): void {
-  const others = picks.get().filter(({ id }) => id !== pick.id);
-  picks.set(others.length < picks.get().length ? others : [...others.filter(({ id }) => !covered(id)), pick]);
+/** Selects or deselects an item. Selecting a group removes the single jobs for which `covered` returns true. */
+export function toggle(item: SelectionItem, covered: (id: string) => boolean = () => false): void {
+  const others = selection.get().filter(({ id }) => id !== item.id);
+  selection.set(others.length < selection.get().length ? others : [...others.filter(({ id }) => !covered(id)), item]);
 }

@@ -1,4 +1,4 @@
-/** A value that components follow. All state of the page that is no component's own is made of these. */
+/** A minimal observable value. The console uses it for state that components share. */
 import { useSyncExternalStore } from 'react';
 
 export interface Store<T> {

@@ -1,6 +1,6 @@
 /**
- * How times are told. Words like "4 min ago" are made anew every few seconds. Apart from the clock, because the first use
- * of `Intl` takes a browser a tenth of a second: the page has asked its first questions by then.
+ * Provides a time formatter that updates every few seconds, so that texts like "4 min ago" stay current. It is separate
+ * from clock.ts because the first use of `Intl` takes about 100 ms, which would delay the first API requests.
  */
 import { useMemo } from 'react';
 import { settings } from '../settings.js';
@@ -9,10 +9,10 @@ import { tick } from './clock.js';
 import { zoneChoice } from './preferences.js';
 import { useStore } from './store.js';
 
-const OWN_ZONE = settings.zone || Intl.DateTimeFormat().resolvedOptions().timeZone;
+const DEFAULT_ZONE = settings.zone || Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 export function useTimes(): Times {
   const at = useStore(tick);
   const choice = useStore(zoneChoice);
-  return useMemo(() => times(at, choice === 'utc' ? 'UTC' : OWN_ZONE), [at, choice]);
+  return useMemo(() => times(at, choice === 'utc' ? 'UTC' : DEFAULT_ZONE), [at, choice]);
 }

@@ -1,69 +1,71 @@
-/** The console stays with a change: it is over when its jobs have ended, not when the request has. */
+/** Tracks a retry or cancel after its request returns, by polling until the affected jobs have finished. */
 import { ApiError, query, read } from '../api/client.js';
 import type { AuditRow, Count, Job, List } from '../../../admin/contract/index.js';
 import { countWaiting, type Cancelled } from '../api/bulk.js';
 import { exactly, numberOf } from '../messages/numbers.js';
 import type { LeftOut, Outcome } from '../messages/retry.js';
 import { now } from './clock.js';
-import type { Pick } from './selection.js';
+import type { SelectionItem } from './selection.js';
 import { store, useStore } from './store.js';
 
 export interface Watched {
   change: 'retry' | 'cancel';
-  /** How many were changed. */
+  /** Number of jobs that were retried or cancelled. */
   count: number;
-  /** Of a retry, what became of them; of a cancel, what became of those that were left alone. */
+  /**
+   * For a retry: the state of the retried jobs. For a cancel: the state of the in-flight jobs that were not cancelled.
+   */
   outcome: Outcome;
-  /** What was selected as well and is not done yet. */
-  rest?: readonly Pick[];
-  /** Of those that were selected, so many were not changed. */
+  /** Selected jobs that the action has not been applied to yet. */
+  rest?: readonly SelectionItem[];
+  /** For a retry: selected jobs that could not be retried. */
   left?: LeftOut;
-  /** Of a cancel: those that it did not get to. */
+  /** For a cancel: matching jobs that it did not reach. */
   remaining?: Count;
 }
 
-/** What a question would have said that nobody looks at any more. */
+/** A result or error message to show after its dialog has closed. */
 export interface Said {
   title: string;
   text: string;
 }
 
-/** At first; then ever more rarely: what waits for a paused target may wait for days. */
-const EVERY_MS = 1_500;
-const CALM_MS = 30_000;
+/** The polling interval grows from this value, because jobs of a paused target may wait for days. */
+const INITIAL_POLL_MS = 1_500;
+const MAX_POLL_MS = 30_000;
 
-const watched = store<Watched | Said | undefined>(undefined);
-export const useWatched = (): Watched | Said | undefined => useStore(watched);
+const tracked = store<Watched | Said | undefined>(undefined);
+export const useWatched = (): Watched | Said | undefined => useStore(tracked);
 
 let timer: ReturnType<typeof setTimeout> | undefined;
 export function stopWatching(): void {
   clearTimeout(timer);
-  watched.set(undefined);
+  tracked.set(undefined);
 }
 
-export function tell(said: Said): void {
+export function tell(notice: Said): void {
   clearTimeout(timer);
-  watched.set(said);
+  tracked.set(notice);
 }
 
-/** Asks until all have ended. */
-function follow(first: Watched, ask: () => Promise<Outcome>): void {
+/** Polls the outcome until no job is waiting or running. */
+function track(first: Watched, fetchOutcome: () => Promise<Outcome>): void {
   clearTimeout(timer);
-  watched.set(first);
-  const look = async (): Promise<void> => {
-    const before = watched.get() as Watched;
-    // What cannot be asked for now is asked for again.
-    const outcome = document.hidden ? before.outcome : await ask().catch(() => before.outcome);
-    if (watched.get() !== before) return; // somebody closed it, or changed more
-    watched.set({ ...first, outcome });
-    goOn(outcome);
+  tracked.set(first);
+  const poll = async (): Promise<void> => {
+    const before = tracked.get() as Watched;
+    // If the tab is hidden or the request fails, keep the previous outcome and poll again later.
+    const outcome = document.hidden ? before.outcome : await fetchOutcome().catch(() => before.outcome);
+    if (tracked.get() !== before) return; // the user closed the bar or started another action
+    tracked.set({ ...first, outcome });
+    scheduleNextPoll(outcome);
   };
-  let wait = EVERY_MS;
-  const goOn = ({ waiting, running }: Outcome): void => {
-    if (waiting + running > 0) timer = setTimeout(() => void look(), wait);
-    wait = Math.min(wait * 1.2, CALM_MS);
+  let wait = INITIAL_POLL_MS;
+  const scheduleNextPoll = ({ waiting, running }: Outcome): void => {
+    if (waiting + running > 0) timer = setTimeout(() => void poll(), wait);
+    wait = Math.min(wait * 1.2, MAX_POLL_MS);
   };
-  goOn(first.outcome);
+  scheduleNextPoll(first.outcome);
 }
 
 interface Retried extends LeftOut {
@@ -72,19 +74,21 @@ interface Retried extends LeftOut {
   ids: readonly string[];
 }
 
-export function watchRetried(retried: Retried, rest?: readonly Pick[]): void {
+export function watchRetried(retried: Retried, rest?: readonly SelectionItem[]): void {
   const { count, missed, late, slow } = retried;
   const ended = new Map<string, Outcome>();
   const left = { missed, late, slow };
   const first = { change: 'retry', count, left, outcome: { ...NONE, waiting: count }, rest } as const;
-  follow(first, () => outcomeOf(retried, ended));
+  track(first, () => outcomeOf(retried, ended));
 }
 
-/** Those that were being sent go through, or wait for their next try: then they can still be cancelled. */
+/**
+ * Tracks the jobs that were in flight during a cancel. If they fail and wait for a retry, they can be cancelled then.
+ */
 export function watchCancelled({ count, left, remaining }: Cancelled, target: string): void {
-  const rest = left.map((id) => ({ id, ...exactly(1), name: 'the job that was being sent', target, seen_at: now() }));
+  const rest = left.map((id) => ({ id, ...exactly(1), name: 'the job that was in flight', target, seen_at: now() }));
   const outcome = { ...NONE, waiting: left.length };
-  follow({ change: 'cancel', count, outcome, rest, remaining }, async () => {
+  track({ change: 'cancel', count, outcome, rest, remaining }, async () => {
     const waiting = numberOf(await countWaiting(rest));
     return { ...NONE, waiting, done: left.length - waiting };
   });
@@ -92,14 +96,17 @@ export function watchCancelled({ count, left, remaining }: Cancelled, target: st
 
 const NONE: Outcome = { done: 0, waiting: 0, running: 0, dead: 0, removed: 0, gone: 0 };
 
-/** `ended`: those that need not be asked for again. */
+/** Sums the outcomes of all retried jobs. `ended` caches finished jobs so that they are not fetched again. */
 async function outcomeOf({ actions, ids }: Retried, ended: Map<string, Outcome>): Promise<Outcome> {
-  const one = async (id: string): Promise<Outcome> => {
+  const cachedOutcome = async (id: string): Promise<Outcome> => {
     const outcome = ended.get(id) ?? (await outcomeOfOne(id));
     if (outcome.waiting + outcome.running === 0) ended.set(id, outcome);
     return outcome;
   };
-  const parts = await Promise.all([...actions.map((id) => read<Outcome>(`audit/${id}/outcome`)), ...ids.map(one)]);
+  const parts = await Promise.all([
+    ...actions.map((id) => read<Outcome>(`audit/${id}/outcome`)),
+    ...ids.map(cachedOutcome),
+  ]);
   const sum = (name: keyof Outcome): number => parts.reduce((total, part) => total + part[name], 0);
   return {
     done: sum('done'),
@@ -111,16 +118,16 @@ async function outcomeOf({ actions, ids }: Retried, ended: Map<string, Outcome>)
   };
 }
 
-const NAMES = { DONE: 'done', PENDING: 'waiting', RUNNING: 'running', DEAD: 'dead' } as const;
+const OUTCOME_FIELDS = { DONE: 'done', PENDING: 'waiting', RUNNING: 'running', DEAD: 'dead' } as const;
 
-/** A job that was delivered is gone, and so is one that was removed since. */
+/** Fetches the outcome of one retried job. A 404 is ambiguous: the job either succeeded or was deleted. */
 async function outcomeOfOne(id: string): Promise<Outcome> {
   try {
     const { status } = await read<Job>(`jobs/${encodeURIComponent(id)}`);
-    return { ...NONE, [NAMES[status]]: 1 };
+    return { ...NONE, [OUTCOME_FIELDS[status]]: 1 };
   } catch (error) {
     if (!(error instanceof ApiError && error.status === 404)) throw error;
-    // The change itself knows how the job may have ended.
+    // The job's latest audit entry may show which of the two happened.
     const [last] = (await read<List<AuditRow>>(query('audit', { subject: id, limit: 1 }))).data;
     return last ? read<Outcome>(`audit/${last._id}/outcome`) : { ...NONE, gone: 1 };
   }

@@ -1,4 +1,4 @@
-/** Who changed what last, why, and what came of it? */
+/** The audit log page: who changed what, why, and with what result. */
 import type { ReactNode } from 'react';
 import { useAnswer, useNeeded } from '../api/answers.js';
 import { query } from '../api/client.js';
@@ -19,26 +19,26 @@ export function Audit(): ReactNode {
     params: { actor, about },
   } = useAddress();
   const path = query('audit', { actor, about, limit: 50 });
-  const answer = useNeeded<List<AuditRow>>(path, { topics: ['changes'] });
-  const { data, error, region, line } = useHeld(answer, {
+  const result = useNeeded<List<AuditRow>>(path, { topics: ['changes'] });
+  const { data, error, region, notice } = useHeld(result, {
     path,
     rows: (list) => list.data.map(({ _id }) => _id),
     total: ({ total, total_at_least }) => ({ count: total, at_least: total_at_least }),
   });
   if (!data) return <Failed error={error} />;
-  const narrowed = Boolean(actor ?? about);
+  const isFiltered = Boolean(actor ?? about);
   return (
     <>
       <PageHead
-        title={narrowed ? narrowedTitle(actor, about) : auditTitle(data.data, times)}
-        lead="Each change stands here with its reason."
+        title={isFiltered ? filteredTitle(actor, about) : auditTitle(data.data, times)}
+        lead="Every admin action is recorded here with its reason."
       />
-      <AuditFilters known={data.data} actor={actor} about={about} />
-      {line}
+      <AuditFilters entries={data.data} actor={actor} about={about} />
+      {notice}
       <div ref={region}>
         {data.data.length === 0 && (
-          <Nothing title={narrowed ? 'No such change was found.' : 'What people change here is written down.'}>
-            {narrowed && <a href="#/audit">Show all changes</a>}
+          <Nothing title={isFiltered ? 'No matching changes.' : 'The audit log is empty.'}>
+            {isFiltered && <a href="#/audit">Show all changes</a>}
           </Nothing>
         )}
         <Days rows={data.data} />
@@ -50,60 +50,60 @@ export function Audit(): ReactNode {
   );
 }
 
-const narrowedTitle = (actor?: string, about?: string): string =>
-  `Changes${actor ? ` by ${actor}` : ''}${about ? ` that name ${about}` : ''}`;
+const filteredTitle = (actor?: string, about?: string): string =>
+  `Changes${actor ? ` by ${actor}` : ''}${about ? ` matching ${about}` : ''}`;
 
-/** A name that is among the people of the list is a person; all else may be anything. */
+/** Input that matches an actor in the list filters by `actor`. Any other input uses the general `about` filter. */
 function AuditFilters({
-  known,
+  entries,
   actor,
   about,
 }: {
-  known: readonly AuditRow[];
+  entries: readonly AuditRow[];
   actor?: string;
   about?: string;
 }): ReactNode {
-  const wanted = useFilters();
-  const people = [...new Set(known.map((row) => row.actor))];
-  const narrow = (text: string): void =>
-    go(linkTo('audit', { ...goal().params, ...(people.includes(text) ? { actor: text } : { about: text }) }));
+  const filters = useFilters();
+  const actors = [...new Set(entries.map((entry) => entry.actor))];
+  const applyFilter = (text: string): void =>
+    go(linkTo('audit', { ...goal().params, ...(actors.includes(text) ? { actor: text } : { about: text }) }));
   const chips = [
-    { name: 'by', value: actor, without: linkTo('audit', { ...wanted, actor: undefined }) },
-    { name: 'names', value: about, without: linkTo('audit', { ...wanted, about: undefined }) },
+    { name: 'by', value: actor, without: linkTo('audit', { ...filters, actor: undefined }) },
+    { name: 'matching', value: about, without: linkTo('audit', { ...filters, about: undefined }) },
   ];
   return (
     <Filters
       chips={chips}
-      placeholder="Narrow by person, target, schedule, key or job"
-      known={people}
-      narrow={narrow}
+      placeholder="Filter by user, target, schedule, key or job"
+      suggestions={actors}
+      applyFilter={applyFilter}
     />
   );
 }
 
 function Days({ rows }: { rows: readonly AuditRow[] }): ReactNode {
   const times = useTimes();
-  const told = new Set(
+  const idsWithOutcome = new Set(
     rows
       .filter(({ action }) => action.endsWith('.retry'))
-      .slice(0, OUTCOMES)
+      .slice(0, MAX_OUTCOMES)
       .map(({ _id }) => _id),
   );
   const days = new Map<string, AuditRow[]>();
-  for (const row of rows) {
-    const day = dayTitle(row.at, times);
-    days.set(day, [...(days.get(day) ?? []), row]);
+  for (const entry of rows) {
+    const day = dayTitle(entry.at, times);
+    days.set(day, [...(days.get(day) ?? []), entry]);
   }
   return [...days].map(([day, changes]) => (
     <section key={day} className="audit">
       <h2>{day}</h2>
       <ul>
-        {changes.map((row) => (
-          <li key={row._id}>
-            <time dateTime={row.at}>{times.clock(row.at)}</time>
+        {changes.map((entry) => (
+          <li key={entry._id}>
+            <time dateTime={entry.at}>{times.clock(entry.at)}</time>
             <p>
-              <b>{row.actor}</b>{' '}
-              {auditParts(row).map((part, i) =>
+              <b>{entry.actor}</b>{' '}
+              {auditParts(entry).map((part, i) =>
                 typeof part === 'string' ? (
                   part
                 ) : 'strong' in part ? (
@@ -113,8 +113,8 @@ function Days({ rows }: { rows: readonly AuditRow[] }): ReactNode {
                 ),
               )}
               <span>
-                {row.reason ? <q>{row.reason}</q> : 'no reason given'}
-                {told.has(row._id) && <Outcome of={row} />}
+                {entry.reason ? <q>{entry.reason}</q> : 'no reason given'}
+                {idsWithOutcome.has(entry._id) && <Outcome of={entry} />}
               </span>
             </p>
           </li>
@@ -124,8 +124,8 @@ function Days({ rows }: { rows: readonly AuditRow[] }): ReactNode {
   ));
 }
 
-/** Of so many retries it is told what came of them: each is a question of its own. */
-const OUTCOMES = 5;
+/** Only this many retries per page show their outcome, because each outcome costs one request. */
+const MAX_OUTCOMES = 5;
 
 function Outcome({ of: { _id, count } }: { of: AuditRow }): ReactNode {
   const { data } = useAnswer<ActionOutcome>(`audit/${_id}/outcome`);

@@ -1,33 +1,32 @@
-/** Instead of a view: the guard wants to know who this is, or knows it and says no. */
+/** The sign-in (401) and access denied (403) pages. */
 import { useState, type FormEvent, type ReactNode } from 'react';
-import { forgetToken, signIn, useToken as enterToken, type Session } from '../api/session.js';
+import { forgetToken, signIn, signInWithToken, type Session } from '../api/session.js';
 import { Nothing } from '../components/small.js';
 import { token } from '../state/preferences.js';
 
 export function SignIn({ session: { message, page } }: { session: Session }): ReactNode {
-  const [text, type] = useState('');
+  const [text, setText] = useState('');
   const submit = (event: FormEvent): void => {
     event.preventDefault();
-    if (text.trim() !== '') enterToken(text);
+    if (text.trim() !== '') signInWithToken(text);
   };
   return (
-    <div className="gate">
-      <h1>Who are you?</h1>
+    <div className="sign-in">
+      <h1>Sign in</h1>
       {page ? (
         <>
           <p>
-            <b>Your session has ended.</b> Instead of an answer came a page to sign in. It comes up when this one is
-            loaded anew.
+            <b>Your session has expired.</b> Sign in again to continue.
           </p>
           <p>
             <button type="button" className="button main" onClick={() => location.reload()} autoFocus>
               Sign in again
             </button>
           </p>
-          <p>Or did you get a token for this application? Paste it here.</p>
+          <p>Or paste an access token for this application.</p>
         </>
       ) : (
-        <p>This application shows its jobs to people whom it knows. Paste the token that you got for it.</p>
+        <p>Paste your access token for this application.</p>
       )}
       <form onSubmit={submit}>
         <label className="field">
@@ -36,7 +35,7 @@ export function SignIn({ session: { message, page } }: { session: Session }): Re
             type="password"
             name="token"
             value={text}
-            onChange={({ target }) => type(target.value)}
+            onChange={({ target }) => setText(target.value)}
             autoFocus={!page}
             autoComplete="off"
             spellCheck={false}
@@ -44,15 +43,15 @@ export function SignIn({ session: { message, page } }: { session: Session }): Re
           />
         </label>
         {message && (
-          <div className="refusal" role="alert">
-            <b>This token was not accepted.</b> The application said: {message}.
+          <div className="action-error" role="alert">
+            <b>This token was not accepted.</b> Reason: {message}.
           </div>
         )}
         <button className={page ? 'button' : 'button main'}>Open the console</button>
       </form>
-      <p id="token-note" className="soft">
-        It stays in this tab and is gone when you close it. Do you sign in on a page of this application? Do it there,
-        then{' '}
+      <p id="token-note" className="muted">
+        The token is stored only in this tab, until you close it. If the application has its own sign-in page, sign in
+        there and{' '}
         <button type="button" className="quiet" onClick={() => void signIn()}>
           try again
         </button>
@@ -63,14 +62,13 @@ export function SignIn({ session: { message, page } }: { session: Session }): Re
 }
 
 export const Forbidden = ({ session: { message } }: { session: Session }): ReactNode => (
-  <Nothing title="You may not look at these jobs.">
+  <Nothing title="Access denied.">
     <p>
-      The guard of this application knows you and says no{message ? <>: “{message}”</> : ''}. Ask whoever runs it for a
-      role that may.
+      You do not have permission to view these jobs{message ? <>: “{message}”</> : ''}. Ask an administrator for access.
     </p>
     <p>
-      Setting it up right now? Every route answers 403 until <code>{'JobsAdminModule.forRoot({ guards: […] })'}</code>{' '}
-      names a guard.
+      If you are setting up the console: every route returns 403 until{' '}
+      <code>{'JobsAdminModule.forRoot({ guards: […] })'}</code> specifies a guard.
     </p>
     {token.get() !== '' && (
       <p>

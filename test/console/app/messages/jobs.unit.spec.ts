@@ -1,4 +1,4 @@
-/** Lists of jobs and single ones, in words. */
+/** Tests the texts of the job lists, the job detail page and the search. */
 import { describe, expect, it } from '@jest/globals';
 import type { Count, DeathClass, Job, JobDetail, Status } from '../../../../src/admin/contract/index.js';
 import { formsOf, narrowBy, nothingText, oneStory, storyText } from '../../../../src/console/app/messages/find.js';
@@ -19,7 +19,7 @@ import { HOUR, MINUTE, times } from '../../../../src/console/app/messages/times.
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const at = times(NOW, '+07:00');
 const ago = (ms: number): string => new Date(NOW - ms).toISOString();
-const some = (count: number, at_least = false): Count => ({ count, at_least });
+const countOf = (count: number, at_least = false): Count => ({ count, at_least });
 const plain = (text: string): string => text.replaceAll('\u00a0', ' ');
 
 const job = (status: Status, more: Partial<JobDetail> = {}): JobDetail => ({
@@ -43,179 +43,186 @@ const job = (status: Status, more: Partial<JobDetail> = {}): JobDetail => ({
   ...more,
 });
 
-describe('the title of a list', () => {
+describe('the header of a job list', () => {
   it.each([
-    [some(0), some(0), undefined, 'No job is dead.'],
-    [some(0), some(0), 'a:b', 'No job of a:b is dead.'],
-    [some(1), some(1), undefined, '1 job is dead, for 1 reason.'],
-    [some(44), some(4), 'a:b', '44 jobs of a:b are dead, for 4 reasons.'],
-    [some(10_000, true), some(100, true), undefined, '10,000+ jobs are dead, for 100+ reasons.'],
-    [some(3), undefined, undefined, '3 jobs are dead.'],
-    [some(0, true), undefined, 'a:b', 'No job of a:b is dead among the newest ones.'],
-  ])('of dead jobs: %j, %j, %s: %s', (count, reasons, target, title) =>
+    [countOf(0), countOf(0), undefined, 'No dead jobs.'],
+    [countOf(0), countOf(0), 'a:b', 'No dead jobs in a:b.'],
+    [countOf(1), countOf(1), undefined, '1 job is dead (1 cause).'],
+    [countOf(44), countOf(4), 'a:b', '44 jobs in a:b are dead (4 causes).'],
+    [countOf(10_000, true), countOf(100, true), undefined, '10,000+ jobs are dead (100+ causes).'],
+    [countOf(3), undefined, undefined, '3 jobs are dead.'],
+    [countOf(0, true), undefined, 'a:b', 'No dead jobs in a:b (only the newest were searched).'],
+  ])('describes dead jobs: %j, %j, %s: %s', (count, reasons, target, title) =>
     expect(deadTitle(count, reasons, { target })).toBe(title),
   );
 
   it.each([
-    [some(0), {}, undefined, 'No job waits.'],
-    [some(1), { retry: some(1) }, undefined, '1 job waits.'],
-    [some(10), { target_paused: some(6), retry: some(4) }, undefined, '10 jobs wait, most of them for paused targets.'],
-    [some(10), { target_paused: some(5), retry: some(5) }, undefined, '10 jobs wait.'],
-    [some(5), { retry: some(5) }, undefined, '5 jobs wait, all of them for their next try.'],
-    [some(5), { retry: some(5) }, 'a:b', '5 jobs of a:b wait for their next try.'],
-    [some(5), { due: some(5) }, undefined, '5 jobs wait.'],
-    [some(5), { target_paused: some(5) }, 'a:b', '5 jobs of a:b wait while it is paused.'],
-  ])('of waiting jobs: %j, %j, %s: %s', (count, reasons, target, title) =>
+    [countOf(0), {}, undefined, 'No waiting jobs.'],
+    [countOf(1), { retry: countOf(1) }, undefined, '1 job is waiting.'],
+    [
+      countOf(10),
+      { target_paused: countOf(6), retry: countOf(4) },
+      undefined,
+      '10 jobs are waiting, mostly for paused targets.',
+    ],
+    [countOf(10), { target_paused: countOf(5), retry: countOf(5) }, undefined, '10 jobs are waiting.'],
+    [countOf(5), { retry: countOf(5) }, undefined, '5 jobs are waiting, all for a retry.'],
+    [countOf(5), { retry: countOf(5) }, 'a:b', '5 jobs in a:b are waiting for a retry.'],
+    [countOf(5), { due: countOf(5) }, undefined, '5 jobs are waiting.'],
+    [countOf(5), { target_paused: countOf(5) }, 'a:b', '5 jobs in a:b are waiting because the target is paused.'],
+  ])('describes waiting jobs: %j, %j, %s: %s', (count, reasons, target, title) =>
     expect(waitingTitle(count, reasons, { target })).toBe(title),
   );
 
-  it('tells what the list was narrowed by', () => {
+  it('includes the active filters', () => {
     const by = { target: 'a:b', key: 'DO-1', code: 'ship' };
-    expect(deadTitle(some(0), undefined, { key: 'DO-1' })).toBe('No job with the key DO-1 is dead.');
-    expect(waitingTitle(some(1), {}, by)).toBe('1 job of a:b with the key DO-1 and the code ship waits.');
-    expect(runningTitle(some(0), by)).toBe('No job of a:b with the key DO-1 and the code ship runs right now.');
-    expect(doneTitle(some(2), { code: 'ship' })).toBe('2 finished jobs with the code ship are still kept.');
+    expect(deadTitle(countOf(0), undefined, { key: 'DO-1' })).toBe('No dead jobs with key DO-1.');
+    expect(waitingTitle(countOf(1), {}, by)).toBe('1 job in a:b with key DO-1 and code ship is waiting.');
+    expect(runningTitle(countOf(0), by)).toBe('No running jobs in a:b with key DO-1 and code ship.');
+    expect(doneTitle(countOf(2), { code: 'ship' })).toBe('2 completed jobs with code ship are retained.');
   });
 
-  it('of all others', () => {
-    expect([0, 1, 9].map((count) => runningTitle(some(count)))).toEqual([
-      'No job runs right now.',
-      '1 job runs.',
-      '9 jobs run.',
+  it('describes running and completed jobs', () => {
+    expect([0, 1, 9].map((count) => runningTitle(countOf(count)))).toEqual([
+      'No running jobs.',
+      '1 job is running.',
+      '9 jobs are running.',
     ]);
-    expect([some(0), some(1), some(10_000, true)].map((count) => doneTitle(count))).toEqual([
-      'No finished job is kept.',
-      '1 finished job is still kept.',
-      '10,000+ finished jobs are still kept.',
+    expect([countOf(0), countOf(1), countOf(10_000, true)].map((count) => doneTitle(count))).toEqual([
+      'No completed jobs are retained.',
+      '1 completed job is retained.',
+      '10,000+ completed jobs are retained.',
     ]);
   });
 
-  it('is followed by how many wait for what, one or many', () => {
-    const words = (count: number): string[] =>
-      reasonWords({ retry: some(count), due: some(0), behind_dead: some(count) }).map(({ text }) => text);
-    expect(words(1)).toEqual(['tries again', 'behind a dead one of its key']);
-    expect(words(2)).toEqual(['try again', 'behind a dead one of their key']);
-    expect(reasonWords({ target_paused: some(2) }).map(({ text }) => text)).toEqual(['for paused targets']);
-    expect(reasonWords({ target_paused: some(2) }, 'a:b').map(({ text }) => text)).toEqual(['while it is paused']);
+  it('labels the count of each wait reason', () => {
+    const labels = (count: number): string[] =>
+      reasonWords({ retry: countOf(count), due: countOf(0), behind_dead: countOf(count) }).map(({ text }) => text);
+    expect(labels(1)).toEqual(['waiting to retry', 'blocked by a dead job']);
+    expect(labels(2)).toEqual(['waiting to retry', 'blocked by a dead job']);
+    expect(reasonWords({ target_paused: countOf(2) }).map(({ text }) => text)).toEqual(['in paused targets']);
+    expect(reasonWords({ target_paused: countOf(2) }, 'a:b').map(({ text }) => text)).toEqual([
+      'because the target is paused',
+    ]);
   });
 
-  it('is followed by what is new, without moving it', () => {
-    expect(newText(some(44), some(46), '03:14:20')).toBe('2 more since 03:14:20');
-    expect(newText(some(44), some(44), '03:14:20')).toBe('Changed since 03:14:20');
-    expect(newText(some(10_000, true), some(10_000, true), '03:14:20')).toBe('Changed since 03:14:20');
+  it('announces deferred updates', () => {
+    expect(newText(countOf(44), countOf(46), '03:14:20')).toBe('2 more since 03:14:20');
+    expect(newText(countOf(44), countOf(44), '03:14:20')).toBe('Changed since 03:14:20');
+    expect(newText(countOf(10_000, true), countOf(10_000, true), '03:14:20')).toBe('Changed since 03:14:20');
   });
 });
 
 it.each<[DeathClass, string]>([
   ['answered', 'Not delivered.'],
   ['rejected', 'Not delivered.'],
-  ['unknown', 'May have arrived.'],
-  ['timed_out', 'May have arrived.'],
-  ['taken_over', 'May have arrived.'],
-  ['lease_expired', 'May be half done.'],
-])('a job that died of "%s": %s', (death, arrived) => {
-  expect(fateOf(death, some(2)).arrived).toBe(arrived);
-  expect(fateOf(death, some(1)).advice).not.toContain('them');
+  ['unknown', 'May have been delivered.'],
+  ['timed_out', 'May have been delivered.'],
+  ['taken_over', 'May have been delivered.'],
+  ['lease_expired', 'May be partly done.'],
+])('states the delivery status for failure class "%s": %s', (death, delivery) => {
+  expect(fateOf(death, countOf(2)).delivery).toBe(delivery);
+  expect(fateOf(death, countOf(1)).advice).not.toContain('them');
 });
 
-describe('one job', () => {
+describe('the job detail page', () => {
   const dead = { closed_at: ago(33 * MINUTE), attempts: 6 };
   const cases: [string, JobDetail, string, string][] = [
     [
-      'refused again and again',
+      'describes a job that failed every attempt',
       job('DEAD', { ...dead, death: { class: 'answered', error: '422' } }),
       'The invoice for DO-1 failed.',
-      'The last word was “422” after 6 tries within 27 min. Not delivered, and nothing runs it again until somebody decides.',
+      'Last error: “422” after 6 attempts in 27 min. Not delivered. The job stays dead until you retry or skip it.',
     ],
     [
-      'refused for good',
+      'describes a permanently rejected job',
       job('DEAD', { ...dead, attempts: 1, death: { class: 'rejected', error: '422' } }),
-      'The invoice for DO-1 was refused.',
-      'The last word was “422”. Not delivered, and nothing runs it again until somebody decides.',
+      'The invoice for DO-1 was rejected.',
+      'Last error: “422”. Not delivered. The job stays dead until you retry or skip it.',
     ],
     [
-      'sent without an answer',
+      'describes a job with an unknown outcome',
       job('DEAD', { ...dead, attempts: 0, death: { class: 'unknown', error: 'no answer' } }),
-      'The invoice for DO-1 may have arrived.',
-      'The last word was “no answer”. Nobody knows whether the receiver has it. It is dead since 02:41, and nothing runs it again until somebody decides.',
+      'The invoice for DO-1 may have been delivered.',
+      'Last error: “no answer”. Delivery status unknown. Dead since 02:41. The job stays dead until you retry or skip it.',
     ],
     [
-      'waits for its next try',
+      'describes a job that waits for a retry',
       job('PENDING', { attempts: 2, wait_reason: 'retry', last_error: '503', next_run_at: ago(-2 * MINUTE) }),
-      'The invoice for DO-1 waits.',
-      'It tries again at 03:16, after “503”. It was tried 2 times so far.',
+      'The invoice for DO-1 is waiting.',
+      'Waiting to retry at 03:16 after “503”. 2 attempts so far.',
     ],
     [
-      'waits for its target',
+      'describes a job of a paused target',
       job('PENDING', { wait_reason: 'target_paused' }),
-      'The invoice for DO-1 waits.',
-      'Its target is paused.',
+      'The invoice for DO-1 is waiting.',
+      'Waiting for a paused target.',
     ],
     [
-      'waits for another',
+      'describes a job blocked by an older job',
       job('PENDING', { wait_reason: 'behind_key' }),
-      'The invoice for DO-1 waits.',
-      'It waits behind an older job of its key.',
+      'The invoice for DO-1 is waiting.',
+      'Blocked by an older job with the same key.',
     ],
     [
-      'waits for a dead one',
+      'describes a job blocked by a dead job',
       job('PENDING', { wait_reason: 'behind_dead' }),
-      'The invoice for DO-1 waits.',
-      'It waits behind a dead job of its key. Retry or remove that one.',
+      'The invoice for DO-1 is waiting.',
+      'Blocked by a dead job with the same key. Retry or skip the dead job.',
     ],
     [
-      'is dead, and holds up others',
+      'describes a dead job that blocks its key',
       job('DEAD', { ...dead, attempts: 1, holds_key: true, death: { class: 'rejected', error: '422' } }),
-      'The invoice for DO-1 was refused.',
-      'The last word was “422”. Not delivered, and nothing runs it again until somebody decides. Later jobs of its key wait until then.',
+      'The invoice for DO-1 was rejected.',
+      'Last error: “422”. Not delivered. The job stays dead until you retry or skip it. It blocks later jobs with the same key.',
     ],
     [
-      'runs',
+      'describes a running job',
       job('RUNNING', {
         started_at: ago(8 * MINUTE),
         claimed_by: 'jobs-1:1:3',
         progress: { percent: 64.8, note: 'page 41' },
       }),
-      'The invoice for DO-1 runs.',
-      'It runs since 03:06 on jobs-1. It is at 64 %: page 41.',
+      'The invoice for DO-1 is running.',
+      'Running since 03:06 on jobs-1. Progress: 64% (page 41).',
     ],
     [
-      'is being cancelled',
+      'describes a job that is being cancelled',
       job('RUNNING', { cancel_requested: { at: ago(MINUTE), actor: 'ada' } }),
-      'The invoice for DO-1 is told to stop.',
-      'ada cancelled it at 03:13; its handler was told to stop.',
+      'The invoice for DO-1 is being cancelled.',
+      'Cancelled by ada at 03:13. Waiting for the handler to stop.',
     ],
     [
-      'is done',
+      'describes a completed job',
       job('DONE', { closed_at: ago(MINUTE), attempts: 1 }),
-      'The invoice for DO-1 is done.',
-      'It ended well at 03:13, at try 2.',
+      'The invoice for DO-1 succeeded.',
+      'Completed at 03:13 on attempt 2.',
     ],
   ];
-  it.each(cases)('%s', (_, one, title, lead) => {
-    const said = jobHeadline(one, { 'http:invoices': 'invoice' }, at);
-    expect(said.title).toBe(title);
-    expect(plain(said.lead)).toBe(lead);
+  it.each(cases)('%s', (_, item, title, lead) => {
+    const headline = jobHeadline(item, { 'http:invoices': 'invoice' }, at);
+    expect(headline.title).toBe(title);
+    expect(plain(headline.lead)).toBe(lead);
   });
 
-  it('is called by what there is', () => {
+  it('names a job that has no display name or no key', () => {
     const titles = [
       jobHeadline(job('RUNNING'), {}, at),
       jobHeadline(job('RUNNING', { key: undefined }), {}, at),
       jobHeadline(job('RUNNING', { key: undefined }), { 'http:invoices': 'invoice' }, at),
     ].map(({ title }) => title);
     expect(titles).toEqual([
-      'The http:invoices job for DO-1 runs.',
-      'This http:invoices job runs.',
-      'This invoice runs.',
+      'The http:invoices job for DO-1 is running.',
+      'This http:invoices job is running.',
+      'This invoice is running.',
     ]);
   });
 
-  it('has a reason for waiting that this page does not know yet', () => {
-    expect(whyItWaits(job('PENDING', { wait_reason: 'moon' as never }), at).text).toBe('waits for its turn');
+  it('shows a generic text for an unknown wait reason', () => {
+    expect(whyItWaits(job('PENDING', { wait_reason: 'moon' as never }), at).text).toBe('queued');
   });
 
-  it('that was found without its reason for waiting says what its row tells', () => {
+  it("infers a missing wait reason from the job's fields", () => {
     const later = { next_run_at: ago(-2 * MINUTE) };
     const found = [
       job('PENDING'),
@@ -223,24 +230,24 @@ describe('one job', () => {
       job('PENDING', later),
       job('PENDING', { ...later, attempts: 2 }),
     ];
-    expect(found.map((one) => whyItWaits(one, at).text)).toEqual([
-      'waits for its turn',
-      'was asked to start at 03:16',
-      'behind an older job of its key',
-      'tries again at 03:16',
+    expect(found.map((item) => whyItWaits(item, at).text)).toEqual([
+      'queued',
+      'scheduled to start at 03:16',
+      'blocked by an older job with the same key',
+      'waiting to retry at 03:16',
     ]);
   });
 });
 
-describe('the road of a job', () => {
+describe('the job timeline', () => {
   const run = (ms: number, error = '422'): NonNullable<JobDetail['history']>[number] => {
     return { at: ago(ms), pod: 'jobs-1:1:3', ms: 100, class: 'answered', error };
   };
-  const said = (one: JobDetail): string[] =>
-    roadOf(one, at).map(({ title, small = '' }) => plain(`${title} ${small}`).trim());
+  const eventTexts = (item: JobDetail): string[] =>
+    roadOf(item, at).map(({ title, note = '' }) => plain(`${title} ${note}`).trim());
 
-  it('tells each run, and how long it waited for the next', () => {
-    const road = roadOf(
+  it('lists each run and the wait after it', () => {
+    const timeline = roadOf(
       job('DEAD', {
         created_at: ago(10 * MINUTE),
         closed_at: ago(5 * MINUTE),
@@ -251,37 +258,42 @@ describe('the road of a job', () => {
       }),
       at,
     );
-    expect(road.map(({ title }) => title)).toEqual(['Enqueued', 'Run 1', 'Run 2', 'Dead']);
-    expect(road.map(({ wait_ms = 0 }) => wait_ms)).toEqual([0, 5 * MINUTE, 0, 0]);
-    expect(road[0]!.small).toBe('by lena');
-    expect(road[3]!.small).toBe('all 2 attempts are used up');
+    expect(timeline.map(({ title }) => title)).toEqual(['Enqueued', 'Run 1', 'Run 2', 'Dead']);
+    expect(timeline.map(({ wait_ms = 0 }) => wait_ms)).toEqual([0, 5 * MINUTE, 0, 0]);
+    expect(timeline[0]!.note).toBe('by lena');
+    expect(timeline[3]!.note).toBe('all 2 attempts used');
   });
 
-  it('says how many runs are not kept', () => {
+  it('shows how many runs are missing from the history', () => {
     const history = [run(3 * MINUTE), run(2 * MINUTE)];
-    const one = job('PENDING', { attempts: 20, history, first_failure: run(50 * MINUTE), next_run_at: ago(-MINUTE) });
-    expect(said(one)).toEqual([
+    const item = job('PENDING', { attempts: 20, history, first_failure: run(50 * MINUTE), next_run_at: ago(-MINUTE) });
+    expect(eventTexts(item)).toEqual([
       'Enqueued',
-      'Run 1 after 100 ms on jobs-1',
-      '17 more runs not kept',
-      'Run 19 after 100 ms on jobs-1',
-      'Run 20 after 100 ms on jobs-1',
-      'Next try',
+      'Run 1 took 100 ms on jobs-1',
+      '17 more runs not retained',
+      'Run 19 took 100 ms on jobs-1',
+      'Run 20 took 100 ms on jobs-1',
+      'Next attempt',
     ]);
   });
 
-  it('shows who retried it, where it was', () => {
-    const one = job('RUNNING', {
+  it('shows a manual retry in chronological order', () => {
+    const item = job('RUNNING', {
       attempts: 2,
       started_at: ago(MINUTE),
       history: [run(30 * MINUTE)],
       retried_at: ago(2 * MINUTE),
     });
-    expect(said(one)).toEqual(['Enqueued', 'Run 1 after 100 ms on jobs-1', 'Retried by hand', 'Run 2 under way']);
+    expect(eventTexts(item)).toEqual([
+      'Enqueued',
+      'Run 1 took 100 ms on jobs-1',
+      'Retried manually',
+      'Run 2 in progress',
+    ]);
   });
 });
 
-describe('what support asks', () => {
+describe('the search', () => {
   const jobs: Job[] = [
     job('DONE', { version: 6, closed_at: ago(11 * HOUR) }),
     job('DEAD', { death: { class: 'rejected', error: '422' }, closed_at: ago(33 * MINUTE) }),
@@ -289,50 +301,52 @@ describe('what support asks', () => {
     job('PENDING', { target: 'email:customers', wait_reason: 'rate_limited' }),
   ];
 
-  it('is answered by the newest version of each, trouble first', () => {
+  it('summarizes the newest version per target, failures first', () => {
     const names = { 'http:invoices': 'invoice', 'kafka:orders': 'order' };
     expect(storyText(jobs, names, at)).toBe(
-      'The invoice was refused, dead since 02:41; email:customers waits: its target is at its limit; the order went through.',
+      'The invoice was rejected, dead since 02:41; email:customers is rate limited; the order succeeded.',
     );
   });
 
-  it('is short, however many targets an order has', () => {
+  it('shortens the summary if a key has many targets', () => {
     const many = ['a', 'b', 'c', 'd', 'e', 'f'].map((target) =>
       job('PENDING', { target, wait_reason: 'target_paused' }),
     );
-    expect(storyText(many, {}, at)).toMatch(/^a waits.*; b waits.*; c waits.*; three others wait or run\.$/);
+    expect(storyText(many, {}, at)).toMatch(
+      /^a is waiting.*; b is waiting.*; c is waiting.*; three others are waiting or running\.$/,
+    );
   });
 
-  it('tells of the dead job that newer ones wait for', () => {
-    const held = [
+  it('reports the dead job that blocks newer versions', () => {
+    const blocked = [
       job('PENDING', { version: 8, wait_reason: 'behind_dead' }),
       job('DEAD', { version: 7, death: { class: 'answered', error: '500' }, closed_at: ago(33 * MINUTE) }),
       job('PENDING', { version: 9, wait_reason: 'behind_dead' }),
     ];
-    expect(storyText(held, {}, at)).toBe('http:invoices failed, dead since 02:41.');
+    expect(storyText(blocked, {}, at)).toBe('http:invoices failed, dead since 02:41.');
   });
 
-  it('names the dead job whatever a newer one waits for, unless a newer one went through', () => {
+  it('reports the dead job unless a newer version succeeded', () => {
     const dead = job('DEAD', { version: 1, death: { class: 'answered', error: '500' }, closed_at: ago(33 * MINUTE) });
     const paused = job('PENDING', { version: 2, wait_reason: 'target_paused' });
     expect(storyText([paused, dead], {}, at)).toBe('http:invoices failed, dead since 02:41.');
-    expect(storyText([job('DONE', { version: 3 }), dead], {}, at)).toBe('http:invoices went through.');
+    expect(storyText([job('DONE', { version: 3 }), dead], {}, at)).toBe('http:invoices succeeded.');
   });
 
-  it('is one story when all have one key', () => {
+  it('detects whether all results have the same key', () => {
     expect(oneStory(jobs)).toBe('DO-1');
     expect(oneStory([...jobs, job('DONE', { key: 'DO-2' })])).toBeUndefined();
     expect(oneStory([])).toBeUndefined();
   });
 
-  it('is said not to wait only if all that wait was looked at', () => {
-    expect(nothingText('DO-1', {})).toBe('Nothing waits, runs or is dead under “DO-1”.');
+  it('rules out a waiting job only if all waiting jobs were searched', () => {
+    expect(nothingText('DO-1', {})).toBe('No waiting, running or dead jobs match “DO-1”.');
     expect(nothingText('DO-1', { only_newest: 10_000 })).toBe(
-      'Nothing runs or is dead under “DO-1”, nor is it among the newest 10,000 that wait.',
+      'No match for “DO-1” in running jobs, dead jobs or the newest 10,000 waiting jobs.',
     );
   });
 
-  it('is a target where there is one of that name, or else a key', () => {
+  it('treats input as a target if one has that name, and otherwise as a key', () => {
     expect(narrowBy('HTTP:invoices', ['http:invoices'])).toEqual({ target: 'http:invoices' });
     expect(narrowBy('DO-1', ['http:invoices'])).toEqual({ key: 'DO-1' });
     expect(narrowBy('2', ['crm_v2'])).toEqual({ key: '2' });
@@ -343,16 +357,16 @@ describe('what support asks', () => {
     ['#do-1,', ['#do-1,', 'do-1', 'DO-1']],
     ['„DO-1“.', ['„DO-1“.', 'DO-1']],
     ['#', ['#']],
-  ])('is asked for as it was typed, then without what stands around it, then in capitals: %s', (text, forms) =>
+  ])('tries the text as typed, without punctuation, and in upper case: %s', (text, forms) =>
     expect(formsOf(text)).toEqual(forms),
   );
 
-  it('tells the state of each', () => {
-    expect(jobs.map((one) => stateText(one, at))).toEqual([
+  it('shows the status of each job', () => {
+    expect(jobs.map((item) => stateText(item, at))).toEqual([
       'done yesterday 16:14',
-      'refused, dead since 02:41',
+      'rejected, dead since 02:41',
       'done 03:13',
-      'its target is at its limit',
+      'rate limited',
     ]);
   });
 });

@@ -1,13 +1,21 @@
-/** Numbers and times in sentences. */
 import { describe, expect, it } from '@jest/globals';
 import { countText, exactly, listed, numberWord, plural, verb } from '../../../../src/console/app/messages/numbers.js';
-import { DAY, HOUR, MINUTE, offsetOf, SECOND, span, times, zoneText } from '../../../../src/console/app/messages/times.js';
+import {
+  DAY,
+  HOUR,
+  MINUTE,
+  offsetOf,
+  SECOND,
+  span,
+  times,
+  zoneText,
+} from '../../../../src/console/app/messages/times.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const at = times(NOW, '+07:00');
 const spaced = (text: string): string => text.replaceAll('\u00a0', ' ');
 
-describe('numbers', () => {
+describe('number formatting', () => {
   it.each([
     [0, '0 jobs'],
     [1, '1 job'],
@@ -15,24 +23,23 @@ describe('numbers', () => {
     [12_345, '12,345 jobs'],
     [{ count: 10_000, at_least: true }, '10,000+ jobs'],
     [{ count: 1, at_least: true }, '1+ jobs'],
-  ])('%j are %s', (amount, text) => expect(plural(amount, 'job')).toBe(text));
+  ])('formats %j as %s', (amount, text) => expect(plural(amount, 'job')).toBe(text));
 
-  it('agree with their verb', () => {
+  it('uses the singular only for exactly one', () => {
     expect([0, 1, 2].map((count) => verb(count, 'is', 'are'))).toEqual(['are', 'is', 'are']);
     expect(verb({ count: 1, at_least: true }, 'is', 'are')).toBe('are');
   });
 
-  it('are words while they are small', () =>
-    expect([0, 1, 10, 11].map(numberWord)).toEqual(['no', 'one', 'ten', '11']));
+  it('spells out numbers up to ten', () => expect([0, 1, 10, 11].map(numberWord)).toEqual(['no', 'one', 'ten', '11']));
 
-  it('count exactly what is exact', () => expect(countText(exactly(1_204))).toBe('1,204'));
+  it('shows an exact count without a plus sign', () => expect(countText(exactly(1_204))).toBe('1,204'));
 
-  it('list names as people do', () => {
+  it('joins names with commas and "and"', () => {
     expect([[], ['a'], ['a', 'b'], ['a', 'b', 'c']].map(listed)).toEqual(['', 'a', 'a and b', 'a, b and c']);
   });
 });
 
-describe('times', () => {
+describe('time formatting', () => {
   it.each([
     [0, '0 ms'],
     [87, '87 ms'],
@@ -43,21 +50,21 @@ describe('times', () => {
     [2 * HOUR, '2 h'],
     [47 * HOUR, '47 h'],
     [49 * HOUR, '2 days'],
-  ])('%i ms take %s', (ms, text) => expect(spaced(span(ms))).toBe(text));
+  ])('formats %i ms as %s', (ms, text) => expect(spaced(span(ms))).toBe(text));
 
-  it('name the day where it is another', () => {
+  it('includes the day if it is not today', () => {
     const dates = [0, -DAY, DAY, -3 * DAY, -90 * DAY].map((distance) => at.date(NOW + distance));
     expect(dates).toEqual(['03:14', 'yesterday 03:14', 'tomorrow 03:14', '9 Mar, 03:14', '12 Dec 2025, 03:14']);
     const longDay = times(Date.parse('2026-10-25T00:30:00+02:00'), 'Europe/Berlin');
     expect(longDay.date('2026-10-25T00:20:00+02:00')).toBe('00:20');
   });
 
-  it('say how far away they are', () => {
-    const away = [-4 * MINUTE, 40 * SECOND, 0].map((distance) => spaced(at.away(NOW + distance)));
-    expect(away).toEqual(['4 min ago', 'in 40 s', 'now']);
+  it('formats relative times', () => {
+    const relative = [-4 * MINUTE, 40 * SECOND, 0].map((distance) => spaced(at.relative(NOW + distance)));
+    expect(relative).toEqual(['4 min ago', 'in 40 s', 'now']);
   });
 
-  it('are those of one zone, summer or winter', () => {
+  it('applies the time zone, including daylight saving time', () => {
     expect(times(NOW, 'UTC').clock(NOW, true)).toBe('20:14:20');
     expect(times(NOW, 'Asia/Bangkok').date(NOW)).toBe('03:14');
     expect(offsetOf(Date.parse('2026-01-01'), 'Europe/Berlin')).toBe(HOUR);
@@ -70,5 +77,5 @@ describe('times', () => {
     ['-03:30', '-03:30'],
     ['Asia/Kolkata', '+05:30'],
     ['UTC', 'UTC'],
-  ])('tell the zone %s as %s', (zone, text) => expect(zoneText(NOW, zone)).toBe(text));
+  ])('shows the zone %s as %s', (zone, text) => expect(zoneText(NOW, zone)).toBe(text));
 });

@@ -1,4 +1,4 @@
-/** The answer of the overview, and the words of each matter: right for none, one and more than can be counted. */
+/** Tests the overview's headline, summary and issue texts. */
 import { describe, expect, it } from '@jest/globals';
 import type { Count, Matter, Overview } from '../../../../src/admin/contract/index.js';
 import { matterWords } from '../../../../src/console/app/messages/matters.js';
@@ -8,7 +8,7 @@ import { DAY, HOUR, MINUTE, times } from '../../../../src/console/app/messages/t
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const night = times(NOW, '+07:00');
 const ago = (ms: number): string => new Date(NOW - ms).toISOString();
-const some = (count: number, at_least = false): Count => ({ count, at_least });
+const countOf = (count: number, at_least = false): Count => ({ count, at_least });
 const plain = (text: string): string => text.replaceAll('\u00a0', ' ');
 
 const overview = (more: Partial<Overview> = {}): Overview => ({
@@ -23,43 +23,43 @@ const overview = (more: Partial<Overview> = {}): Overview => ({
 });
 
 it.each([
-  [0, 'Nothing needs you.'],
-  [1, 'One thing needs you.'],
-  [4, 'Four things need you.'],
-  [12, '12 things need you.'],
-])('%i matters: %s', (needs, title) => expect(overviewTitle(needs)).toBe(title));
+  [0, 'Nothing needs attention.'],
+  [1, 'One issue needs attention.'],
+  [4, 'Four issues need attention.'],
+  [12, '12 issues need attention.'],
+])('shows the headline for %i issues: %s', (needs, title) => expect(overviewTitle(needs)).toBe(title));
 
-describe('below it', () => {
+describe('the overview summary', () => {
   const NO_PODS: Matter = { kind: 'no_pods' };
 
-  it('sends people back to sleep at night, when nothing needs them', () => {
+  it('gives the all-clear only at night, with no issues and fresh data', () => {
     expect(overviewLead(overview(), night)).toBe(
-      'Nothing waits for long. 3,912 jobs got through in the last hour. Go back to sleep.',
+      'Active targets have no backlog. 3,912 jobs succeeded in the last hour. You can go back to sleep.',
     );
     expect(overviewLead(overview(), times(NOW + 8 * HOUR, '+07:00'))).not.toContain('sleep');
     expect(overviewLead(overview({ needs: [NO_PODS] }), night)).not.toContain('sleep');
     expect(overviewLead(overview(), night, NOW - HOUR)).not.toContain('sleep');
-    expect(overviewLead(overview(), night, NOW + HOUR)).not.toContain('sleep'); // the clock was set since
+    expect(overviewLead(overview(), night, NOW + HOUR)).not.toContain('sleep'); // the clock was set back
   });
 
-  it('says how long the oldest job has waited, those of paused targets aside', () => {
-    const waiting = { waiting: some(1), running: some(0), dead: some(0) };
+  it('reports the longest wait, ignoring paused targets', () => {
+    const waiting = { waiting: countOf(1), running: countOf(0), dead: countOf(0) };
     const targets = [
       { name: 'a', state: 'open' as const, ...waiting, oldest_due_at: ago(4.2 * MINUTE) },
       { name: 'b', state: 'paused' as const, ...waiting, oldest_due_at: ago(DAY) },
     ];
-    expect(plain(overviewLead(overview({ targets }), night))).toMatch(/^Nothing has waited for longer than 5 min\./);
+    expect(plain(overviewLead(overview({ targets }), night))).toMatch(/^The longest wait is under 5 min\./);
   });
 
   it.each([
-    [0, 'No job got through in the last hour.'],
-    [1, '1 job got through in the last hour.'],
-  ])('%i jobs: %s', (succeeded, text) => {
+    [0, 'No jobs succeeded in the last hour.'],
+    [1, '1 job succeeded in the last hour.'],
+  ])('reports %i successful jobs: %s', (succeeded, text) => {
     const last_hour = { succeeded, failed: 0, dead: 0 };
     expect(overviewLead(overview({ needs: [NO_PODS], last_hour }), night)).toBe(text);
   });
 
-  it('fits into a chat', () => {
+  it('can be copied as plain text', () => {
     const needs: Matter[] = [
       {
         kind: 'target_paused',
@@ -67,51 +67,51 @@ describe('below it', () => {
         since: ago(HOUR),
         actor: 'mara',
         reason: 'upgrade',
-        waiting: some(1),
+        waiting: countOf(1),
       },
     ];
     expect(overviewForChat(overview({ needs }), night, 'production')).toBe(
       [
-        'production, 12 Mar 03:14: One thing needs you.',
-        '- kafka:stock: Still paused by hand. mara: “upgrade”. 1 job waits.',
-        '3,912 jobs got through in the last hour, 0 died.',
+        'production, 12 Mar 03:14: One issue needs attention.',
+        '- kafka:stock: Still paused by an admin. mara: “upgrade”. 1 job is waiting.',
+        'Last hour: 3,912 jobs succeeded, 0 dead.',
       ].join('\n'),
     );
   });
 });
 
-describe('a matter', () => {
+describe('issue texts', () => {
   const dead = { kind: 'dead_jobs', target: 'http:invoices', since: ago(33 * MINUTE), error: '422' } as const;
   const cases: [string, Matter, string, string][] = [
     [
-      'dead jobs of several causes',
-      { ...dead, count: some(41), may_have_arrived: some(3), error_count: some(38) },
+      'dead jobs with several causes',
+      { ...dead, count: countOf(41), may_have_arrived: countOf(3), error_count: countOf(38) },
       '41 jobs are dead',
-      '38 of them say “422”. 3 may have arrived.',
+      '38 failed with “422”. 3 may have been delivered.',
     ],
     [
-      'two dead jobs of two causes',
-      { ...dead, count: some(2), may_have_arrived: some(0), error_count: some(1) },
+      'two dead jobs with different causes',
+      { ...dead, count: countOf(2), may_have_arrived: countOf(0), error_count: countOf(1) },
       '2 jobs are dead',
-      '1 of them says “422”.',
+      '1 failed with “422”.',
     ],
     [
       'one dead job',
-      { ...dead, count: some(1), may_have_arrived: some(0), error_count: some(1) },
+      { ...dead, count: countOf(1), may_have_arrived: countOf(0), error_count: countOf(1) },
       '1 job is dead',
-      'The error is “422”.',
+      'Failed with “422”.',
     ],
     [
-      'more dead jobs than are counted',
-      { ...dead, count: some(10_000, true), may_have_arrived: some(0), error_count: some(9_000) },
+      'more dead jobs than the count limit',
+      { ...dead, count: countOf(10_000, true), may_have_arrived: countOf(0), error_count: countOf(9_000) },
       '10,000+ jobs are dead',
-      '9,000 of them say “422”.',
+      '9,000 failed with “422”.',
     ],
     [
-      'one job that may have arrived',
-      { ...dead, count: some(1), may_have_arrived: some(1), error_count: some(1) },
-      '1 job may have arrived',
-      'The error is “422”. Ask the receiver before you retry: it could get it twice.',
+      'one job that may have been delivered',
+      { ...dead, count: countOf(1), may_have_arrived: countOf(1), error_count: countOf(1) },
+      '1 job may have been delivered',
+      'Failed with “422”. Check the receiver first: a retry may duplicate it.',
     ],
     [
       'a schedule that failed',
@@ -124,44 +124,44 @@ describe('a matter', () => {
         runs: 3,
         next_run_at: '2026-03-12T19:00:00Z',
       },
-      'The run of 02:00 failed',
+      'The run due at 02:00 failed',
       '3 runs, the last with “ENOSPC”. The next run is tomorrow 02:00.',
     ],
     [
-      'a schedule that failed for the last time',
+      'a failed schedule with no next run',
       { kind: 'schedule_failed', code: 'stock_report', slot: '2026-03-11T19:00:00Z', since: ago(HOUR), runs: 1 },
-      'The run of 02:00 failed',
-      'No next run is planned.',
+      'The run due at 02:00 failed',
+      'No next run is scheduled.',
     ],
-    ['one partition without a pod', { kind: 'unserved', partitions: [7] }, 'Nobody serves 1 partition', ''],
+    ['one partition without a pod', { kind: 'unserved', partitions: [7] }, '1 partition has no owner', ''],
     [
-      'a target that no pod knows',
-      { kind: 'unknown_target', target: 'old:one', waiting: some(2) },
-      'No pod knows this target',
-      '2 jobs wait.',
-    ],
-    [
-      'a target that is behind',
-      { kind: 'backlog', target: 'a', oldest_due_at: ago(12 * MINUTE), waiting: some(900) },
-      'Jobs wait too long',
-      '900 jobs wait. The first should have run 12 min ago',
+      'an unregistered target',
+      { kind: 'unknown_target', target: 'old:one', waiting: countOf(2) },
+      'Target not registered',
+      '2 jobs are waiting.',
     ],
     [
-      'a schedule that nobody has',
+      'a target with a backlog',
+      { kind: 'backlog', target: 'a', oldest_due_at: ago(12 * MINUTE), waiting: countOf(900) },
+      'Jobs are overdue',
+      '900 jobs are waiting. The oldest was due 12 min ago',
+    ],
+    [
+      'an orphaned schedule',
       { kind: 'schedule_orphaned', code: 'gone' },
-      'Nobody runs it',
-      'This schedule is on',
+      'Orphaned schedule',
+      'This schedule is enabled',
     ],
-    ['no pods', { kind: 'no_pods' }, 'No pod is live', 'Nothing runs until one starts.'],
+    ['a cluster without pods', { kind: 'no_pods' }, 'No live pods', 'No jobs run until a pod starts.'],
   ];
 
-  it.each(cases)('%s', (_, matter, title, text) => {
-    const words = matterWords(matter, night);
-    expect(words.title).toBe(title);
-    expect(plain(words.text).startsWith(text)).toBe(true);
+  it.each(cases)('describes %s', (_, issue, title, text) => {
+    const message = matterWords(issue, night);
+    expect(message.title).toBe(title);
+    expect(plain(message.text).startsWith(text)).toBe(true);
   });
 
-  it('that the engine deals with is one line behind its subject', () => {
+  it('describes an automatically handled issue in one line', () => {
     const lines = (
       [
         {
@@ -169,23 +169,23 @@ describe('a matter', () => {
           target: 'webhook:partners',
           since: ago(12 * MINUTE),
           reason: 'ECONNREFUSED',
-          waiting: some(318),
+          waiting: countOf(318),
           next_probe_at: ago(-19_000),
         },
         { kind: 'pod_lost', pod: 'jobs-x7t4m', since: ago(5 * MINUTE) },
-        { kind: 'retries', waiting: some(1) },
-        { kind: 'rate_limited', target: 'email:customers', waiting: some(0) },
+        { kind: 'retries', waiting: countOf(1) },
+        { kind: 'rate_limited', target: 'email:customers', waiting: countOf(0) },
       ] satisfies Matter[]
-    ).map((matter) => matterWords(matter, night));
+    ).map((issue) => matterWords(issue, night));
     expect(lines.map(({ subject, line }) => `${subject} ${line}`)).toEqual([
-      'webhook:partners cannot be reached since 03:02. Asked again at 03:14:39; no attempt is spent. 318 jobs wait.',
-      'jobs-x7t4m went silent at 03:09. The others take over its work.',
-      '1 job failed and is tried again.',
-      'email:customers is at its limit. Nothing waits for it.',
+      'webhook:partners has been unreachable since 03:02. Next probe at 03:14:39; no attempts are used. 318 jobs are waiting.',
+      'jobs-x7t4m stopped sending heartbeats at 03:09. Other pods take over its work.',
+      '1 job failed and will be retried.',
+      'email:customers is rate limited. No jobs are waiting.',
     ]);
   });
 
-  it('of a newer server has at least a name', () => {
+  it('uses the kind as the title of an unknown issue', () => {
     expect(matterWords({ kind: 'moon_phase' } as never, night).title).toBe('moon phase');
   });
 });

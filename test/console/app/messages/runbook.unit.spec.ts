@@ -1,4 +1,4 @@
-/** Each kind of trouble leads to the section that says what to do, and the section is there. */
+/** Checks that every issue kind links to a runbook section that exists. */
 import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import type { Matter } from '../../../../src/admin/contract/index.js';
@@ -9,32 +9,34 @@ import { anchorOf, runbookHtml } from '../../../../scripts/runbook.js';
 const operations = readFileSync('docs/operations.md', 'utf8');
 const headings = [...operations.matchAll(/^#+ (.+)$/gm)].map(([, heading]) => anchorOf(heading!));
 
-it.each(Object.entries(SECTIONS))('%s: docs/operations.md#%s', (_, section) => expect(headings).toContain(section));
+it.each(Object.entries(SECTIONS))('links %s to docs/operations.md#%s', (_, section) =>
+  expect(headings).toContain(section),
+);
 
-describe('the link', () => {
+describe('the runbook link', () => {
   const runbook = { dead_jobs: 'runbook.html#dead-rows', 'http:invoices': 'https://wiki.example/invoices' };
 
-  it("leads to the host's own page about this target, and else to the section", () => {
+  it("prefers the application's page for the target over the default section", () => {
     expect(runbookOf(runbook, 'dead_jobs', 'http:invoices')).toBe('https://wiki.example/invoices');
     expect(runbookOf(runbook, 'dead_jobs', 'kafka:orders')).toBe('runbook.html#dead-rows');
     expect(runbookOf(runbook, 'dead_jobs')).toBe('runbook.html#dead-rows');
     expect(runbookOf({}, 'moon_landed' as never)).toBeUndefined();
   });
 
-  it('knows what a matter is about', () => {
-    const matters = [
+  it("uses the issue's target or schedule for the lookup", () => {
+    const issues = [
       { kind: 'unknown_target', target: 'a:b' },
       { kind: 'schedule_orphaned', code: 'x' },
       { kind: 'no_pods' },
     ];
-    expect(matters.map((matter) => nameIn(matter as Matter))).toEqual(['a:b', 'x', undefined]);
+    expect(issues.map((issue) => nameIn(issue as Matter))).toEqual(['a:b', 'x', undefined]);
   });
 });
 
-describe('the page that comes along', () => {
+describe('the bundled runbook page', () => {
   const html = runbookHtml(operations);
 
-  it('has every section, and links that lead somewhere', () => {
+  it('has every section and no broken links', () => {
     const ids = [...html.matchAll(/ id="([^"]+)"/g)].map(([, id]) => id);
     expect(ids).toEqual(headings);
     const links = [...html.matchAll(/ href="([^"]+)"/g)].map(([, link]) => link!);
@@ -42,7 +44,7 @@ describe('the page that comes along', () => {
     expect(links.filter((link) => !/^https?:/.test(link) && !ids.includes(link.slice(1)))).toEqual([]);
   });
 
-  it('shows code as it is', () => {
+  it('escapes HTML in code blocks', () => {
     expect(runbookHtml('# A `b`: c\n\n```sh\nget /jobs/<id> && x\n```')).toBe(
       '<h1 id="a-b-c">A <code>b</code>: c</h1>\n<pre tabindex="0"><code>get /jobs/&#60;id&#62; &#38;&#38; x</code></pre>\n',
     );

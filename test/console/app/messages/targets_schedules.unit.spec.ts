@@ -1,4 +1,4 @@
-/** Targets and schedules, in words. */
+/** Tests the texts for targets, schedules and cron expressions, and the data of the run chart. */
 import { describe, expect, it } from '@jest/globals';
 import type { Matter, Schedule, SlotRun, Target } from '../../../../src/admin/contract/index.js';
 import { binsOf, marksOf, sumBins } from '../../../../src/console/app/messages/bins.js';
@@ -27,7 +27,7 @@ import { DAY, HOUR, MINUTE, times } from '../../../../src/console/app/messages/t
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const at = times(NOW, '+07:00');
 const ago = (ms: number): string => new Date(NOW - ms).toISOString();
-const some = (count: number, at_least = false): { count: number; at_least: boolean } => ({ count, at_least });
+const countOf = (count: number, at_least = false): { count: number; at_least: boolean } => ({ count, at_least });
 const plain = (text: string): string => text.replaceAll('\u00a0', ' ');
 
 it.each([
@@ -50,25 +50,25 @@ it.each([
   ['0-30/7 4 * * *', '0-30/7 4 * * *'],
   ['5 4 * 2 *', '5 4 * 2 *'],
   ['@daily', '@daily'],
-])('%s: %s', (cron, text) => expect(cronText(cron)).toBe(text));
+])('describes the cron expression %s as: %s', (cron, text) => expect(cronText(cron)).toBe(text));
 
-describe('targets', () => {
+describe('target texts', () => {
   const target = (more: Partial<Target> = {}): Target => ({
     name: 'a:b',
     known: true,
     state: 'open',
-    counts: { DEAD: some(0), PENDING: some(0), RUNNING: some(0), DONE: some(0) },
+    counts: { DEAD: countOf(0), PENDING: countOf(0), RUNNING: countOf(0), DONE: countOf(0) },
     last_hour: { enqueued: 0, succeeded: 0, failed: 0, dead: 0 },
     ...more,
   });
-  const byHand = target({
+  const adminPaused = target({
     state: 'paused',
     paused_by: 'admin',
     actor: 'mara',
     reason: 'upgrade',
     since: ago(9 * HOUR),
   });
-  const away = target({
+  const unreachable = target({
     state: 'paused',
     paused_by: 'engine',
     reason: 'ECONNREFUSED',
@@ -79,66 +79,70 @@ describe('targets', () => {
 
   it.each([
     [[], 'There are no targets yet.'],
-    [[target()], 'The target is open.'],
-    [[byHand], 'The target is paused.'],
-    [[target(), target()], 'All 2 targets are open.'],
-    [[target(), byHand], '1 of 2 targets is paused.'],
-    [[target(), byHand, away], '2 of 3 targets are paused.'],
-    [[unknown], 'The target is known to no live pod.'],
-    [[target(), unknown], '1 of 2 targets is known to no live pod.'],
-    [[target(), byHand, unknown, unknown], '1 of 4 targets is paused, 2 are known to no live pod.'],
-  ])('%#: %s', (targets, title) => expect(targetsTitle(targets)).toBe(title));
+    [[target()], 'The target is active.'],
+    [[adminPaused], 'The target is paused.'],
+    [[target(), target()], 'All 2 targets are active.'],
+    [[target(), adminPaused], '1 of 2 targets is paused.'],
+    [[target(), adminPaused, unreachable], '2 of 3 targets are paused.'],
+    [[unknown], 'The target is not registered.'],
+    [[target(), unknown], '1 of 2 targets is not registered.'],
+    [[target(), adminPaused, unknown, unknown], '1 of 4 targets is paused, 2 are not registered.'],
+  ])('builds list headline %#: %s', (targets, title) => expect(targetsTitle(targets)).toBe(title));
 
-  it('say who paused them', () => {
-    expect(targetsLead([byHand, away])).toBe(
-      'One by hand and one because nothing reaches it. Waiting costs no attempts.',
+  it('explains why targets are not active', () => {
+    expect(targetsLead([adminPaused, unreachable])).toBe(
+      'One paused by an admin and one paused automatically (unreachable). Waiting jobs use no attempts.',
     );
-    expect(targetsLead([away, away])).toBe('Two because nothing reaches them. Waiting costs no attempts.');
-    expect(targetsLead([target()])).toBe('Jobs go out as they come.');
-    expect(targetsLead([target(), unknown])).toBe('Jobs of a target that no pod knows wait until one does.');
-    expect(targetsLead([away, unknown])).toBe(
-      'One because nothing reaches it. Waiting costs no attempts. Jobs of a target that no pod knows wait until one does.',
+    expect(targetsLead([unreachable, unreachable])).toBe(
+      'Two paused automatically (unreachable). Waiting jobs use no attempts.',
     );
-    expect(targetState(byHand, at)).toMatchObject({
+    expect(targetsLead([target()])).toBe('Jobs run as soon as they are due.');
+    expect(targetsLead([target(), unknown])).toBe('Jobs for an unregistered target wait until a pod registers it.');
+    expect(targetsLead([unreachable, unknown])).toBe(
+      'One paused automatically (unreachable). Waiting jobs use no attempts. Jobs for an unregistered target wait until a pod registers it.',
+    );
+    expect(targetState(adminPaused, at)).toMatchObject({
       text: 'Paused by mara: “upgrade”',
-      small: 'since yesterday 18:14; only a person resumes it',
+      note: 'since yesterday 18:14; must be resumed manually',
     });
-    expect(plain(targetState(away, at).small!)).toBe('since 03:02; asked again in 19 s');
-    expect(targetState(target({ known: false }), at).text).toBe('No live pod knows it');
+    expect(plain(targetState(unreachable, at).note!)).toBe('since 03:02; next probe in 19 s');
+    expect(targetState(target({ known: false }), at).text).toBe('Not registered on any live pod');
   });
 
-  it('answer one by one', () => {
-    const dead = target({ counts: { ...target().counts, DEAD: some(1) } });
-    expect([byHand, away, dead, target({ known: false }), target()].map(targetTitle)).toEqual([
+  it('builds the headline of a single target', () => {
+    const dead = target({ counts: { ...target().counts, DEAD: countOf(1) } });
+    expect([adminPaused, unreachable, dead, target({ known: false }), target()].map(targetTitle)).toEqual([
       'a:b is paused.',
-      'a:b cannot be reached.',
+      'a:b is unreachable.',
       'a:b has 1 dead job.',
-      'No live pod knows a:b.',
-      'a:b is open.',
+      'a:b is not registered on any live pod.',
+      'a:b is active.',
     ]);
   });
 
   it.each([
-    [some(0), 'Nothing waits for it. What comes goes out at once.'],
-    [some(1), '1 job waits, since 02:14. If it is due, it goes out at once.'],
-    [some(2), '2 jobs wait, the first since 02:14. What is due goes out at once, in the order of its keys.'],
+    [countOf(0), 'No jobs are waiting. New jobs start immediately.'],
+    [countOf(1), '1 job is waiting, since 02:14. If it is due, it starts immediately.'],
+    [countOf(2), '2 jobs are waiting, the oldest since 02:14. Due jobs start immediately, in order within each key.'],
     [
-      some(10_000, true),
-      '10,000+ jobs wait, the first since 02:14. What is due goes out at once, in the order of its keys.',
+      countOf(10_000, true),
+      '10,000+ jobs are waiting, the oldest since 02:14. Due jobs start immediately, in order within each key.',
     ],
-  ])('say what a resume sets free: %j', (waiting, text) => {
+  ])('explains which jobs start after a resume: %j', (waiting, text) => {
     const oldest = waiting.count > 0 ? { oldest_due_at: ago(HOUR) } : {};
-    expect(resumeText({ ...byHand, counts: { ...byHand.counts, PENDING: waiting }, ...oldest }, at)).toBe(text);
-    expect(resumeText(away, at)).toContain('the engine pauses it again');
+    expect(resumeText({ ...adminPaused, counts: { ...adminPaused.counts, PENDING: waiting }, ...oldest }, at)).toBe(
+      text,
+    );
+    expect(resumeText(unreachable, at)).toContain('the engine pauses it again');
   });
 
-  it('say who closed them and why before somebody opens them', () => {
-    expect(plain(whyPaused(away, at))).toMatch(/^Cannot be reached: .*, since 03:02; asked again in 19 s\.$/);
-    expect(plain(whyPaused(byHand, at))).toMatch(/^Paused by mara: “.*”, since .*; only a person resumes it\.$/);
-    expect(whyPaused(target(), at)).toBe('It is paused no more.');
+  it('shows who paused the target and why before a resume', () => {
+    expect(plain(whyPaused(unreachable, at))).toMatch(/^Unreachable: .*, since 03:02; next probe in 19 s\.$/);
+    expect(plain(whyPaused(adminPaused, at))).toMatch(/^Paused by mara: “.*”, since .*; must be resumed manually\.$/);
+    expect(whyPaused(target(), at)).toBe('The target is no longer paused.');
   });
 
-  it('tell their settings', () => {
+  it('formats the settings', () => {
     const settings = {
       max_attempts: 6,
       retry_delays_ms: [MINUTE, 2 * MINUTE],
@@ -146,13 +150,13 @@ describe('targets', () => {
       rate_limit: { limit: 50, window_ms: MINUTE },
     };
     expect(settingsWords(settings).map(([name, value]) => `${name}: ${plain(value)}`)).toEqual([
-      'Attempts: 6, after 1 min, then every 2 min',
-      'A run may take: 15 s',
-      'Limit: 50 a minute and key',
-      'Keeps what is done: no',
-      'Keeps what is dead: until somebody decides',
+      'Attempts: 6, retry after 1 min, then every 2 min',
+      'Timeout: 15 s',
+      'Rate limit: 50 per minute per key',
+      'Keep done jobs: no',
+      'Keep dead jobs: until retried or skipped',
     ]);
-    expect(plain(rateText({ limit: 5, window_ms: 10_000 }))).toBe('5 in 10 s and key');
+    expect(plain(rateText({ limit: 5, window_ms: 10_000 }))).toBe('5 per 10 s per key');
   });
 });
 
@@ -170,13 +174,13 @@ const schedule = (code: string, more: Partial<Schedule> = {}): Schedule => {
   };
 };
 
-describe('schedules', () => {
+describe('the schedule list', () => {
   const run = (result: SlotRun['result'], ms: number, more: Partial<SlotRun> = {}): SlotRun => ({
     slot: ago(ms),
     result,
     ...more,
   });
-  const well = schedule('invoice_run', { runs: [run('failure', DAY), run('success', HOUR, { ms: 402_000 })] });
+  const succeeded = schedule('invoice_run', { runs: [run('failure', DAY), run('success', HOUR, { ms: 402_000 })] });
   const failed = schedule('stock_report', { runs: [run('failure', HOUR, { error: 'ENOSPC' })] });
   const busy = schedule('reindex', {
     running_since: ago(14 * MINUTE),
@@ -190,105 +194,117 @@ describe('schedules', () => {
   });
 
   const skipped = schedule('late', { runs: [run('skipped', HOUR, { skip_reason: 'target_paused' })] });
-  const leftOutSince = { ...failed, runs: [...failed.runs, ...skipped.runs] };
+  const failedThenSkipped = { ...failed, runs: [...failed.runs, ...skipped.runs] };
 
   it.each<[Schedule[], string]>([
     [[], 'There are no schedules yet.'],
-    [[off], 'All schedules are switched off.'],
+    [[off], 'All schedules are disabled.'],
     [[schedule('new')], 'No schedule has run yet.'],
-    [[well], 'invoice_run went well.'],
-    [[well, busy, off], 'All schedules went well.'],
-    [[well, failed], 'Last night, stock_report failed.'],
+    [[succeeded], 'invoice_run succeeded.'],
+    [[succeeded, busy, off], 'All schedules succeeded.'],
+    [[succeeded, failed], 'Last night, stock_report failed.'],
     [[failed, failed, failed], 'Last night, three schedules failed.'],
     [[schedule('a', { runs: [run('failure', 14 * HOUR)] })], 'a failed.'],
-    [[well, schedule('gone', { orphaned: true })], 'Nobody runs gone.'],
-    [[skipped], 'No schedule ran when it should.'],
-    [[well, skipped], 'No schedule failed.'],
-    [[well, leftOutSince], 'Last night, stock_report failed.'],
-    [[again], 'stock_report failed and runs again.'],
-    [[well, skipped, again, again, again], 'Three schedules failed and run again.'],
+    [[succeeded, schedule('gone', { orphaned: true })], 'No live pod declares gone.'],
+    [[skipped], 'No schedule ran on time.'],
+    [[succeeded, skipped], 'No schedule failed.'],
+    [[succeeded, failedThenSkipped], 'Last night, stock_report failed.'],
+    [[again], 'stock_report failed and is running again.'],
+    [[succeeded, skipped, again, again, again], 'Three schedules failed and are running again.'],
     [[failed, again], 'Last night, stock_report failed.'],
-  ])('%#: %s', (schedules, title) => expect(schedulesTitle(schedules, at)).toBe(title));
+  ])('builds headline %#: %s', (schedules, title) => expect(schedulesTitle(schedules, at)).toBe(title));
 
-  it('are of tonight in the evening, and of last night in the morning', () => {
+  it('uses "last night" the next morning, but not on the same evening', () => {
     const evening = times(Date.parse('2026-03-12T20:35:00+07:00'), '+07:00');
     const late = schedule('a', { runs: [{ ...run('failure', 0), slot: '2026-03-12T20:30:00+07:00' }] });
     expect(schedulesTitle([late], evening)).toBe('a failed.');
     expect(schedulesTitle([late], times(evening.now + 10 * HOUR, '+07:00'))).toBe('Last night, a failed.');
   });
 
-  it('say how the others went', () => {
-    expect(schedulesLead([well, failed, busy, off], at)).toBe(
-      'invoice_run went well, reindex still runs and one is switched off.',
+  it('summarizes the schedules that the headline omits', () => {
+    expect(schedulesLead([succeeded, failed, busy, off], at)).toBe(
+      'invoice_run succeeded, reindex is still running and one is disabled.',
     );
-    expect(schedulesLead([well, again, busy], at)).toBe('invoice_run went well and reindex still runs.');
+    expect(schedulesLead([succeeded, again, busy], at)).toBe('invoice_run succeeded and reindex is still running.');
     expect(schedulesLead([failed, { ...again, code: 'b' }, busy], at)).toBe(
-      'b runs again after a failure and reindex still runs.',
+      'b is running again after a failure and reindex is still running.',
     );
-    expect(schedulesLead([well, schedule('new')], at)).toBe('new has not run yet.');
+    expect(schedulesLead([succeeded, schedule('new')], at)).toBe('new has not run yet.');
     expect(schedulesLead([], at)).toBe('');
   });
 
-  it('tell their newest run', () => {
-    const texts = [well, failed, busy, off, schedule('new')].map((each) => {
-      const { word, text, small = '' } = newestRun(each, at);
-      return plain(`${word} ${text} (${small})`);
+  it('describes the last run of each schedule', () => {
+    const texts = [succeeded, failed, busy, off, schedule('new')].map((each) => {
+      const { word, text, note = '' } = newestRun(each, at);
+      return plain(`${word} ${text} (${note})`);
     });
     expect(texts).toEqual([
-      'Well, 02:14 (took 6 min)',
+      'Succeeded 02:14 (took 6 min)',
       'Failed 02:14 (ENOSPC)',
-      'Runs since 03:00 (usually 21 min)',
-      'Off since 5 Mar (jonas: “replaced”)',
-      ' No run yet ()',
+      'Running since 03:00 (usually 21 min)',
+      'Disabled since 5 Mar (jonas: “replaced”)',
+      ' No runs yet ()',
     ]);
-    expect([well, failed, busy, off].map((each) => scheduleTitle(each, at))).toEqual([
-      'invoice_run went well at 02:14.',
+    expect([succeeded, failed, busy, off].map((each) => scheduleTitle(each, at))).toEqual([
+      'invoice_run succeeded at 02:14.',
       'stock_report failed at 02:14.',
-      'reindex runs.',
-      'legacy is switched off.',
+      'reindex is running.',
+      'legacy is disabled.',
     ]);
   });
 
-  it('tell of a failure until a run goes well, also where slots were left out since', () => {
-    expect(newestRun(leftOutSince, at)).toMatchObject({ kind: 'bad', small: 'ENOSPC' });
-    expect(scheduleTitle(leftOutSince, at)).toBe('stock_report failed at 02:14.');
-    expect(schedulesLead([well, leftOutSince], at)).toBe('invoice_run went well.');
-    const settled = { ...failed, runs: [...failed.runs, ...well.runs.slice(-1), ...skipped.runs] };
-    expect(schedulesTitle([well, settled], at)).toBe('No schedule failed.');
+  it('reports a failure until a run succeeds, even if later runs were skipped', () => {
+    expect(newestRun(failedThenSkipped, at)).toMatchObject({ kind: 'bad', note: 'ENOSPC' });
+    expect(scheduleTitle(failedThenSkipped, at)).toBe('stock_report failed at 02:14.');
+    expect(schedulesLead([succeeded, failedThenSkipped], at)).toBe('invoice_run succeeded.');
+    const settled = { ...failed, runs: [...failed.runs, ...succeeded.runs.slice(-1), ...skipped.runs] };
+    expect(schedulesTitle([succeeded, settled], at)).toBe('No schedule failed.');
   });
 });
 
-describe('a schedule', () => {
-  const one = (more: Partial<Schedule>): Schedule => schedule('x', more);
-  const said = (schedule: Schedule): string => `${scheduleTitle(schedule, at)} ${scheduleLead(schedule, at)}`;
+describe('the schedule detail page', () => {
+  const makeSchedule = (more: Partial<Schedule>): Schedule => schedule('x', more);
+  const headerText = (schedule: Schedule): string => `${scheduleTitle(schedule, at)} ${scheduleLead(schedule, at)}`;
 
-  it('says why it left out a run', () => {
-    const skipped = one({ runs: [{ slot: ago(HOUR), result: 'skipped', skip_reason: 'previous_slot_running' }] });
-    expect(said(skipped)).toBe('x left out its run at 02:14. The one before took until then. No next run is planned.');
+  it('explains why a run was skipped', () => {
+    const skipped = makeSchedule({
+      runs: [{ slot: ago(HOUR), result: 'skipped', skip_reason: 'previous_slot_running' }],
+    });
+    expect(headerText(skipped)).toBe(
+      'x skipped its run at 02:14. The previous run was still in progress. No next run is scheduled.',
+    );
     expect(saidOf({ slot: ago(0), result: 'skipped', skip_reason: 'full_moon' as never })).toBe('full moon');
   });
 
-  it('that runs every few seconds names them', () => {
-    const often = one({ cron: '*/10 * * * * *', runs: [{ slot: ago(5_000), result: 'success' }] });
-    expect(said({ ...often, next_run_at: ago(-5_000) })).toBe('x went well at 03:14:15. The next run is at 03:14:25.');
-    expect([often, one({}), one({ cron: '0 0 4 * * *' })].map(hasSeconds)).toEqual([true, false, false]);
+  it('shows seconds for a schedule that runs every few seconds', () => {
+    const often = makeSchedule({ cron: '*/10 * * * * *', runs: [{ slot: ago(5_000), result: 'success' }] });
+    expect(headerText({ ...often, next_run_at: ago(-5_000) })).toBe(
+      'x succeeded at 03:14:15. The next run is at 03:14:25.',
+    );
+    expect([often, makeSchedule({}), makeSchedule({ cron: '0 0 4 * * *' })].map(hasSeconds)).toEqual([
+      true,
+      false,
+      false,
+    ]);
   });
 
-  it('from data has no runs of its own', () => {
+  it('shows no run result for a dynamic schedule', () => {
     const code = 'mails:send/customer 17';
-    const fromData = one({ code, name: 'customer 17', target: 'mails:send', next_run_at: ago(-HOUR) });
-    expect(said(fromData)).toBe(`${code} is on. Your application set it up. The next run is at 04:14.`);
+    const dynamic = makeSchedule({ code, name: 'customer 17', target: 'mails:send', next_run_at: ago(-HOUR) });
+    expect(headerText(dynamic)).toBe(
+      `${code} is enabled. Dynamic schedule created by your application. The next run is at 04:14.`,
+    );
   });
 
-  it('whose cron line cannot be read says so', () => {
-    const broken = one({ error: 'whenever: no cron line' });
-    expect(said(broken)).toMatch(/^x cannot be planned\. “whenever: no cron line”/);
-    expect(newestRun(broken, at)).toMatchObject({ kind: 'bad', word: 'Cannot be planned' });
+  it('reports an invalid cron expression', () => {
+    const broken = makeSchedule({ error: 'whenever: no cron line' });
+    expect(headerText(broken)).toMatch(/^x cannot be scheduled\. “whenever: no cron line”/);
+    expect(newestRun(broken, at)).toMatchObject({ kind: 'bad', word: 'Cannot be scheduled' });
   });
 });
 
-describe('bars of runs', () => {
-  it('hold five minutes each, six hours in all, and count the end of a dead job once', () => {
+describe('the run chart', () => {
+  it('covers six hours in five-minute bins and counts a final failure only as dead', () => {
     const minute = { enqueued: 0, succeeded: 10, failed: { answered: 3, unknown: 1 }, dead: 1 };
     const bins = binsOf(
       [
@@ -300,10 +316,10 @@ describe('bars of runs', () => {
     );
     expect(bins).toHaveLength(72);
     expect(bins.at(-1)!.from).toBe(Date.parse('2026-03-12T03:10:00+07:00'));
-    expect([sumBins(bins, 'well'), sumBins(bins, 'retry'), sumBins(bins, 'dead')]).toEqual([20, 6, 2]);
+    expect([sumBins(bins, 'success'), sumBins(bins, 'retry'), sumBins(bins, 'dead')]).toEqual([20, 6, 2]);
   });
 
-  it('are marked where the trouble began', () => {
+  it('annotates the first dead job and a lost pod', () => {
     const dead = (ms: number) => ({ kind: 'dead_jobs', since: ago(ms) }) as Matter;
     const lost = (ms: number) => ({ kind: 'pod_lost', pod: 'a', since: ago(ms) }) as Matter;
     const texts = (needs: Matter[], handled: Matter[]): string[] =>

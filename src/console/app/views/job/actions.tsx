@@ -1,4 +1,4 @@
-/** What can be done with one job depends on its state. */
+/** Action buttons on the job detail page. The job's status determines which are shown. */
 import type { ReactNode } from 'react';
 import type { JobDetail } from '../../../../admin/contract/index.js';
 import { Decide } from '../../components/decide.js';
@@ -12,10 +12,10 @@ export function Actions({ job, seen_at }: { job: JobDetail; seen_at: number }): 
   const { status, cancel_requested } = job;
   return (
     <div className="actions">
-      {status === 'DEAD' && <Decide picks={[pickOf(job, jobName(job, settings.names), seen_at)]} />}
+      {status === 'DEAD' && <Decide selection={[pickOf(job, jobName(job, settings.names), seen_at)]} />}
       {status === 'PENDING' && <Change onClick={() => ask({ kind: 'run_now', job })}>Run now…</Change>}
       {(status === 'PENDING' || status === 'RUNNING') && !cancel_requested && (
-        <Change needs="admin" onClick={() => ask({ kind: 'cancel', job })}>
+        <Change minRole="admin" onClick={() => ask({ kind: 'cancel', job })}>
           Cancel…
         </Change>
       )}

@@ -1,4 +1,4 @@
-/** What engineers ask about a job. */
+/** The Details section of the job page: ids, target, attempts and size. */
 import type { ReactNode } from 'react';
 import type { JobDetail } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
@@ -14,8 +14,8 @@ export function Facts({ job }: { job: JobDetail }): ReactNode {
   const code = (text: string | undefined): ReactNode => text && <code>{text}</code>;
   const kind = targetKind(job);
   const schedule = scheduleOf(job);
-  const facts: [string, ReactNode][] = [
-    ['Id', code(job._id)],
+  const fields: [string, ReactNode][] = [
+    ['ID', code(job._id)],
     [
       'Target',
       <>
@@ -35,20 +35,20 @@ export function Facts({ job }: { job: JobDetail }): ReactNode {
       ),
     ],
     ['Dedupe key', !job.generated_key && code(job.dedupe_key)],
-    ['Trace', code(job.trace_id)],
+    ['Trace ID', code(job.trace_id)],
     ['Partition', job.partition],
     [
       'Attempts',
-      `${job.attempts}${job.max_attempts ? ` of ${job.max_attempts}` : ''}${job.crashes > 0 ? `, ${job.crashes} cut off by a crash` : ''}`,
+      `${job.attempts}${job.max_attempts ? ` of ${job.max_attempts}` : ''}${job.crashes > 0 ? `, ${job.crashes} interrupted by a crash` : ''}`,
     ],
     ['Size', bytesText(job.bytes)],
-    ['Kept until', job.expire_at && times.date(job.expire_at)],
+    ['Retained until', job.expire_at && times.date(job.expire_at)],
   ];
   return (
-    <section className="facts">
-      <h2>Facts</h2>
+    <section className="details">
+      <h2>Details</h2>
       <dl>
-        {facts.map(
+        {fields.map(
           ([name, value]) =>
             value !== undefined &&
             value !== false &&

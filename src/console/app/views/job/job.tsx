@@ -1,4 +1,4 @@
-/** One job: what happened to it, did it arrive, what is in it, how are the others of its key? */
+/** The job detail page: status, timeline, payload and other jobs with the same key. */
 import type { ReactNode } from 'react';
 import { useAnswer, useNeeded } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -19,21 +19,22 @@ import { Road } from './road.js';
 
 const ID = /^[0-9a-f]{24}$/i;
 
-export const JobView = ({ id }: { id: string }): ReactNode => (ID.test(id) ? <KnownJob id={id} /> : <Gone id={id} />);
+export const JobView = ({ id }: { id: string }): ReactNode =>
+  ID.test(id) ? <JobPage id={id} /> : <JobNotFound id={id} />;
 
-function KnownJob({ id }: { id: string }): ReactNode {
+function JobPage({ id }: { id: string }): ReactNode {
   const times = useTimes();
-  const answer = useNeeded<JobDetail>(`jobs/${encodeURIComponent(id)}`, {
+  const result = useNeeded<JobDetail>(`jobs/${encodeURIComponent(id)}`, {
     topics: ['dead', 'changes'],
     every_ms: 3_000,
   });
-  const { data: job, error, at } = answer;
-  if (error?.status === 404) return <Gone last={job} id={id} />;
+  const { data: job, error, at } = result;
+  if (error?.status === 404) return <JobNotFound last={job} id={id} />;
   if (!job) return <Failed error={error} />;
   const { icon, title, lead } = jobHeadline(job, settings.names, times);
   return (
     <>
-      <Crumbs job={job} />
+      <Breadcrumbs job={job} />
       <PageHead
         title={title}
         icon={icon}
@@ -52,7 +53,7 @@ function KnownJob({ id }: { id: string }): ReactNode {
       <div className="split job">
         <div>
           <Road job={job} />
-          {job.key !== undefined && <Others of={job.key} here={job._id} />}
+          {job.key !== undefined && <RelatedJobs of={job.key} currentId={job._id} />}
         </div>
         <div>
           <section className="payload">
@@ -70,14 +71,14 @@ function KnownJob({ id }: { id: string }): ReactNode {
   );
 }
 
-const LISTS = { DEAD: 'Dead', PENDING: 'Waiting', RUNNING: 'Running', DONE: 'Finished' } as const;
+const LISTS = { DEAD: 'Dead', PENDING: 'Waiting', RUNNING: 'Running', DONE: 'Completed' } as const;
 
-function Crumbs({ job: { _id, status, target } }: { job: JobDetail }): ReactNode {
+function Breadcrumbs({ job: { _id, status, target } }: { job: JobDetail }): ReactNode {
   const { before, after, list } = neighboursOf(_id);
   return (
     <nav className="crumbs" aria-label="List">
       <a href={list ?? jobsLink({ status, target })}>
-        {LISTS[status]} jobs of {target}
+        {LISTS[status]} jobs in {target}
       </a>
       <span>
         {before && (
@@ -95,32 +96,33 @@ function Crumbs({ job: { _id, status, target } }: { job: JobDetail }): ReactNode
   );
 }
 
-const SHOWN = 20;
+const MAX_RELATED_JOBS = 20;
 
-function Others({ of, here }: { of: string; here: string }): ReactNode {
+function RelatedJobs({ of, currentId }: { of: string; currentId: string }): ReactNode {
   const { data } = useAnswer<Found>(query('search', { q: of }), { topics: ['jobs', 'dead'], every_ms: 10_000 });
   const jobs = troubleFirst(data?.data.filter(({ key }) => key === of) ?? []);
   if (jobs.length < 2) return null;
-  const more = data?.more || jobs.length > SHOWN ? 'There are more' : data?.only_newest && 'An older one may wait';
+  const more =
+    data?.more || jobs.length > MAX_RELATED_JOBS ? 'Show more' : data?.only_newest && 'Search older waiting jobs';
   return (
     <section>
-      <h2>Everything of {of}</h2>
-      <Story jobs={jobs.slice(0, SHOWN)} here={here} />
+      <h2>Jobs with key {of}</h2>
+      <Story jobs={jobs.slice(0, MAX_RELATED_JOBS)} currentId={currentId} />
       {more && <a href={jobsLink({ key: of, status: 'PENDING' })}>{more}</a>}
     </section>
   );
 }
 
-/** Most jobs are removed when they went through: so this is the good end. */
-const Gone = ({ last, id }: { last?: JobDetail; id: string }): ReactNode => (
-  <Nothing title={last?._id === id ? 'It is gone: it went through, or somebody removed it.' : 'This job is not here.'}>
+/** Shown if the job does not exist. This usually means success, because most jobs are deleted when they succeed. */
+const JobNotFound = ({ last, id }: { last?: JobDetail; id: string }): ReactNode => (
+  <Nothing title={last?._id === id ? 'This job has completed or was deleted.' : 'Job not found.'}>
     <p>
-      A job that went through is removed, unless its target keeps it. What people removed stands in the{' '}
-      <a href="#/audit">audit</a>.
+      Completed jobs are deleted unless their target retains them. Skipped and cancelled jobs are listed in the{' '}
+      <a href="#/audit">audit log</a>.
     </p>
     {last?.key !== undefined && last._id === id && (
       <p>
-        <a href={jobsLink({ key: last.key, status: 'DEAD' })}>Other jobs of {last.key}</a>
+        <a href={jobsLink({ key: last.key, status: 'DEAD' })}>Other jobs with key {last.key}</a>
       </p>
     )}
   </Nothing>

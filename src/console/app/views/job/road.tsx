@@ -1,29 +1,29 @@
-/** The road that a job took. Dashes wait, solid runs. */
+/** A job's timeline. Dashed lines are waits and solid lines are runs. */
 import type { ReactNode } from 'react';
 import type { JobDetail } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
 import { roadOf, type Stop } from '../../messages/road.js';
 import { MINUTE, span } from '../../messages/times.js';
 
-/** Longer waits are drawn longer, but not in proportion: one of a night must not push the end off the screen. */
-const length = (ms: number): number => Math.round(14 + 9 * Math.sqrt(Math.min(60, ms / MINUTE)));
+/** Height of a wait in pixels. It grows with the square root and is capped, so that long waits fit on the screen. */
+const waitHeight = (ms: number): number => Math.round(14 + 9 * Math.sqrt(Math.min(60, ms / MINUTE)));
 
 export function Road({ job }: { job: JobDetail }): ReactNode {
   const times = useTimes();
-  const stops = roadOf(job, times);
-  const oneDay = stops.every(({ at }) => at === undefined || times.day(at) === times.day(stops[0]!.at!));
+  const events = roadOf(job, times);
+  const oneDay = events.every(({ at }) => at === undefined || times.day(at) === times.day(events[0]!.at!));
   const clock = (at: string): string => (oneDay ? times.clock(at, true) : times.date(at));
   return (
-    <section className={`road ${oneDay ? '' : 'long'}`}>
-      <h2>What happened</h2>
+    <section className={`timeline ${oneDay ? '' : 'long'}`}>
+      <h2>Timeline</h2>
       <ol>
-        {stops.map((stop, i) => (
-          <li key={i} className={stop.kind}>
-            {stop.at ? <time dateTime={stop.at}>{clock(stop.at)}</time> : <span />}
-            <OneStop stop={stop} same={stop.error === stops[i - 1]?.error} />
-            {stop.wait_ms !== undefined && (
-              <p className="wait" style={{ height: length(stop.wait_ms) }}>
-                waits {span(stop.wait_ms)}
+        {events.map((event, i) => (
+          <li key={i} className={event.kind}>
+            {event.at ? <time dateTime={event.at}>{clock(event.at)}</time> : <span />}
+            <TimelineEntry event={event} same={event.error === events[i - 1]?.error} />
+            {event.wait_ms !== undefined && (
+              <p className="wait" style={{ height: waitHeight(event.wait_ms) }}>
+                wait: {span(event.wait_ms)}
               </p>
             )}
           </li>
@@ -33,9 +33,9 @@ export function Road({ job }: { job: JobDetail }): ReactNode {
   );
 }
 
-const OneStop = ({ stop: { title, error, small }, same }: { stop: Stop; same: boolean }): ReactNode => (
+const TimelineEntry = ({ event: { title, error, note }, same }: { event: Stop; same: boolean }): ReactNode => (
   <p>
-    <b>{title}</b> {error && (same ? 'the same ' : <span className="error">{error} </span>)}
-    {small && <small>{small}</small>}
+    <b>{title}</b> {error && (same ? 'same error ' : <span className="error">{error} </span>)}
+    {note && <small>{note}</small>}
   </p>
 );

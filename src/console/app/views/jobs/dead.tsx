@@ -1,4 +1,4 @@
-/** Dead jobs: equal errors together, or one by one. */
+/** The Dead tab: dead jobs grouped by error or listed individually. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -19,25 +19,25 @@ import { PickJob } from './pick.js';
 
 export function Dead(props: TabProps): ReactNode {
   const { together, key, code, class: death, error } = props.filter;
-  return together === 'no' || key || code || death || error ? <Singles {...props} /> : <Groups {...props} />;
+  return together === 'no' || key || code || death || error ? <Ungrouped {...props} /> : <Groups {...props} />;
 }
 
 function Groups({ filter: { target }, head }: TabProps): ReactNode {
   const path = query('jobs/dead/groups', { target });
-  const answer = useNeeded<List<DeadGroup>>(path, { topics: ['dead', 'changes'], every_ms: 15_000 });
+  const result = useNeeded<List<DeadGroup>>(path, { topics: ['dead', 'changes'], every_ms: 15_000 });
   const frozen = useSelection().length > 0;
-  const { data, error, at, region, line } = useHeld(answer, {
+  const { data, error, at, region, notice } = useHeld(result, {
     path,
     rows: ({ data }) => data.map((group) => groupId(group)),
-    total: jobsIn,
+    total: countJobs,
     frozen,
   });
   if (!data) return <Failed error={error} />;
   const groups = data.data;
   return (
     <>
-      {head(deadTitle(jobsIn(data), totalOf(data), { target }))}
-      {line}
+      {head(deadTitle(countJobs(data), totalOf(data), { target }))}
+      {notice}
       <div ref={region}>
         {groups.length === 0 && <NoneDead filtered={target !== undefined} />}
         <ul className="groups">
@@ -59,15 +59,15 @@ function Groups({ filter: { target }, head }: TabProps): ReactNode {
   );
 }
 
-/** Of the groups on the first page. */
-function jobsIn({ data, next_cursor }: List<DeadGroup>): Count {
+/** Counts the jobs in the first page of groups. The result is a lower bound if there are more pages. */
+function countJobs({ data, next_cursor }: List<DeadGroup>): Count {
   const { count, at_least } = sumOf(data.map((group) => group.count));
   return { count, at_least: at_least || next_cursor !== undefined };
 }
 
 const groupId = ({ target, code, class: death, error }: DeadGroup): string => [target, code, death, error].join('\n');
 
-function Singles({ filter, head }: TabProps): ReactNode {
+function Ungrouped({ filter, head }: TabProps): ReactNode {
   const frozen = useSelection().length > 0;
   return (
     <JobList
@@ -81,7 +81,7 @@ function Singles({ filter, head }: TabProps): ReactNode {
       table={(jobs, seen_at) => (
         <Table
           name="jobs"
-          heads={[<span className="unseen">Select</span>, 'Key', 'Target', 'Last error', 'Runs', 'Dead since']}
+          heads={[<span className="sr-only">Select</span>, 'Key', 'Target', 'Last error', 'Runs', 'Dead since']}
         >
           {jobs.map((job) => (
             <DeadRow key={job._id} job={job} seen_at={seen_at} />
@@ -108,7 +108,7 @@ const DeadRow = ({ job, seen_at }: { job: Job; seen_at: number }): ReactNode => 
 
 const NoneDead = ({ filtered }: { filtered: boolean }): ReactNode => (
   <p className="hint">
-    Dead jobs stay until somebody decides; those that went through are removed.{' '}
+    Jobs that fail permanently are listed here until they are retried or skipped.{' '}
     {filtered && <a href={jobsLink()}>Show all dead jobs</a>}
   </p>
 );

@@ -1,4 +1,4 @@
-/** Finished jobs, where their target keeps them. */
+/** The Done tab: completed jobs of the targets that retain them. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../../admin/contract/index.js';
 import { When } from '../../components/small.js';
@@ -19,14 +19,13 @@ export const Done = ({ filter, head }: TabProps): ReactNode => (
       <>
         {head(doneTitle(total, filter))}
         <p className="hint">
-          Jobs that went through are removed at once, unless their target keeps them for a while (
-          <code>keep_done_ms</code>
+          Completed jobs are deleted immediately unless their target retains them (<code>keep_done_ms</code>
           ).
         </p>
       </>
     )}
     table={(jobs) => (
-      <Table name="done" heads={['Key', 'Target', 'Within', 'Done']}>
+      <Table name="done" heads={['Key', 'Target', 'Latency', 'Completed']}>
         {jobs.map((job) => (
           <DoneRow key={job._id} job={job} />
         ))}

@@ -1,4 +1,4 @@
-/** What the list of jobs is narrowed by. */
+/** The filter bar of the Jobs page. */
 import type { ReactNode } from 'react';
 import { answerOf } from '../../api/answers.js';
 import type { Overview, Stats } from '../../../../admin/contract/index.js';
@@ -10,38 +10,38 @@ import { narrowBy } from '../../messages/find.js';
 const CHIPS = ['target', 'code', 'key', 'class', 'error'] as const;
 
 export function JobsFilters({ filter, stats }: { filter: JobsFilter; stats?: Stats }): ReactNode {
-  const wanted = useFilters();
-  const narrow = async (text: string): Promise<void> => {
-    // The counts may take long, and without names each target would be taken for a key.
+  const filters = useFilters();
+  const applyFilter = async (text: string): Promise<void> => {
+    // Target names are needed to tell a target from a key. The stats can be slow, so fall back to the overview.
     const { targets = [] } = stats ?? (await answerOf<Overview>('overview')) ?? {};
     const { path, params } = goal();
-    if (path.join() !== 'jobs') return; // somebody has gone elsewhere meanwhile
+    if (path.join() !== 'jobs') return; // the user has navigated away
     const names = targets.map(({ name }) => name);
     go(jobsLink({ status: 'DEAD', ...params, ...narrowBy(text, names) }));
   };
   const chips = CHIPS.map((name) => ({
     name,
     value: filter[name],
-    without: jobsLink({ ...wanted, [name]: undefined }),
+    without: jobsLink({ ...filters, [name]: undefined }),
   }));
   const hasGroups = filter.status === 'DEAD' && !(filter.key || filter.code || filter.class || filter.error);
-  const together = filter.together !== 'no';
+  const isGrouped = filter.together !== 'no';
   return (
     <Filters
       chips={chips}
-      placeholder="Narrow by target or key"
-      known={stats?.targets.map(({ name }) => name) ?? []}
-      narrow={narrow}
+      placeholder="Filter by target or key"
+      suggestions={stats?.targets.map(({ name }) => name) ?? []}
+      applyFilter={applyFilter}
     >
       {hasGroups && (
         <label className="switch">
           <input
             type="checkbox"
             role="switch"
-            checked={together}
-            onChange={() => go(jobsLink({ ...wanted, together: together ? 'no' : undefined }))}
+            checked={isGrouped}
+            onChange={() => go(jobsLink({ ...filters, together: isGrouped ? 'no' : undefined }))}
           />
-          Equal errors together
+          Group by error
         </label>
       )}
     </Filters>

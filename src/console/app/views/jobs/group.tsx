@@ -1,4 +1,4 @@
-/** Dead jobs that died of the same: what it means for the receiver, and what to do about it. */
+/** A group of dead jobs with the same error, with its delivery status and the suggested action. */
 import { useState, type ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -14,57 +14,58 @@ import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
 import { useKept } from '../../state/kept.js';
 import { rememberList } from '../../state/neighbours.js';
-import { useSelection, type Pick as Picked } from '../../state/selection.js';
+import { useSelection, type SelectionItem } from '../../state/selection.js';
 import { fateOf, groupName } from '../../messages/jobs.js';
 import { countText, isOne } from '../../messages/numbers.js';
 import { totalOf } from './job_list.js';
 import { PickBox, PickJob } from './pick.js';
 
-const PAGE = 40;
+const PAGE_SIZE = 40;
 const WIDE = '(min-width: 861px)';
 
 export function Group({ group, seen_at, first }: { group: DeadGroup; seen_at: number; first: boolean }): ReactNode {
   const { target, code, class: death, error, count } = group;
-  const said = group.last_error ?? error; // the server takes any text of the group, and people read this one
+  // The server accepts any error text of the group as a filter, so use the one that is displayed.
+  const errorText = group.last_error ?? error;
   const times = useTimes();
   const [members, setMembers] = useState<readonly string[]>([]);
-  const { arrived, advice } = fateOf(death, count);
+  const { delivery, advice } = fateOf(death, count);
   const id = [target, code, death, error].join('\n');
   const [open, setOpen] = useKept(id, () => first && matchMedia(WIDE).matches);
-  const mayAll = useMay('admin');
-  const selected = useSelection().some((pick) => pick.id === id);
-  const pick: Picked = {
+  const canSelectGroup = useMay('admin');
+  const selected = useSelection().some((item) => item.id === id);
+  const item: SelectionItem = {
     id,
     ...count,
     name: groupName(group),
     target,
     death,
-    filter: { target, code, class: death, error: said },
+    filter: { target, code, class: death, error: errorText },
     seen_at,
   };
   return (
     <li>
       <div className="group">
-        {mayAll && <PickBox pick={pick} covered={(each) => members.includes(each)} />}
+        {canSelectGroup && <PickBox item={item} covered={(each) => members.includes(each)} />}
         <b className="group-count">{countText(count)}</b>
         <div>
-          <h2 className="error">{said}</h2>
+          <h2 className="error">{errorText}</h2>
           <p>
-            <a href={jobsLink({ status: 'DEAD', target })}>{target}</a> <b>{arrived}</b> {advice}{' '}
+            <a href={jobsLink({ status: 'DEAD', target })}>{target}</a> <b>{delivery}</b> {advice}{' '}
             <WhatToDo about="dead_jobs" of={target} />
           </p>
         </div>
         <p className="group-time">
           <When at={group.last} />
-          {group.first !== group.last && <small>first {times.date(group.first)}</small>}
+          {group.first !== group.last && <small>first seen {times.date(group.first)}</small>}
         </p>
       </div>
       <details open={open} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
         <summary>
           <Icon name="more" />
-          {isOne(count) ? 'The job' : `The ${countText(count)} jobs`}
+          {isOne(count) ? '1 job' : `${countText(count)} jobs`}
         </summary>
-        {open && <Members group={group} seen_at={seen_at} selected={selected} tell={setMembers} />}
+        {open && <Members group={group} seen_at={seen_at} selected={selected} onMembers={setMembers} />}
       </details>
     </li>
   );
@@ -74,32 +75,32 @@ interface MembersProps {
   group: DeadGroup;
   seen_at: number;
   selected: boolean;
-  tell(ids: readonly string[]): void;
+  onMembers(ids: readonly string[]): void;
 }
 
-function Members({ group, seen_at, selected, tell }: MembersProps): ReactNode {
+function Members({ group, seen_at, selected, onMembers }: MembersProps): ReactNode {
   const { target, code, class: death, error: kind, last_error: error = kind } = group;
-  const path = query('jobs', { status: 'DEAD', target, code, class: death, error, limit: PAGE });
-  const { data, region, line } = useHeld<List<Job>>(useAnswer(path, { topics: ['changes'] }), {
+  const path = query('jobs', { status: 'DEAD', target, code, class: death, error, limit: PAGE_SIZE });
+  const { data, region, notice } = useHeld<List<Job>>(useAnswer(path, { topics: ['changes'] }), {
     path,
     rows: (list) => list.data.map(({ _id }) => _id),
     total: totalOf,
   });
-  if (!data) return <p className="soft">Reading…</p>;
+  if (!data) return <p className="muted">Loading…</p>;
   const list = (jobs: readonly Job[]): ReactNode => (
     <ol>
       {jobs.map((job) => (
-        <Member key={job._id} job={job} seen_at={seen_at} off={selected} />
+        <Member key={job._id} job={job} seen_at={seen_at} inSelectedGroup={selected} />
       ))}
     </ol>
   );
   const remember = (): void => {
     rememberList(data.data, jobsLink({ status: 'DEAD', target }));
-    tell(data.data.map(({ _id }) => _id));
+    onMembers(data.data.map(({ _id }) => _id));
   };
   return (
     <div ref={region} onFocusCapture={remember} onPointerDownCapture={remember}>
-      {line}
+      {notice}
       {list(data.data)}
       <More<Job> path={path} cursor={data.next_cursor}>
         {list}
@@ -108,11 +109,11 @@ function Members({ group, seen_at, selected, tell }: MembersProps): ReactNode {
   );
 }
 
-function Member({ job, seen_at, off }: { job: Job; seen_at: number; off: boolean }): ReactNode {
+function Member({ job, seen_at, inSelectedGroup }: { job: Job; seen_at: number; inSelectedGroup: boolean }): ReactNode {
   const at = job.closed_at ?? job.updated_at;
   return (
     <li>
-      <PickJob job={job} seen_at={seen_at} off={off} />
+      <PickJob job={job} seen_at={seen_at} inSelectedGroup={inSelectedGroup} />
       <span>
         <KeyLink job={job} />
       </span>

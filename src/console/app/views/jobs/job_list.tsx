@@ -1,4 +1,4 @@
-/** A list of jobs, newest first: what is new waits while somebody works in it, and more comes page by page. */
+/** A paginated job list, newest first. New rows are deferred while the user works with the list. */
 import type { ReactNode } from 'react';
 import { type Following, useNeeded } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -9,7 +9,7 @@ import { Failed } from '../../components/small.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
 import { rememberList } from '../../state/neighbours.js';
 
-const PAGE = 50;
+const PAGE_SIZE = 50;
 
 export const totalOf = ({ total, total_at_least }: List<unknown>): Count => ({
   count: total,
@@ -19,34 +19,38 @@ export const totalOf = ({ total, total_at_least }: List<unknown>): Count => ({
 interface JobListProps extends Following {
   status: Status;
   filter: JobsFilter;
-  /** Something of it is selected. */
+  /** Defers list updates. Set while jobs are selected. */
   frozen?: boolean;
-  /** What stands above it, made from its count. */
+  /** Renders the header above the list. */
   head(total: Count, seen_at: number): ReactNode;
   empty?: ReactNode;
-  /** `seen_at`: time of the database when they were read. */
+  /** Renders one page of jobs. `seen_at` is the database time at which the list was read. */
   table(jobs: readonly Job[], seen_at: number): ReactNode;
 }
 
-export function JobList({ status, filter, frozen, head, empty, table, ...following }: JobListProps): ReactNode {
+export function JobList({ status, filter, frozen, head, empty, table, ...refetchOptions }: JobListProps): ReactNode {
   const { target, code, key, class: death, error: failure } = filter;
-  const only = { status, target, code, key, class: death, error: failure };
-  const path = query('jobs', { ...only, limit: PAGE });
-  const { data, error, at, region, line } = useHeld<List<Job>>(useNeeded(path, following), {
+  const params = { status, target, code, key, class: death, error: failure };
+  const path = query('jobs', { ...params, limit: PAGE_SIZE });
+  const { data, error, at, region, notice } = useHeld<List<Job>>(useNeeded(path, refetchOptions), {
     path,
     rows: (list) => list.data.map(({ _id }) => _id),
     total: totalOf,
     frozen,
   });
   if (!data) return <Failed error={error} />;
-  rememberList(data.data, jobsLink({ ...only, together: filter.together }));
+  rememberList(data.data, jobsLink({ ...params, together: filter.together }));
   return (
     <>
       {head(totalOf(data), at)}
-      {line}
+      {notice}
       <div ref={region}>
         {data.data.length === 0 ? empty : table(data.data, at)}
-        <More<Job> path={path} cursor={data.next_cursor} text={data.data.length === 0 ? 'Look further' : undefined}>
+        <More<Job>
+          path={path}
+          cursor={data.next_cursor}
+          text={data.data.length === 0 ? 'Search older jobs' : undefined}
+        >
           {(jobs) => table(jobs, at)}
         </More>
       </div>

@@ -1,4 +1,4 @@
-/** Lists of jobs: how many different errors are these, may I retry them, and why does this one wait? */
+/** The Jobs page, with one tab per job status. */
 import type { ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
 import { STATUSES, type Stats, type Status } from '../../../../admin/contract/index.js';
@@ -18,11 +18,11 @@ const VIEWS = { DEAD: Dead, PENDING: Waiting, RUNNING: Running, DONE: Done } as 
 
 export function Jobs(): ReactNode {
   const { params } = useAddress();
-  const wanted = useFilters();
+  const filters = useFilters();
   const status = STATUSES.find((each) => each === params['status']) ?? 'DEAD';
   const filter: JobsFilter = { ...params, status };
   const { data: stats } = useAnswer<Stats>('jobs/stats', { topics: ['jobs', 'dead'], every_ms: 10_000 });
-  const counted = !filter.key && !filter.code; // the server has no counts of these
+  const hasCounts = !filter.key && !filter.code; // the server has no counts by key or code
   const List = VIEWS[status];
   const head = (title: string): ReactNode => (
     <>
@@ -31,10 +31,10 @@ export function Jobs(): ReactNode {
           {STATUSES.map((each) => (
             <a
               key={each}
-              href={jobsLink({ ...wanted, status: each, class: undefined, error: undefined })}
+              href={jobsLink({ ...filters, status: each, class: undefined, error: undefined })}
               aria-current={each === status ? 'page' : undefined}
             >
-              {NAMES[each]} {stats && counted && <b>{countText(countOf(stats, each, filter))}</b>}
+              {NAMES[each]} {stats && hasCounts && <b>{countText(countOf(stats, each, filter))}</b>}
             </a>
           ))}
         </nav>
@@ -50,7 +50,7 @@ export function Jobs(): ReactNode {
   );
 }
 
-/** Counts follow the target of the filter. */
+/** Returns the count shown on a tab: for the filtered target, or for all targets. */
 function countOf({ statuses, targets }: Stats, status: Status, { target }: JobsFilter): Stats['statuses'][Status] {
   if (!target) return statuses[status];
   return targets.find(({ name }) => name === target)?.counts[status] ?? { count: 0, at_least: false };

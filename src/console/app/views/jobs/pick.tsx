@@ -1,27 +1,27 @@
-/** The box before a job or a group. People who may do nothing with it have none. */
+/** Checkboxes for selecting a job or a group. They are hidden from users whose role allows no action on the job. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../../admin/contract/index.js';
 import { useMay } from '../../api/session.js';
-import { pickOf, toggle, useSelection, type Pick as Picked } from '../../state/selection.js';
+import { pickOf, toggle, useSelection, type SelectionItem } from '../../state/selection.js';
 
-interface BoxProps {
-  pick: Picked;
+interface CheckboxProps {
+  item: SelectionItem;
   covered?: (id: string) => boolean;
-  /** A group that holds it is selected, and so is it. */
-  off?: boolean;
-  /** Stands beside the box. */
+  /** True if the job belongs to a selected group. The checkbox is then checked and disabled. */
+  inSelectedGroup?: boolean;
+  /** Visible label of the checkbox. */
   children?: ReactNode;
 }
 
-export function PickBox({ pick, covered, off, children }: BoxProps): ReactNode {
-  const selected = useSelection().some(({ id }) => id === pick.id);
+export function PickBox({ item, covered, inSelectedGroup, children }: CheckboxProps): ReactNode {
+  const selected = useSelection().some(({ id }) => id === item.id);
   const box = (
     <input
       type="checkbox"
-      aria-label={children ? undefined : `Select ${pick.name}`}
-      checked={selected || off === true}
-      disabled={off}
-      onChange={() => toggle(pick, covered)}
+      aria-label={children ? undefined : `Select ${item.name}`}
+      checked={selected || inSelectedGroup === true}
+      disabled={inSelectedGroup}
+      onChange={() => toggle(item, covered)}
     />
   );
   return children ? (
@@ -33,9 +33,17 @@ export function PickBox({ pick, covered, off, children }: BoxProps): ReactNode {
   );
 }
 
-export function PickJob({ job, seen_at, off }: { job: Job; seen_at: number; off?: boolean }): ReactNode {
+export function PickJob({
+  job,
+  seen_at,
+  inSelectedGroup,
+}: {
+  job: Job;
+  seen_at: number;
+  inSelectedGroup?: boolean;
+}): ReactNode {
   const { _id, key, target, status } = job;
-  const may = useMay(status === 'PENDING' ? 'admin' : 'operate');
+  const allowed = useMay(status === 'PENDING' ? 'admin' : 'operate');
   const name = `${key ?? _id} in ${target}`;
-  return may && <PickBox pick={pickOf(job, name, seen_at)} off={off} />;
+  return allowed && <PickBox item={pickOf(job, name, seen_at)} inSelectedGroup={inSelectedGroup} />;
 }

@@ -1,4 +1,4 @@
-/** What runs now, the longest first, with its progress. */
+/** The Running tab: running jobs with their progress, longest-running first. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -15,12 +15,12 @@ import type { TabProps } from './tab_props.js';
 
 export function Running({ filter, head }: TabProps): ReactNode {
   const { target, code, key } = filter;
-  // The server knows no other condition: with one, as many as it gives are looked through.
+  // The route filters only by target. To filter by code or key, fetch the maximum and filter in the browser.
   const path = query('jobs/running', { target, ...((code || key) && { limit: 1_000 }) });
   const { data, error } = useNeeded<List<RunningJob>>(path, { topics: ['jobs', 'changes'], every_ms: 3_000 });
   if (!data) return <Failed error={error} />;
-  const fits = (job: RunningJob): boolean => (!code || job.code === code) && (!key || job.key === key);
-  const jobs = data.data.filter(fits);
+  const matches = (job: RunningJob): boolean => (!code || job.code === code) && (!key || job.key === key);
+  const jobs = data.data.filter(matches);
   const all = jobs.length === data.data.length;
   const table = (
     <Table name="running" heads={['Key', 'Target', 'Progress', 'Pod', 'Started', '']}>
@@ -32,10 +32,10 @@ export function Running({ filter, head }: TabProps): ReactNode {
             <KeyLink job={job} />,
             job.target,
             <Progress job={job} />,
-            job.pod === null ? <small>its pod has gone</small> : <code>{podName(job.pod)}</code>,
+            job.pod === null ? <small>pod lost</small> : <code>{podName(job.pod)}</code>,
             <When at={job.since} />,
             job.lane === 'long' && !job.cancel_requested && (
-              <Change needs="admin" look="quiet" onClick={() => ask({ kind: 'cancel', job })}>
+              <Change minRole="admin" variant="quiet" onClick={() => ask({ kind: 'cancel', job })}>
                 Cancel…
               </Change>
             ),
@@ -48,24 +48,26 @@ export function Running({ filter, head }: TabProps): ReactNode {
     <>
       {head(runningTitle(all ? totalOf(data) : exactly(jobs.length), filter))}
       {jobs.length === 0 ? (
-        <p className="hint">Short jobs are over before you see them here: the overview counts them.</p>
+        <p className="hint">Short jobs usually finish before they appear here. The overview shows their counts.</p>
       ) : (
         table
       )}
       {data.total > data.data.length && (
-        <p className="soft">These run for the longest time. {countText(data.total - data.data.length)} more run.</p>
+        <p className="muted">
+          Showing the longest-running jobs. {countText(data.total - data.data.length)} more not shown.
+        </p>
       )}
     </>
   );
 }
 
 function Progress({ job: { lane, progress, cancel_requested } }: { job: RunningJob }): ReactNode {
-  if (cancel_requested) return <small>told to stop by {cancel_requested.actor}</small>;
-  if (!progress) return <small>{lane === 'fast' ? 'is being sent' : 'tells no progress'}</small>;
+  if (cancel_requested) return <small>cancel requested by {cancel_requested.actor}</small>;
+  if (!progress) return <small>{lane === 'fast' ? 'in flight' : 'no progress reported'}</small>;
   const percent = Math.floor(progress.percent);
   return (
     <>
-      <progress max={100} value={percent} aria-label="Progress" /> {percent} % <small>{progress.note}</small>
+      <progress max={100} value={percent} aria-label="Progress" /> {percent}% <small>{progress.note}</small>
     </>
   );
 }

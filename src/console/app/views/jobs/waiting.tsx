@@ -1,4 +1,4 @@
-/** Jobs that wait, each with its reason. Those of a target can be cancelled together. */
+/** The Waiting tab: pending jobs with their wait reasons. The jobs of one target can be cancelled in bulk. */
 import type { ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -9,7 +9,7 @@ import { Reasons } from '../../components/reasons.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
 import { useTimes } from '../../state/times.js';
 import { jobLink, type JobsFilter } from '../../state/links.js';
-import { useSelection, type Pick as Picked } from '../../state/selection.js';
+import { useSelection, type SelectionItem } from '../../state/selection.js';
 import { waitingName, waitingTitle, whyItWaits } from '../../messages/jobs.js';
 import { countText } from '../../messages/numbers.js';
 import { msOf, span } from '../../messages/times.js';
@@ -17,35 +17,35 @@ import { JobList } from './job_list.js';
 import type { TabProps } from './tab_props.js';
 import { PickBox, PickJob } from './pick.js';
 
-const EVERY_MS = 10_000;
+const POLL_MS = 10_000;
 
 export function Waiting({ filter, head }: TabProps): ReactNode {
   const { target, code, key } = filter;
-  const picks = useSelection();
-  const all = picks.some((pick) => pick.filter);
-  // The server counts the reasons of all, or of one target.
+  const selection = useSelection();
+  const allSelected = selection.some((item) => item.filter);
+  // The server counts wait reasons overall or by target, but not by code or key.
   const path = code || key ? undefined : query('jobs/wait_reasons', { target });
-  const { data } = useAnswer<WaitReasons>(path, { every_ms: EVERY_MS });
+  const { data } = useAnswer<WaitReasons>(path, { every_ms: POLL_MS });
   const reasons = (path && data?.reasons) || {};
   return (
     <JobList
       status="PENDING"
       filter={filter}
-      frozen={picks.length > 0}
+      frozen={selection.length > 0}
       topics={['jobs', 'changes']}
-      every_ms={EVERY_MS}
+      every_ms={POLL_MS}
       head={(total, seen_at) => (
         <>
           {head(waitingTitle(total, reasons, filter))}
           <Reasons reasons={reasons} target={target} />
-          <PickAll filter={filter} total={total} seen_at={seen_at} />
+          <SelectAll filter={filter} total={total} seen_at={seen_at} />
         </>
       )}
-      empty={<p className="hint">Jobs run as soon as they come.</p>}
+      empty={<p className="hint">Jobs run as soon as they are due.</p>}
       table={(jobs, seen_at) => (
-        <Table name="waiting" heads={['Key', 'Target', 'Why it waits', 'For']}>
+        <Table name="waiting" heads={['Key', 'Target', 'Reason', 'Age']}>
           {jobs.map((job) => (
-            <WaitingRow key={job._id} job={job} seen_at={seen_at} off={all} />
+            <WaitingRow key={job._id} job={job} seen_at={seen_at} inSelectedGroup={allSelected} />
           ))}
         </Table>
       )}
@@ -53,28 +53,36 @@ export function Waiting({ filter, head }: TabProps): ReactNode {
   );
 }
 
-interface PickAllProps {
+interface SelectAllProps {
   filter: JobsFilter;
   total: Count;
   seen_at: number;
 }
 
-/** The server cancels what waits for one target, never for all. */
-function PickAll({ filter: { target, code, key }, total, seen_at }: PickAllProps): ReactNode {
-  const may = useMay('admin');
-  if (!may || !target || total.count < 2) return null;
+/** The "Select all" checkbox. It needs a target filter, because the server does not cancel across all targets. */
+function SelectAll({ filter: { target, code, key }, total, seen_at }: SelectAllProps): ReactNode {
+  const allowed = useMay('admin');
+  if (!allowed || !target || total.count < 2) return null;
   const name = waitingName({ target, code, key });
-  const pick: Picked = { id: name, ...total, name, target, filter: { target, code, key }, seen_at };
+  const item: SelectionItem = { id: name, ...total, name, target, filter: { target, code, key }, seen_at };
   return (
-    <div className="pick-all">
-      <PickBox pick={pick} covered={() => true}>
+    <div className="select-all">
+      <PickBox item={item} covered={() => true}>
         Select all {countText(total)}
       </PickBox>
     </div>
   );
 }
 
-function WaitingRow({ job, seen_at, off }: { job: Job; seen_at: number; off: boolean }): ReactNode {
+function WaitingRow({
+  job,
+  seen_at,
+  inSelectedGroup,
+}: {
+  job: Job;
+  seen_at: number;
+  inSelectedGroup: boolean;
+}): ReactNode {
   const times = useTimes();
   const { icon, text, advice } = whyItWaits(job, times);
   return (
@@ -82,7 +90,7 @@ function WaitingRow({ job, seen_at, off }: { job: Job; seen_at: number; off: boo
       href={jobLink(job._id)}
       cells={[
         <>
-          <PickJob job={job} seen_at={seen_at} off={off} />
+          <PickJob job={job} seen_at={seen_at} inSelectedGroup={inSelectedGroup} />
           <KeyLink job={job} />
         </>,
         job.target,

@@ -1,4 +1,4 @@
-/** How long the first job of each target has been due. Ages differ by factors, so the scale is logarithmic. */
+/** Shows how long each target's oldest due job has waited. The scale is logarithmic, from one second to one day. */
 import type { ReactNode } from 'react';
 import type { Overview } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
@@ -6,11 +6,11 @@ import { jobsLink } from '../../state/links.js';
 import { countText } from '../../messages/numbers.js';
 import { DAY, HOUR, MINUTE, msOf, SECOND, span } from '../../messages/times.js';
 
-/** From here on the alert for a late target rings. */
+/** Same threshold as the backlog alert. */
 const LATE_MS = 5 * MINUTE;
-const SHOWN = 10;
+const MAX_TARGETS = 10;
 
-const MARKS = [
+const AXIS_TICKS = [
   [MINUTE, '1 min'],
   [HOUR, '1 h'],
   [DAY, '1 day'],
@@ -29,9 +29,9 @@ export function Backlog({ targets }: { targets: Overview['targets'] }): ReactNod
   return (
     <section className="backlog">
       <h2>Longest wait per target</h2>
-      {late.length === 0 && <p className="soft">No job is due: each runs as it comes.</p>}
+      {late.length === 0 && <p className="muted">No backlog.</p>}
       <ul>
-        {late.slice(0, SHOWN).map(({ name, age, waiting }) => (
+        {late.slice(0, MAX_TARGETS).map(({ name, age, waiting }) => (
           <li key={name}>
             <a href={jobsLink({ status: 'PENDING', target: name })} title={name}>
               {name}
@@ -40,7 +40,7 @@ export function Backlog({ targets }: { targets: Overview['targets'] }): ReactNod
               <i style={{ width: width(age) }} />
             </span>
             <span>{span(age)}</span>
-            <span className="soft" title="Jobs that wait">
+            <span className="muted" title="Waiting jobs">
               {countText(waiting)}
             </span>
           </li>
@@ -48,16 +48,16 @@ export function Backlog({ targets }: { targets: Overview['targets'] }): ReactNod
       </ul>
       {late.length > 0 && (
         <p className="scale" aria-hidden="true">
-          {MARKS.map(([ms, text]) => (
+          {AXIS_TICKS.map(([ms, text]) => (
             <span key={text} style={{ left: width(ms) }}>
               {text}
             </span>
           ))}
         </p>
       )}
-      {late.length > SHOWN && (
-        <a className="further" href="#/targets">
-          {late.length - SHOWN} more
+      {late.length > MAX_TARGETS && (
+        <a className="show-more" href="#/targets">
+          {late.length - MAX_TARGETS} more
         </a>
       )}
     </section>

@@ -1,4 +1,4 @@
-/** What needs a person stands on the one sheet of the page; beside it what the engine deals with itself. */
+/** The overview's two issue lists: issues that need attention, and issues that the engine handles automatically. */
 import type { ReactNode } from 'react';
 import type { Matter } from '../../../../admin/contract/index.js';
 import { Icon } from '../../components/icon.js';
@@ -9,25 +9,20 @@ import { ask } from '../../state/question.js';
 import { matterWords } from '../../messages/matters.js';
 import { nameIn } from '../../messages/runbook.js';
 
-/** The same matter an answer later, whatever its numbers are by then. */
-export const matterId = (matter: Matter): string =>
-  [
-    matter.kind,
-    'target' in matter && matter.target,
-    'code' in matter && matter.code,
-    'pod' in matter && matter.pod,
-  ].join();
+/** Identifies an issue across refreshes, even if its counts change. */
+export const matterId = (issue: Matter): string =>
+  [issue.kind, 'target' in issue && issue.target, 'code' in issue && issue.code, 'pod' in issue && issue.pod].join();
 
-export const Needs = ({ matters }: { matters: readonly Matter[] }): ReactNode => (
-  <ol className="needs">
-    {matters.map((matter) => (
-      <Need key={matterId(matter)} matter={matter} />
+export const Needs = ({ issues }: { issues: readonly Matter[] }): ReactNode => (
+  <ol className="issues">
+    {issues.map((issue) => (
+      <IssueCard key={matterId(issue)} issue={issue} />
     ))}
   </ol>
 );
 
-function Need({ matter }: { matter: Matter }): ReactNode {
-  const { icon, subject, title, text, since, action, href } = matterWords(matter, useTimes());
+function IssueCard({ issue }: { issue: Matter }): ReactNode {
+  const { icon, subject, title, text, since, action, href } = matterWords(issue, useTimes());
   return (
     <li>
       <Icon name={icon} />
@@ -36,13 +31,13 @@ function Need({ matter }: { matter: Matter }): ReactNode {
           {title} {subject && <span>{subject}</span>}
         </h2>
         <p>
-          {text} <WhatToDo about={matter.kind} of={nameIn(matter)} />
+          {text} <WhatToDo about={issue.kind} of={nameIn(issue)} />
         </p>
       </div>
-      <div className="need-side">
+      <div className="issue-side">
         {since && <When at={since} />}
-        {matter.kind === 'target_paused' ? (
-          <Change onClick={() => ask({ kind: 'resume', target: matter.target })}>{action}</Change>
+        {issue.kind === 'target_paused' ? (
+          <Change onClick={() => ask({ kind: 'resume', target: issue.target })}>{action}</Change>
         ) : (
           <a className="button" href={href}>
             {action}
@@ -53,19 +48,19 @@ function Need({ matter }: { matter: Matter }): ReactNode {
   );
 }
 
-export const Handled = ({ matters }: { matters: readonly Matter[] }): ReactNode => (
+export const Handled = ({ issues }: { issues: readonly Matter[] }): ReactNode => (
   <section className="handled">
-    <h2>Looks after itself</h2>
+    <h2>Handled automatically</h2>
     <ul>
-      {matters.map((matter) => (
-        <Line key={matterId(matter)} matter={matter} />
+      {issues.map((issue) => (
+        <IssueLine key={matterId(issue)} issue={issue} />
       ))}
     </ul>
   </section>
 );
 
-function Line({ matter }: { matter: Matter }): ReactNode {
-  const { icon, subject, line, href } = matterWords(matter, useTimes());
+function IssueLine({ issue }: { issue: Matter }): ReactNode {
+  const { icon, subject, line, href } = matterWords(issue, useTimes());
   return (
     <li>
       <Icon name={icon} />

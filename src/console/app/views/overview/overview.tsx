@@ -1,4 +1,4 @@
-/** For whom is woken at three: does anything need me, what, since when, and does the rest move? */
+/** The overview page for the on-call engineer: current issues, throughput, backlog, pods and partitions. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
 import type { Overview as OverviewData } from '../../../../admin/contract/index.js';
@@ -14,20 +14,20 @@ import { Handled, Needs, matterId } from './matters.js';
 import { Partitions, Pods } from './pods.js';
 import { Runs } from './runs.js';
 
-const EVERY_MS = 5_000;
+const POLL_MS = 5_000;
 
 export function Overview(): ReactNode {
   const times = useTimes();
-  const answer = useNeeded<OverviewData>('overview', { topics: ['jobs', 'dead', 'changes'], every_ms: EVERY_MS });
-  const { data, error, at } = answer;
-  // Only the list is held back: a headline that is old by now would send somebody back to sleep.
-  const list = useHeld(answer, {
+  const result = useNeeded<OverviewData>('overview', { topics: ['jobs', 'dead', 'changes'], every_ms: POLL_MS });
+  const { data, error, at } = result;
+  // Defer updates to the list only. The headline must stay current, or it could hide a new issue.
+  const list = useHeld(result, {
     path: 'overview',
     rows: ({ needs }) => needs.map(matterId),
     total: ({ needs }) => exactly(needs.length),
   });
   if (!data || !list.data) return <Failed error={error} />;
-  if (data.targets.length === 0 && data.pods.length === 0) return <First />;
+  if (data.targets.length === 0 && data.pods.length === 0) return <GettingStarted />;
   const { targets, pods, partitions } = data;
   const { needs, handled } = list.data;
   return (
@@ -38,17 +38,17 @@ export function Overview(): ReactNode {
           <>
             {overviewLead(data, times, at)}{' '}
             {data.needs.length > 0 && (
-              <CopyButton text={() => overviewForChat(data, times, settings.environment)}>Copy for the chat</CopyButton>
+              <CopyButton text={() => overviewForChat(data, times, settings.environment)}>Copy summary</CopyButton>
             )}
           </>
         }
       />
-      {list.line}
+      {list.notice}
       <div className={needs.length > 0 && handled.length > 0 ? 'split' : undefined} ref={list.region}>
-        {needs.length > 0 && <Needs matters={needs} />}
-        {handled.length > 0 && <Handled matters={handled} />}
+        {needs.length > 0 && <Needs issues={needs} />}
+        {handled.length > 0 && <Handled issues={handled} />}
       </div>
-      <Runs marks={marksOf(data, times.now)} />
+      <Runs annotations={marksOf(data, times.now)} />
       <div className="halves">
         <Backlog targets={targets} />
         <Pods pods={pods} />
@@ -58,12 +58,9 @@ export function Overview(): ReactNode {
   );
 }
 
-const First = (): ReactNode => (
-  <Nothing title="No job has come by yet.">
-    <p>
-      Targets show up here when the first pod that registers them has started, jobs with the first transaction that
-      enqueues one.
-    </p>
+const GettingStarted = (): ReactNode => (
+  <Nothing title="No jobs yet.">
+    <p>Targets appear here when a pod that registers them starts. Jobs appear when your application enqueues them.</p>
     <p>
       <code>{"await sideEffect.enqueue('orders:announce', { no }, { key: no }, tx)"}</code>
     </p>

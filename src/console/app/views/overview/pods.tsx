@@ -1,4 +1,4 @@
-/** Pods and what each serves. A pod has a letter, so that its partitions can be told from those of others. */
+/** The pod list and partition map. Each pod gets a letter that identifies its partitions on the map. */
 import { useState, type ReactNode } from 'react';
 import type { Overview, Pod } from '../../../../admin/contract/index.js';
 import { Change } from '../../components/small.js';
@@ -10,11 +10,11 @@ import { msOf } from '../../messages/times.js';
 
 const SHADES = 5;
 
-/** Those that are gone last. */
+/** Sorts live pods first, then by id. */
 const byName = (a: Pod, b: Pod): number => Number(b.live) - Number(a.live) || (a.pod < b.pod ? -1 : 1);
 
-/** `a` to `z`, then `aa`. */
-function letters(pods: readonly Pod[]): Map<string, { letter: string; shade: string }> {
+/** Assigns each pod a shade and a letter: `a` to `z`, then `aa`, `ab` and so on. */
+function assignBadges(pods: readonly Pod[]): Map<string, { letter: string; shade: string }> {
   const text = (i: number): string =>
     i < 26 ? String.fromCharCode(97 + i) : `${text(Math.floor(i / 26) - 1)}${text(i % 26)}`;
   const ids = pods.toSorted(byName).map(({ pod }) => pod);
@@ -22,21 +22,21 @@ function letters(pods: readonly Pod[]): Map<string, { letter: string; shade: str
 }
 
 export function Pods({ pods }: { pods: readonly Pod[] }): ReactNode {
-  const marks = letters(pods);
+  const badges = assignBadges(pods);
   return (
     <section className="pods">
       <h2>Pods</h2>
-      {pods.length === 0 && <p className="soft">No pod is live.</p>}
+      {pods.length === 0 && <p className="muted">No live pods.</p>}
       <ul>
         {pods.toSorted(byName).map((pod) => (
-          <OnePod key={pod.pod} pod={pod} {...marks.get(pod.pod)!} />
+          <PodRow key={pod.pod} pod={pod} {...badges.get(pod.pod)!} />
         ))}
       </ul>
     </section>
   );
 }
 
-function OnePod({
+function PodRow({
   pod: { pod, live, heartbeat_at, partitions, running, quiet },
   letter,
   shade,
@@ -46,53 +46,57 @@ function OnePod({
   shade: string;
 }): ReactNode {
   const times = useTimes();
-  const beat = <span className="soft">{times.away(Math.min(times.now, msOf(heartbeat_at)))}</span>;
+  const heartbeat = <span className="muted">{times.relative(Math.min(times.now, msOf(heartbeat_at)))}</span>;
   const name = <code title={pod}>{podName(pod)}</code>;
   if (!live) {
     return (
       <li className="gone">
         <b className="pod-letter">{letter}</b> {name}
-        <span className="wide">silent since {times.date(heartbeat_at)}</span>
-        {beat}
+        <span className="wide">last heartbeat {times.date(heartbeat_at)}</span>
+        {heartbeat}
       </li>
     );
   }
   return (
     <li>
       <b className={`pod-letter ${shade}`}>{letter}</b> {name}
-      <span>{quiet ? 'takes no new work' : plural(partitions, 'partition')}</span>
+      <span>{quiet ? 'draining' : plural(partitions, 'partition')}</span>
       <span>{plural(running, 'long job')}</span>
-      {beat}
-      <Change look="quiet" onClick={() => ask({ kind: quiet ? 'pod_wake' : 'pod_quiet', pod })}>
-        {quiet ? 'Wake…' : 'Rest…'}
+      {heartbeat}
+      <Change variant="quiet" onClick={() => ask({ kind: quiet ? 'pod_undrain' : 'pod_drain', pod })}>
+        {quiet ? 'Undrain…' : 'Drain…'}
       </Change>
     </li>
   );
 }
 
 export function Partitions({ partitions, pods }: Pick<Overview, 'partitions' | 'pods'>): ReactNode {
-  const [only, show] = useState<string | null>();
+  const [hoveredPod, setHoveredPod] = useState<string | null>();
   if (partitions.length === 0) return null;
-  const marks = letters(pods);
-  const nobody = partitions.filter(({ pod }) => pod === null).length;
-  const served = nobody === 0 ? `all ${partitions.length} served` : <b>{nobody} served by nobody</b>;
+  const badges = assignBadges(pods);
+  const unowned = partitions.filter(({ pod }) => pod === null).length;
+  const served = unowned === 0 ? `all ${partitions.length} assigned` : <b>{unowned} without an owner</b>;
   return (
     <section className="partitions">
       <h2>Partitions</h2>
-      <p>{served}; a dot is sending right now</p>
-      <ol aria-hidden="true" onPointerLeave={() => show(undefined)}>
+      <p>{served}; a dot marks jobs in flight</p>
+      <ol aria-hidden="true" onPointerLeave={() => setHoveredPod(undefined)}>
         {partitions.map(({ partition, pod, sending }) => {
-          const mark = pod === null ? undefined : marks.get(pod);
-          const away = only !== undefined && only !== pod;
-          const kind = [mark?.shade ?? (pod === null ? 'nobody' : 'shade-0'), sending > 0 && 'sending', away && 'away'];
+          const badge = pod === null ? undefined : badges.get(pod);
+          const dimmed = hoveredPod !== undefined && hoveredPod !== pod;
+          const kind = [
+            badge?.shade ?? (pod === null ? 'unowned' : 'shade-0'),
+            sending > 0 && 'sending',
+            dimmed && 'dimmed',
+          ];
           return (
             <li
               key={partition}
               className={kind.filter(Boolean).join(' ')}
-              title={`Partition ${partition}: ${pod === null ? 'nobody serves it' : podName(pod)}`}
-              onPointerEnter={() => show(pod)}
+              title={`Partition ${partition}: ${pod === null ? 'no owner' : podName(pod)}`}
+              onPointerEnter={() => setHoveredPod(pod)}
             >
-              {mark?.letter}
+              {badge?.letter}
             </li>
           );
         })}

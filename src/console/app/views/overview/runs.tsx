@@ -1,4 +1,4 @@
-/** Runs of the last hours. Trouble has a scale of its own: 29 dead among 300 well would be a line that nobody sees. */
+/** Bar chart of recent runs. Failures use a separate scale, so that they stay visible next to many successes. */
 import { useState, type ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -8,47 +8,49 @@ import { BIN_MS, binsOf, SHOWN_MS, sumBins, type Bin, type Mark } from '../../me
 import { countText, plural } from '../../messages/numbers.js';
 import { HOUR, MINUTE } from '../../messages/times.js';
 
-const EVERY_MS = 20_000;
-/** A few failures must not look like a catastrophe. */
-const LEAST_TROUBLE = 20;
-/** Half of what an hour's label takes: it must not stand out of the page. */
+const POLL_MS = 20_000;
+/** Minimum range of the failure scale, so that a few failures do not fill the chart. */
+const MIN_FAILURE_SCALE = 20;
+/** Half the width of an hour label, measured on the time axis. Labels closer than this to an edge are omitted. */
 const LABEL_MS = 15 * MINUTE;
 
-export function Runs({ target, marks = [] }: { target?: string; marks?: readonly Mark[] }): ReactNode {
+export function Runs({ target, annotations = [] }: { target?: string; annotations?: readonly Mark[] }): ReactNode {
   const times = useTimes();
-  const [now, point] = useState<Bin>();
-  // The server answers for as many hours as are shown here.
-  const { data } = useAnswer<History>(query('stats/history', { target, step: 'minute' }), { every_ms: EVERY_MS });
+  const [hovered, setHovered] = useState<Bin>();
+  // The route's default time range matches the chart's range.
+  const { data } = useAnswer<History>(query('stats/history', { target, step: 'minute' }), { every_ms: POLL_MS });
   const bins = binsOf(data?.data ?? [], times.now);
-  const most = Math.max(1, ...bins.map(({ well }) => well));
-  const worst = Math.max(LEAST_TROUBLE, ...bins.map(({ retry, dead }) => retry + dead));
+  const successScale = Math.max(1, ...bins.map(({ success }) => success));
+  const failureScale = Math.max(MIN_FAILURE_SCALE, ...bins.map(({ retry, dead }) => retry + dead));
   const start = bins[0]!.from;
   const hours = Array.from({ length: 6 }, (_, i) => Math.ceil(start / HOUR) * HOUR + i * HOUR);
-  const place = (at: number): string => `${(((at - start) / SHOWN_MS) * 100).toFixed(2)}%`;
+  const leftOffset = (at: number): string => `${(((at - start) / SHOWN_MS) * 100).toFixed(2)}%`;
   const height = (part: number, whole: number): string => `${((part / whole) * 100).toFixed(1)}%`;
-  const highest = most > 1 ? `, the highest ${plural(most, 'run')}` : '';
+  const highest = successScale > 1 ? `, peak ${plural(successScale, 'run')}` : '';
   return (
     <section className="runs">
       <h2>
-        Runs in the last 6 hours <small>a bar is 5 minutes{highest}</small>
+        Runs in the last 6 hours <small>5 minutes per bar{highest}</small>
       </h2>
       <p className="tally">
-        {now && <span className="soft">{`${times.clock(now.from)} to ${times.clock(now.from + BIN_MS)}`}</span>}
-        <Tally bins={now ? [now] : bins} />
+        {hovered && (
+          <span className="muted">{`${times.clock(hovered.from)} to ${times.clock(hovered.from + BIN_MS)}`}</span>
+        )}
+        <Tally bins={hovered ? [hovered] : bins} />
       </p>
-      <div className="bars" aria-hidden="true" onPointerLeave={() => point(undefined)}>
-        {marks.map(({ at, text }) => (
-          // Before its bar.
-          <em key={text} style={{ left: place(Math.floor(at / BIN_MS) * BIN_MS) }}>
+      <div className="bars" aria-hidden="true" onPointerLeave={() => setHovered(undefined)}>
+        {annotations.map(({ at, text }) => (
+          // Align the annotation with the left edge of its bar.
+          <em key={text} style={{ left: leftOffset(Math.floor(at / BIN_MS) * BIN_MS) }}>
             {text}
           </em>
         ))}
         {bins.map((bin) => (
-          <i key={bin.from} onPointerEnter={() => point(bin)}>
-            <b style={{ height: height(bin.well, most) }} />
+          <i key={bin.from} onPointerEnter={() => setHovered(bin)}>
+            <b style={{ height: height(bin.success, successScale) }} />
             <span>
-              <b className="retry" style={{ height: height(bin.retry, worst) }} />
-              <b className="dead" style={{ height: height(bin.dead, worst) }} />
+              <b className="retry" style={{ height: height(bin.retry, failureScale) }} />
+              <b className="dead" style={{ height: height(bin.dead, failureScale) }} />
             </span>
           </i>
         ))}
@@ -57,7 +59,7 @@ export function Runs({ target, marks = [] }: { target?: string; marks?: readonly
         {hours
           .filter((hour) => hour > start + LABEL_MS && hour < start + SHOWN_MS - LABEL_MS)
           .map((hour) => (
-            <span key={hour} style={{ left: place(hour) }}>
+            <span key={hour} style={{ left: leftOffset(hour) }}>
               {times.clock(hour)}
             </span>
           ))}
@@ -68,10 +70,10 @@ export function Runs({ target, marks = [] }: { target?: string; marks?: readonly
 
 const Tally = ({ bins }: { bins: readonly Bin[] }): ReactNode => (
   <>
-    <i className="well" />
-    {countText(sumBins(bins, 'well'))} well
+    <i className="success" />
+    {countText(sumBins(bins, 'success'))} succeeded
     <i className="retry" />
-    {countText(sumBins(bins, 'retry'))} tried again
+    {countText(sumBins(bins, 'retry'))} retried
     <i className="dead" />
     {countText(sumBins(bins, 'dead'))} dead
   </>

@@ -1,4 +1,4 @@
-/** Did last night's runs go well, and when is the next? */
+/** The schedule list, with each schedule's recent results and upcoming runs. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
 import type { List, Schedule } from '../../../../admin/contract/index.js';
@@ -18,10 +18,10 @@ import {
 } from '../../messages/schedules.js';
 import { DAY, HOUR, msOf } from '../../messages/times.js';
 
-/** More than these in a day would be a grey bar anyway. */
-const OFTEN = 24;
+/** With this many upcoming runs in less than a day, one continuous bar replaces the individual ticks. */
+const MAX_TICKS = 24;
 
-/** Trouble first, what is off last; in between by the next run. */
+/** Sort order: schedules with a problem, then running, idle and disabled schedules. */
 const rank = (schedule: Schedule): number =>
   !schedule.enabled
     ? 3
@@ -41,18 +41,18 @@ export function Schedules(): ReactNode {
       <PageHead title={schedulesTitle(schedules, times)} lead={schedulesLead(schedules, times)} />
       {schedules.length === 0 ? (
         <p className="hint">
-          A method with <code>@Schedule</code> shows up here when the first pod that has it has started.
+          A method with <code>@Schedule</code> appears here when a pod that declares it starts.
         </p>
       ) : (
         <>
-          <Table name="schedules" heads={['Schedule', 'Last runs', 'Newest', <Hours />, 'Next', '']}>
+          <Table name="schedules" heads={['Schedule', 'Recent runs', 'Last run', <HourAxis />, 'Next run', '']}>
             {schedules.map((schedule) => (
-              <OneSchedule key={schedule.code} schedule={schedule} />
+              <ScheduleRow key={schedule.code} schedule={schedule} />
             ))}
           </Table>
           <p className="legend">
-            <Mark kind="success" /> well <Mark kind="failure" /> failed <Mark kind="skipped" /> left out{' '}
-            <Mark kind="running" /> runs
+            <LegendSymbol kind="success" /> succeeded <LegendSymbol kind="failure" /> failed{' '}
+            <LegendSymbol kind="skipped" /> skipped <LegendSymbol kind="running" /> running
           </p>
         </>
       )}
@@ -60,53 +60,54 @@ export function Schedules(): ReactNode {
   );
 }
 
-const Mark = ({ kind }: { kind: string }): ReactNode => (
-  <span className="squares" aria-hidden="true">
+const LegendSymbol = ({ kind }: { kind: string }): ReactNode => (
+  <span className="run-history" aria-hidden="true">
     <i className={kind} />
   </span>
 );
 
-const placeOf = (at: number, now: number): string => `${(((at - now) / DAY) * 100).toFixed(2)}%`;
+const leftOffset = (at: number, now: number): string => `${(((at - now) / DAY) * 100).toFixed(2)}%`;
 
-/** The scale of the next 24 hours. */
-function Hours(): ReactNode {
+/** Time axis for the next 24 hours. */
+function HourAxis(): ReactNode {
   const times = useTimes();
   const next = Math.ceil(times.now / HOUR) * HOUR;
-  const marks = Array.from({ length: 24 }, (_, i) => next + i * HOUR).filter(
+  const ticks = Array.from({ length: 24 }, (_, i) => next + i * HOUR).filter(
     (at) => times.hour(at) % 6 === 0 && at - times.now < 0.96 * DAY && at - times.now > 0.03 * DAY,
   );
   return (
     <span className="day">
-      {marks.map((at) => (
-        <i key={at} style={{ left: placeOf(at, times.now) }}>
+      {ticks.map((at) => (
+        <i key={at} style={{ left: leftOffset(at, times.now) }}>
           {times.clock(at).slice(0, 2)}
         </i>
       ))}
-      <span className="unseen">Next 24 hours</span>
+      <span className="sr-only">Next 24 hours</span>
     </span>
   );
 }
 
-function Day({ slots }: { slots: readonly string[] }): ReactNode {
+function UpcomingRuns({ slots }: { slots: readonly string[] }): ReactNode {
   const { now } = useTimes();
-  if (slots.length >= OFTEN && msOf(slots.at(-1)!) - msOf(slots[0]!) < 0.9 * DAY) return <span className="day often" />;
+  if (slots.length >= MAX_TICKS && msOf(slots.at(-1)!) - msOf(slots[0]!) < 0.9 * DAY)
+    return <span className="day often" />;
   return (
     <span className="day">
       {slots.map((slot) => (
-        <i key={slot} style={{ left: placeOf(Math.max(now, msOf(slot)), now) }} />
+        <i key={slot} style={{ left: leftOffset(Math.max(now, msOf(slot)), now) }} />
       ))}
     </span>
   );
 }
 
-const NewestRun = ({ newest: { kind, word, text, small } }: { newest: Newest }): ReactNode => (
+const LastRun = ({ newest: { kind, word, text, note } }: { newest: Newest }): ReactNode => (
   <>
-    {word && (kind === 'well' || kind === 'off' ? word : <b className={kind}>{word}</b>)} {text}
-    {small && <small>{small}</small>}
+    {word && (kind === 'success' || kind === 'off' ? word : <b className={kind}>{word}</b>)} {text}
+    {note && <small>{note}</small>}
   </>
 );
 
-function OneSchedule({ schedule }: { schedule: Schedule }): ReactNode {
+function ScheduleRow({ schedule }: { schedule: Schedule }): ReactNode {
   const times = useTimes();
   const { code, enabled, runs, running_since, next_run_at, next_slots } = schedule;
   return (
@@ -121,11 +122,11 @@ function OneSchedule({ schedule }: { schedule: Schedule }): ReactNode {
           <small title={schedule.cron_override ?? schedule.cron}>{scheduleTimes(schedule)}</small>
         </>,
         <Squares runs={runs} running={running_since !== undefined} />,
-        <NewestRun newest={newestRun(schedule, times)} />,
-        <Day slots={enabled ? next_slots : []} />,
+        <LastRun newest={newestRun(schedule, times)} />,
+        <UpcomingRuns slots={enabled ? next_slots : []} />,
         enabled && next_run_at ? <When at={next_run_at} /> : <small>never</small>,
-        <Change look="quiet" onClick={() => ask({ kind: enabled ? 'schedule_run' : 'schedule_on', schedule })}>
-          {enabled ? 'Run now…' : 'Switch on…'}
+        <Change variant="quiet" onClick={() => ask({ kind: enabled ? 'schedule_run' : 'schedule_enable', schedule })}>
+          {enabled ? 'Run now…' : 'Enable…'}
         </Change>,
       ]}
     />

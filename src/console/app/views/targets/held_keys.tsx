@@ -1,4 +1,4 @@
-/** Jobs of a key run one after the other: which keys does one job hold up? */
+/** Lists the keys whose first job blocks later jobs. Jobs with the same key run in order. */
 import type { ReactNode } from 'react';
 import { useAnswer } from '../../api/answers.js';
 import { query } from '../../api/client.js';
@@ -14,31 +14,31 @@ import { ask } from '../../state/question.js';
 import { plural } from '../../messages/numbers.js';
 import { heldWhy } from '../../messages/targets.js';
 
-const holds = ({ followers }: BlockedKey): boolean => followers.count > 0;
+const blocksJobs = ({ followers }: BlockedKey): boolean => followers.count > 0;
 
 export function HeldKeys({ target }: { target?: string }): ReactNode {
   const path = query('jobs/blocked', { target, limit: 20 });
-  const answer = useAnswer<List<BlockedKey>>(path, { topics: ['changes'], every_ms: 15_000 });
-  const { data, region, line } = useHeld(answer, {
+  const result = useAnswer<List<BlockedKey>>(path, { topics: ['changes'], every_ms: 15_000 });
+  const { data, region, notice } = useHeld(result, {
     path,
     rows: (list) => list.data.map(({ head }) => head._id),
     total: ({ total, total_at_least }) => ({ count: total, at_least: total_at_least }),
   });
-  if (!data || (!data.data.some(holds) && data.next_cursor === undefined)) return null;
+  if (!data || (!data.data.some(blocksJobs) && data.next_cursor === undefined)) return null;
   const table = (keys: readonly BlockedKey[]): ReactNode => (
-    <Table name="held" heads={['Key', 'Target', 'Why', 'Until', 'Behind it', '']}>
-      {keys.filter(holds).map((held) => (
-        <HeldRow key={held.head._id} held={held} />
+    <Table name="blocked" heads={['Key', 'Target', 'Reason', 'Until', 'Blocked', '']}>
+      {keys.filter(blocksJobs).map((blocked) => (
+        <BlockedKeyRow key={blocked.head._id} blocked={blocked} />
       ))}
     </Table>
   );
   return (
-    <section className="held">
-      <h2>Keys held by their first job</h2>
+    <section className="blocked">
+      <h2>Blocked keys</h2>
       <p>
-        Jobs of a key run one after the other. These wait for the first of them. <WhatToDo about="stuck_key" />
+        Jobs with the same key run in order. These keys are blocked by their first job. <WhatToDo about="stuck_key" />
       </p>
-      {line}
+      {notice}
       <div ref={region}>
         {table(data.data)}
         <More<BlockedKey> path={path} cursor={data.next_cursor}>
@@ -49,9 +49,9 @@ export function HeldKeys({ target }: { target?: string }): ReactNode {
   );
 }
 
-function HeldRow({ held }: { held: BlockedKey }): ReactNode {
-  const { target, key, head, until, followers } = held;
-  const { icon, text, error } = heldWhy(held);
+function BlockedKeyRow({ blocked }: { blocked: BlockedKey }): ReactNode {
+  const { target, key, head, until, followers } = blocked;
+  const { icon, text, error } = heldWhy(blocked);
   return (
     <Row
       href={jobLink(head._id)}
@@ -69,19 +69,19 @@ function HeldRow({ held }: { held: BlockedKey }): ReactNode {
             </>
           )}
         </>,
-        until ? <When at={until} /> : 'somebody decides',
+        until ? <When at={until} /> : 'retried or skipped',
         plural(followers, 'job'),
         until ? (
           <Change
-            needs="admin"
-            look="quiet"
+            minRole="admin"
+            variant="quiet"
             onClick={() => ask({ kind: 'cancel', job: { _id: head._id, key, target } })}
           >
-            Cancel the first…
+            Cancel first job…
           </Change>
         ) : (
           <a className="button quiet" href={jobLink(head._id)}>
-            Look at it
+            View job
           </a>
         ),
       ]}

@@ -1,4 +1,4 @@
-/** One target: how it is set, how it goes, what waits for what. */
+/** The target detail page: state, run chart, waiting jobs and settings. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
 import type { TargetDetail } from '../../../../admin/contract/index.js';
@@ -20,19 +20,19 @@ export function TargetView({ name }: { name: string }): ReactNode {
   const { data: target, error } = useNeeded<TargetDetail>(path, { topics: ['dead', 'changes'], every_ms: 5_000 });
   if (error?.status === 404) {
     return (
-      <Nothing title="There is no such target.">
+      <Nothing title="Target not found.">
         <p>
-          No pod has registered {name}, and no job is meant for it. <a href="#/targets">All targets</a>
+          No pod has registered {name}, and it has no jobs. <a href="#/targets">All targets</a>
         </p>
       </Nothing>
     );
   }
   if (!target) return <Failed error={error} />;
   const { counts, settings, pods } = target;
-  const troubled = target.state === 'paused' || !target.known;
+  const hasIssue = target.state === 'paused' || !target.known;
   const lead = (
     <>
-      {targetLead(target, times)} {troubled && <WhatToDo about={troubleOf(target)} of={name} />}
+      {targetLead(target, times)} {hasIssue && <WhatToDo about={troubleOf(target)} of={name} />}
     </>
   );
   return (
@@ -42,40 +42,40 @@ export function TargetView({ name }: { name: string }): ReactNode {
       </nav>
       <PageHead title={targetTitle(target)} lead={lead}>
         <div className="actions">
-          <Switch target={target} look="" />
+          <Switch target={target} variant="" />
           {counts.DEAD.count > 0 && (
             <a className="button" href={jobsLink({ status: 'DEAD', target: name })}>
-              See {plural(counts.DEAD, 'dead job')}
+              View {plural(counts.DEAD, 'dead job')}
             </a>
           )}
         </div>
       </PageHead>
       <Runs target={name} />
       <div className="halves">
-        <section className="facts">
-          <h2>What waits</h2>
-          {counts.PENDING.count === 0 && <p className="soft">Nothing.</p>}
+        <section className="details">
+          <h2>Waiting jobs</h2>
+          {counts.PENDING.count === 0 && <p className="muted">None.</p>}
           <Reasons reasons={target.wait_reasons} target={name} />
           {counts.PENDING.count > 0 && (
-            <a href={jobsLink({ status: 'PENDING', target: name })}>{verb(counts.PENDING, 'See it', 'See them')}</a>
+            <a href={jobsLink({ status: 'PENDING', target: name })}>{verb(counts.PENDING, 'View job', 'View jobs')}</a>
           )}
         </section>
-        <section className="facts">
-          <h2>How it is set</h2>
+        <section className="details">
+          <h2>Settings</h2>
           <dl>
             {settings &&
-              settingsWords(settings).map(([fact, value]) => (
-                <div key={fact}>
-                  <dt>{fact}</dt>
+              settingsWords(settings).map(([label, value]) => (
+                <div key={label}>
+                  <dt>{label}</dt>
                   <dd>{value}</dd>
                 </div>
               ))}
             <div>
-              <dt>Kind</dt>
+              <dt>Lane, delivery</dt>
               <dd>{targetKind(target)}</dd>
             </div>
             <div>
-              <dt>Known to</dt>
+              <dt>Registered on</dt>
               <dd>{pods.length === 0 ? 'no live pod' : listed(pods.map(podName))}</dd>
             </div>
           </dl>

@@ -1,4 +1,4 @@
-/** What is paused, by whom, why, and what does it hold up? */
+/** The target list, with each target's state, backlog and throughput. */
 import type { ReactNode } from 'react';
 import { useNeeded } from '../../api/answers.js';
 import type { List, Target } from '../../../../admin/contract/index.js';
@@ -14,7 +14,9 @@ import { stateOf, targetKind, targetsLead, targetState, targetsTitle, troubleOf 
 import { msOf, span } from '../../messages/times.js';
 import { HeldKeys } from './held_keys.js';
 
-/** What is paused or known to nobody first, then what has dead jobs; schedules have a view of their own. */
+/**
+ * Sort order: paused or unregistered targets, targets with dead jobs, other targets, and last the schedules' targets.
+ */
 const rank = (target: Target): number =>
   stateOf(target) !== 'open' ? 0 : target.counts.DEAD.count > 0 ? 1 : target.name.startsWith('schedule:') ? 3 : 2;
 
@@ -26,9 +28,9 @@ export function Targets(): ReactNode {
     <>
       <PageHead title={targetsTitle(targets)} lead={targetsLead(targets)} />
       {targets.length > 0 && (
-        <Table name="targets" heads={['Target', 'State', 'Waiting', 'Longest', 'Dead', 'Per hour', '']}>
+        <Table name="targets" heads={['Target', 'State', 'Waiting', 'Max wait', 'Dead', 'Per hour', '']}>
           {targets.map((target) => (
-            <OneTarget key={target.name} target={target} />
+            <TargetRow key={target.name} target={target} />
           ))}
         </Table>
       )}
@@ -37,8 +39,8 @@ export function Targets(): ReactNode {
   );
 }
 
-/** Nothing to see is grey. */
-const number = (amount: Amount, href?: string, kind?: string): ReactNode => {
+/** Renders a count. Zero is grey and has no link. */
+const countCell = (amount: Amount, href?: string, kind?: string): ReactNode => {
   if (numberOf(amount) === 0) return <small>0</small>;
   return href ? (
     <a className={kind} href={href}>
@@ -49,10 +51,10 @@ const number = (amount: Amount, href?: string, kind?: string): ReactNode => {
   );
 };
 
-function OneTarget({ target }: { target: Target }): ReactNode {
+function TargetRow({ target }: { target: Target }): ReactNode {
   const times = useTimes();
   const { name, counts, oldest_due_at, last_hour } = target;
-  const { paused: isPaused, text, small } = targetState(target, times);
+  const { paused: isPaused, text, note } = targetState(target, times);
   return (
     <Row
       kind={stateOf(target)}
@@ -69,16 +71,16 @@ function OneTarget({ target }: { target: Target }): ReactNode {
             {isPaused && <Icon name="paused" />}
             {text}
           </p>
-          {small && (
+          {note && (
             <small>
-              {small}. <WhatToDo about={troubleOf(target)} of={name} />
+              {note}. <WhatToDo about={troubleOf(target)} of={name} />
             </small>
           )}
         </>,
-        number(counts.PENDING, jobsLink({ status: 'PENDING', target: name })),
+        countCell(counts.PENDING, jobsLink({ status: 'PENDING', target: name })),
         oldest_due_at && span(Math.max(0, times.now - msOf(oldest_due_at))),
-        number(counts.DEAD, jobsLink({ status: 'DEAD', target: name }), 'dead-count'),
-        number(last_hour.succeeded),
+        countCell(counts.DEAD, jobsLink({ status: 'DEAD', target: name }), 'dead-count'),
+        countCell(last_hour.succeeded),
         <Switch target={target} />,
       ]}
     />
@@ -87,15 +89,15 @@ function OneTarget({ target }: { target: Target }): ReactNode {
 
 export const Switch = ({
   target: { name, state },
-  look = 'quiet',
+  variant = 'quiet',
 }: {
   target: Target;
-  look?: 'quiet' | '';
+  variant?: 'quiet' | '';
 }): ReactNode =>
   state === 'paused' ? (
     <Change onClick={() => ask({ kind: 'resume', target: name })}>Resume…</Change>
   ) : (
-    <Change look={look} onClick={() => ask({ kind: 'pause', target: name })}>
+    <Change variant={variant} onClick={() => ask({ kind: 'pause', target: name })}>
       Pause…
     </Change>
   );
