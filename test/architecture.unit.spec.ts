@@ -1,7 +1,4 @@
-/**
- * Who may import whom, and where Mongo operators, time and chance may stand. Read from the import lines of src/, so a
- * shortcut through a boundary fails here before anybody gets used to it.
- */
+/** Checks which folders of src/ may import each other, and where MongoDB operators, clocks and randomness may be used. */
 import { describe, expect, it } from '@jest/globals';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -10,15 +7,15 @@ import { fileURLToPath } from 'node:url';
 const CHECKOUT = fileURLToPath(new URL('..', import.meta.url));
 
 interface SourceFile {
-  /** From the checkout: `src/jobs/policy/retry.ts`. */
+  /** Relative to the repository root, for example `src/jobs/policy/retry.ts`. */
   path: string;
-  /** Without its comments. */
+  /** The source text without comments. */
   code: string;
-  /** Files of ours by their path from the checkout, packages by their name as written. */
+  /** Imported files (relative to the repository root) and package names. */
   imports: string[];
 }
 
-/** Imports name what is built: `.js` of a `.ts`, or of a `.tsx` where there is one. */
+/** Maps the `.js` path of an import to its `.ts` or `.tsx` source file. */
 function sourceOf(built: string): string {
   const typescript = built.replace(/\.js$/, '.ts');
   return existsSync(join(CHECKOUT, `${typescript}x`)) ? `${typescript}x` : typescript;
@@ -39,20 +36,26 @@ function readSources(): SourceFile[] {
     .map((path) => parse(path, readFileSync(join(CHECKOUT, path), 'utf8')));
 }
 
-/**
- * The plan of the house: what each room may import beside itself and `common`. Read it from the bottom up: nobody knows who
- * stands above. A file of `src/jobs` itself is named; those that are not (modules, boot) may be imported by the hosts' face
- * and by modules alone.
- */
-const WORDS = ['jobs/jobs.types.ts', 'jobs/jobs.options.ts', 'jobs/jobs.events.ts'];
-const BELOW_RUNS = [...WORDS, 'jobs/policy', 'jobs/store', 'jobs/targets', 'jobs/pod'];
+const JOBS_TYPES = ['jobs/jobs.types.ts', 'jobs/jobs.options.ts', 'jobs/jobs.events.ts'];
+const BELOW_RUNS = [...JOBS_TYPES, 'jobs/policy', 'jobs/store', 'jobs/targets', 'jobs/pod'];
 const BELOW_LANES = [...BELOW_RUNS, 'jobs/runs', 'jobs/gates', 'jobs/wake_up'];
-const ROOMS: Readonly<Record<string, readonly string[]>> = {
+const BELOW_ADMIN_SERVICES = [
+  ...BELOW_LANES,
+  'jobs/enqueue/enqueue_row.ts',
+  'schedules',
+  'admin/contract',
+  'admin/http',
+  'admin/policy',
+  'admin/store',
+];
+/** What each folder may import, in addition to itself and `common`. A subfolder must also satisfy its parent's entry. */
+const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   common: [],
+  jobs: ['compat', 'migrations'],
   'jobs/policy': ['jobs/jobs.types.ts'],
-  'jobs/store': [...WORDS, 'jobs/policy'],
-  'jobs/targets': [...WORDS, 'jobs/policy', 'compat/class_target.ts', 'compat/on_dead.ts'],
-  'jobs/pod': [...WORDS, 'jobs/policy', 'jobs/store'],
+  'jobs/store': [...JOBS_TYPES, 'jobs/policy'],
+  'jobs/targets': [...JOBS_TYPES, 'jobs/policy', 'compat/class_target.ts', 'compat/on_dead.ts'],
+  'jobs/pod': [...JOBS_TYPES, 'jobs/policy', 'jobs/store'],
   'jobs/runs': BELOW_RUNS,
   'jobs/gates': [...BELOW_RUNS, 'jobs/runs'],
   'jobs/fast_lane': BELOW_LANES,
@@ -60,43 +63,55 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
   'jobs/lossy': [...BELOW_RUNS, 'jobs/runs'],
   'jobs/wake_up': [...BELOW_RUNS, 'jobs/runs'],
   'jobs/enqueue': [...BELOW_RUNS, 'jobs/runs', 'jobs/lossy', 'jobs/wake_up'],
-  'jobs/admin': [...BELOW_RUNS, 'jobs/runs', 'jobs/gates', 'jobs/wake_up', 'jobs/enqueue/enqueue_row.ts'],
   'jobs/control': [...BELOW_LANES, 'jobs/enqueue/enqueue_row.ts'],
   'jobs/observability': [...BELOW_LANES, 'jobs/fast_lane', 'jobs/long_lane', 'compat/metrics.ts'],
-  kafka: [...WORDS, 'jobs/targets'],
+  kafka: [...JOBS_TYPES, 'jobs/targets'],
   schedules: [
-    ...WORDS,
+    ...JOBS_TYPES,
     'jobs/policy/payload.ts',
     'jobs/policy/outcome.ts',
     'jobs/targets',
     'jobs/enqueue',
     'jobs/observability',
     'jobs/pod/engine_loops.ts',
-    'admin/services/audit.service.ts',
     'jobs/policy/failure_text.ts',
     'jobs/pod/retention.worker.ts',
     'jobs/jobs.module.ts',
     'jobs/boot.ts',
   ],
-  compat: ['jobs', 'kafka', 'schedules', 'entries/admin.ts'],
+  admin: ['jobs', 'schedules'],
+  'admin/contract': [],
+  'admin/policy': ['jobs/jobs.types.ts', 'jobs/policy', 'admin/contract'],
+  'admin/store': [...JOBS_TYPES, 'jobs/policy', 'jobs/store', 'admin/contract', 'admin/policy'],
+  'admin/http': ['admin/contract'],
+  'admin/services': [...BELOW_ADMIN_SERVICES, 'jobs/observability/ownership_check.ts'],
+  'admin/dto': [...BELOW_ADMIN_SERVICES, 'admin/services'],
+  'admin/controllers': [...BELOW_ADMIN_SERVICES, 'admin/services', 'admin/dto'],
+  compat: ['admin', 'jobs', 'kafka', 'schedules', 'entries/admin.ts'],
   testing: ['jobs', 'schedules'],
-  console: ['common/setup/options_check.ts', 'jobs/policy/runbook.ts'],
-  // Runs in a browser: of the rest of the house it knows nothing but the admin API's answers.
-  'console/app': [],
-  migrations: [...WORDS, 'jobs/policy', 'jobs/store', 'schedules/schedules.schema.ts'],
-  cli: [...WORDS, 'migrations', 'jobs/policy', 'jobs/store', 'jobs/enqueue/enqueue_row.ts', 'schedules'],
+  console: ['admin/contract', 'admin/http', 'jobs/policy/runbook.ts'],
+  'console/app': ['admin/contract'],
+  migrations: [...JOBS_TYPES, 'jobs/policy', 'jobs/store', 'schedules/schedules.schema.ts'],
+  cli: [
+    ...JOBS_TYPES,
+    'admin/contract',
+    'migrations',
+    'jobs/policy',
+    'jobs/store',
+    'jobs/enqueue/enqueue_row.ts',
+    'schedules',
+  ],
 };
 
-const isIn = (path: string, place: string): boolean => path === `src/${place}` || path.startsWith(`src/${place}/`);
+const isIn = (path: string, prefix: string): boolean => path === `src/${prefix}` || path.startsWith(`src/${prefix}/`);
 
-/** Imports of ours that the plan does not know. */
-function strangers(files: readonly SourceFile[], room: string): string[] {
-  const allowed = ['common', room, ...ROOMS[room]!];
+function disallowedImports(files: readonly SourceFile[], folder: string): string[] {
+  const allowed = ['common', folder, ...ALLOWED_IMPORTS[folder]!];
   return files
-    .filter(({ path }) => isIn(path, room))
+    .filter(({ path }) => isIn(path, folder))
     .flatMap(({ path, imports }) =>
       imports
-        .filter((name) => /^(src|test|scripts)\//.test(name) && !allowed.some((place) => isIn(name, place)))
+        .filter((name) => /^(src|test|scripts)\//.test(name) && !allowed.some((prefix) => isIn(name, prefix)))
         .map((name) => `${path} -> ${name}`),
     );
 }
@@ -109,33 +124,33 @@ interface ImportRule {
 
 const IMPORT_RULES: ImportRule[] = [
   {
-    name: 'policy is pure: no Nest, no Mongo; time and chance are its arguments',
-    of: /^src\/(jobs\/policy\/|schedules\/(cron|schedule_rules)\.ts)/,
-    never: /^(@nestjs\/|mongoose$|mongodb$|src\/common\/(ports|utils)\/)/,
+    name: 'policy is pure: it imports no NestJS, MongoDB, clock or random source',
+    of: /^src\/((jobs|admin)\/policy\/|schedules\/(cron|schedule_rules)\.ts)/,
+    never: /^(@nestjs\/|mongoose$|mongodb$|src\/common\/(ports|async|mongo|setup|transactions)\/)/,
   },
   { name: 'one file imports kafkajs', of: /^src\/(?!kafka\/kafkajs\.ts)/, never: /^kafkajs$/ },
   {
-    name: 'only tests know the testing kit',
+    name: 'only tests import the testing kit',
     of: /^src\/(?!testing\/|entries\/testing\.ts$)/,
     never: /^src\/testing\//,
   },
-  { name: 'nothing that ships knows tests or scripts', of: /^src\//, never: /^(test|scripts)\// },
+  { name: 'src imports no tests or scripts', of: /^src\//, never: /^(test|scripts)\// },
   {
-    name: 'the entries are for hosts alone',
+    name: 'the engine does not import its own entry points',
     of: /^src\/(?!(entries|examples|compat)\/|(main|app\.module|index)\.ts)/,
     never: /^src\/(entries\/|index\.ts)/,
   },
   {
-    name: 'the page of the console runs in a browser',
-    of: /^src\/console\/app\//,
-    never: /^(node:|@nestjs\/|mongoose$|src\/(?!console\/app\/))/,
+    name: 'the console app and the admin contract import no server code',
+    of: /^src\/(console\/app|admin\/contract)\//,
+    never: /^(node:|@nestjs\/|mongoose$|src\/(?!console\/app\/|admin\/contract\/))/,
   },
   {
-    name: 'its sentences are pure',
-    of: /^src\/console\/app\/words\//,
-    never: /^(react|src\/console\/app\/(?!words\/|api\/contract\.ts$|state\/links\.ts$))/,
+    name: 'console messages are pure functions',
+    of: /^src\/console\/app\/messages\//,
+    never: /^(react|src\/console\/app\/(?!messages\/|state\/links\.ts$))/,
   },
-  { name: 'nothing knows the sample host', of: /^src\/(?!main\.ts)/, never: /^src\/(main|app\.module)\.ts$/ },
+  { name: 'nothing imports the sample application', of: /^src\/(?!main\.ts)/, never: /^src\/(main|app\.module)\.ts$/ },
 ];
 
 interface CodeRule {
@@ -146,25 +161,25 @@ interface CodeRule {
 
 const CODE_RULES: CodeRule[] = [
   {
-    name: 'Mongo operators stand only in stores, schemas, indexes and the outcome update',
+    name: 'MongoDB operators appear only in stores, schemas, indexes and the outcome update',
     allowed: /(\.store|\.schema|\/indexes|\/outcome_update)\.ts$/,
     found:
       /(?<![.\w$])\$(set|unset|setOnInsert|in|nin|eq|ne|gte?|lte?|inc|min|max|mul|or|nor|and|not|exists|type|expr|push|pull|pullAll|addToSet|each|slice|sort|elemMatch|all|match|group|project|lookup|currentDate|cond|ifNull)\b/,
   },
   {
-    name: 'the time and chance of the machine stand only in the ports',
+    name: 'only the ports read the system clock and random numbers',
     allowed: /^src\/(common\/ports\/|console\/app\/state\/clock\.ts$)/,
     found: /\bDate\.now\(|\bnew Date\(\s*\)|\bperformance\.now\(|\bMath\.random\(/,
   },
   {
-    name: "the host's logger, which may throw, is called in one place",
+    name: "the application's logger, which may throw, is called in one place",
     allowed: /^src\/(common\/host_log\.ts$|main\.ts$|examples\/)/,
     found: /\bnew Logger\(|\bLogger\.(log|warn|error|debug|verbose|fatal)\(|\bconsole\.(log|info|warn|error|debug)\(/,
   },
   {
-    name: 'rows are deleted only where a run ended well, an admin acted, or an expiry that was switched on is over',
+    name: 'only the stores for outcomes, admin actions and retention delete jobs',
     allowed:
-      /^src\/(testing|jobs\/store)\/(testing\.store|outcome\.store|outcome_update|admin_(change|bulk)\.store|long_lane\.store|retention\.store|by_target\.store)\.ts$/,
+      /^src\/(testing|(jobs|admin)\/store)\/(testing\.store|outcome\.store|outcome_update|(job_change|bulk)\.store|long_lane\.store|retention\.store|by_target\.store)\.ts$/,
     found: /\bjobs\.(delete|findOneAndDelete|drop\b)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
   },
   {
@@ -183,36 +198,57 @@ const forbiddenImports = (files: SourceFile[], { of, never }: ImportRule): strin
 const forbiddenCode = (files: SourceFile[], { allowed, found }: CodeRule): string[] =>
   files.filter(({ path, code }) => !allowed.test(path) && found.test(code)).map(({ path }) => path);
 
+function findCycles(files: SourceFile[]): string[] {
+  const importsOf = new Map(files.map(({ path, imports }) => [path, imports]));
+  const visited = new Set<string>();
+  const visit = (path: string, stack: string[]): string[] => {
+    if (stack.includes(path)) return [[...stack.slice(stack.indexOf(path)), path].join(' -> ')];
+    if (visited.has(path)) return [];
+    visited.add(path);
+    return (importsOf.get(path) ?? []).flatMap((next) => visit(next, [...stack, path]));
+  };
+  return files.flatMap(({ path }) => visit(path, []));
+}
+
 const sources = readSources();
 
 describe('the sources', () => {
-  it('are read: every import of ours leads to a file that exists', () => {
+  it('import only files that exist', () => {
     const paths = new Set(sources.map(({ path }) => path));
-    const lost = sources.flatMap(({ path, imports }) =>
+    const missing = sources.flatMap(({ path, imports }) =>
       imports.filter((name) => /^src\/.*\.tsx?$/.test(name) && !paths.has(name)).map((name) => `${path} -> ${name}`),
     );
-    expect(lost).toEqual([]);
+    expect(missing).toEqual([]);
     expect(sources.find(({ path }) => path === 'src/common/transactions/transaction.ts')?.imports).toEqual(
       expect.arrayContaining(['node:async_hooks', 'mongoose', 'src/common/errors.ts']),
     );
   });
 
-  it('all stand in a room of the plan, beside those of src/jobs itself and the host', () => {
-    const homeless = sources.filter(({ path }) => !Object.keys(ROOMS).some((room) => isIn(path, room)));
-    const places = homeless.map(({ path }) =>
-      path.replace(/^src\/(entries\/|examples\/|jobs\/(?=[^/]+$)|(?=[^/]+$)).*/, '$1'),
+  it('have an import rule for every top-level folder and every subfolder of jobs and admin', () => {
+    const folders = new Set(
+      sources.flatMap(({ path }) => /^src\/((?:(?:jobs|admin)\/)?[^/]+)\//.exec(path)?.[1] ?? []),
     );
-    expect(new Set(places)).toEqual(new Set(['', 'entries/', 'examples/', 'jobs/']));
+    expect([...folders].filter((folder) => !(folder in ALLOWED_IMPORTS)).sort()).toEqual(['entries', 'examples']);
   });
 
-  it.each(Object.keys(ROOMS))('%s imports only what stands below it', (room) =>
-    expect(strangers(sources, room)).toEqual([]),
+  it('have no import cycle, including type imports', () => expect(findCycles(sources)).toEqual([]));
+
+  it.each(Object.keys(ALLOWED_IMPORTS))('%s imports only the allowed folders', (folder) =>
+    expect(disallowedImports(sources, folder)).toEqual([]),
   );
   it.each(IMPORT_RULES)('$name', (rule) => expect(forbiddenImports(sources, rule)).toEqual([]));
   it.each(CODE_RULES)('$name', (rule) => expect(forbiddenCode(sources, rule)).toEqual([]));
 });
 
-describe('the reader', () => {
+describe('the checker', () => {
+  it('finds a cycle through a type import', () => {
+    const files = [
+      parse('src/a.ts', "import { b } from './b.js';"),
+      parse('src/b.ts', "import type { A } from './a.js';"),
+    ];
+    expect(findCycles(files)).toEqual(['src/a.ts -> src/b.ts -> src/a.ts']);
+  });
+
   it('sees imports of every form, and none in a comment', () => {
     const text = `
       import a from '../store/a.store.js';
@@ -242,14 +278,22 @@ describe('the reader', () => {
     ['jobs/runs', 'jobs/long_lane/x'],
     ['jobs/fast_lane', 'jobs/long_lane/x'],
     ['jobs/long_lane', 'jobs/fast_lane/x'],
-    ['jobs/admin', 'jobs/fast_lane/x'],
+    ['admin/services', 'jobs/fast_lane/x'],
+    ['admin/services', 'admin/controllers/x'],
+    ['admin/store', 'admin/services/x'],
+    ['jobs', 'admin/services/x'],
+    ['jobs', 'schedules/x'],
+    ['schedules', 'admin/services/x'],
+    ['common', 'admin/http/x'],
     ['jobs/enqueue', 'jobs/jobs.module'],
     ['kafka', 'jobs/store/collections'],
     ['schedules', 'jobs/store/collections'],
     ['schedules', 'kafka/kafka.module'],
-  ])('catches that %s imports %s', (room, name) => {
-    const up = '../'.repeat(room.split('/').length);
-    expect(strangers([parse(`src/${room}/x.ts`, `import { x } from '${up}${name}.js';`)], room)).toHaveLength(1);
+  ])('catches that %s imports %s', (folder, name) => {
+    const up = '../'.repeat(folder.split('/').length);
+    expect(
+      disallowedImports([parse(`src/${folder}/x.ts`, `import { x } from '${up}${name}.js';`)], folder),
+    ).toHaveLength(1);
   });
 
   it.each([
@@ -282,7 +326,7 @@ describe('the reader', () => {
   });
 
   it.each(['new Date(ms)', '`${set}`', 'doc.$set(1)', '// uses $set', "text.replace(/a/, '$1')"])(
-    'leaves %s alone',
+    'allows %s',
     (code) => {
       const files = [parse('src/jobs/runs/x.ts', code)];
       expect(CODE_RULES.flatMap((rule) => forbiddenCode(files, rule))).toEqual([]);
