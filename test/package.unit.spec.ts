@@ -50,7 +50,7 @@ function packagesLoadedBy(entry: string): string[] {
 }
 
 function declaredPeersOf(entry: string): string[] {
-  const peersFile = entry.replace('.ts', '.needs.ts');
+  const peersFile = entry.replace('.ts', '.peers.ts');
   if (!existsSync(join(CHECKOUT, peersFile))) return [];
   const [, names] = /needPackages\('[^']+', \[([^\]]*)\]\)/.exec(read(peersFile))!;
   return [...names!.matchAll(/'([^']+)'/g)].map(([, name]) => name!);
@@ -64,6 +64,6 @@ it.each(entries)('%s loads only required dependencies and the optional peers tha
 
 it('reports missing packages with the command that installs them', () => {
   expect(() => needPackages('sidelane/x', ['mongoose', 'left-out', '@left/out'])).toThrow(
-    'sidelane/x needs left-out and @left/out, which Sidelane does not bring along: npm install left-out @left/out',
+    'sidelane/x needs left-out and @left/out, which you must install separately: npm install left-out @left/out',
   );
 });

@@ -10,7 +10,7 @@ export const QUICK = [
   'jobs/enqueue/enqueue',
   'jobs/enqueue/enqueue_ends',
   'jobs/fast_lane/ownership',
-  'jobs/fast_lane/cell_rounds',
+  'jobs/fast_lane/batch_runner',
   'jobs/long_lane/long_lane',
   'jobs/gates/target_pause',
   'jobs/runs/completion',
@@ -24,7 +24,7 @@ export const QUICK = [
   // Interfaces
   'admin/jobs',
   'admin/security',
-  'schedules/data_schedules',
+  'schedules/dynamic_schedules',
   'admin/schedules',
   'cli/doctor',
   'testing/test_jobs',
@@ -60,15 +60,15 @@ export const SIZED = [
   'jobs/control/control_races',
   'jobs/engine_model',
   'jobs/long_lane/exclusive_codes',
-  'schedules/schedule_slots',
+  'schedules/schedules_multi_process',
 ];
 
 export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
-  Kafka: ['bench/bench_quick', 'kafka/kafka_by_partition', 'kafka/kafka_module'],
-  'a local Kafka': ['jobs/pod/shutdown', 'kafka/kafka_secured', 'kafka/kafka_target', 'services/kafka_broker'],
+  Kafka: ['bench/bench_smoke', 'kafka/kafka_by_partition', 'kafka/kafka_module'],
+  'a local Kafka': ['jobs/pod/shutdown', 'kafka/kafka_tls_sasl', 'kafka/kafka_target', 'services/kafka_broker'],
   kcat: ['services/kafka_broker'],
   Redis: [
-    'bench/bench_quick',
+    'bench/bench_smoke',
     'common/redis/redis_link',
     'faults/scenarios_redis',
     'jobs/lossy/lossy',

@@ -24,8 +24,8 @@ export async function command(argv: readonly string[], terminal: Terminal): Prom
     terminal.say(USAGE);
     return 0;
   }
-  if ('fault' in args) {
-    terminal.complain(`${args.fault}\n\n${USAGE}`);
+  if ('error' in args) {
+    terminal.complain(`${args.error}\n\n${USAGE}`);
     return 2;
   }
   let connection: Connection | undefined;

@@ -416,7 +416,10 @@ describe('POST /jobs/:id/retry', () => {
       expect(again.status).toBe('DEAD');
 
       const { body } = await admin.post(`/jobs/${idOf(seen)}/${action}`, of(seen)).expect(409);
-      expect(body).toMatchObject({ code: 'died_again', message: ['it died again since'] });
+      expect(body).toMatchObject({
+        code: 'died_again',
+        message: ['the job was retried and has become DEAD again; check its new error first'],
+      });
       expect(await admin.find(seen)).toEqual(again);
       expect(await admin.audit()).toHaveLength(1);
       await admin.post(`/jobs/${idOf(seen)}/${action}`, of(again)).expect(200);

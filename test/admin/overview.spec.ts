@@ -231,7 +231,7 @@ describe('targets', () => {
     const { body: paused } = await admin.post(`${path}/pause`, { reason }).set('x-user', 'ben').expect(200);
 
     const { body } = await admin.post(`${path}/resume`, { reason: 'it is back', since }).expect(409);
-    expect(body).toMatchObject({ code: 'invalid_status', message: [`ben has paused it: ${reason}`] });
+    expect(body).toMatchObject({ code: 'invalid_status', message: [`the target was paused by ben: ${reason}`] });
     expect(await findTarget('orders:ship')).toMatchObject({ state: 'paused', actor: 'ben' });
     expect(await admin.audit()).toHaveLength(1);
     await admin.post(`${path}/resume`, { reason: 'the restore is over', since: paused.since }).expect(200);

@@ -78,12 +78,12 @@ describe('examines no more documents than the limit in a large backlog', () => {
     ['the count of all jobs', () => countJobs(pod.collections, {}, LIMIT), LIMIT + 1],
     [
       'a page filtered by status',
-      () => listJobs(pod.collections, { status: 'DEAD' }, { skip: 0, limit: LIMIT, look: LIMIT }),
+      () => listJobs(pod.collections, { status: 'DEAD' }, { skip: 0, limit: LIMIT, scan_limit: LIMIT }),
       LIMIT,
     ],
     [
       'a page of dead jobs for a target, regardless of newer jobs of other targets',
-      () => listJobs(pod.collections, { status: 'DEAD', target: 'a:a' }, { skip: 0, limit: LIMIT, look: LIMIT }),
+      () => listJobs(pod.collections, { status: 'DEAD', target: 'a:a' }, { skip: 0, limit: LIMIT, scan_limit: LIMIT }),
       LIMIT,
     ],
     [
@@ -92,7 +92,7 @@ describe('examines no more documents than the limit in a large backlog', () => {
         readSlice(
           pod.collections,
           { target: 'a:a', to: new Date(pod.now().getTime() + 1) },
-          { limit: LIMIT, look: LIMIT },
+          { limit: LIMIT, scan_limit: LIMIT },
         ),
       LIMIT,
     ],
@@ -106,7 +106,7 @@ describe('examines no more documents than the limit in a large backlog', () => {
             before: { _id: new mongoose.Types.ObjectId(), closed_at: new Date(pod.now().getTime() - 2_000) },
             skip: 0,
             limit: LIMIT,
-            look: LIMIT,
+            scan_limit: LIMIT,
           },
         ),
       LIMIT + 2, // Two jobs, one per target, have the same `closed_at` as the cursor.

@@ -1,7 +1,7 @@
 /** The admin routes for schedules, tested over HTTP with a real guard: responses, errors, audit entries and writes. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { z } from 'zod';
-import type { AdminList } from '../../src/admin/http/list.dto.js';
+import type { List } from '../../src/admin/contract/index.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { POD, type Pod } from '../../src/jobs/pod/pod.js';
 import { JobPostponed } from '../../src/jobs/targets/target_errors.js';
@@ -134,7 +134,7 @@ describe('GET /schedules?target=', () => {
       docs.map(({ target, name }) => ({ ...template, code: `${target}/${name}`, target, name, payload: 1 })) as never,
     );
     const page = async (more = '') =>
-      (await admin.get(`/schedules?target=mail:send&limit=2${more}`).expect(200)).body as AdminList<object>;
+      (await admin.get(`/schedules?target=mail:send&limit=2${more}`).expect(200)).body as List<object>;
     const first = await page();
     const second = await page(`&cursor=${first.next_cursor}`);
     expect([...first.data, ...second.data]).toMatchObject(names.map((name) => ({ name, orphaned: true })));
@@ -427,7 +427,7 @@ describe('GET /schedules/:code/preview', () => {
     await override('daily', { cron_override: '0 0 13 * 5' }).expect(200);
     await collections.schedules.updateOne({ code: 'daily' }, { $set: { timezone: '+07:00' } });
     const { body } = await admin.get('/schedules/daily/preview?count=1').expect(200);
-    const expectedNote = expect.stringMatching(/a day counts if either fits/);
+    const expectedNote = expect.stringMatching(/a day matches if either does/);
     expect(body).toMatchObject({ cron: '0 0 13 * 5', timezone: 'UTC', note: expectedNote });
   });
 

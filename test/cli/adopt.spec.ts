@@ -82,7 +82,7 @@ describe('booting on a legacy database', () => {
     const before = await snapshot();
     const failed = (await db.pod({ partitions: 64 }).catch((error: unknown) => error)) as Error;
     expect(failed).toMatchObject({ name: 'BootError', code: 'not_adopted' });
-    expect(failed.message).toContain('Stop all pods of the old system and run `npx sidelane adopt`');
+    expect(failed.message).toContain('Stop all pods of the legacy engine and run `npx sidelane adopt`');
     expect(await snapshot()).toEqual(before);
   });
 });

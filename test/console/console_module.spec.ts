@@ -140,7 +140,7 @@ it('reports invalid options and a missing JobsAdminModule', async () => {
     /console.zone.*\n.*console.names/,
   );
   expect(() => ConsoleModule.forRoot({ runbook: { a: 'https://wiki.example', b: 'javascript:alert(1)' } })).toThrow(
-    'console.runbook: expected an object of URLs that begin with http:// or https://, got another for b',
+    'console.runbook: expected an object of URLs that begin with http:// or https://, got an invalid URL for b',
   );
   expect(() => ConsoleModule.forRoot({ guards: [DenyAllGuard] } as never)).toThrow(
     "console.guards: unknown option; pass guards to JobsAdminModule.forRoot(), which serves all of the console's data",

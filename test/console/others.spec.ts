@@ -93,7 +93,9 @@ it('does not resume a target that another user paused after the dialog opened', 
   Object.assign(target, { paused_by: 'admin', actor: 'ben', reason, since });
   await dialog(page).getByLabel('Reason').fill('the partner is back');
   await dialog(page).getByRole('button', { name: 'Resume' }).click();
-  await dialog(page).getByText(`The state has changed. Nothing was changed: ben has paused it: ${reason}.`).waitFor();
+  await dialog(page)
+    .getByText(`The state has changed. Nothing was changed: the target was paused by ben: ${reason}.`)
+    .waitFor();
   await dialog(page).getByRole('button', { name: 'Close' }).click();
 
   await resume.click();
@@ -116,7 +118,8 @@ describe('a dead job that failed again with an unknown outcome after the user sa
     const job = ctx.api.data.jobs.find((one) => one.key === key && one.status === 'DEAD')!;
     Object.assign(job, { closed_at: new Date().toISOString(), death: { class: 'unknown', error: 'no answer' } });
   };
-  const rejection = 'The state has changed. Nothing was changed: it died again since.';
+  const rejection =
+    'The state has changed. Nothing was changed: the job was retried and has become DEAD again; check its new error first.';
 
   it('is not retried from the outdated dialog', async () => {
     const { _id } = ctx.api.data.jobs.find(({ key }) => key === 'DO-48290')!;

@@ -61,7 +61,7 @@ beforeAll(async () => {
   const env = { DEV_DATABASE: DATABASE, DEV_PORTS: '0,0,0,0', DEV_SOURCES: '' };
   sample = startNode(['--import', 'tsx', 'scripts/dev/main.ts'], env);
   browser = await startBrowser();
-  await sample.said('Ctrl-C ends');
+  await sample.said('Ctrl-C stops');
   consoleUrl = /Console +(\S+)/.exec(sample.output())![1]!;
   await insertWaiting();
 }, START_MS);
@@ -158,11 +158,11 @@ it('resumes a target and records the action in the audit log', async () => {
     .getByRole('row', { name: /^mails:send/ })
     .getByRole('button', { name: 'Resume…' })
     .click();
-  await page.getByLabel('Reason').fill('the mail server has moved');
+  await page.getByLabel('Reason').fill('mail server maintenance finished');
   await clickInDialog('Resume');
   await answers(page, '1 of 14 targets is paused.');
   await open('#/audit', /^The last change was at .*, by dev\.$/);
-  await page.getByText('the mail server has moved').waitFor();
+  await page.getByText('mail server maintenance finished').waitFor();
   await checkAndCapture('audit');
 });
 

@@ -60,7 +60,7 @@ describe('the package', () => {
       const first = loadEntryPoints(20);
       const [ready, failed] = [true, false].map((ok) => first.filter((line) => line.endsWith(': ok') === ok));
       expect(ready).toEqual(['sidelane: ok', 'sidelane/console: ok', 'sidelane/schedules: ok']);
-      const commands = failed!.map((line) => / Sidelane does not bring along: npm install (.*)$/.exec(line)?.[1]);
+      const commands = failed!.map((line) => / you must install separately: npm install (.*)$/.exec(line)?.[1]);
       expect(commands).not.toContain(undefined);
 
       await npm(appFolder, [...ISOLATED_INSTALL_ARGS, ...new Set(commands.join(' ').split(' '))]);

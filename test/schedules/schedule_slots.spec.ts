@@ -119,7 +119,9 @@ describe('four pod processes', () => {
       expect(dead).toBe(0);
       // A tick that loses a race must not report a failure. Timeouts are ignored, because one real second is twenty
       // simulated minutes.
-      expect(failures.filter((text) => !/no answer|exceeded time limit|RowLockedError/.test(text))).toEqual([]);
+      expect(
+        failures.filter((text) => !/timed out after \d+ ms|exceeded time limit|RowLockedError/.test(text)),
+      ).toEqual([]);
       // Every pod ran some slots, which shows that they really competed.
       expect(new Set(entries.map(({ pod }) => pod)).size).toBe(SKEWS_MS.length);
     },

@@ -91,7 +91,7 @@ describe('schedules', () => {
       await expect(service.runNow('daily-report')).rejects.toMatchObject({
         code: 'unknown_schedule',
         field: 'code',
-        message: 'schedule "daily-report" is not declared on this pod: it knows daily_report',
+        message: 'schedule "daily-report" is not declared on this pod; available: daily_report',
       });
       expect(await slotJobs(pod)).toEqual([]);
     });

@@ -25,7 +25,12 @@ export class LateMajority {
     const binary = await findMongod(() => undefined);
     const folder = mkdtempSync(join(tmpdir(), 'sidelane-late-'));
     const ports = [await freePort(), await freePort()] as const;
-    const member = (index: 0 | 1) => ({ binary, home: join(folder, `${index}`), port: ports[index], leashed: true });
+    const member = (index: 0 | 1) => ({
+      binary,
+      home: join(folder, `${index}`),
+      port: ports[index],
+      exitWithParent: true,
+    });
     const pids = [await runMongod(member(0)), await startMember(member(1))];
     const client = await new mongoose.mongo.MongoClient(uriOf(ports[0])).connect();
     const set = new LateMajority(folder, pids, client, ports);

@@ -43,7 +43,7 @@ export class TestRedis {
       logFile: join(this.folder, 'redis.log'),
       ready: /Ready to accept connections/,
       deadlineMs: 15_000,
-      leashed: true,
+      exitWithParent: true,
     });
     this.pid = pid;
   }

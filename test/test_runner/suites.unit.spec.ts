@@ -17,7 +17,7 @@ it.each([
   ['Kafka', /env\['KAFKA_BROKERS'\](?! =)/],
   ['a local Kafka', /\bstart(Kafka|SecuredBroker)\(/],
   ['Redis', /\bTestRedis\./],
-  ['a browser', /\b(startBrowser|stage)\(\)/],
+  ['a browser', /\b(startBrowser|setUpBrowserTests)\(\)/],
 ] as const)('lists every suite that needs %s', (name, code) => {
   expect(containing(code)).not.toEqual([]);
   expect(REQUIRED_BY[name]).toEqual(expect.arrayContaining(containing(code)));

@@ -281,7 +281,7 @@ describe('runSlot', () => {
   });
 
   it('lists the declared schedules if the code is unknown', async () => {
-    const message = 'schedule "daily" is not declared on this pod: it knows hourly';
+    const message = 'schedule "daily" is not declared on this pod; available: hourly';
     await expect(jobs.runSlot('daily', jobs.now)).rejects.toThrow(message);
   });
 });

@@ -16,7 +16,7 @@ export type DeathClass = (typeof DEATH_CLASSES)[number];
 
 /** Why a job became DEAD. Stored in the job's `death` field. */
 export interface Death {
-  readonly class: string;
+  readonly class: DeathClass;
   /** The error of the last run, normalized by `normalizeErrorText`. */
   readonly error: string;
   /** A hash shared by all dead jobs with the same target, code, class and error. */
@@ -30,7 +30,7 @@ export function deathOf(
 ): Death {
   const kind = errorKind(error);
   return {
-    class: deathClass,
+    class: deathClass as DeathClass,
     error: kind,
     group: `${groupsOf(target)}${digest(JSON.stringify([code, deathClass, kind]))}`,
   };

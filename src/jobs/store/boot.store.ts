@@ -59,7 +59,7 @@ type Expiry = Pick<BootConfig, 'expires'>;
  * its data.
  */
 async function createExpiring(
-  { expireAtOnce }: HostCollections,
+  { setZeroTtl }: HostCollections,
   { expires }: Expiry,
   collection: IndexedCollection,
   specs: readonly IndexSpec[],
@@ -70,7 +70,7 @@ async function createExpiring(
   } catch (error) {
     if (!(error instanceof BootError) || error.code !== 'index_conflict') throw error;
     if (!never && (await findIndexFaults(collection, specs.filter(isTtlIndex).map(withExpiryDisabled))).length === 0) {
-      const restoreExpiry = (): Promise<unknown> => expireAtOnce(collection, 'expiry');
+      const restoreExpiry = (): Promise<unknown> => setZeroTtl(collection, 'expiry');
       // Retry once, so that a slow database is not reported as an index conflict.
       await restoreExpiry()
         .catch((firstError: unknown) => (isLocked(firstError) ? restoreExpiry() : Promise.reject(firstError)))

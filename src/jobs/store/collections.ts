@@ -44,7 +44,7 @@ export interface HostCollections extends JobsCollections {
   hasTransactions(): Promise<boolean>;
   readonly findWeakCommits: EngineDatabase['findWeakCommits'];
   readonly shardCatalog: EngineDatabase['shardCatalog'];
-  readonly expireAtOnce: EngineDatabase['expireAtOnce'];
+  readonly setZeroTtl: EngineDatabase['setZeroTtl'];
   /**
    * Creates the collections whose first write is transactional. Two transactions that both create one would conflict.
    */
@@ -69,7 +69,7 @@ export async function openHostCollections(connection: Connection, config: Collec
     },
     findWeakCommits: database.findWeakCommits,
     shardCatalog: database.shardCatalog,
-    expireAtOnce: database.expireAtOnce,
+    setZeroTtl: database.setZeroTtl,
     createBare: async () => {
       for (const name of ['job_counters', 'job_targets', 'job_audit']) {
         await database.createCollection(name).catch((error: unknown) => {
@@ -137,6 +137,6 @@ export function ownCollections(collections: JobsCollections): OwnCollection[] {
     ...(name === 'rateLimits' && { former_names: { tickets: 'slots' } }),
     // The legacy migration converts partitions last, so a partition without `rev` means that it has not finished. A job
     // without our fields proves nothing, because a leftover legacy pod may have written it afterwards.
-    ...(name === 'partitions' && { ours_alone: ['rev'] }),
+    ...(name === 'partitions' && { non_legacy_fields: ['rev'] }),
   }));
 }

@@ -14,8 +14,8 @@ it.each(['retry', 'skip'])('%s ignores jobs that are no longer DEAD or became DE
   for (let job = 0; job < 4; job++) await pod.sideEffect.enqueue('a:a', {});
   await pod.jobs.updateMany({}, { $set: { status: 'DEAD', attempts: 6, closed_at: pod.now() } });
   const to = new Date(pod.now().getTime() + 1);
-  const { rows } = await readSlice(pod.collections, { target: 'a:a', to }, { limit: 10, look: 10 });
-  const ids = rows.map((job) => job._id);
+  const { docs } = await readSlice(pod.collections, { target: 'a:a', to }, { limit: 10, scan_limit: 10 });
+  const ids = docs.map((job) => job._id);
   expect(ids).toHaveLength(4);
 
   await pod.jobs.updateOne({ _id: ids[0]! }, { $set: { status: 'PENDING', attempts: 2 } });
@@ -24,7 +24,7 @@ it.each(['retry', 'skip'])('%s ignores jobs that are no longer DEAD or became DE
   const again = { closed_at: new Date(to.getTime() + 1_000), 'death.class': 'unknown' };
   await pod.jobs.updateOne({ _id: ids[2]! }, { $set: { ...again, attempts: 1 } });
   const changed = await inTransaction(pod.connection, ({ session }) =>
-    action === 'skip' ? removeSlice(session, pod.host, rows) : reviveSlice(session, pod.host, rows, pod.now()),
+    action === 'skip' ? removeSlice(session, pod.host, docs) : reviveSlice(session, pod.host, docs, pod.now()),
   );
   expect(changed.map((job) => job._id)).toEqual([ids[3]]);
   const remaining = await pod.jobs.find({ _id: { $in: ids.slice(0, 3) } }, { sort: { _id: 1 } }).toArray();

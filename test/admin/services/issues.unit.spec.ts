@@ -8,7 +8,7 @@ const count = { count: 1, at_least: false };
 const dead = {
   target: 'schedule:nightly',
   code: 'nightly',
-  class: 'answered',
+  class: 'answered' as const,
   error: 'no',
   count,
   first: now,

@@ -251,14 +251,19 @@ export class FakeApi {
     const [first, second, third] = path.split('/');
     if (third === 'resume') {
       const { since: now, actor, reason } = this.data.targets.find(({ name }) => name === second)!;
-      if (since !== now) return { status: 409, code: 'invalid_status', message: [`${actor} has paused it: ${reason}`] };
+      if (since !== now)
+        return { status: 409, code: 'invalid_status', message: [`the target was paused by ${actor}: ${reason}`] };
     }
     if (first !== 'jobs') return { done: true };
     if (second !== 'bulk') {
       const job = this.data.jobs.find(({ _id }) => _id === second);
       if (!job) return undefined;
       if (closed_at !== undefined && closed_at !== job.closed_at)
-        return { status: 409, code: 'died_again', message: ['it died again since'] };
+        return {
+          status: 409,
+          code: 'died_again',
+          message: ['the job was retried and has become DEAD again; check its new error first'],
+        };
       this.data.jobs = this.data.jobs.filter(({ _id }) => _id !== second);
       const at = new Date().toISOString();
       this.data.audit.unshift({ _id: 'a1', at, actor: 'ada', action: `job.${third}`, subject: second!, count: 1 });

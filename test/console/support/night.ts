@@ -31,6 +31,8 @@ export function night(now: number) {
       code: target.split(':')[1]!,
       target,
       lane: target.startsWith('reports') ? 'long' : 'fast',
+      order_key: more.key ?? _id,
+      priority: 2,
       partition: sequence % 64,
       version: 1,
       dedupe_key: `${target}:${more.key}:${more.version ?? 1}`,
@@ -119,13 +121,13 @@ export function night(now: number) {
       key: 'R-549',
       started_at: ago(8 * MINUTE),
       claimed_by: 'jobs-2kq8d:1:a',
-      progress: { percent: 64, note: 'page 41 of 64' },
+      progress: { at: ago(0), percent: 64, note: 'page 41 of 64' },
     }),
     job('reports:build', 'RUNNING', {
       key: 'R-550',
       started_at: ago(90 * SECOND),
       claimed_by: 'jobs-hn5rz:1:c',
-      progress: { percent: 20, note: 'page 3 of 15' },
+      progress: { at: ago(0), percent: 20, note: 'page 3 of 15' },
     }),
   ];
 
@@ -248,7 +250,7 @@ export function night(now: number) {
         sending: [2, 5, 17, 22, 30, 41, 44, 58].includes(partition) ? 3 : 0,
       };
     }),
-    last_hour: { succeeded: 3_912, failed: 212, dead: 44 },
+    last_hour: { enqueued: 3_956, succeeded: 3_912, failed: 212, dead: 44 },
   };
 
   const minute = (i: number): Api.HistoryBin => {
@@ -258,6 +260,8 @@ export function night(now: number) {
     return {
       at: ago(i * MINUTE),
       enqueued: 60,
+      run_ms: [],
+      wait_ms: [],
       succeeded: Math.round((52 + 236 * evening) * (0.9 + 0.2 * ((i * 7) % 10) * 0.1)),
       failed: failed + died > 0 ? { answered: failed + died } : {},
       dead: died,
@@ -282,6 +286,10 @@ export function night(now: number) {
     return {
       code,
       target: `schedule:${code}`,
+      _id: code,
+      missed_slot_policy: 'run_once',
+      created_at: ago(DAY),
+      updated_at: ago(DAY),
       cron,
       timezone: '+07:00',
       enabled: true,
@@ -330,7 +338,17 @@ export function night(now: number) {
     }),
     auditEntry(9.2 * HOUR, 'mara', 'target.pause', 'kafka:stock-levels', { reason: 'broker upgrade until 20:00' }),
     auditEntry(10.7 * HOUR, 'lena', 'job.skip', '65f0b4f0a9d04e11c7a02a31', {
-      jobs: [{ _id: '1', target: 'kafka:orders', key: 'DO-47102' }],
+      jobs: [
+        {
+          _id: '1',
+          target: 'kafka:orders',
+          key: 'DO-47102',
+          code: 'orders',
+          dedupe_key: 'DO-47102:1',
+          version: 1,
+          status: 'DEAD',
+        },
+      ],
       reason: 'version 9 went out by hand',
     }),
     auditEntry(16 * HOUR, 'ada', 'schedule.override', 'reminder_mails', {
@@ -349,7 +367,14 @@ export function night(now: number) {
     {
       target: 'kafka:orders',
       key: 'DO-48198',
-      head: { _id: jobs.find(({ key }) => key === 'DO-48198')!._id, code: 'orders', version: 5, attempts: 0 },
+      partition: 17,
+      head: {
+        crashes: 0,
+        _id: jobs.find(({ key }) => key === 'DO-48198')!._id,
+        code: 'orders',
+        version: 5,
+        attempts: 0,
+      },
       reason: 'behind_dead',
       last_error: 'in flight when its partition was taken over',
       followers: countOf(3),
@@ -357,7 +382,14 @@ export function night(now: number) {
     {
       target: 'http:invoices',
       key: 'DO-48361',
-      head: { _id: jobs.find(({ key }) => key === 'DO-48361')!._id, code: 'invoices', version: 1, attempts: 3 },
+      partition: 17,
+      head: {
+        crashes: 0,
+        _id: jobs.find(({ key }) => key === 'DO-48361')!._id,
+        code: 'invoices',
+        version: 1,
+        attempts: 3,
+      },
       until: soon(105 * SECOND),
       reason: 'retry',
       last_error: '503: try again later',
@@ -366,7 +398,14 @@ export function night(now: number) {
     {
       target: 'email:customers',
       key: 'C-20114',
-      head: { _id: jobs.find(({ key }) => key === 'C-20114')!._id, code: 'customers', version: 1, attempts: 0 },
+      partition: 17,
+      head: {
+        crashes: 0,
+        _id: jobs.find(({ key }) => key === 'C-20114')!._id,
+        code: 'customers',
+        version: 1,
+        attempts: 0,
+      },
       until: soon(6 * HOUR),
       reason: 'scheduled',
       followers: countOf(1),

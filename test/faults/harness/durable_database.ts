@@ -40,7 +40,7 @@ export class RestartableMongod {
   /** Resolves when the server accepts commands. */
   async start(): Promise<void> {
     const { binary, home, port } = this;
-    this.server = recordOf(await runMongod({ binary, home, port, leashed: true }));
+    this.server = recordOf(await runMongod({ binary, home, port, exitWithParent: true }));
   }
 
   async close(): Promise<void> {

@@ -195,7 +195,7 @@ describe('clock sync', () => {
     const { pod, response } = await startWithDatabaseClock();
     response.ms = 2_300;
     for (let beat = 0; beat < 2; beat++) await pod.leases.heartbeat();
-    await expect(pod.leases.heartbeat()).rejects.toThrow("the database's time"); // every later heartbeat fails too
+    await expect(pod.leases.heartbeat()).rejects.toThrow('cannot sync with the database clock'); // every later heartbeat fails too
     const paused = { state: 'paused', since: pod.now(), reason: 'wrong amounts', by: 'admin' } as const;
     await pod.collections.targets.insertOne({ _id: 'pay:card', ...paused });
     const heartbeat = pod.module.get(Heartbeat);

@@ -202,7 +202,9 @@ describe('lossy targets', () => {
   it.each(['off', 'manual'] as const)('queues the job but does not run it with workers %s', async (workers) => {
     const a = await pod({ workers });
     await a.sideEffect.enqueue(T, 1);
-    await expect(waitFor('it is taken', async () => (await waiting()) === 0, 500)).rejects.toThrow('not within');
+    await expect(waitFor('it is taken', async () => (await waiting()) === 0, 500)).rejects.toThrow(
+      'timed out after 500 ms waiting for',
+    );
     const clients = String(await redis.client('LIST'));
     expect(clients).not.toMatch(/cmd=brpoplpush/);
     expect(clients.match(/name=sidelane-lossy/g)).toHaveLength(1);

@@ -119,7 +119,7 @@ describe('SIGTERM', () => {
     await app.stop();
     const { host } = app;
     expect(host.said('ended').sort()).toEqual(host.said('started').sort());
-    expect(host.said('called_off')).toEqual([]);
+    expect(host.said('aborted')).toEqual([]);
     const late = host.lines().filter(({ what, at }) => what === 'started' && at !== undefined && at > 400);
     expect(late).toEqual([]);
     const left = await app.jobs();
@@ -130,7 +130,7 @@ describe('SIGTERM', () => {
 
   it('finishes the running job of a key and does not start the next ones', async () => {
     const app = startApp({ handler: '700', graceMs: 8_000 });
-    expect(await app.post('fast:sequence', 'K', { rows: 4 })).toBe(201);
+    expect(await app.post('fast:sequence', 'K', { count: 4 })).toBe(201);
     await waitFor('the first job', () => app.host.said('started').length > 0, 30_000);
     await app.stop();
     expect(app.host.said('ended')).toEqual(app.host.said('started'));
@@ -163,7 +163,7 @@ describe('SIGTERM', () => {
     }
     await ending;
     expect(app.host.said('ended').sort()).toEqual(LANES);
-    expect(app.host.said('called_off')).toEqual([]);
+    expect(app.host.said('aborted')).toEqual([]);
     expect(await app.jobs()).toEqual([]);
     await app.expectReleased();
   }, 120_000);
@@ -172,7 +172,7 @@ describe('SIGTERM', () => {
     const app = startApp({ handler: 'endless', graceMs: 1_500 });
     await app.run();
     await app.stop();
-    expect(app.host.said('called_off').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
+    expect(app.host.said('aborted').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
     const [fastAgain, fastOnce, longAgain, longOnce] = await app.jobs();
     for (const job of [fastAgain, fastOnce]) expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
     // The fast-lane jobs keep their in-flight markers, so the next owner of the partition recovers them.

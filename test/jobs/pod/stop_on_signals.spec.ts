@@ -42,11 +42,17 @@ describe('on a signal', () => {
       '10',
       'once',
       0,
-      ['stopped', 'the host is done'],
+      ['stopped', 'application stopped'],
     ],
-    ['the application has a listener, lets the application exit', '10', 'always', 7, ['stopped', 'the host is done']],
+    [
+      'the application has a listener, lets the application exit',
+      '10',
+      'always',
+      7,
+      ['stopped', 'application stopped'],
+    ],
     ['another application closes first, still stops the engine', '600', 'nest', 0, ['stopped']],
-    ['only signal-exit listens, exits and runs its hook', '100', 'signal_exit', 0, ['stopped', 'its hook ran']],
+    ['only signal-exit listens, exits and runs its hook', '100', 'signal_exit', 0, ['stopped', 'exit hook ran']],
   ])(
     'when %s',
     async (_, stops, others, code, lines) => {
@@ -62,7 +68,7 @@ describe('on a signal', () => {
     const port = Number(/port (\d+)/.exec(child.output())![1]);
     const pendingRequest = request({ port, host: '127.0.0.1', method: 'POST', agent: new Agent({ keepAlive: true }) });
     pendingRequest.write('half of it');
-    await child.said('asked');
+    await child.said('request received');
     const ended = child.end('SIGTERM');
     await waitFor('the port', () => canListen(port));
     expect(child.output()).not.toContain('stopped');

@@ -26,7 +26,7 @@ afterAll(() => dropAndClose(connection));
 
 it('keeps every engine query within its budget', () => {
   expect(results.length).toBeGreaterThan(100);
-  expect(results.filter(({ faults }) => faults.length > 0)).toEqual([]);
+  expect(results.filter(({ problems }) => problems.length > 0)).toEqual([]);
 });
 
 describe('the query plan check reports', () => {
@@ -38,7 +38,7 @@ describe('the query plan check reports', () => {
     ['an unexpected index', { filter: due, hint: 'in_order', limit: 2 }, 'reads index in_order'],
     ['too many examined documents', { filter: due, hint: 'due_fast' }, 'examines more than 2'],
   ])('%s', async (_, query, problem) => {
-    expect((await judge(connection, { find: 'jobs', ...query })).faults).toContain(problem);
+    expect((await judge(connection, { find: 'jobs', ...query })).problems).toContain(problem);
   });
 
   it.each([
@@ -46,14 +46,17 @@ describe('the query plan check reports', () => {
     { delete: 'jobs', deletes: [{ q: { _id: 1, target: { $in: ['a', 'b'] } }, limit: 0 }] },
     { findAndModify: 'jobs', query: { _id: 1 }, remove: true },
   ])('a write without the shard key: %j', async (command) => {
-    expect((await judge(connection, command)).faults).toContain('writes without the shard key');
+    expect((await judge(connection, command)).problems).toContain('writes without the shard key');
   });
 });
 
 it('reports a query without a budget, and a budget without a query', () => {
   const [first, ...others] = strayLines([{ find: 'jobs', filter: { bytes: 7 } }]);
-  expect(first).toEqual({ query: 'find jobs bytes', faults: ['has no budget in budgets.ts'] });
-  expect(others).toContainEqual({ query: 'find schedules target', faults: ['is in budgets.ts, and nobody sends it'] });
+  expect(first).toEqual({ query: 'find jobs bytes', problems: ['has no entry in query_budgets.ts'] });
+  expect(others).toContainEqual({
+    query: 'find schedules target',
+    problems: ['is listed in query_budgets.ts but never sent'],
+  });
 });
 
 it('sends database commands only from store files', () => {

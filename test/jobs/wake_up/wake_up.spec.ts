@@ -89,7 +89,9 @@ describe('wake-ups between pods', () => {
   it('leaves the job until the next poll if hints are off', async () => {
     const { a, b, keyOfB } = await startTwoPods({ ...slowPolling(), hints: 'off' });
     await a.sideEffect.enqueue(FAST, 1, { key: keyOfB });
-    await expect(waitFor('it ran', () => starts.length === 1, 1_000)).rejects.toThrow('not within');
+    await expect(waitFor('it ran', () => starts.length === 1, 1_000)).rejects.toThrow(
+      'timed out after 1000 ms waiting for',
+    );
     expect([...a.eventsOf('hinted'), ...b.eventsOf('hinted')]).toEqual([]);
     expect(String(await redis.client('LIST'))).not.toMatch(/name=sidelane/);
   });

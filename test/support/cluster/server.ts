@@ -80,7 +80,7 @@ export class Server {
       logFile: join(this.folder, 'server.log'),
       ready: /"Waiting for connections"/,
       deadlineMs: START_TIMEOUT_MS,
-      leashed: true,
+      exitWithParent: true,
     });
     this.process = recordOf(pid);
     this.up = true;

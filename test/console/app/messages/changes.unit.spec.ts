@@ -65,7 +65,7 @@ describe('the retry dialog', () => {
     );
     const unseen = { ...facts, newer: { ...facts.newer, count: 0 }, target: healthy };
     expect(texts(unseen)[1]).toContain('A newer version of the same key may have been sent.');
-    const kept = { max_attempts: 6, retry_delays_ms: [], timeout_ms: 1, keep_done_ms: DAY };
+    const kept = { max_in_flight: 1, max_attempts: 6, retry_delays_ms: [], timeout_ms: 1, keep_done_ms: DAY };
     const keeps = { ...unseen, target: { ...healthy, settings: kept } };
     expect(texts(keeps)).toHaveLength(2);
     // The check is inconclusive if the retention has expired, not all jobs were checked, or the search was truncated.
@@ -320,11 +320,20 @@ describe('the audit log', () => {
     ['skipped 1 dead job in x:y with “422”', entry('jobs.skip', { subject: '{"target":"x:y","error":"422"}' })],
     [
       'retried 2 dead jobs in a:b',
-      entry('jobs.retry', { count: 2, subject: '{"ids":[]}', jobs: [{ _id: '1', target: 'a:b' }] }),
+      entry('jobs.retry', {
+        count: 2,
+        subject: '{"ids":[]}',
+        jobs: [{ code: 'ship', dedupe_key: 'ship:1', version: 1, status: 'DEAD', _id: '1', target: 'a:b' }],
+      }),
     ],
     [
       'skipped a job in x:y with key DO-1',
-      entry('job.skip', { subject: '65f0', jobs: [{ _id: '1', target: 'x:y', key: 'DO-1' }] }),
+      entry('job.skip', {
+        subject: '65f0',
+        jobs: [
+          { code: 'ship', dedupe_key: 'ship:1', version: 1, status: 'DEAD', _id: '1', target: 'x:y', key: 'DO-1' },
+        ],
+      }),
     ],
     ['retried the job 65f0', entry('job.retry', { subject: '65f0' })],
     ['paused x:y', entry('target.pause')],

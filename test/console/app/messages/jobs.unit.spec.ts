@@ -28,6 +28,8 @@ const job = (status: Status, more: Partial<JobDetail> = {}): JobDetail => ({
   target: 'http:invoices',
   lane: 'fast',
   key: 'DO-1',
+  order_key: 'DO-1',
+  priority: 2,
   partition: 17,
   version: 7,
   dedupe_key: 'invoice:DO-1:7',
@@ -181,7 +183,7 @@ describe('the job detail page', () => {
       job('RUNNING', {
         started_at: ago(8 * MINUTE),
         claimed_by: 'jobs-1:1:3',
-        progress: { percent: 64.8, note: 'page 41' },
+        progress: { at: ago(0), percent: 64.8, note: 'page 41' },
       }),
       'The invoice for DO-1 is running.',
       'Running since 03:06 on jobs-1. Progress: 64% (page 41).',

@@ -18,7 +18,7 @@ const overview = (more: Partial<Overview> = {}): Overview => ({
   targets: [],
   pods: [],
   partitions: [],
-  last_hour: { succeeded: 3_912, failed: 0, dead: 0 },
+  last_hour: { enqueued: 0, succeeded: 3_912, failed: 0, dead: 0 },
   ...more,
 });
 
@@ -55,7 +55,7 @@ describe('the overview summary', () => {
     [0, 'No jobs succeeded in the last hour.'],
     [1, '1 job succeeded in the last hour.'],
   ])('reports %i successful jobs: %s', (succeeded, text) => {
-    const last_hour = { succeeded, failed: 0, dead: 0 };
+    const last_hour = { enqueued: 0, succeeded, failed: 0, dead: 0 };
     expect(overviewLead(overview({ needs: [NO_PODS], last_hour }), night)).toBe(text);
   });
 
@@ -142,7 +142,7 @@ describe('issue texts', () => {
     ],
     [
       'a target with a backlog',
-      { kind: 'backlog', target: 'a', oldest_due_at: ago(12 * MINUTE), waiting: countOf(900) },
+      { kind: 'backlog', since: ago(12 * MINUTE), target: 'a', oldest_due_at: ago(12 * MINUTE), waiting: countOf(900) },
       'Jobs are overdue',
       '900 jobs are waiting. The oldest was due 12 min ago',
     ],

@@ -147,12 +147,14 @@ describe('target texts', () => {
       max_attempts: 6,
       retry_delays_ms: [MINUTE, 2 * MINUTE],
       timeout_ms: 15_000,
+      max_in_flight: 1,
       rate_limit: { limit: 50, window_ms: MINUTE },
     };
     expect(settingsWords(settings).map(([name, value]) => `${name}: ${plain(value)}`)).toEqual([
       'Attempts: 6, retry after 1 min, then every 2 min',
       'Timeout: 15 s',
       'Rate limit: 50 per minute per key',
+      'Max in flight: 1 job',
       'Keep done jobs: no',
       'Keep dead jobs: until retried or skipped',
     ]);
@@ -164,6 +166,10 @@ const schedule = (code: string, more: Partial<Schedule> = {}): Schedule => {
   return {
     code,
     target: `schedule:${code}`,
+    _id: code,
+    missed_slot_policy: 'run_once',
+    created_at: ago(HOUR),
+    updated_at: ago(HOUR),
     cron: '0 2 * * *',
     timezone: '+07:00',
     enabled: true,
@@ -305,7 +311,14 @@ describe('the schedule detail page', () => {
 
 describe('the run chart', () => {
   it('covers six hours in five-minute bins and counts a final failure only as dead', () => {
-    const minute = { enqueued: 0, succeeded: 10, failed: { answered: 3, unknown: 1 }, dead: 1 };
+    const minute = {
+      enqueued: 0,
+      succeeded: 10,
+      run_ms: [],
+      wait_ms: [],
+      failed: { answered: 3, unknown: 1 },
+      dead: 1,
+    };
     const bins = binsOf(
       [
         { ...minute, at: ago(MINUTE) },
