@@ -139,7 +139,7 @@ export class EnginePod implements WatchedPod {
   async newFastLane(): Promise<FastLaneWorker> {
     await this.heartbeat.stop();
     for (const owned of this.leases.readable()) owned.releasing = true;
-    await this.leases.releaseDry();
+    await this.leases.releaseFlagged();
     await this.acquireAllPartitions();
     return this.app.get(ModuleRef).create(FastLaneWorker);
   }

@@ -4,7 +4,7 @@ import { mongo } from 'mongoose';
 import { partitionOf } from '../../src/jobs/enqueue/enqueue_row.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import { deathOf, type DeathClass } from '../../src/jobs/policy/deaths.js';
-import { nothing } from '../../src/jobs/policy/history.js';
+import { emptyHistoryCounts } from '../../src/jobs/policy/history.js';
 import type { JobsCollections } from '../../src/jobs/store/collections.js';
 import { addToHistory } from '../../src/jobs/store/history.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
@@ -53,7 +53,7 @@ const retried: Fields = ({ n, now }) => {
 const dead =
   (target: string, cause: DeathClass, error: string): Fields =>
   ({ n, created_at }) => {
-    const last_error = error.reoffset('#', String(n));
+    const last_error = error.replace('#', String(n));
     const death = deathOf({ target, code: target }, cause, last_error);
     return { status: 'DEAD', attempts: 6, last_error, death, closed_at: after(created_at, HOUR_MS) };
   };
@@ -150,7 +150,7 @@ async function loadAudit({ audit }: JobsCollections, now: Date): Promise<void> {
 /** Inserts one day of per-minute statistics. */
 async function loadHistory(collections: JobsCollections, now: Date): Promise<void> {
   const targets = ['', ...FIXTURE_TARGETS.fast, ...FIXTURE_TARGETS.long];
-  const happened = { ...nothing(), enqueued: 60, succeeded: 58, dead: 1, failed: { answered: 2 } };
+  const happened = { ...emptyHistoryCounts(), enqueued: 60, succeeded: 58, dead: 1, failed: { answered: 2 } };
   for (let ago = DAY_MS; ago > 0; ago -= HOUR_MS) {
     const minutes = Array.from({ length: 60 }, (_, minute) => after(now, minute * MINUTE_MS - ago));
     const all = minutes.flatMap((at) => targets.map((target) => ({ target, at, happened })));

@@ -21,7 +21,7 @@ const DRIVER_FIELDS = /^(\$.*|lsid|txnNumber|startTransaction|autocommit|writeCo
 
 export async function plansOf(connection: Connection, work: () => Promise<unknown>): Promise<Plan[]> {
   const commands: Command[] = [];
-  const stop = record(connection, commands);
+  const stop = recordCommands(connection, commands);
   await work().finally(stop);
   const plans: Plan[] = [];
   for (const command of commands) plans.push(await explain(connection, command));
@@ -32,7 +32,7 @@ export async function plansOf(connection: Connection, work: () => Promise<unknow
  * Appends each explainable command on this connection to `into`, until the returned function is called. Bulk writes are
  * split into single statements, because MongoDB explains only one at a time.
  */
-export function record(connection: Connection, into: Command[]): () => void {
+export function recordCommands(connection: Connection, into: Command[]): () => void {
   const listen = ({ commandName, command }: mongo.CommandStartedEvent): void => {
     if (!EXPLAINABLE.has(commandName)) return;
     const bare = Object.fromEntries(Object.entries(command).filter(([name]) => !DRIVER_FIELDS.test(name)));
@@ -46,10 +46,10 @@ export function record(connection: Connection, into: Command[]): () => void {
 }
 
 export async function explain(connection: Connection, command: Command): Promise<Plan> {
-  return read(await connection.db!.command({ explain: command, verbosity: 'executionStats' }));
+  return parsePlan(await connection.db!.command({ explain: command, verbosity: 'executionStats' }));
 }
 
-export function read(reply: Command): Plan {
+export function parsePlan(reply: Command): Plan {
   const parts = partsOf(reply);
   const nodes = parts.flatMap(({ queryPlanner: { winningPlan } }) => flatten(winningPlan.queryPlan ?? winningPlan));
   const sum = (name: string): number =>

@@ -5,14 +5,14 @@ import { ApiTags } from '@nestjs/swagger';
 import { AppModule } from '../../src/app.module.js';
 import { JobTargetsRegistry, SideEffectService } from '../../src/index.js';
 import { Schedule, SchedulesService } from '../../src/entries/schedules.js';
-import { PARTNERS, rowsToShow } from './partners.js';
+import { EXAMPLE_TARGETS, exampleJobs } from './partners.js';
 
 @Injectable()
 class ExampleTargets implements OnModuleInit {
   constructor(@Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry) {}
 
   onModuleInit(): void {
-    for (const target of PARTNERS) this.targets.register(target);
+    for (const target of EXAMPLE_TARGETS) this.targets.register(target);
   }
 }
 
@@ -38,7 +38,7 @@ class SeedController {
   @Post('seed')
   @HttpCode(200)
   async seed(): Promise<{ added: number }> {
-    const results = await this.sideEffect.enqueueMany(rowsToShow());
+    const results = await this.sideEffect.enqueueMany(exampleJobs());
     await this.schedules.set({
       target: 'reminders:send',
       name: 'customer 17',

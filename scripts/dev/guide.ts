@@ -2,14 +2,18 @@
 import { styleText } from 'node:util';
 import { TOPICS } from '../demo/receiver.js';
 import type { DevPod } from './pod.process.js';
-import type { Seen } from './sights.js';
+import type { ExampleCommand } from './sights.js';
 
 const NEW_ORDER = `{"delivery_no":"DO-'$RANDOM'","channel":"retail","recipient":"Ada Brown","items":[{"sku":"TEA-250G","quantity":1}]}`;
 
 /** Indents a command and dims it in a terminal, so that the descriptions stand out. */
 const command = (text: string): string => `    ${process.stdout.isTTY ? styleText('dim', text) : text}`;
 
-export function guide(pods: readonly DevPod[], env: Record<string, string>, examples: readonly Seen[]): string {
+export function startupMessage(
+  pods: readonly DevPod[],
+  env: Record<string, string>,
+  examples: readonly ExampleCommand[],
+): string {
   const [first] = pods;
   const receiver = env['EVENTS_URL']
     ? `Events   ${env['EVENTS_URL']}, a local HTTP receiver in place of Kafka`

@@ -11,10 +11,10 @@ import { promisify } from 'node:util';
 import { freePort } from '../services/loopback.port.js';
 import { ServiceMissingError } from '../services/services.js';
 import { devEnvironment } from './environment.js';
-import { guide } from './guide.js';
+import { startupMessage } from './guide.js';
 import { DevPod } from './pod.process.js';
 import { seed } from './seed.js';
-import { lookAround } from './sights.js';
+import { waitForExamples } from './sights.js';
 import { nextChange } from './source.watch.js';
 
 const SOURCES = (process.env['DEV_SOURCES'] ?? 'src,scripts/dev').split(',').filter(Boolean);
@@ -41,7 +41,7 @@ async function serve(): Promise<never> {
   const [started] = await Promise.all([Promise.all(pods.map((pod) => pod.start())), buildConsole()]);
   if (started.includes(false)) throw new Error('the pods did not start');
   await seed(pods[0]!.url);
-  log(guide(pods, env, await lookAround(pods[0]!.url)));
+  log(startupMessage(pods, env, await waitForExamples(pods[0]!.url)));
   startupOutput = undefined;
   for (let change = nextChange(SOURCES); ;) {
     const file = await change;
@@ -76,6 +76,6 @@ try {
   log(`${startupOutput?.join('') ?? ''}${error instanceof ServiceMissingError ? error.message : String(error)}`);
   process.exitCode = 1;
 }
-const exitStatuses = await Promise.all(pods.map((pod) => pod.end()));
+const exitStatuses = await Promise.all(pods.map((pod) => pod.close()));
 if (exitStatuses.length > 0) log(`pods exited with ${exitStatuses.join(', ')}`);
 process.exit();

@@ -25,7 +25,7 @@ const writeReport: JobHandler = async (_, { progress, signal }) => {
   }
 };
 
-export const PARTNERS: readonly JobTargetOptions[] = [
+export const EXAMPLE_TARGETS: readonly JobTargetOptions[] = [
   { name: 'reminders:send', lane: 'fast', handler: succeeds },
   /** An example of an admin pause. seed.ts pauses this target at startup. */
   { name: 'mails:send', lane: 'fast', handler: succeeds },
@@ -76,7 +76,7 @@ function job(target: string, delivery_no: string, options: EnqueueOptions = {}):
   return { target, payload: { delivery_no }, key: delivery_no, dedupe_key, ...options };
 }
 
-export function rowsToShow(): EnqueueItem[] {
+export function exampleJobs(): EnqueueItem[] {
   return [
     job('reminders:send', 'DO-1001', { delay_ms: 2 * HOUR }),
     job('reminders:send', 'DO-1002', { delay_ms: 24 * HOUR }),

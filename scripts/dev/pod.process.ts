@@ -58,7 +58,7 @@ export class DevPod {
   }
 
   /** Stops the pod permanently. A restart that is in progress will not start it again. */
-  end(): Promise<string> {
+  close(): Promise<string> {
     this.closed = true;
     return this.stop();
   }

@@ -59,7 +59,7 @@ const EXAMPLES: readonly Example[] = [
   ),
 ];
 
-export interface Seen {
+export interface ExampleCommand {
   description: string;
   /** The `curl` command that fetches the example. */
   curl: string;
@@ -68,7 +68,7 @@ export interface Seen {
 }
 
 /** Polls each example until its data is ready or `READY_TIMEOUT_MS` has passed. */
-export async function lookAround(origin: string): Promise<Seen[]> {
+export async function waitForExamples(origin: string): Promise<ExampleCommand[]> {
   const deadline = performance.now() + READY_TIMEOUT_MS;
   return Promise.all(
     EXAMPLES.map(async ({ description, path, isReady }) => {

@@ -10,22 +10,22 @@ import { LaneChange } from '../../src/jobs/gates/lane_change.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
 import { RetentionWorker } from '../../src/jobs/pod/retention.worker.js';
 import {
-  backToFastLane,
-  bringToFastLane,
+  revertToFastLane,
+  moveJobsToFastLane,
   findLocked,
-  readPlaces,
-  toLongLane,
+  readOrderingFields,
+  moveSliceToLongLane,
 } from '../../src/jobs/store/lane_change.store.js';
-import { claimEach, findPlaceHolders, letClaimsEnd } from '../../src/jobs/store/long_lane.store.js';
+import { claimEach, findSlotHolders, expireClaimsAt } from '../../src/jobs/store/long_lane.store.js';
 import { freeRateTickets } from '../../src/jobs/store/rate_limit.store.js';
 import { trimDead } from '../../src/jobs/store/retention.store.js';
-import { readMarks } from '../../src/admin/store/change_feed.store.js';
-import { podsWith, SCHEDULES_COLLECTIONS } from '../../src/schedules/schedules.store.js';
+import { readChangeTokens } from '../../src/admin/store/change_feed.store.js';
+import { findPodsWithTarget, SCHEDULES_COLLECTIONS } from '../../src/schedules/schedules.store.js';
 import { SchedulesTick } from '../../src/schedules/schedules_tick.js';
 import { AdminApp } from '../../test/support/admin_app.js';
 import type { TestDatabase } from '../../test/support/pod.js';
-import { declares, Slots } from '../../test/support/schedule_pod.js';
-import { record, type Command } from '../bench/query_plans.js';
+import { provideSchedules, SlotRecorder } from '../../test/support/schedule_pod.js';
+import { recordCommands, type Command } from '../bench/query_plans.js';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -43,7 +43,7 @@ const OPTIONS = {
  * and to simulate writes by other pods.
  */
 export async function runApplication(database: TestDatabase, external: Connection, sent: Command[]): Promise<void> {
-  const stop = record(external, sent);
+  const stop = recordCommands(external, sent);
   await prepareDatabase(external, { ...sidelane.JOBS_DEFAULTS, partitions: OPTIONS.partitions }, new JobsEvents());
   stop();
   // Store an outdated definition of the schedule, so that startup has to update it.
@@ -61,17 +61,17 @@ export async function runApplication(database: TestDatabase, external: Connectio
       lose: () => external.collection('jobs').updateOne({ dedupe_key }, { $set: { claim_token: 'another' } }),
       wait: () => {
         admin.clock.advance(MINUTE);
-        return admin.pod.keeper.look();
+        return admin.pod.claimRenewal.poll();
       },
     };
     for (const step of (payload as { steps?: string[] }).steps ?? []) await steps[step]!();
   };
-  const slots = new Slots();
+  const slots = new SlotRecorder();
   const admin: AdminApp = await AdminApp.start(database, {
     jobs: OPTIONS,
     imports: [SchedulesModule.forRoot(), MetricsModule.forRoot()],
     providers: [
-      declares([
+      provideSchedules([
         slots.declaration('hourly', '0 * * * *', { missed_slot_policy: 'skip' }),
         slots.declaration('daily', '0 1 * * *', { missed_slot_policy: 'run_once' }),
       ]),
@@ -91,7 +91,7 @@ export async function runApplication(database: TestDatabase, external: Connectio
         running_per: 'key',
       },
     ],
-    setUp: (app) => void record(app.get<Connection>(getConnectionToken()), sent),
+    setUp: (app) => void recordCommands(app.get<Connection>(getConnectionToken()), sent),
   });
   await exerciseFastLane(admin);
   await exerciseLongLane(admin);
@@ -173,13 +173,13 @@ async function exerciseLongLane(admin: AdminApp): Promise<void> {
     { ...abandoned, target: 'orders:once', started_at: at },
     { ...abandoned, cancel_requested: { at, actor: 'ada', reason: 'no' } },
   ]);
-  await letClaimsEnd(admin.pod.collections, [gone], { lease_until: at, interrupted_at: at });
+  await expireClaimsAt(admin.pod.collections, [gone], { lease_until: at, interrupted_at: at });
   await claimEach(admin.pod.collections, [gone], { pod: 'a', token: 'a', now: at, until: at, limited: [] });
-  await findPlaceHolders(admin.pod.collections, ['yearly']);
+  await findSlotHolders(admin.pod.collections, ['yearly']);
   await sweeper.sweep();
   // Each of these jobs is in the wrong lane for its target.
   await admin.insertMany([{ lane: 'long' }, { target: 'reports:build' }]);
-  await admin.app.get(LaneChange).follow();
+  await admin.app.get(LaneChange).moveMisplacedJobs();
   await exerciseLaneChange(admin);
 }
 
@@ -188,13 +188,13 @@ async function exerciseLaneChange({ pod }: AdminApp): Promise<void> {
   const slice = { target: 'orders:ship', partition: 0, limit: SMALL_LIMIT, except: [] };
   await findLocked(pod.collections, slice);
   const movedIds = await pod.host.inTransaction(async ({ session }) => {
-    const moved = await toLongLane(session, pod.host, slice);
+    const moved = await moveSliceToLongLane(session, pod.host, slice);
     const ids = moved.map(({ _id }) => _id);
-    await backToFastLane(session, pod.host, moved);
+    await revertToFastLane(session, pod.host, moved);
     return ids;
   });
-  await bringToFastLane(pod.collections, [{ _id: new Types.ObjectId(), target: slice.target }]);
-  await readPlaces(pod.collections, movedIds);
+  await moveJobsToFastLane(pod.collections, [{ _id: new Types.ObjectId(), target: slice.target }]);
+  await readOrderingFields(pod.collections, movedIds);
 }
 
 async function exercisePauses(admin: AdminApp): Promise<void> {
@@ -214,8 +214,8 @@ async function exercisePauses(admin: AdminApp): Promise<void> {
     await pause.refresh();
   }
   // An admin pauses the target during an automatic pause. The pod discovers this when it tries to probe.
-  pause.down('orders:ship', 'a job', new Error('down'));
-  await pause.written();
+  pause.reportDown('orders:ship', 'a job', new Error('down'));
+  await pause.flush();
   await admin.post('/targets/orders:ship/pause', { reason: 'rest' }).expect(200);
   admin.clock.advance(MINUTE);
   await pause.pass('orders:ship');
@@ -269,9 +269,9 @@ async function exerciseAdminRoutes(admin: AdminApp): Promise<void> {
   }
   const ship = { target: 'orders:ship', from: '2020-01-01T00:00:00Z' };
   await admin.pod.history.write();
-  await readMarks(admin.pod.host);
+  await readChangeTokens(admin.pod.host);
   await trimDead(admin.pod.host, 'reports:build', 0);
-  await podsWith(admin.app.get(SCHEDULES_COLLECTIONS), 'reports:build', admin.clock.now());
+  await findPodsWithTarget(admin.app.get(SCHEDULES_COLLECTIONS), 'reports:build', admin.clock.now());
   const { body: pods } = await admin.get('/pods').expect(200);
   const pod = encodeURIComponent((pods as { data: { pod: string }[] }).data[0]!.pod);
   const posts: [path: string, body: object, status?: number][] = [

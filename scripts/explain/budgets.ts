@@ -146,14 +146,14 @@ const KEY_SKIPPING_QUERY = 'find jobs code lane next_run_at priority status targ
 const BY_ID = ['_id_', 'admin'];
 
 /** Returns the ways in which the plan violates its budget, or an empty array. */
-export function faultsOf(command: Command, plan: Plan): string[] {
+export function findPlanProblems(command: Command, plan: Plan): string[] {
   const query = queryOf(command);
   const served = selectsById(command)
     ? BY_ID
     : Object.keys(SERVED_BY).filter((name) => SERVED_BY[name]!.includes(query));
   if (served.includes('none')) return [];
   const unexpected = served.length === 0 ? [] : plan.indexes.filter((index) => !served.includes(index));
-  const maxExamined = 2 * askedFor(command);
+  const maxExamined = 2 * countRequested(command);
   const keys = query === KEY_SKIPPING_QUERY ? 0 : plan.keys - 1; // a range scan reads one extra key to find its end
   return [
     ...(plan.indexes.length === 0 || plan.stages.includes('COLLSCAN') ? ['scans the collection'] : []),
@@ -171,7 +171,7 @@ function lacksShardKey(command: Command): boolean {
 }
 
 /** Finds queries that are missing from `SERVED_BY`, and entries that no command used. */
-export function strayLines(commands: readonly Command[]): { query: string; problems: string[] }[] {
+export function findBudgetMismatches(commands: readonly Command[]): { query: string; problems: string[] }[] {
   const sent = new Set(commands.filter((command) => !selectsById(command)).map(queryOf));
   const listed = new Set(Object.values(SERVED_BY).flat());
   const unknown = [...sent].filter((query) => !listed.has(query));
@@ -192,7 +192,7 @@ export function queryOf(command: Command): string {
 }
 
 /** Returns how many documents a command requests: its limit, or else the length of its longest `$in` list. */
-export function askedFor(command: Command): number {
+export function countRequested(command: Command): number {
   return subqueriesOf(command).reduce((sum, { filter, limit }) => {
     const named = Object.values(filter).map((value: { $in?: unknown[] } | null) => value?.$in?.length ?? 1);
     return sum + (limit ?? Math.max(1, ...named));

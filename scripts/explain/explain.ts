@@ -4,27 +4,27 @@ import type { TestDatabase } from '../../test/support/pod.js';
 import { explain, type Command, type Plan } from '../bench/query_plans.js';
 import { runApplication } from './application.js';
 import { loadBacklog } from './backlog.js';
-import { askedFor, faultsOf, queryOf, strayLines } from './budgets.js';
-import { uncalledBy } from './store_calls.js';
+import { countRequested, findPlanProblems, queryOf, findBudgetMismatches } from './budgets.js';
+import { findUncalledStoreFunctions } from './store_calls.js';
 
-export interface Judged extends Partial<Plan> {
+export interface PlanCheck extends Partial<Plan> {
   readonly query: string;
   readonly requested?: number;
   readonly problems: readonly string[];
 }
 
 /** `database` must be new, and `connection` must point to it. The loaded documents remain there afterwards. */
-export async function explainEngine(database: TestDatabase, connection: Connection): Promise<Judged[]> {
+export async function explainEngine(database: TestDatabase, connection: Connection): Promise<PlanCheck[]> {
   const sent: Command[] = [];
-  const uncalled = await uncalledBy(() => runApplication(database, connection, sent));
+  const uncalled = await findUncalledStoreFunctions(() => runApplication(database, connection, sent));
   await loadBacklog(connection);
-  const results: Judged[] = [];
+  const results: PlanCheck[] = [];
   for (const command of new Map(sent.map((each) => [shapeOf(each), each])).values()) {
-    results.push(await judge(connection, command));
+    results.push(await checkQueryPlan(connection, command));
   }
   return [
     ...results,
-    ...strayLines(sent),
+    ...findBudgetMismatches(sent),
     ...uncalled.map((query) => ({
       query,
       problems: ['is never called; add a step that calls it to exercise_queries.ts'],
@@ -32,9 +32,14 @@ export async function explainEngine(database: TestDatabase, connection: Connecti
   ];
 }
 
-export async function judge(connection: Connection, command: Command): Promise<Judged> {
+export async function checkQueryPlan(connection: Connection, command: Command): Promise<PlanCheck> {
   const plan = await explain(connection, command);
-  return { query: queryOf(command), requested: askedFor(command), ...plan, problems: faultsOf(command, plan) };
+  return {
+    query: queryOf(command),
+    requested: countRequested(command),
+    ...plan,
+    problems: findPlanProblems(command, plan),
+  };
 }
 
 /**
@@ -42,5 +47,5 @@ export async function judge(connection: Connection, command: Command): Promise<J
  * numbers.
  */
 function shapeOf(command: Command): string {
-  return askedFor(command) + JSON.stringify(command).replace(/"[\da-fTZ:.-]{20,}"|\d+/g, '');
+  return countRequested(command) + JSON.stringify(command).replace(/"[\da-fTZ:.-]{20,}"|\d+/g, '');
 }

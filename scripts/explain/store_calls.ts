@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 
 const SOURCES = fileURLToPath(new URL('../../src', import.meta.url));
 
-export async function uncalledBy(work: () => Promise<unknown>): Promise<string[]> {
+export async function findUncalledStoreFunctions(work: () => Promise<unknown>): Promise<string[]> {
   const session = new Session();
   session.connect();
   await session.post('Profiler.enable');

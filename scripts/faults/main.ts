@@ -7,7 +7,7 @@
 //
 // `npm run faults -- large` runs the race and model suites at their large sizes instead.
 import { cpus, totalmem } from 'node:os';
-import { codeUnderTest } from '../../test/support/program.js';
+import { hashCodeUnderTest } from '../../test/support/program.js';
 import { runRound } from '../../test/faults/harness/run_round.js';
 import { SCENARIOS } from '../../test/faults/scenarios/index.js';
 import { asEnvironment, up } from '../services/services.js';
@@ -19,7 +19,7 @@ function describeMachine(): string {
   const [cpu] = cpus();
   const memory = Math.round(totalmem() / 2 ** 30);
   const now = new Date().toISOString().slice(0, 16);
-  return `${now} UTC, ${cpus().length} x ${cpu?.model.trim()}, ${memory} GB, Node ${process.version}, code ${codeUnderTest()}`;
+  return `${now} UTC, ${cpus().length} x ${cpu?.model.trim()}, ${memory} GB, Node ${process.version}, code ${hashCodeUnderTest()}`;
 }
 
 async function startServices(): Promise<void> {
@@ -34,7 +34,7 @@ if (process.argv[2] === 'large') {
 
 const code = await command(process.argv.slice(2), {
   scenarios: SCENARIOS,
-  code: codeUnderTest(),
+  code: hashCodeUnderTest(),
   prepare: startServices,
   run: runRound,
   print: (text) => console.log(text),

@@ -1,7 +1,7 @@
 // Finds the browser for the console's tests: `CHROMIUM`, an installed Chromium or Chrome, or Debian's package.
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { ensure, onPath } from './debian.packages.js';
+import { ensureProgram, onPath } from './debian.packages.js';
 import type { Log } from './services.types.js';
 import { withLock } from './state.lock.js';
 import { cacheFolder } from './state.store.js';
@@ -15,6 +15,6 @@ export async function findBrowser(log: Log): Promise<string> {
   // Another process may be installing the package, whose executable appears before its libraries.
   return withLock(join(cacheFolder(), 'chromium'), log, async () => {
     const installed = [...PROGRAMS.map((name) => onPath(name)), ...MACOS_APPS].find((path) => path && existsSync(path));
-    return installed ?? ensure('chromium', ['chromium'], log);
+    return installed ?? ensureProgram('chromium', ['chromium'], log);
   });
 }

@@ -45,13 +45,13 @@ function install(packages: string[], log: Log): Promise<void> {
 }
 
 /** Returns why the program is unavailable, or undefined if it is on the PATH or can be installed. */
-export function lacking(program: string, debianPackage = program): string | undefined {
+export function programUnavailable(program: string, debianPackage = program): string | undefined {
   if (onPath(program) !== undefined || mayInstall()) return undefined;
   return `no ${program} on the PATH (Debian package ${debianPackage})`;
 }
 
-export async function ensure(program: string, debianPackages: string[], log: Log): Promise<string> {
-  const missing = lacking(program, debianPackages[0]);
+export async function ensureProgram(program: string, debianPackages: string[], log: Log): Promise<string> {
+  const missing = programUnavailable(program, debianPackages[0]);
   if (missing !== undefined) throw new Error(missing);
   if (onPath(program) === undefined) await install(debianPackages, log);
   const found = onPath(program);

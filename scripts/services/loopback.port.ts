@@ -30,7 +30,7 @@ const PORT_PARITY = Number(process.env['JEST_WORKER_ID'] ?? 0) % 2;
 
 /** Returns the preferred port if it is free, otherwise a random free port. */
 export async function freePort(preferred = 0): Promise<number> {
-  let port = preferred !== 0 && !(await answers(preferred)) ? await tryListen(preferred) : undefined;
+  let port = preferred !== 0 && !(await isPortOpen(preferred)) ? await tryListen(preferred) : undefined;
   for (let tries = 0; port === undefined && tries < MAX_TRIES; tries++) {
     const candidate = 2 * randomInt(MIN_PORT / 2, MAX_PORT / 2) + PORT_PARITY;
     if (!reserved.has(candidate)) port = await tryListen(candidate);
@@ -40,7 +40,7 @@ export async function freePort(preferred = 0): Promise<number> {
   return port;
 }
 
-export function answers(port: number): Promise<boolean> {
+export function isPortOpen(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ port, host: LOOPBACK });
     const settle = (open: boolean): void => {

@@ -10,7 +10,7 @@ const POLL_MS = 25;
 export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Returns an opaque value for the start time of the process, or undefined if the process does not exist. */
-export function birthOf(pid: number): string | undefined {
+export function processStartTime(pid: number): string | undefined {
   return existsSync('/proc/self/stat') ? startTimeFromProc(pid) : startTimeFromPs(pid);
 }
 
@@ -38,13 +38,13 @@ function startTimeFromPs(pid: number): string | undefined {
   }
 }
 
-export function recordOf(pid: number): ProcessRecord {
-  const birth = birthOf(pid);
+export function identifyProcess(pid: number): ProcessRecord {
+  const birth = processStartTime(pid);
   if (birth === undefined) throw new Error(`process ${pid} exited immediately after starting`);
   return { pid, birth };
 }
 
-export const isAlive = (record: ProcessRecord): boolean => birthOf(record.pid) === record.birth;
+export const isAlive = (record: ProcessRecord): boolean => processStartTime(record.pid) === record.birth;
 
 /** Sends the signal if the recorded process is still alive. Returns whether it was sent. */
 export function signal(record: ProcessRecord, name: NodeJS.Signals): boolean {
@@ -74,7 +74,7 @@ function isSuspended(pid: number): boolean {
 }
 
 /** Signals the process and waits for it to exit. Sends SIGKILL after `STOP_GRACE_MS`. */
-export async function end(record: ProcessRecord, first: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+export async function terminateProcess(record: ProcessRecord, first: NodeJS.Signals = 'SIGTERM'): Promise<void> {
   if (!signal(record, first)) return;
   // A suspended process cannot handle the signal until it resumes.
   signal(record, 'SIGCONT');

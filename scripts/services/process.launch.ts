@@ -3,7 +3,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
-import { end, pause, recordOf } from './process.birth.js';
+import { terminateProcess, pause, identifyProcess } from './process.birth.js';
 
 export interface Launch {
   command: string;
@@ -41,7 +41,7 @@ export async function launch(options: Launch): Promise<Launched> {
     if (ready !== null && child.pid !== undefined) return unrefChild(child, child.pid, ready);
     if (state.failure !== undefined) throw launchError(options, state.failure, output);
     if (Date.now() > deadline) {
-      if (child.pid !== undefined) await end(recordOf(child.pid), 'SIGKILL');
+      if (child.pid !== undefined) await terminateProcess(identifyProcess(child.pid), 'SIGKILL');
       throw launchError(options, `not ready after ${options.deadlineMs / 1000} s`, output);
     }
     await pause(POLL_MS);

@@ -1,9 +1,9 @@
 // Starts and stops one development service. Tries each provider in order, and reports all reasons if none works. Only
 // processes recorded in the state folder are reused or stopped.
 import { rememberFailures, recentFailure } from './failure.memo.js';
-import { answers, portOf } from './loopback.port.js';
-import { end, isAlive, recordOf, signal } from './process.birth.js';
-import type { ProcessRecord, Provider, Service, ServiceRecord, Workplace } from './services.types.js';
+import { isPortOpen, portOf } from './loopback.port.js';
+import { terminateProcess, isAlive, identifyProcess, signal } from './process.birth.js';
+import type { ProcessRecord, Provider, Service, ServiceRecord, ProviderContext } from './services.types.js';
 import { readRecord, removeRecord, writeRecord } from './state.store.js';
 
 export class ServiceMissingError extends Error {
@@ -11,17 +11,17 @@ export class ServiceMissingError extends Error {
 }
 
 /** Returns the service's record if its processes are alive and its port is open. */
-export async function running(service: Service, folder: string): Promise<ServiceRecord | undefined> {
+export async function findRunningService(service: Service, folder: string): Promise<ServiceRecord | undefined> {
   const record = readRecord(folder, service.name);
   if (record === undefined || !record.processes.every(isAlive)) return undefined;
   // Another checkout may have started the service with a provider that this version does not have.
   if (!service.providers.some(({ name }) => name === record.provider)) return undefined;
   // A test that was killed may have left the service frozen.
   for (const process of record.processes) signal(process, 'SIGCONT');
-  return (await answers(portOf(record.address))) ? record : undefined;
+  return (await isPortOpen(portOf(record.address))) ? record : undefined;
 }
 
-export async function start(service: Service, context: Workplace): Promise<ServiceRecord> {
+export async function start(service: Service, context: ProviderContext): Promise<ServiceRecord> {
   await stopAll(readRecord(context.folder, service.name)?.processes ?? []);
   removeRecord(context.folder, service.name);
   const failures = new Map<string, string>();
@@ -41,13 +41,17 @@ export async function start(service: Service, context: Workplace): Promise<Servi
 }
 
 /** Returns the record of the started service, or the reason why it failed to start. */
-async function tryProvider(service: Service, provider: Provider, context: Workplace): Promise<ServiceRecord | string> {
+async function tryProvider(
+  service: Service,
+  provider: Provider,
+  context: ProviderContext,
+): Promise<ServiceRecord | string> {
   try {
     const unavailable = await provider.unavailable(context);
     if (unavailable !== undefined) return unavailable;
     const began = performance.now();
     const { address, pids } = await provider.start(context);
-    const record: ServiceRecord = { provider: provider.name, address, processes: pids.map(recordOf) };
+    const record: ServiceRecord = { provider: provider.name, address, processes: pids.map(identifyProcess) };
     writeRecord(context.folder, service.name, record);
     context.log(`${service.title}: ${provider.name} at ${address}, ${seconds(began)} s`);
     return record;
@@ -72,5 +76,5 @@ export async function stop(service: Service, folder: string): Promise<boolean> {
 
 /** Stops the processes in sequence. Each process is listed before its dependencies. */
 async function stopAll(processes: ProcessRecord[]): Promise<void> {
-  for (const process of processes) await end(process, 'SIGINT');
+  for (const process of processes) await terminateProcess(process, 'SIGINT');
 }

@@ -1,7 +1,7 @@
 // Starts and stops MongoDB, Kafka and Redis for tests, demos and `npm run services`. `up` reuses running services and
 // returns their addresses. A lock ensures that concurrent calls start each service only once.
 import { forgetFailures } from './failure.memo.js';
-import { running, ServiceMissingError, start, stop } from './service.start.js';
+import { findRunningService, ServiceMissingError, start, stop } from './service.start.js';
 import { CATALOG, SERVICE_NAMES } from './services.catalog.js';
 import type { Log, Service, ServiceAddresses, ServiceName } from './services.types.js';
 import { withLock } from './state.lock.js';
@@ -68,7 +68,7 @@ async function collectAddresses(
 ): Promise<Service[]> {
   const missing: Service[] = [];
   for (const service of services) {
-    const address = fromEnvironment(service, config.env) ?? (await running(service, config.folder))?.address;
+    const address = fromEnvironment(service, config.env) ?? (await findRunningService(service, config.folder))?.address;
     if (address === undefined) missing.push(service);
     else addresses[service.key] = address;
   }
@@ -101,7 +101,7 @@ export async function status(names: ServiceName[], config: ServicesConfig = defa
 async function statusOf(service: Service, config: ServicesConfig): Promise<string> {
   const given = fromEnvironment(service, config.env);
   if (given !== undefined) return `${service.title}: ${given} (from ${service.variable})`;
-  const record = await running(service, config.folder);
+  const record = await findRunningService(service, config.folder);
   if (record !== undefined) {
     const pids = record.processes.map(({ pid }) => pid).join(', ');
     return `${service.title}: ${record.provider} at ${record.address} (pid ${pids})`;

@@ -25,7 +25,7 @@ export interface ServiceRecord {
 }
 
 /** `folder` holds the state that persists between runs: process records, logs and data. */
-export interface Workplace {
+export interface ProviderContext {
   folder: string;
   log: Log;
 }
@@ -33,8 +33,8 @@ export interface Workplace {
 export interface Provider {
   name: string;
   /** Returns why this provider cannot run on this machine, or undefined if it can. Must finish within seconds. */
-  unavailable(context: Workplace): Promise<string | undefined>;
-  start(context: Workplace): Promise<{ address: string; pids: number[] }>;
+  unavailable(context: ProviderContext): Promise<string | undefined>;
+  start(context: ProviderContext): Promise<{ address: string; pids: number[] }>;
 }
 
 export interface Service {

@@ -2,7 +2,7 @@
 // exited.
 import { linkSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isAlive, pause, recordOf } from './process.birth.js';
+import { isAlive, pause, identifyProcess } from './process.birth.js';
 import type { Log, ProcessRecord } from './services.types.js';
 
 const POLL_MS = 100;
@@ -10,7 +10,7 @@ const POLL_MS = 100;
 export async function withLock<T>(folder: string, log: Log, work: () => Promise<T>): Promise<T> {
   mkdirSync(folder, { recursive: true });
   const file = join(folder, 'lock');
-  const identity = JSON.stringify(recordOf(process.pid));
+  const identity = JSON.stringify(identifyProcess(process.pid));
   let logged = false;
   while (!tryAcquire(file, identity)) {
     if (!logged) log('waiting for another process that is setting up the services');

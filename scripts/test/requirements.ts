@@ -1,7 +1,7 @@
 // What some suites need besides MongoDB. Each function installs or starts it, and throws if this machine cannot.
 import { spawnSync } from 'node:child_process';
 import { findBrowser } from '../services/browser.js';
-import { ensure } from '../services/debian.packages.js';
+import { ensureProgram } from '../services/debian.packages.js';
 import { prepareKafka } from '../services/kafka/kafka.broker.js';
 import { asEnvironment, up, type ServiceName } from '../services/services.js';
 
@@ -17,9 +17,9 @@ export const REQUIREMENTS = {
   },
   /** For suites that stop or freeze their broker. */
   'a local Kafka': (): Promise<string> => prepareKafka(console.log),
-  kcat: (): Promise<string> => ensure('kcat', ['kcat'], console.log),
+  kcat: (): Promise<string> => ensureProgram('kcat', ['kcat'], console.log),
   async Redis(): Promise<void> {
-    await ensure('redis-server', ['redis-server'], console.log); // the suites start servers of their own
+    await ensureProgram('redis-server', ['redis-server'], console.log); // the suites start servers of their own
     await startService('redis');
   },
   'a browser': (): Promise<string> => findBrowser(console.log),

@@ -1,6 +1,6 @@
 import { Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { RouterModule } from '@nestjs/core';
-import { AdminEdges } from './http/unrouted_errors.js';
+import { UnroutedErrorHandler } from './http/unrouted_errors.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './http/config.js';
 import { SchedulesController } from './controllers/schedules.controller.js';
 import { SchedulesAdmin } from './services/schedules_admin.service.js';
@@ -15,13 +15,13 @@ import { JobsBulkService } from './services/jobs/jobs_bulk.service.js';
 import { JobsBulkCancel } from './services/jobs/jobs_bulk_cancel.service.js';
 import { HistoryController, JobsOverviewController, SearchController } from './controllers/job_queries.controller.js';
 import { JobsReader } from './services/jobs/jobs_reader.service.js';
-import { Pulse } from './services/status/change_feed.service.js';
-import { Recent } from './services/status/history.service.js';
+import { ChangeFeed } from './services/status/change_feed.service.js';
+import { HistoryReader } from './services/status/history.service.js';
 import { RunningJobs } from './services/jobs/running_jobs.service.js';
-import { SceneReader } from './services/cluster_snapshot.service.js';
-import { Search } from './services/jobs/search.service.js';
-import { Outcomes } from './services/jobs/action_results.service.js';
-import { OverviewReader, SCHEDULE_FACTS, type AskSchedules } from './services/status/overview.service.js';
+import { ClusterSnapshotReader } from './services/cluster_snapshot.service.js';
+import { JobSearch } from './services/jobs/search.service.js';
+import { ActionResults } from './services/jobs/action_results.service.js';
+import { OverviewReader, SCHEDULE_HEALTH, type ReadScheduleHealth } from './services/status/overview.service.js';
 import { EventsController, MeController, OverviewController } from './controllers/session.controller.js';
 import { TargetDetails } from './services/status/target_detail.service.js';
 import { TargetStates } from './services/status/target_states.service.js';
@@ -35,7 +35,7 @@ import { SCHEDULES_ADMIN_PROVIDER } from './services/schedules_admin.provider.js
 
 /** Everything that the controllers need, except `ADMIN_HTTP`. */
 export const ADMIN_SERVICES: Provider[] = [
-  AdminEdges,
+  UnroutedErrorHandler,
   AdminAudit,
   SCHEDULES_ADMIN_PROVIDER,
   JobsReader,
@@ -46,21 +46,21 @@ export const ADMIN_SERVICES: Provider[] = [
   WaitReasons,
   DeadGroups,
   RunningJobs,
-  Search,
-  Recent,
+  JobSearch,
+  HistoryReader,
   TargetStates,
   TargetDetails,
-  SceneReader,
+  ClusterSnapshotReader,
   EngineState,
-  Outcomes,
-  Pulse,
+  ActionResults,
+  ChangeFeed,
   OverviewReader,
   {
-    provide: SCHEDULE_FACTS,
+    provide: SCHEDULE_HEALTH,
     useFactory:
-      (schedules: SchedulesAdmin | null): AskSchedules =>
+      (schedules: SchedulesAdmin | null): ReadScheduleHealth =>
       async () =>
-        schedules?.facts() ?? [],
+        schedules?.listForOverview() ?? [],
     inject: [SchedulesAdmin],
   },
 ];

@@ -27,7 +27,7 @@ Admin commands call your application's admin API at SIDELANE_URL, with the token
 Add --help to an admin command for details, for example \`npx sidelane jobs --help\`.
 `;
 
-export interface Wish {
+export interface CliArguments {
   readonly command: 'doctor' | 'migrate' | 'shard' | 'adopt';
   readonly uri: string;
   readonly db?: string;
@@ -46,10 +46,10 @@ const OPTIONS = {
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
-export function parseWish(
+export function parseCliArguments(
   args: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
-): Wish | { help: true } | { error: string } {
+): CliArguments | { help: true } | { error: string } {
   try {
     const { values, positionals } = parseArgs({ args: [...args], options: OPTIONS, allowPositionals: true });
     const { db, prefix, json, write, help, 'dry-run': dryRun } = values;

@@ -2,10 +2,10 @@
 import { createConnection, type Connection } from 'mongoose';
 import { errorText, fieldOf, SidelaneError } from '../common/errors.js';
 import { adopt } from './adopt/adopt.js';
-import { askApi, isTopic } from './api/api.js';
-import { parseWish, USAGE, type Wish } from './arguments.js';
+import { runApiCommand, isTopic } from './api/api.js';
+import { parseCliArguments, USAGE, type CliArguments } from './arguments.js';
 import { ANY_MEMBER } from './doctor/doctor.store.js';
-import { look } from './doctor/facts.js';
+import { collectFacts } from './doctor/facts.js';
 import { findingsOf } from './doctor/findings.js';
 import { migrate } from './migrate/migrate.js';
 import { migrationReport } from './migrate/report.js';
@@ -16,16 +16,16 @@ import type { Terminal } from './terminal.js';
 const CONNECT_TIMEOUT_MS = 10_000;
 const COMMANDS = { doctor: runDoctor, migrate: runMigrate, shard: runShard, adopt: runAdopt } as const;
 
-export async function command(argv: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
+export async function runCli(argv: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
   const [topic, ...rest] = argv;
-  if (isTopic(topic)) return askApi(topic, rest, terminal);
-  const args = parseWish(argv, terminal.env);
+  if (isTopic(topic)) return runApiCommand(topic, rest, terminal);
+  const args = parseCliArguments(argv, terminal.env);
   if ('help' in args) {
-    terminal.say(USAGE);
+    terminal.print(USAGE);
     return 0;
   }
   if ('error' in args) {
-    terminal.complain(`${args.error}\n\n${USAGE}`);
+    terminal.printError(`${args.error}\n\n${USAGE}`);
     return 2;
   }
   let connection: Connection | undefined;
@@ -35,15 +35,15 @@ export async function command(argv: readonly string[], terminal: Terminal): Prom
   } catch (error) {
     if (args.json) {
       const code = error instanceof SidelaneError ? error.code : 'failed';
-      terminal.say(asJson({ status: 'failed', code, message: errorText(error) }));
-    } else terminal.complain(`${errorText(error)}\n`);
+      terminal.print(asJson({ status: 'failed', code, message: errorText(error) }));
+    } else terminal.printError(`${errorText(error)}\n`);
     return 2;
   } finally {
     await connection?.close();
   }
 }
 
-async function connect({ uri, db }: Wish): Promise<Connection> {
+async function connect({ uri, db }: CliArguments): Promise<Connection> {
   const timeout = /serverSelectionTimeoutMS=/i.test(uri) ? {} : { serverSelectionTimeoutMS: CONNECT_TIMEOUT_MS };
   try {
     return await createConnection(uri, { ...timeout, ...ANY_MEMBER, ...(db && { dbName: db }) }).asPromise();
@@ -53,8 +53,8 @@ async function connect({ uri, db }: Wish): Promise<Connection> {
   }
 }
 
-async function runDoctor(connection: Connection, { prefix, json }: Wish, { say: print }: Terminal): Promise<0 | 1> {
-  const facts = await look(connection, prefix);
+async function runDoctor(connection: Connection, { prefix, json }: CliArguments, { print }: Terminal): Promise<0 | 1> {
+  const facts = await collectFacts(connection, prefix);
   const findings = findingsOf(facts);
   const isHealthy = findings.every(({ level }) => level === 'note');
   const { database, at, server } = facts;
@@ -69,21 +69,25 @@ async function runDoctor(connection: Connection, { prefix, json }: Wish, { say: 
 
 async function runMigrate(
   connection: Connection,
-  { prefix, json, dryRun }: Wish,
-  { say: print }: Terminal,
+  { prefix, json, dryRun }: CliArguments,
+  { print }: Terminal,
 ): Promise<0> {
   const result = await migrate(connection, prefix, dryRun);
   print(json ? asJson({ status: 'ok', ...result }) : migrationReport(result));
   return 0;
 }
 
-async function runShard(connection: Connection, { prefix, json }: Wish, { say: print }: Terminal): Promise<0> {
+async function runShard(connection: Connection, { prefix, json }: CliArguments, { print }: Terminal): Promise<0> {
   const result = await shard(connection, prefix);
   print(json ? asJson({ status: 'ok', ...result }) : shardReport(result));
   return 0;
 }
 
-async function runAdopt(connection: Connection, { prefix, json, write }: Wish, { say: print }: Terminal): Promise<0> {
+async function runAdopt(
+  connection: Connection,
+  { prefix, json, write }: CliArguments,
+  { print }: Terminal,
+): Promise<0> {
   const adopted = await adopt(connection, { write, prefix });
   print(json ? asJson({ status: 'ok', written: write, adopted }) : adoptReport(adopted, connection.name, write));
   return 0;

@@ -1,7 +1,7 @@
 /** Formats the output of `npx sidelane doctor` and `npx sidelane adopt`. */
 import type { Adopted } from './adopt/adopt.js';
 import type { Facts } from './doctor/facts.js';
-import { counted, timeOf, type Finding } from './doctor/findings.js';
+import { formatJobCount, formatUtcTime, type Finding } from './doctor/findings.js';
 
 const WIDTH = 100;
 
@@ -26,7 +26,7 @@ function* overview({ database, server, at, engine }: Facts): Generator<string> {
   const topology = replica_set
     ? `${replica_set}${members > 0 ? `, ${formatMembers(members)}` : ''}`
     : 'a standalone server';
-  yield `${database} on ${topology}, MongoDB ${version}, ${timeOf(at)}`;
+  yield `${database} on ${topology}, MongoDB ${version}, ${formatUtcTime(at)}`;
   if (!engine) return;
   const { pods, partitions, jobs } = engine;
   const owned = partitions.filter(({ owner, lease_until }) => owner !== null && lease_until! > at).length;
@@ -36,7 +36,7 @@ function* overview({ database, server, at, engine }: Facts): Generator<string> {
   yield `${running}, ${owned} of ${partitions.length} partitions owned`;
   if (!jobs) return;
   const { PENDING = 0, RUNNING = 0, DEAD = 0 } = Object.fromEntries(jobs.states);
-  yield `jobs: ${counted(PENDING)} waiting, ${counted(RUNNING)} running in the long lane, ${counted(DEAD)} DEAD`;
+  yield `jobs: ${formatJobCount(PENDING)} waiting, ${formatJobCount(RUNNING)} running in the long lane, ${formatJobCount(DEAD)} DEAD`;
 }
 
 const formatMembers = (count: number): string => (count === 1 ? '1 member' : `${count} members`);

@@ -2,7 +2,7 @@
 export interface Terminal {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Writes to stdout. */
-  say(text: string): void;
+  print(text: string): void;
   /** Writes to stderr. */
-  complain(text: string): void;
+  printError(text: string): void;
 }

@@ -112,7 +112,7 @@ export function errorText(error: unknown): string {
     if (!texts.some((known) => known.includes(text))) texts.push(text);
   }
   const maxChars = texts.length > 1 ? MAX_CHARS_PER_CAUSE : MAX_CHARS;
-  return texts.map((text) => cutText(text, maxChars)).join('; caused by: ');
+  return texts.map((text) => truncateText(text, maxChars)).join('; caused by: ');
 }
 
 /** Returns the stack frames of the error, without the leading lines that repeat the message. */
@@ -120,11 +120,11 @@ export function stackOf(error: unknown): string | undefined {
   const stack = fieldOf(error, 'stack');
   if (typeof stack !== 'string') return undefined;
   const frames = stack.slice(0, 10 * MAX_CHARS).match(/^ +at .+$/gm);
-  return frames ? cutText(frames.map((frame) => frame.trim()).join('\n'), MAX_CHARS) : undefined;
+  return frames ? truncateText(frames.map((frame) => frame.trim()).join('\n'), MAX_CHARS) : undefined;
 }
 
 /** Truncates `text` to `chars` characters. The result never contains half of a surrogate pair. */
-export function cutText(text: string, chars: number): string {
+export function truncateText(text: string, chars: number): string {
   return (text.length <= chars ? text : `${text.slice(0, chars - 1)}…`).toWellFormed();
 }
 

@@ -6,7 +6,7 @@ import { Logger } from '@nestjs/common';
 
 const logger = new Logger('Sidelane');
 
-export function say(level: 'log' | 'warn' | 'error', line: string, stack?: string): void {
+export function safeLog(level: 'log' | 'warn' | 'error', line: string, stack?: string): void {
   try {
     if (stack === undefined) logger[level](line);
     else logger[level](line, stack);

@@ -23,7 +23,7 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
 };
 
 /** Returns the files by relative URL, such as `assets/index-B2x9.js`. The map is empty if the console is not built. */
-export function readPage(folder = PAGE_FOLDER): ReadonlyMap<string, PageFile> {
+export function readConsoleFiles(folder = PAGE_FOLDER): ReadonlyMap<string, PageFile> {
   if (!existsSync(folder)) return new Map();
   const names = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter(
     (name) => extname(name) in CONTENT_TYPES,

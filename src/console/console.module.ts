@@ -3,7 +3,7 @@ import type { DynamicModule, MiddlewareConsumer, NestModule } from '@nestjs/comm
 import { ApplicationConfig, ModuleRef } from '@nestjs/core';
 import { BootError } from '../common/errors.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from '../admin/http/config.js';
-import { adminHeaders, adminPlace } from '../admin/http/base_url.js';
+import { adminHeaders, adminBasePath } from '../admin/http/base_url.js';
 import { resolveConsoleOptions, type ConsoleConfig, type ConsoleModuleOptions } from './console.options.js';
 import { ConsoleServer } from './console.server.js';
 
@@ -26,7 +26,7 @@ export class ConsoleModule implements NestModule {
 
   configure(consumer: MiddlewareConsumer): void {
     const server = new ConsoleServer(this.config, {
-      basePath: adminPlace(this.application, this.adminPath()),
+      basePath: adminBasePath(this.application, this.adminPath()),
       headers: adminHeaders(this.application),
     });
     const allMethods = { method: RequestMethod.ALL, version: VERSION_NEUTRAL } as const;

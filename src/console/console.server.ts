@@ -6,7 +6,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { posix } from 'node:path';
 import type { ConsoleConfig } from './console.options.js';
-import { readPage, type PageFile } from './console.files.js';
+import { readConsoleFiles, type PageFile } from './console.files.js';
 import { SECTIONS } from '../jobs/policy/runbook.js';
 
 /** The admin API's base path, and the headers that its requests need. */
@@ -63,7 +63,7 @@ export class ConsoleServer {
     const base = pathname.slice(0, start + this.config.path.length + 1);
     const name = pathname.slice(base.length);
     if (name === '') return redirect(response, `${posix.basename(base)}/`);
-    if (this.files.size === 0) this.files = readPage();
+    if (this.files.size === 0) this.files = readConsoleFiles();
     if (name === '/') return this.sendPage(response, base);
     const file = this.files.get(name.slice(1));
     if (!file || name === '/index.html') return next();

@@ -8,15 +8,15 @@
 import type { Connection, mongo } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { DatabaseClock, type Clock } from '../common/ports/clock.js';
-import { untilThere } from '../common/mongo/unavailable.js';
-import { ownClient } from '../common/mongo/engine_client.js';
-import { refuseTaken } from '../common/mongo/collection_conflicts.store.js';
+import { retryWhileUnavailable } from '../common/mongo/unavailable.js';
+import { createEngineClient } from '../common/mongo/engine_client.js';
+import { assertNoCollectionConflicts } from '../common/mongo/collection_conflicts.store.js';
 import { watchTransactions } from '../common/transactions/host_transactions.js';
 import { openMigrationDatabase } from '../migrations/format.store.js';
 import { Migrator } from '../migrations/migrator.js';
 import type { JobsEvent, JobsEvents } from './jobs.events.js';
 import type { BootConfig, JobsConfig } from './jobs.options.js';
-import { agreeOnPartitions, ensureIndexes, refuseStandalone, seedPartitions } from './store/boot.store.js';
+import { ensurePartitionCount, ensureIndexes, refuseStandalone, seedPartitions } from './store/boot.store.js';
 import {
   openHostCollections,
   ownCollections,
@@ -62,7 +62,7 @@ export async function prepareDatabase(
     const prepare = async (): Promise<void> => {
       await refuseStandalone(collections);
       await migrator.refuseNewerFormat();
-      await refuseTaken(connection, ownCollections(collections));
+      await assertNoCollectionConflicts(connection, ownCollections(collections));
       await migrator.migrate({
         manual: false,
         worker_ttl_ms: config.lease.worker_ttl_ms,
@@ -77,14 +77,14 @@ export async function prepareDatabase(
     await waitForDatabase(prepare, new DatabaseClock(collections.databaseTime), config, events);
     return collections;
   } catch (error) {
-    leaveConnection(connection); // otherwise a second attempt would fail with `two_engines`
+    unregisterEngine(connection); // otherwise a second attempt would fail with `two_engines`
     throw error;
   }
 }
 
 async function prepareCollections(collections: HostCollections, config: BootConfig): Promise<void> {
   await ensureIndexes(collections, config);
-  await agreeOnPartitions(collections, config.partitions);
+  await ensurePartitionCount(collections, config.partitions);
   await seedPartitions(collections, config.partitions);
 }
 
@@ -98,7 +98,7 @@ export async function openClient(
   config: JobsConfig,
   events: JobsEvents,
 ): Promise<mongo.MongoClient> {
-  const client = ownClient(connection);
+  const client = createEngineClient(connection);
   await waitForDatabase(() => client.connect(), new DatabaseClock(databaseTime), config, events);
   return client;
 }
@@ -115,7 +115,7 @@ export async function openClock(
   return clock;
 }
 
-export function leaveConnection(connection: Connection): void {
+export function unregisterEngine(connection: Connection): void {
   engines.delete(connection);
 }
 
@@ -126,7 +126,7 @@ export function waitForDatabase<T>(
   config: JobsConfig,
   events: JobsEvents,
 ): Promise<T> {
-  return untilThere(work, {
+  return retryWhileUnavailable(work, {
     clock,
     timeoutMs: config.boot_wait_ms,
     intervalMs: RETRY_MS,

@@ -3,7 +3,7 @@
  * one. Internal notifications that affect behaviour use common/async/signal.ts instead.
  */
 import { Injectable } from '@nestjs/common';
-import { say } from '../common/host_log.js';
+import { safeLog } from '../common/host_log.js';
 import type { JobLane } from './jobs.types.js';
 import { logText } from './policy/log_text.js';
 import type { JobDoc } from './store/jobs.schema.js';
@@ -18,7 +18,7 @@ export interface RowRef {
 }
 
 /** Pass `attempts` if the count has changed since the job was read. */
-export function rowRef(
+export function toJobRef(
   job: Pick<JobDoc, '_id' | 'target' | 'code' | 'dedupe_key' | 'attempts'>,
   attempts = job.attempts,
 ): RowRef {
@@ -230,6 +230,6 @@ export class JobsEvents {
   }
 
   private logListenerError({ type }: JobsEvent, error: unknown): void {
-    say('error', `a listener of ${type} failed: ${logText(error)}`);
+    safeLog('error', `a listener of ${type} failed: ${logText(error)}`);
   }
 }

@@ -16,50 +16,50 @@ import { ID_SOURCE, systemIds, type IdSource } from '../common/ports/ids.js';
 import { RANDOM, systemRandom } from '../common/ports/random.js';
 import { watchTransactions } from '../common/transactions/host_transactions.js';
 import { MissingModules } from '../common/setup/missing_modules.js';
-import { refuseModels } from '../common/mongo/collection_conflicts.store.js';
+import { assertNoModelConflicts } from '../common/mongo/collection_conflicts.store.js';
 import { settlesWithin } from '../common/async/timeout.js';
 import { ClassTargetsExplorer } from '../compat/class_target.js';
 import { DeprecatedEvents } from '../compat/events.js';
-import { leaveConnection, openClient, openClock, prepareDatabase } from './boot.js';
+import { unregisterEngine, openClient, openClock, prepareDatabase } from './boot.js';
 import { JobsEvents } from './jobs.events.js';
 import { JobsLog } from './observability/jobs.log.js';
 import { JOBS_CONFIG, resolveJobsOptions, type JobsModuleOptions } from './jobs.options.js';
 import { WorkersModule } from './jobs_workers.js';
-import { CellReader } from './fast_lane/cell_reader.js';
-import { CellRound } from './fast_lane/cell_round.js';
+import { PageReader } from './fast_lane/cell_reader.js';
+import { BatchRunner } from './fast_lane/cell_round.js';
 import { JobControl } from './control/job_control.service.js';
 import { JobLists } from './control/job_lists.service.js';
-import { OpenChanges } from './fast_lane/open_changes.js';
-import { RowChanges } from './gates/row_changes.js';
+import { PendingJobChanges } from './fast_lane/open_changes.js';
+import { JobChangeCoordinator } from './gates/row_changes.js';
 import { LaneChange } from './gates/lane_change.js';
 import { RateLimiter } from './gates/rate_limiter.js';
 import { Completion } from './runs/completion.js';
-import { EndedRows } from './runs/ended_rows.js';
-import { InflightMarks } from './fast_lane/inflight_marks.js';
+import { JobFinalizer } from './runs/ended_rows.js';
+import { InflightMarkers } from './fast_lane/inflight_marks.js';
 import { FastLaneWorker } from './fast_lane/fast_lane.worker.js';
 import { ClaimRenewal } from './long_lane/claim_renewal.js';
 import { ExpiredClaims } from './long_lane/expired_claims.js';
 import { LivePods } from './pod/live_pods.js';
 import { OutageGrace } from './pod/outage_grace.js';
 import { Presence } from './pod/presence.js';
-import { DueRows } from './long_lane/due_rows.js';
+import { DueJobs } from './long_lane/due_rows.js';
 import { Claims } from './long_lane/claims.js';
 import { LongLaneWorker } from './long_lane/long_lane.worker.js';
-import { LongRuns } from './long_lane/long_run.js';
+import { LongJobRunner } from './long_lane/long_run.js';
 import { OutcomeBatch } from './long_lane/outcome_batch.js';
-import { SharedCodes } from './long_lane/shared_codes.js';
+import { ShardedConcurrencyGuard } from './long_lane/shared_codes.js';
 import { JobRunner } from './runs/job_runner.js';
 import { JobOutcome } from './runs/outcome.service.js';
-import { HeldLeases } from './fast_lane/held_leases.js';
+import { OrphanedLeases } from './fast_lane/held_leases.js';
 import { Heartbeat } from './fast_lane/heartbeat.js';
-import { LockedRows } from './fast_lane/locked_rows.js';
+import { LockedJobs } from './fast_lane/locked_rows.js';
 import { PartitionLeaseService } from './fast_lane/partition_lease.service.js';
-import { POD, thisPod } from './pod/pod.js';
+import { POD, createPodIdentity } from './pod/pod.js';
 import { RetentionWorker } from './pod/retention.worker.js';
-import { LAST_WORD_MS } from './pod/shutdown.js';
-import { TakeoverJudge } from './fast_lane/takeover_judge.js';
+import { FINAL_COMMAND_TIMEOUT_MS } from './pod/shutdown.js';
+import { TakeoverRecovery } from './fast_lane/takeover_judge.js';
 import { TargetPause } from './gates/target_pause.js';
-import { LossyCommits } from './lossy/lossy_commits.js';
+import { LossyTransactionBuffer } from './lossy/lossy_commits.js';
 import { LossyLane } from './lossy/lossy_lane.js';
 import { WakeUp } from './wake_up/wake_up.service.js';
 import { EngineHealth } from './observability/engine_health.js';
@@ -128,7 +128,7 @@ const PROVIDERS: Provider[] = [
   },
   { provide: ID_SOURCE, useValue: systemIds },
   { provide: RANDOM, useValue: systemRandom },
-  { provide: POD, useFactory: (ids: IdSource) => thisPod(ids), inject: [ID_SOURCE] },
+  { provide: POD, useFactory: (ids: IdSource) => createPodIdentity(ids), inject: [ID_SOURCE] },
   // `JobsLog` is injected so that it already exists and can log while startup waits for the database.
   {
     provide: HOST_COLLECTIONS,
@@ -161,37 +161,37 @@ const PROVIDERS: Provider[] = [
   SideEffectService,
   JobLists,
   JobControl,
-  TakeoverJudge,
+  TakeoverRecovery,
   LivePods,
   Presence,
   OutageGrace,
   PartitionLeaseService,
-  HeldLeases,
+  OrphanedLeases,
   Heartbeat,
   TargetPause,
   LaneChange,
   JobRunner,
   JobOutcome,
   RateLimiter,
-  EndedRows,
+  JobFinalizer,
   Completion,
-  LockedRows,
-  RowChanges,
-  OpenChanges,
-  InflightMarks,
-  CellReader,
-  CellRound,
+  LockedJobs,
+  JobChangeCoordinator,
+  PendingJobChanges,
+  InflightMarkers,
+  PageReader,
+  BatchRunner,
   FastLaneWorker,
   OutcomeBatch,
   ClaimRenewal,
   ExpiredClaims,
-  DueRows,
-  SharedCodes,
+  DueJobs,
+  ShardedConcurrencyGuard,
   Claims,
-  LongRuns,
+  LongJobRunner,
   LongLaneWorker,
   LossyLane,
-  LossyCommits,
+  LossyTransactionBuffer,
   WakeUp,
   RetentionWorker,
 ];
@@ -220,14 +220,14 @@ export class JobsModule extends ConfigurableModuleClass implements OnModuleInit,
    * Checks the application's models and watches its connections. By now all of them exist, including the async ones.
    */
   onModuleInit(): void {
-    refuseModels(this.connection, ownCollections(this.collections));
+    assertNoModelConflicts(this.connection, ownCollections(this.collections));
     watchConnections((this.connection as unknown as { base: MongooseInstance }).base);
   }
 
   /** Closes the engine's client. The workers have already stopped and written their last outcomes. */
   async onApplicationShutdown(): Promise<void> {
-    leaveConnection(this.connection);
-    await settlesWithin(this.clock, LAST_WORD_MS, this.client.close());
+    unregisterEngine(this.connection);
+    await settlesWithin(this.clock, FINAL_COMMAND_TIMEOUT_MS, this.client.close());
   }
 }
 

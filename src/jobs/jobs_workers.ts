@@ -19,7 +19,7 @@ import { LossyLane } from './lossy/lossy_lane.js';
 import { EngineHealth } from './observability/engine_health.js';
 import { History } from './observability/history.js';
 import { RetentionWorker } from './pod/retention.worker.js';
-import { GIVE_UP_MS, LAST_WORD_MS } from './pod/shutdown.js';
+import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from './pod/shutdown.js';
 import { StopOnSignals } from './pod/stop_on_signals.js';
 import { WakeUp } from './wake_up/wake_up.service.js';
 
@@ -55,13 +55,13 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
     this.longLane.start();
     this.retention.start();
     this.lossy.start();
-    this.wakeUp.listen();
+    this.wakeUp.subscribe();
     this.signals.listen(() => this.stop());
   }
 
   async onModuleDestroy(): Promise<void> {
     await this.stop();
-    this.signals.forget();
+    this.signals.removeListeners();
   }
 
   /**
@@ -74,13 +74,13 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
 
   private async stopOnce(): Promise<void> {
     const { shutdown_grace_ms: grace, workers } = this.config;
-    this.wakeUp.deafen();
+    this.wakeUp.unsubscribe();
     const lanes = [this.fastLane.stop(grace), this.longLane.stop(grace), this.lossy.stop(grace)];
     const drained = Promise.all([this.health.stop(), this.retention.stop(), this.laneChange.stop(), ...lanes]);
     // Stop the history recorder last, so that it counts the runs that finish during the shutdown.
-    const written = drained.then(() => settlesWithin(this.clock, LAST_WORD_MS, this.history.stop()));
+    const written = drained.then(() => settlesWithin(this.clock, FINAL_COMMAND_TIMEOUT_MS, this.history.stop()));
     if (workers === 'off') return void (await written);
-    await this.heartbeat.stop(settlesWithin(this.clock, grace + 2 * GIVE_UP_MS, drained));
+    await this.heartbeat.stop(settlesWithin(this.clock, grace + 2 * ABORT_TIMEOUT_MS, drained));
     await written;
   }
 }

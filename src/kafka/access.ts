@@ -33,7 +33,7 @@ const PASSWORD_MECHANISMS: readonly unknown[] = ['plain', 'scram-sha-256', 'scra
  * Returns the validation errors, which name the field but never include a secret. Checks types too, because runtime
  * settings may come from an untyped source.
  */
-export function accessFaults({ brokers, ssl, sasl }: KafkaAccess): string[] {
+export function validateAccess({ brokers, ssl, sasl }: KafkaAccess): string[] {
   const errors: string[] = [];
   if (!Array.isArray(brokers)) errors.push('kafka.brokers: expected a list of host:port');
   else {
@@ -61,7 +61,7 @@ function validateSasl(sasl: KafkaSasl): string[] {
 }
 
 /** Ignores functions, because the application may create new ones each time its settings are read. */
-export function sameAccess(one: KafkaAccess, other: KafkaAccess): boolean {
+export function isSameAccess(one: KafkaAccess, other: KafkaAccess): boolean {
   const isIdentical = one.brokers === other.brokers && one.ssl === other.ssl && one.sasl === other.sasl;
   return isIdentical || isDeepStrictEqual(toComparable(one), toComparable(other));
 }
@@ -74,7 +74,7 @@ function toComparable({ brokers, ssl, sasl }: KafkaAccess): unknown {
 }
 
 /** Builds the `ssl` and `sasl` options for kafkajs. Copies `sasl`, because kafkajs mutates it. */
-export function clientAccess({ ssl, sasl }: KafkaAccess, login_ms: number): Pick<ClientConfig, 'ssl' | 'sasl'> {
+export function toClientSecurity({ ssl, sasl }: KafkaAccess, login_ms: number): Pick<ClientConfig, 'ssl' | 'sasl'> {
   return { ...(ssl && { ssl }), ...(sasl && { sasl: toClientSasl(sasl, login_ms) }) };
 }
 

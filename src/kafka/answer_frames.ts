@@ -11,7 +11,7 @@ const PARTITION_BYTES = 4;
 const ERROR_CODE_BYTES = 2;
 
 /** Splits a byte stream into length-prefixed frames. */
-export class AnswerFrames {
+export class ResponseFrames {
   private buffered: Buffer = Buffer.alloc(0);
   private isCorrupt = false;
 
@@ -32,10 +32,10 @@ export class AnswerFrames {
   }
 }
 
-export const correlationOf = (frame: Buffer): number => frame.readInt32BE(0);
+export const readCorrelationId = (frame: Buffer): number => frame.readInt32BE(0);
 
 /** Returns the error code (0 is success), or `undefined` if the response is unreadable or covers several partitions. */
-export function onlyErrorCode(frame: Buffer): number | undefined {
+export function readErrorCode(frame: Buffer): number | undefined {
   return readSinglePartition(frame, (errorCodeAt) => frame.readInt16BE(errorCodeAt));
 }
 

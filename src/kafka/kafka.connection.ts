@@ -4,7 +4,7 @@
  */
 import { kafkajs, type Producer, type RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
-import { clientAccess } from './access.js';
+import { toClientSecurity } from './access.js';
 import { rejectOnTimeout, withTimeout } from '../common/async/timeout.js';
 import {
   kafkaTimeout,
@@ -18,9 +18,9 @@ import {
 } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 import type { KafkaConfig } from './kafka.options.js';
-import { assertCovers, groupBy, toMessages, type KafkaParcel, type KafkaSent } from './parcels.js';
-import { createPartitioner, placeIn, PartitionsQuestion, type Place } from './partitions.js';
-import { ProduceWatch, type WatchedSend } from './produce_watch.js';
+import { assertAcknowledged, groupBy, toMessages, type KafkaParcel, type KafkaSent } from './parcels.js';
+import { createPartitioner, createRecordPartitioner, MetadataProbe, type RecordPartitioner } from './partitions.js';
+import { ProduceTracker, type TrackedSend } from './produce_watch.js';
 
 const ALL_REPLICAS = -1;
 /** Our timeout fires this long after the kafkajs timeout, in case kafkajs fails to end the request. */
@@ -36,7 +36,7 @@ const MIN_RESPONSE_WAIT_MS = 100;
 const NO_RETRIES = { retries: 0, initialRetryTime: 100, maxRetryTime: 1_000, factor: 0.2, multiplier: 2 };
 
 export class KafkaConnection {
-  private readonly tracker = new ProduceWatch();
+  private readonly tracker = new ProduceTracker();
   private readonly producer: Producer;
   private connecting: Promise<void> | undefined;
   private connected = false;
@@ -65,7 +65,7 @@ export class KafkaConnection {
       logLevel: logLevel.NOTHING, // every failure is stored with its job
       retry: NO_RETRIES,
       socketFactory: this.tracker.socketFactory,
-      ...clientAccess(config, config.connect_timeout_ms),
+      ...toClientSecurity(config, config.connect_timeout_ms),
     });
     this.producer = kafka.producer({
       createPartitioner,
@@ -81,11 +81,11 @@ export class KafkaConnection {
    * `KafkaSendFailure` that applies to all of the records.
    */
   send(batch: KafkaParcel, connect_ms = this.config.connect_timeout_ms): Promise<RecordMetadata[]> {
-    return this.inUse(() => this.sendTracked(batch, connect_ms));
+    return this.keepOpenDuring(() => this.sendTracked(batch, connect_ms));
   }
 
   /** Keeps the connection open until `work` settles, even if `close` is called meanwhile. */
-  async inUse<T>(work: () => Promise<T>): Promise<T> {
+  async keepOpenDuring<T>(work: () => Promise<T>): Promise<T> {
     this.activeCalls++;
     try {
       return await work();
@@ -100,8 +100,11 @@ export class KafkaConnection {
    * failure. Takes at most `connect_ms` and leaves the client connected, so grouping and sending together fit the time
    * limit of a plain send.
    */
-  async parcels(records: readonly KafkaRecord[], connect_ms = this.config.connect_timeout_ms): Promise<KafkaSent[]> {
-    const connectAndLoad = async (): Promise<Place | KafkaSendFailure> => {
+  async groupByPartition(
+    records: readonly KafkaRecord[],
+    connect_ms = this.config.connect_timeout_ms,
+  ): Promise<KafkaSent[]> {
+    const connectAndLoad = async (): Promise<RecordPartitioner | KafkaSendFailure> => {
       await this.connect(connect_ms);
       return this.loadPartitioner(records[0]!.topic);
     };
@@ -119,14 +122,14 @@ export class KafkaConnection {
     }
   }
 
-  private async loadPartitioner(topic: string): Promise<Place | KafkaSendFailure> {
-    const probe = new PartitionsQuestion();
+  private async loadPartitioner(topic: string): Promise<RecordPartitioner | KafkaSendFailure> {
+    const probe = new MetadataProbe();
     const sending = this.producer.send({ topic, messages: [probe] });
     const failure = await sending.then(
       () => new Error('kafkajs did not call the partitioner, so the partitions are unknown'),
       (error: unknown) => error,
     );
-    return probe.partitions ? placeIn(topic, probe.partitions) : this.toUnsentFailure(failure, topic);
+    return probe.partitions ? createRecordPartitioner(topic, probe.partitions) : this.toUnsentFailure(failure, topic);
   }
 
   /** Wraps an error of the metadata request, which happens before any record is written. */
@@ -156,7 +159,7 @@ export class KafkaConnection {
         sent,
         kafkaTimeout('Kafka send'),
       );
-      assertCovers(response, records[0]!.topic);
+      assertAcknowledged(response, records[0]!.topic);
       return response;
     } catch (error) {
       const spread = partition === undefined && records.length > 1;
@@ -180,9 +183,9 @@ export class KafkaConnection {
    * this process is stalled. The broker gets its full time to respond, because an unknown outcome makes an at-most-once
    * job DEAD.
    */
-  private async isAcknowledgedLate(send: WatchedSend, startedAt: number): Promise<boolean> {
+  private async isAcknowledgedLate(send: TrackedSend, startedAt: number): Promise<boolean> {
     const left_ms = startedAt + this.config.request_timeout_ms - machineTimers.monotonic();
-    await withTimeout(machineTimers, Math.max(left_ms, MIN_RESPONSE_WAIT_MS), this.tracker.answer(send));
+    await withTimeout(machineTimers, Math.max(left_ms, MIN_RESPONSE_WAIT_MS), this.tracker.waitForResponse(send));
     return this.tracker.codeOf(send) === 0;
   }
 

@@ -108,7 +108,7 @@ interface ErrorFields {
   message?: unknown;
 }
 
-export function kafkaFailure({ phase, cause, facts }: KafkaSendFailure): KafkaFailureClass {
+export function classifyKafkaFailure({ phase, cause, facts }: KafkaSendFailure): KafkaFailureClass {
   if (phase === 'connect') return 'not_sent';
   const chain = causeChain(cause);
   if (phase === 'send' && isLoginFailure(cause)) return 'not_sent';

@@ -4,7 +4,7 @@
  */
 import { BootError } from '../common/errors.js';
 import { DeliveryMode } from '../jobs/jobs.types.js';
-import { accessFaults, type KafkaAccess } from './access.js';
+import { validateAccess, type KafkaAccess } from './access.js';
 
 /** Maps an event to a topic. Events that share a `default_topic` must have the same delivery and retention options. */
 export interface KafkaTopicOptions {
@@ -112,7 +112,7 @@ export function resolveKafkaOptions(raw: KafkaModuleOptions = {}, env: Env = pro
       errors.push(`kafka.${field}: expected a whole number of at least 10, got ${ms}`);
   }
   if (config.events.size < topics.length) errors.push('kafka.topics: expected each event to be listed only once');
-  errors.push(...accessFaults(config));
+  errors.push(...validateAccess(config));
   if (errors.length > 0) throw new BootError('invalid_options', errors.join('\n'), errors[0]?.split(':')[0]);
   return config;
 }
@@ -128,7 +128,7 @@ export function parseTargetTopics(text: string | undefined, errors: string[]): K
       errors.push(`KAFKA_TARGET_TOPICS: expected topic or topic:at_least_once, got ${JSON.stringify(entry)}`);
     } else if (found.has(topic)) errors.push(`KAFKA_TARGET_TOPICS: ${topic} is listed twice`);
     else {
-      const error = topicFault(topic);
+      const error = validateTopicName(topic);
       if (error) errors.push(`KAFKA_TARGET_TOPICS: ${error}`);
       found.set(topic, { topic, delivery_mode: mode ?? DeliveryMode.atMostOnce });
     }
@@ -141,7 +141,7 @@ function resolveTargets(declared: readonly KafkaTopicOptions[], fromEnv: KafkaTo
   for (const options of declared) {
     const { event, default_topic: topic, topic_name, delivery_mode = DeliveryMode.atMostOnce } = options;
     for (const name of [topic, topic_name ?? topic]) {
-      const error = topicFault(name);
+      const error = validateTopicName(name);
       if (error) errors.push(`kafka.topics[${event}]: ${error}`);
     }
     const rules: TopicRules = {};
@@ -172,7 +172,7 @@ function resolveTargets(declared: readonly KafkaTopicOptions[], fromEnv: KafkaTo
   return [...targets.values()];
 }
 
-export function topicFault(topic: unknown): string | undefined {
+export function validateTopicName(topic: unknown): string | undefined {
   if (typeof topic === 'string' && /^[A-Za-z0-9._-]{1,194}$/.test(topic) && !/^\.\.?$/.test(topic)) return undefined;
   return `expected a topic of 1 to 194 letters, digits, ".", "_" or "-", got ${JSON.stringify(topic)}`;
 }

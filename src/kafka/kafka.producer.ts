@@ -9,10 +9,10 @@
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import type { RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
-import { sameAccess, type KafkaAccess } from './access.js';
+import { isSameAccess, type KafkaAccess } from './access.js';
 import { rejectOnTimeout } from '../common/async/timeout.js';
 import { KafkaConnection } from './kafka.connection.js';
-import { kafkaTimeout, isLoginFailure, KafkaSendFailure, kafkaFailure } from './kafka.errors.js';
+import { kafkaTimeout, isLoginFailure, KafkaSendFailure, classifyKafkaFailure } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 import { KAFKA_CONFIG, type KafkaConfig } from './kafka.options.js';
 import { groupBy, type KafkaParcel, type KafkaSent } from './parcels.js';
@@ -44,7 +44,7 @@ export class KafkaProducer implements OnApplicationShutdown {
    * Sets the brokers, TLS and SASL for later sends. If they changed, open connections close after their current sends.
    */
   reachBy(access: KafkaAccess): void {
-    const same = sameAccess(access, this.access);
+    const same = isSameAccess(access, this.access);
     this.access = access;
     if (!same) this.retireAll();
   }
@@ -85,7 +85,7 @@ export class KafkaProducer implements OnApplicationShutdown {
   private async sendBatches(topic: string, records: readonly KafkaRecord[]): Promise<KafkaSent[]> {
     const deadline = this.connectDeadline();
     const groupAndSend = async (connection: KafkaConnection, ms: number): Promise<KafkaSent[]> => {
-      const batches = await connection.parcels(records, ms);
+      const batches = await connection.groupByPartition(records, ms);
       const failed = batches.find(({ failure }) => failure);
       if (failed) throw failed.failure;
       const send = (batch: KafkaParcel): Promise<RecordMetadata[]> =>
@@ -95,7 +95,7 @@ export class KafkaProducer implements OnApplicationShutdown {
     };
     try {
       return await this.runWithRetries(topic, deadline, (connection, ms) =>
-        connection.inUse(() => groupAndSend(connection, ms)),
+        connection.keepOpenDuring(() => groupAndSend(connection, ms)),
       );
     } catch (failure) {
       return [{ records, failure: failure as KafkaSendFailure }];
@@ -130,7 +130,7 @@ export class KafkaProducer implements OnApplicationShutdown {
         const wait_ms = RETRY_DELAYS_MS[tries] ?? Infinity;
         // With less than a tenth of the time left, a retry would probably time out and hide the real error.
         const isOutOfTime = deadline - machineTimers.monotonic() - wait_ms < this.config.connect_timeout_ms / 10;
-        if (isOutOfTime || this.stopped || kafkaFailure(failure) !== 'not_sent' || isLoginFailure(failure))
+        if (isOutOfTime || this.stopped || classifyKafkaFailure(failure) !== 'not_sent' || isLoginFailure(failure))
           throw failure;
         await new Promise<void>((resolve) => machineTimers.after(wait_ms, resolve));
         connection = this.open(topic);
@@ -161,7 +161,7 @@ async function outcomeOf(batch: KafkaParcel, sent: Promise<unknown>): Promise<Ka
 
 /** False if a broker responded to these records or kafkajs rejected a record: the connection still works then. */
 function mayBeBroken(error: KafkaSendFailure): boolean {
-  const failure = kafkaFailure(error);
+  const failure = classifyKafkaFailure(error);
   if (error.phase === 'answered' || error.phase === 'written') return failure === 'not_sent' || failure === 'unknown';
   return failure !== 'invalid';
 }

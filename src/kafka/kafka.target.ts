@@ -15,13 +15,19 @@ import {
   TargetOutcomeUnknown,
   TargetUnreachable,
 } from '../jobs/targets/target_errors.js';
-import { accessFaults } from './access.js';
+import { validateAccess } from './access.js';
 import { rejectOnTimeout } from '../common/async/timeout.js';
 import { machineTimers } from '../common/ports/clock.js';
 import { DEADLINE_GRACE_MS } from './kafka.connection.js';
-import { kafkaTimeout, KafkaSendFailure, kafkaFailure } from './kafka.errors.js';
+import { kafkaTimeout, KafkaSendFailure, classifyKafkaFailure } from './kafka.errors.js';
 import { INVALID_RECORD, toRecord, type KafkaRecord } from './kafka.message.js';
-import { KAFKA_CONFIG, topicFault, type KafkaConfig, type KafkaSettings, type KafkaTopic } from './kafka.options.js';
+import {
+  KAFKA_CONFIG,
+  validateTopicName,
+  type KafkaConfig,
+  type KafkaSettings,
+  type KafkaTopic,
+} from './kafka.options.js';
 import { KafkaProducer } from './kafka.producer.js';
 import { groupBy } from './parcels.js';
 
@@ -133,7 +139,7 @@ export class KafkaTargets implements OnModuleInit {
     const names = new Map<string, unknown>(Object.entries({ ...topic_names, ...settings.topic_names }));
     return (job) => {
       const name = (events.has(job.code) && names.get(job.code)) || topic;
-      const problem = topicFault(name);
+      const problem = validateTopicName(name);
       if (problem) throw new TargetUnreachable(`the Kafka settings are invalid: topic_names.${job.code}: ${problem}`);
       return name as string;
     };
@@ -146,7 +152,7 @@ export class KafkaTargets implements OnModuleInit {
       ssl: settings.ssl ?? this.config.ssl,
       sasl: settings.sasl ?? this.config.sasl,
     };
-    const [problem] = accessFaults(access);
+    const [problem] = validateAccess(access);
     if (problem) throw new TargetUnreachable(`the Kafka settings are invalid: ${problem}`);
     if (access.brokers.length === 0)
       throw new TargetUnreachable('no Kafka brokers are configured: set the brokers option or KAFKA_BROKERS');
@@ -219,7 +225,7 @@ function toJobError(error: unknown, jobCount: number): Error {
 /** Converts a failed send to the error type from which the engine decides the outcome. */
 function toTargetError(failure: KafkaSendFailure, records: number, mode: DeliveryMode): unknown {
   const { cause, message } = failure;
-  const failureClass = kafkaFailure(failure);
+  const failureClass = classifyKafkaFailure(failure);
   switch (failureClass) {
     case 'not_sent':
       return new TargetUnreachable(message, { cause });

@@ -31,6 +31,6 @@ export function toMessages(records: readonly KafkaRecord[], partition: number | 
 }
 
 /** Throws if no partition was acknowledged: kafkajs can resolve a send even though it skipped a partition. */
-export function assertCovers(response: readonly RecordMetadata[] | undefined, topic: string): void {
+export function assertAcknowledged(response: readonly RecordMetadata[] | undefined, topic: string): void {
   if (!response?.some(({ errorCode }) => errorCode === 0)) throw new KafkaNotCovered(`topic ${topic}`);
 }

@@ -7,7 +7,7 @@ import { kafkajs, type ICustomPartitioner, type PartitionMetadata } from './kafk
 import type { KafkaRecord } from './kafka.message.js';
 
 /** A dummy message. Sending it always fails, and stores the topic's partition metadata in `partitions`. */
-export class PartitionsQuestion {
+export class MetadataProbe {
   readonly value = '';
   partitions: readonly PartitionMetadata[] | undefined;
 }
@@ -16,16 +16,16 @@ export class PartitionsQuestion {
 export const createPartitioner: ICustomPartitioner = () => {
   const defaultPartitioner = kafkajs().Partitioners.DefaultPartitioner();
   return (args) => {
-    if (!(args.message instanceof PartitionsQuestion)) return defaultPartitioner(args);
+    if (!(args.message instanceof MetadataProbe)) return defaultPartitioner(args);
     args.message.partitions = args.partitionMetadata;
     throw new Error('send aborted on purpose after reading the partition metadata');
   };
 };
 
-export type Place = (record: KafkaRecord) => number;
+export type RecordPartitioner = (record: KafkaRecord) => number;
 
 /** Records without a key are spread by `event_id` over the partitions that have a leader. */
-export function placeIn(topic: string, partitions: readonly PartitionMetadata[]): Place {
+export function createRecordPartitioner(topic: string, partitions: readonly PartitionMetadata[]): RecordPartitioner {
   const defaultPartitioner = kafkajs().Partitioners.DefaultPartitioner();
   const withLeader = partitions.filter(({ leader }) => leader >= 0);
   const available = withLeader.length > 0 ? withLeader : partitions;

@@ -8,7 +8,7 @@
 import type { ISocketFactory } from './kafkajs.js';
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
-import { AnswerFrames, correlationOf, mayBeAppended, onlyErrorCode } from './answer_frames.js';
+import { ResponseFrames, readCorrelationId, mayBeAppended, readErrorCode } from './answer_frames.js';
 import type { KafkaPhase } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 
@@ -18,7 +18,7 @@ const CORRELATION_AT = 8;
 const HEADER_BYTES = 12;
 const KEEP_ALIVE_MS = 60_000;
 
-export interface WatchedSend {
+export interface TrackedSend {
   phase: KafkaPhase;
   /**
    * Bytes of the first record, used to recognise this send's request. This works because records are not compressed.
@@ -33,15 +33,15 @@ export interface WatchedSend {
   onResponse?(): void;
 }
 
-export class ProduceWatch {
-  private readonly sends = new Set<WatchedSend>();
+export class ProduceTracker {
+  private readonly sends = new Set<TrackedSend>();
   private readonly sockets = new Set<Socket>();
   private nextSocketId = 0;
   private closed = false;
 
-  begin(record: KafkaRecord): WatchedSend {
+  begin(record: KafkaRecord): TrackedSend {
     const fingerprints = [record.headers['event_id'] ?? '', record.value].map((text) => Buffer.from(text));
-    const send: WatchedSend = {
+    const send: TrackedSend = {
       phase: 'send',
       fingerprints,
       pendingRequests: new Set(),
@@ -52,17 +52,17 @@ export class ProduceWatch {
     return send;
   }
 
-  end(send: WatchedSend): void {
+  end(send: TrackedSend): void {
     this.sends.delete(send);
   }
 
-  answer(send: WatchedSend): Promise<void> {
+  waitForResponse(send: TrackedSend): Promise<void> {
     if (send.phase === 'answered') return Promise.resolve();
     return new Promise((resolve) => (send.onResponse = resolve));
   }
 
   /** Returns the broker's error code, or `undefined` if no response clearly belongs to this send. */
-  codeOf({ phase, codes }: WatchedSend): number | undefined {
+  codeOf({ phase, codes }: TrackedSend): number | undefined {
     // Different codes mean that another send has an identical record, so the responses cannot be matched to the sends.
     return phase === 'answered' && codes.size === 1 ? [...codes][0] : undefined;
   }
@@ -93,7 +93,7 @@ export class ProduceWatch {
       if (Buffer.isBuffer(args[0])) this.trackRequest(id, args[0]);
       return write(...args);
     }) as Socket['write'];
-    const frames = new AnswerFrames();
+    const frames = new ResponseFrames();
     // This listener must run before the kafkajs listener, which may finish the send.
     socket.on('data', (chunk: Buffer) => {
       for (const frame of frames.push(chunk)) this.trackResponse(id, frame);
@@ -111,10 +111,10 @@ export class ProduceWatch {
   }
 
   private trackResponse(socket: number, frame: Buffer): void {
-    const request = `${socket}#${correlationOf(frame)}`;
+    const request = `${socket}#${readCorrelationId(frame)}`;
     for (const send of this.sends) {
       if (!send.pendingRequests.delete(request)) continue;
-      send.codes.add(onlyErrorCode(frame));
+      send.codes.add(readErrorCode(frame));
       send.appended ||= mayBeAppended(frame);
       if (send.pendingRequests.size > 0) continue;
       send.phase = 'answered';

@@ -1,7 +1,7 @@
 /** The steps from format 1 (release 3b865df) to format 2 (release 1025ff6). */
 import { fieldOf } from '../common/errors.js';
 import { createIndexes } from '../common/mongo/indexes.js';
-import { findStranger } from '../common/mongo/collection_conflicts.store.js';
+import { findForeignDocuments } from '../common/mongo/collection_conflicts.store.js';
 import { SCHEDULE_INDEXES } from '../schedules/schedules.schema.js';
 import { reconstructDeath, type DeadJob } from './death_cause.js';
 import type { MigrationDatabase, MigrationStep, StepAction } from './migration.types.js';
@@ -12,7 +12,7 @@ const IS_A_VIEW = 166;
 
 async function ownsSchedules({ schedules }: MigrationDatabase): Promise<boolean> {
   const fields = ['code', 'cron', 'enabled', 'missed_slot_policy'];
-  return (await findStranger({ collection: schedules, fields })) === undefined;
+  return (await findForeignDocuments({ collection: schedules, fields })) === undefined;
 }
 
 /** Skips the action if `schedules` belongs to the application, or if this database user cannot read it. */

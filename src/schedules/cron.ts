@@ -10,7 +10,7 @@
  */
 import { Cron, CronPattern } from 'croner';
 import { InvalidInputError } from '../common/errors.js';
-import { changeBetween, firstInstantOf, timeZone, type TimeZone } from './time_zone.js';
+import { findOffsetChange, firstInstantOf, timeZone, type TimeZone } from './time_zone.js';
 
 const MODE = '5-or-6-parts';
 const MAX_CHARS = 200;
@@ -157,7 +157,7 @@ function nextSecondOccurrence(wall: WallClock, zone: TimeZone, after: number, fa
   const [offset, laterOffset] = [zone.offsetAt(after), zone.offsetAt(until)];
   if (laterOffset > offset) return fallback;
   // If the clocks go back before `until`, the second pass starts at that change.
-  const from = laterOffset < offset ? changeBetween(zone, after, until) - 1 : after;
+  const from = laterOffset < offset ? findOffsetChange(zone, after, until) - 1 : after;
   const instant = wall.next(from + laterOffset) - laterOffset;
   return instant <= until ? instant : fallback; // the offset may differ after `until`
 }

@@ -4,14 +4,14 @@
  *
  * The caller's transaction may stay open for a minute, so these writes lock only the schedule's own document.
  */
-import { rowIds } from '../common/ports/ids.js';
+import { jobIdGenerator } from '../common/ports/ids.js';
 import { Inject, Injectable } from '@nestjs/common';
 import { isDeepStrictEqual } from 'node:util';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { inSession, openTransaction, type TxArgument } from '../common/transactions/callers_transaction.js';
+import { inSession, resolveTransaction, type TxArgument } from '../common/transactions/callers_transaction.js';
 import { Signal } from '../common/async/signal.js';
 import { afterCommit, outsideTransaction, type ForeignTx, type Tx } from '../common/transactions/transaction.js';
-import { toRow } from '../jobs/enqueue/enqueue_row.js';
+import { buildJob } from '../jobs/enqueue/enqueue_row.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
 import { toJsonValue } from '../jobs/policy/payload.js';
@@ -19,9 +19,9 @@ import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import type { JobTargetRef } from '../jobs/targets/target_ref.js';
 import { didYouMean } from '../common/setup/did_you_mean.js';
 import { nextAfterChange, nextSlot } from './effective_slots.js';
-import { checkSlots, invalid, targetOf, type ScheduleOptions } from './schedule_declaration.js';
+import { checkSlots, invalidScheduleError, targetOf, type ScheduleOptions } from './schedule_declaration.js';
 import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
-import type { ScheduleDoc, SetFields } from './schedules.schema.js';
+import type { ScheduleDoc, DynamicScheduleFields } from './schedules.schema.js';
 import {
   findSchedule,
   insertSchedule,
@@ -30,7 +30,7 @@ import {
   SCHEDULES_COLLECTIONS,
   type SchedulesCollections,
 } from './schedules.store.js';
-import { jobOfSlot } from './slot_jobs.js';
+import { buildSlotJob } from './slot_jobs.js';
 
 /** A dynamic schedule, as passed to `SchedulesService.set()`. */
 export interface DataSchedule<Payload = unknown> extends Pick<
@@ -52,7 +52,7 @@ const MAX_NAME_CHARS = 200;
 const DECLARED_PREFIX = targetOf('');
 
 @Injectable()
-export class DataSchedules {
+export class DynamicSchedules {
   /** Emits the next slot after a `set` commits, because the tick may have to wake up earlier than planned. */
   readonly changed: Signal<Date>;
 
@@ -82,7 +82,7 @@ export class DataSchedules {
   }
 
   private runInTransaction<T>(tx: TxArgument, work: (transaction: Tx | ForeignTx) => Promise<T>): Promise<T> {
-    const transaction = openTransaction(tx);
+    const transaction = resolveTransaction(tx);
     if (!transaction) return outsideTransaction(() => this.collections.inTransaction(work));
     return inSession(transaction, () => work(transaction));
   }
@@ -90,7 +90,7 @@ export class DataSchedules {
   /**
    * Needs no compare-and-set: if a tick changes the schedule after this transaction's snapshot, the write conflicts.
    */
-  private async write(wanted: SetFields, { session }: Tx | ForeignTx): Promise<Date> {
+  private async write(wanted: DynamicScheduleFields, { session }: Tx | ForeignTx): Promise<Date> {
     const now = this.clock.now();
     const stored = await findSchedule(this.collections, wanted.code, session);
     if (!stored) {
@@ -101,7 +101,7 @@ export class DataSchedules {
     // Target `reports` with name `eu/17` has the same code as target `reports/eu` with name `17`. One must not silently
     // replace the other.
     if (stored.target !== wanted.target)
-      throw invalid(
+      throw invalidScheduleError(
         wanted.code,
         'name',
         `target ${stored.target} already has a schedule with this code; choose another name`,
@@ -112,15 +112,19 @@ export class DataSchedules {
     return next;
   }
 
-  private validate(schedule: DataSchedule): SetFields {
+  private validate(schedule: DataSchedule): DynamicScheduleFields {
     const { name, timezone = this.config.timezone, missed_slot_policy, cron, key } = schedule;
     const target = this.targets.require(nameOf(schedule.target));
     const code = codeOf(target.name, name);
     for (const option of Object.keys(schedule))
       if (!KNOWN_OPTIONS.includes(option))
-        throw invalid(code, option, `unknown option${didYouMean(option, KNOWN_OPTIONS)}`);
+        throw invalidScheduleError(code, option, `unknown option${didYouMean(option, KNOWN_OPTIONS)}`);
     if (target.name.startsWith(DECLARED_PREFIX))
-      throw invalid(code, 'target', 'this target belongs to a declared schedule; use an ordinary job target');
+      throw invalidScheduleError(
+        code,
+        'target',
+        'this target belongs to a declared schedule; use an ordinary job target',
+      );
     const payload = toJsonValue(schedule.payload, 'payload');
     const wanted = {
       code,
@@ -129,17 +133,17 @@ export class DataSchedules {
       payload,
       ...checkSlots(code, { cron, timezone, missed_slot_policy }),
     };
-    const fields: SetFields = key === undefined ? wanted : { ...wanted, key };
+    const fields: DynamicScheduleFields = key === undefined ? wanted : { ...wanted, key };
     this.validateJob(fields);
     return fields;
   }
 
   /** Validates the schedule's job now, so that the caller gets the error instead of a background tick later. */
-  private validateJob(schedule: SetFields): void {
+  private validateJob(schedule: DynamicScheduleFields): void {
     const now = this.clock.now();
     const { partitions, max_payload_bytes } = this.jobs;
-    const facts = { now, partitions, max_payload_bytes, trace_id: '', rowId: rowIds(), sortable: () => '' };
-    toRow(this.targets.require(schedule.target), jobOfSlot(schedule, now), facts, 'schedule');
+    const facts = { now, partitions, max_payload_bytes, trace_id: '', jobId: jobIdGenerator(), sortable: () => '' };
+    buildJob(this.targets.require(schedule.target), buildSlotJob(schedule, now), facts, 'schedule');
   }
 }
 
@@ -149,7 +153,7 @@ const nameOf = (target: string | JobTargetRef): string => (typeof target === 'ob
 function codeOf(target: string, name: unknown): string {
   const hasValidLength = typeof name === 'string' && name.length > 0 && name.length <= MAX_NAME_CHARS;
   if (!hasValidLength || name.includes('\0') || !name.isWellFormed())
-    throw invalid(target, 'name', `expected a string of 1 to ${MAX_NAME_CHARS} characters without NUL`);
+    throw invalidScheduleError(target, 'name', `expected a string of 1 to ${MAX_NAME_CHARS} characters without NUL`);
   return `${target}/${name}`;
 }
 

@@ -10,22 +10,22 @@ import { Inject, Injectable } from '@nestjs/common';
 import { fieldOf, InvalidInputError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { crashPoint } from '../common/ports/crash_points.js';
-import { comesOfDatabaseAway } from '../common/mongo/unavailable.js';
+import { isCausedByUnavailableDatabase } from '../common/mongo/unavailable.js';
 import { SideEffectService } from '../jobs/enqueue/side_effect.service.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { RetentionWorker } from '../jobs/pod/retention.worker.js';
 import { expressionOf, slotsOf } from './effective_slots.js';
-import { planTick, SkipReason, withoutSlot, type TickPlan } from './schedule_rules.js';
+import { planTick, SkipReason, skipDueSlots, type TickPlan } from './schedule_rules.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import {
   advance,
   isPaused,
   SCHEDULES_COLLECTIONS,
-  slotWaits,
-  waitingJobs,
+  hasWaitingSlot,
+  findWaitingDedupeKeys,
   type SchedulesCollections,
 } from './schedules.store.js';
-import { jobOfSlot, type SlotJob } from './slot_jobs.js';
+import { buildSlotJob, type SlotJob } from './slot_jobs.js';
 
 /** Give up quickly if another transaction has locked a schedule, because other schedules are waiting. */
 const CONFLICTS = { conflicts_ms: 500 } as const;
@@ -34,10 +34,10 @@ const MAX_BATCH_SIZE = 100;
 /** How long a slot with a rejected payload stays due. During a deployment, a pod with newer code may accept it. */
 const DEPLOYMENT_GRACE_MS = 5 * 60_000;
 
-export interface Turned {
+export interface DueSlotsResult {
   readonly next: Date[];
   /** A batch was rolled back because another writer changed one of its schedules. The caller must read them again. */
-  readonly lost: boolean;
+  readonly lostRace: boolean;
 }
 
 interface Step {
@@ -69,13 +69,13 @@ export class DueSlots {
   ) {}
 
   /** Accepts schedules of any targets. Appends failures to `errors` and continues with the other schedules. */
-  async turn(schedules: readonly ScheduleDoc[], errors: unknown[]): Promise<Turned> {
+  async enqueueDue(schedules: readonly ScheduleDoc[], errors: unknown[]): Promise<DueSlotsResult> {
     const next: Date[] = [];
     let lostRace = false;
     const failed = new Set<string>();
-    const add = (result: Turned): void => {
+    const add = (result: DueSlotsResult): void => {
       next.push(...result.next);
-      lostRace ||= result.lost;
+      lostRace ||= result.lostRace;
     };
     const tryAlone = async (schedule: ScheduleDoc): Promise<void> => {
       try {
@@ -93,13 +93,13 @@ export class DueSlots {
         try {
           add(await this.enqueueBatch(batch));
         } catch (error) {
-          if (comesOfDatabaseAway(error)) errors.push(error);
+          if (isCausedByUnavailableDatabase(error)) errors.push(error);
           else for (const schedule of batch) await tryAlone(schedule);
         }
       }
     }
     this.isolated = failed;
-    return { next, lost: lostRace };
+    return { next, lostRace };
   }
 
   private batches(schedules: readonly ScheduleDoc[]): ScheduleDoc[][] {
@@ -120,7 +120,7 @@ export class DueSlots {
   }
 
   /** If `canDefer` is true, a slot whose payload this pod rejects stays due for a while, for another pod to enqueue. */
-  private async enqueueOne(schedule: ScheduleDoc, canDefer: boolean): Promise<Turned | 'refused'> {
+  private async enqueueOne(schedule: ScheduleDoc, canDefer: boolean): Promise<DueSlotsResult | 'refused'> {
     try {
       return await this.enqueueBatch([schedule]);
     } catch (error) {
@@ -136,17 +136,17 @@ export class DueSlots {
   }
 
   /** Advances schedules of one target and enqueues their jobs, atomically. */
-  private async enqueueBatch(schedules: readonly ScheduleDoc[], refused?: SkipReason): Promise<Turned> {
+  private async enqueueBatch(schedules: readonly ScheduleDoc[], refused?: SkipReason): Promise<DueSlotsResult> {
     const now = this.clock.now();
     const steps = await this.stepsOf(schedules, now, refused);
-    if (steps.length === 0) return { next: [], lost: false };
+    if (steps.length === 0) return { next: [], lostRace: false };
     crashPoint('before_slot');
     const won = await this.write(steps, now);
     crashPoint('after_slot');
     if (won) for (const step of steps) this.emitEvents(step);
     for (const { schedule } of won ? steps : [])
       if (schedule.last_run?.result === 'failure') await this.retention.trimSlots(schedule.target);
-    return { next: steps.map(({ plan }) => plan.next), lost: !won && steps.length > 1 };
+    return { next: steps.map(({ plan }) => plan.next), lostRace: !won && steps.length > 1 };
   }
 
   private async write(steps: readonly Step[], now: Date): Promise<boolean> {
@@ -172,8 +172,8 @@ export class DueSlots {
       : await this.findBacklogged(toEnqueue);
     return [...plans].map(([schedule, first]) => {
       const reason = reasons.get(schedule);
-      const plan = reason ? withoutSlot(first, reason) : first;
-      return { schedule, plan, job: plan.enqueue ? jobOfSlot(schedule, plan.newest) : undefined };
+      const plan = reason ? skipDueSlots(first, reason) : first;
+      return { schedule, plan, job: plan.enqueue ? buildSlotJob(schedule, plan.newest) : undefined };
     });
   }
 
@@ -214,7 +214,7 @@ export class DueSlots {
   private async findBacklogged(schedules: readonly ScheduleDoc[]): Promise<Map<ScheduleDoc, SkipReason>> {
     const reasons = new Map<ScheduleDoc, SkipReason>();
     const last = schedules.flatMap(({ last_job }) => last_job ?? []);
-    const waiting = last.length > 0 ? await waitingJobs(this.collections, last) : new Set<string>();
+    const waiting = last.length > 0 ? await findWaitingDedupeKeys(this.collections, last) : new Set<string>();
     for (const schedule of schedules) {
       const { name, target, last_job } = schedule;
       if (last_job !== undefined && waiting.has(last_job)) reasons.set(schedule, SkipReason.previousSlotWaiting);
@@ -222,7 +222,7 @@ export class DueSlots {
       if (
         name === undefined &&
         (await isPaused(this.collections, target)) &&
-        (await slotWaits(this.collections, target))
+        (await hasWaitingSlot(this.collections, target))
       )
         reasons.set(schedule, SkipReason.targetPaused);
     }

@@ -1,9 +1,9 @@
-import { leaveOn } from '../common/setup/decorated_methods.js';
-import { needsModule } from '../common/setup/missing_modules.js';
+import { setMethodMetadata } from '../common/setup/decorated_methods.js';
+import { registerRequiredModule } from '../common/setup/missing_modules.js';
 import type { ScheduleOptions } from './schedule_declaration.js';
 
 export const SCHEDULE_METADATA = Symbol('sidelane.schedule');
-needsModule({ key: SCHEDULE_METADATA, decorator: '@Schedule', module: 'SchedulesModule' });
+registerRequiredModule({ key: SCHEDULE_METADATA, decorator: '@Schedule', module: 'SchedulesModule' });
 
 /**
  * Runs a provider's method on a cron schedule: `@Schedule({ code: 'nightly_report', cron: '0 2 * * *' })`. The method
@@ -12,4 +12,4 @@ needsModule({ key: SCHEDULE_METADATA, decorator: '@Schedule', module: 'Schedules
 export const Schedule =
   (options: ScheduleOptions): MethodDecorator =>
   (prototype, method) =>
-    leaveOn(prototype, method, SCHEDULE_METADATA, options);
+    setMethodMetadata(prototype, method, SCHEDULE_METADATA, options);

@@ -63,16 +63,20 @@ export const targetOf = (code: string): string => `schedule:${code}`;
 export function checkDeclaration(declaration: ScheduleDeclaration, defaultZone: string): DeclaredFields {
   const { code, cron, timezone = defaultZone, missed_slot_policy, retry_count = DEFAULT_RETRY_COUNT } = declaration;
   for (const name of Object.keys(declaration))
-    if (!KNOWN_OPTIONS.has(name)) throw invalid(code, name, 'unknown option');
+    if (!KNOWN_OPTIONS.has(name)) throw invalidScheduleError(code, name, 'unknown option');
   if (typeof code !== 'string' || !CODE_PATTERN.test(code))
-    throw invalid(
+    throw invalidScheduleError(
       code,
       'code',
       'expected 1 to 100 letters, digits, "_", "-", "." or ":", starting with a letter or digit',
     );
-  if (typeof declaration.handler !== 'function') throw invalid(code, 'handler', 'expected a function');
+  if (typeof declaration.handler !== 'function') throw invalidScheduleError(code, 'handler', 'expected a function');
   if (!Number.isSafeInteger(retry_count) || retry_count < 1 || retry_count > MAX_RETRY_COUNT)
-    throw invalid(code, 'retry_count', `expected a whole number from 1 to ${MAX_RETRY_COUNT}, got ${retry_count}`);
+    throw invalidScheduleError(
+      code,
+      'retry_count',
+      `expected a whole number from 1 to ${MAX_RETRY_COUNT}, got ${retry_count}`,
+    );
   return { code, target: targetOf(code), ...checkSlots(code, { cron, timezone, missed_slot_policy }), retry_count };
 }
 
@@ -88,12 +92,12 @@ export function checkSlots(
   }: Omit<SlotFields, 'missed_slot_policy'> & Pick<ScheduleOptions, 'missed_slot_policy'>,
 ): SlotFields {
   if (missed_slot_policy !== undefined && !Object.values(MissedSlotPolicy).includes(missed_slot_policy))
-    throw invalid(code, 'missed_slot_policy', `expected ${Object.values(MissedSlotPolicy).join(' or ')}`);
+    throw invalidScheduleError(code, 'missed_slot_policy', `expected ${Object.values(MissedSlotPolicy).join(' or ')}`);
   const { interval_ms } = parseCron(cron, timezone);
   return { cron, timezone, missed_slot_policy: missed_slot_policy ?? defaultPolicy(interval_ms) };
 }
 
-export function invalid(code: unknown, field: string, reason: string): InvalidInputError {
+export function invalidScheduleError(code: unknown, field: string, reason: string): InvalidInputError {
   const name = typeof code === 'string' ? code.slice(0, 100) : typeof code;
   return new InvalidInputError('invalid_schedule', `schedule ${name}: ${field}: ${reason}`, field);
 }

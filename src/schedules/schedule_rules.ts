@@ -90,7 +90,7 @@ export function planTick({ stored, now, policy, slots }: TickInput): TickPlan {
 }
 
 /** Changes a plan so that it skips all due slots. */
-export function withoutSlot(plan: TickPlan, reason: SkipReason): TickPlan {
+export function skipDueSlots(plan: TickPlan, reason: SkipReason): TickPlan {
   const first = plan.skipped?.first ?? plan.newest;
   return { ...plan, enqueue: false, skipped: { first, last: plan.newest, reason } };
 }

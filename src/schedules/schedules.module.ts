@@ -13,14 +13,14 @@ import { DiscoveryModule } from '@nestjs/core';
 import type { Connection } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { refuseModels } from '../common/mongo/collection_conflicts.store.js';
+import { assertNoModelConflicts } from '../common/mongo/collection_conflicts.store.js';
 import { settlesWithin } from '../common/async/timeout.js';
 import { waitForDatabase } from '../jobs/boot.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONNECTION } from '../jobs/jobs.module.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
 import { OwnershipCheck } from '../jobs/observability/ownership_check.js';
-import { DataSchedules } from './data_schedules.js';
+import { DynamicSchedules } from './data_schedules.js';
 import { DueSlots } from './due_slots.js';
 import { SchedulesExplorer } from './schedules.explorer.js';
 import { resolveSchedulesOptions, SCHEDULES_CONFIG, type SchedulesModuleOptions } from './schedules.options.js';
@@ -120,7 +120,7 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
       inject: [JOBS_CONNECTION, CLOCK, JOBS_CONFIG, JobsEvents],
     },
     SlotRunner,
-    DataSchedules,
+    DynamicSchedules,
     DueSlots,
     SchedulesService,
     SchedulesExplorer,
@@ -143,7 +143,7 @@ export class SchedulesModule extends ConfigurableModuleClass implements OnModule
 
   /** Fails the boot if a Mongoose model of the application uses the schedules collection. */
   onModuleInit(): void {
-    refuseModels(this.connection, [ownCollection(this.collections.schedules)]);
+    assertNoModelConflicts(this.connection, [ownCollection(this.collections.schedules)]);
   }
 
   onApplicationShutdown(): void {

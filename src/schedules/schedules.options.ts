@@ -9,7 +9,7 @@ export interface SchedulesModuleOptions {
 
 export interface SchedulesConfig extends Required<SchedulesModuleOptions> {
   /** True if the application did not set `timezone`. */
-  readonly assumed: boolean;
+  readonly usesDefaultZone: boolean;
 }
 
 const DEFAULT_ZONE = '+07:00';
@@ -25,7 +25,7 @@ export function resolveSchedulesOptions(raw: SchedulesModuleOptions = {}): Sched
   } catch (error) {
     throw invalid('schedules.timezone', (error as Error).message, error);
   }
-  return { timezone, assumed: raw.timezone === undefined };
+  return { timezone, usesDefaultZone: raw.timezone === undefined };
 }
 
 function invalid(field: string, message: string, cause?: unknown): BootError {

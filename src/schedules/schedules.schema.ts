@@ -72,7 +72,7 @@ export interface ScheduleDoc {
 }
 
 /** The fields that `SchedulesService.set()` replaces. */
-export type SetFields = Pick<ScheduleDoc, 'code' | 'target' | 'cron' | 'timezone' | 'missed_slot_policy'> &
+export type DynamicScheduleFields = Pick<ScheduleDoc, 'code' | 'target' | 'cron' | 'timezone' | 'missed_slot_policy'> &
   Required<Pick<ScheduleDoc, 'name' | 'payload'>> &
   Pick<ScheduleDoc, 'key'>;
 

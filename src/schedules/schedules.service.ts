@@ -9,7 +9,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError, SidelaneError, isLocked } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../common/ports/ids.js';
-import { knownNames } from '../common/setup/did_you_mean.js';
+import { formatKnownNames } from '../common/setup/did_you_mean.js';
 import type { TxArgument } from '../common/transactions/callers_transaction.js';
 import { SideEffectService } from '../jobs/enqueue/side_effect.service.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
@@ -23,8 +23,8 @@ import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import { findSchedule, insertSchedule, SCHEDULES_COLLECTIONS, updateDeclared } from './schedules.store.js';
 import type { SchedulesCollections } from './schedules.store.js';
-import { DataSchedules, type DataSchedule } from './data_schedules.js';
-import { jobOfSlot, type SlotSource } from './slot_jobs.js';
+import { DynamicSchedules, type DataSchedule } from './data_schedules.js';
+import { buildSlotJob, type SlotSource } from './slot_jobs.js';
 import { SlotRunner } from './slot_runner.js';
 
 /** Pods that boot concurrently may update the same schedule. One of them succeeds in each round. */
@@ -57,7 +57,7 @@ export class SchedulesService {
     @Inject(OwnershipCheck) private readonly ownership: OwnershipCheck,
     @Inject(SideEffectService) private readonly sideEffect: SideEffectService,
     @Inject(ID_SOURCE) private readonly ids: IdSource,
-    @Inject(DataSchedules) private readonly dynamic: DataSchedules,
+    @Inject(DynamicSchedules) private readonly dynamic: DynamicSchedules,
   ) {}
 
   /**
@@ -90,7 +90,7 @@ export class SchedulesService {
       handler: (job, ctx) => this.runner.run(declared, handler, job, ctx),
     });
     this.declared.set(code, declared);
-    if (declaration.timezone === undefined && this.config.assumed) this.defaultZoneCodes.push(code);
+    if (declaration.timezone === undefined && this.config.usesDefaultZone) this.defaultZoneCodes.push(code);
   }
 
   /** Returns the codes of the schedules that this pod declares. The pod runs no other declared schedules. */
@@ -129,7 +129,7 @@ export class SchedulesService {
    */
   async runNow(code: string, slot = this.clock.now(), tx?: TxArgument): Promise<ExtraRun> {
     if (!this.has(code)) {
-      const message = `schedule ${JSON.stringify(code)} is not declared on this pod${knownNames(String(code), this.codes())}`;
+      const message = `schedule ${JSON.stringify(code)} is not declared on this pod${formatKnownNames(String(code), this.codes())}`;
       throw new InvalidInputError('unknown_schedule', message, 'code');
     }
     if (!(slot instanceof Date && Number.isFinite(slot.getTime())))
@@ -141,7 +141,7 @@ export class SchedulesService {
   async runBeside(schedule: SlotSource, slot: Date, tx?: TxArgument): Promise<ExtraRun> {
     const { code, target } = schedule;
     if (!this.targets.get(target)) this.targets.runsElsewhere(target, JobLane.long);
-    const job = jobOfSlot(schedule, slot, { run_now: this.ids.sortable() });
+    const job = buildSlotJob(schedule, slot, { run_now: this.ids.sortable() });
     await this.sideEffect.enqueueMany([job], tx);
     return { code, slot, dedupe_key: job.dedupe_key };
   }

@@ -8,7 +8,7 @@ import mongoose from 'mongoose';
 import { createIndexes } from '../common/mongo/indexes.js';
 import { engineDatabase, type EngineDatabase } from '../common/mongo/engine_database.js';
 import type { EngineTransaction } from '../common/mongo/engine_transaction.js';
-import { refuseTaken, type OwnCollection } from '../common/mongo/collection_conflicts.store.js';
+import { assertNoCollectionConflicts, type OwnCollection } from '../common/mongo/collection_conflicts.store.js';
 import { oneBatch } from '../common/mongo/one_batch.js';
 import { isDuplicateKey, labelTransient } from '../common/mongo/write_errors.js';
 import type { JobsConfig } from '../jobs/jobs.options.js';
@@ -17,7 +17,7 @@ import type { SkippedSlots, SkipReason } from './schedule_rules.js';
 import {
   SCHEDULE_INDEXES,
   type ScheduleDoc,
-  type SetFields,
+  type DynamicScheduleFields,
   type SlotResult,
   type SlotRunDoc,
 } from './schedules.schema.js';
@@ -63,7 +63,7 @@ type StoreConfig = Pick<JobsConfig, 'command_timeout_ms' | 'collection_prefix'>;
 /** Opens the collections and ensures the indexes. Without the unique index, two pods could insert the same schedule. */
 export async function openSchedules(connection: Connection, config: StoreConfig): Promise<SchedulesCollections> {
   const collections = await schedulesCollections(connection, config);
-  await refuseTaken(connection, [ownCollection(collections.schedules)]);
+  await assertNoCollectionConflicts(connection, [ownCollection(collections.schedules)]);
   await createIndexes(collections.schedules, SCHEDULE_INDEXES);
   return collections;
 }
@@ -121,13 +121,13 @@ const DECLARED_TARGETS = { $gte: targetOf(''), $lt: 'schedule;' } as const;
 const MAX_DECLARED = 10_000;
 
 /** Lists the schedules that any version of the application has declared, sorted by code. */
-export function allDeclared({ schedules }: SchedulesCollections): Promise<ScheduleDoc[]> {
+export function listDeclaredSchedules({ schedules }: SchedulesCollections): Promise<ScheduleDoc[]> {
   const options = { sort: { target: 1 }, hint: 'next_slots', ...oneBatch(MAX_DECLARED) } as const;
   return schedules.find({ target: DECLARED_TARGETS }, options).toArray() as Promise<ScheduleDoc[]>;
 }
 
 /** Lists one page of a target's dynamic schedules, sorted by code. */
-export function schedulesOf(
+export function listDynamicSchedules(
   { schedules }: SchedulesCollections,
   target: string,
   { after = `${target}/`, limit }: { after?: string | undefined; limit: number },
@@ -177,7 +177,7 @@ const dueBy = (targets: readonly string[], until: Date): mongo.Filter<ScheduleDo
  * Finds the schedules of these targets that are due by `until`, sorted by target and then by due time. If the result
  * reaches `limit`, later targets were not scanned.
  */
-export function schedulesUpTo(
+export function findSchedulesDueBy(
   { schedules }: SchedulesCollections,
   targets: readonly string[],
   until: Date,
@@ -190,7 +190,7 @@ export function schedulesUpTo(
 }
 
 /** In one unsorted query, reads the schedules with these codes, and about `limit` schedules that are due by `until`. */
-export function schedulesAnd(
+export function findDeclaredAndDueSchedules(
   { schedules }: SchedulesCollections,
   codes: readonly string[],
   { targets, until, limit }: { targets: readonly string[]; until: Date; limit: number },
@@ -206,7 +206,7 @@ export function schedulesAnd(
  */
 export async function insertSchedule(
   { schedules }: SchedulesCollections,
-  fields: DeclaredFields | SetFields,
+  fields: DeclaredFields | DynamicScheduleFields,
   next_run_at: Date,
   now: Date,
   session?: ClientSession,
@@ -227,7 +227,7 @@ export async function insertSchedule(
 export async function replaceSchedule(
   { schedules }: SchedulesCollections,
   { _id }: Pick<ScheduleDoc, '_id'>,
-  { fields, next, now }: { fields: SetFields; next: Date; now: Date },
+  { fields, next, now }: { fields: DynamicScheduleFields; next: Date; now: Date },
   session: ClientSession,
 ): Promise<void> {
   await schedules.updateOne(
@@ -310,7 +310,10 @@ export async function advance(
  * Returns the dedupe keys whose jobs are waiting for their first attempt. Jobs in backoff do not count: a backoff can
  * last hours, and every slot of the schedule would be skipped meanwhile.
  */
-export async function waitingJobs({ jobs }: SchedulesCollections, keys: readonly string[]): Promise<Set<string>> {
+export async function findWaitingDedupeKeys(
+  { jobs }: SchedulesCollections,
+  keys: readonly string[],
+): Promise<Set<string>> {
   const filter = { dedupe_key: { $in: [...keys] }, generated_key: null } as unknown as mongo.Filter<SlotJobDoc>;
   const docs = await jobs.find(filter, { projection: { _id: 0, dedupe_key: 1, status: 1, attempts: 1 } }).toArray();
   const waiting = docs.filter(({ status, attempts }) => status === 'PENDING' && attempts === 0);
@@ -323,14 +326,18 @@ export async function isPaused({ targets }: SchedulesCollections, target: string
 }
 
 /** Returns the pods with a heartbeat after `since` that declare this target or do not list their targets. */
-export async function podsWith({ pods }: SchedulesCollections, target: string, since: Date): Promise<string[]> {
+export async function findPodsWithTarget(
+  { pods }: SchedulesCollections,
+  target: string,
+  since: Date,
+): Promise<string[]> {
   const projection = { _id: 0, pod_id: 1, targets: 1 };
   const live = await pods.find({ heartbeat_at: { $gt: since } }, { projection }).toArray();
   return live.filter(({ targets }) => !targets || targets.includes(target)).map(({ pod_id }) => pod_id);
 }
 
 /** True if a slot of this target (newer than `after`, if given) is waiting to run. "Run now" jobs do not count. */
-export async function slotWaits({ jobs }: SchedulesCollections, target: string, after?: Date): Promise<boolean> {
+export async function hasWaitingSlot({ jobs }: SchedulesCollections, target: string, after?: Date): Promise<boolean> {
   const slot = after ? { $gt: after.toISOString() } : { $exists: true };
   const filter = { target, status: 'PENDING', lane: 'long', 'payload.slot': slot };
   const found = await jobs.findOne({ ...filter, 'payload.run_now': { $exists: false } }, { projection: { _id: 1 } });
@@ -359,7 +366,7 @@ export async function recordSkip(
   );
 }
 
-export interface EndedRun {
+export interface FinishedSlotRun {
   readonly slot: Date;
   readonly run_now?: true | undefined;
   readonly started_at: Date;
@@ -374,7 +381,11 @@ export interface EndedRun {
  * - In `last_run`, which `skipLateSlot` relies on: a write that timed out may be applied after the next run's write.
  * - In `runs`, which has one entry per slot: a stalled pod may fail a slot long after another pod completed it.
  */
-export async function recordRun({ schedules }: SchedulesCollections, code: string, run: EndedRun): Promise<void> {
+export async function recordRun(
+  { schedules }: SchedulesCollections,
+  code: string,
+  run: FinishedSlotRun,
+): Promise<void> {
   const { slot, run_now, started_at, ms, result } = run;
   const last_run = { $cond: [{ $gt: ['$last_run.started_at', started_at] }, '$last_run', { started_at, ms, result }] };
   const shouldKeep = { $or: [{ $ne: ['$$run.slot', slot] }, { $gt: ['$$run.started_at', started_at] }] };

@@ -6,12 +6,17 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import type { RunLoop } from '../common/async/run_loop.js';
 import { EngineLoops } from '../jobs/pod/engine_loops.js';
-import { DataSchedules } from './data_schedules.js';
+import { DynamicSchedules } from './data_schedules.js';
 import { DueSlots } from './due_slots.js';
 import { TICK_MS, tickDelayMs } from './schedule_rules.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import { SchedulesService } from './schedules.service.js';
-import { SCHEDULES_COLLECTIONS, schedulesAnd, schedulesUpTo, type SchedulesCollections } from './schedules.store.js';
+import {
+  SCHEDULES_COLLECTIONS,
+  findDeclaredAndDueSchedules,
+  findSchedulesDueBy,
+  type SchedulesCollections,
+} from './schedules.store.js';
 
 const ERROR_DELAY_MS = 1_000;
 /** How often the stored schedules are compared with this pod's declarations. */
@@ -29,7 +34,7 @@ export class SchedulesTick {
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(SchedulesService) private readonly schedules: SchedulesService,
     @Inject(DueSlots) private readonly slots: DueSlots,
-    @Inject(DataSchedules) dynamic: DataSchedules,
+    @Inject(DynamicSchedules) dynamic: DynamicSchedules,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
     this.compareAt = clock.monotonic() + COMPARE_MS;
@@ -67,14 +72,14 @@ export class SchedulesTick {
       const until = new Date(this.clock.now().getTime() + TICK_MS);
       const docs = shouldCompare
         ? await this.readAndCompare(targets, until, errors)
-        : await schedulesUpTo(this.collections, targets, until, PAGE_SIZE);
+        : await findSchedulesDueBy(this.collections, targets, until, PAGE_SIZE);
       const now = this.clock.now();
       const due = docs.filter((doc) => doc.next_run_at! <= now);
       upcoming.push(...docs.flatMap(({ next_run_at }) => (next_run_at! > now ? [next_run_at!] : [])));
-      const result = await this.slots.turn(due, errors);
+      const result = await this.slots.enqueueDue(due, errors);
       upcoming.push(...result.next);
       // After a full page, more slots may be due: of its last target, or of any target if the query was unsorted.
-      if (result.lost || (docs.length >= PAGE_SIZE && due.includes(shouldCompare ? due[0]! : docs.at(-1)!)))
+      if (result.lostRace || (docs.length >= PAGE_SIZE && due.includes(shouldCompare ? due[0]! : docs.at(-1)!)))
         hasMore = true;
       const seen = new Set(docs.map(({ target }) => target));
       targets = shouldCompare || docs.length < PAGE_SIZE ? [] : targets.filter((target) => !seen.has(target));
@@ -86,7 +91,7 @@ export class SchedulesTick {
   /** Reads the due schedules and all declared schedules in one query, and corrects those that differ from the code. */
   private async readAndCompare(targets: readonly string[], until: Date, errors: unknown[]): Promise<ScheduleDoc[]> {
     const codes = this.schedules.codes();
-    const docs = await schedulesAnd(this.collections, codes, { targets, until, limit: PAGE_SIZE });
+    const docs = await findDeclaredAndDueSchedules(this.collections, codes, { targets, until, limit: PAGE_SIZE });
     this.compareAt = this.clock.monotonic() + COMPARE_MS;
     const declared = docs.filter(({ code }) => this.schedules.has(code));
     await this.schedules.correct(declared).catch((error: unknown) => errors.push(error));

@@ -20,7 +20,7 @@ export interface SlotJob {
 }
 
 /** `run_now` is a unique id for a "Run now" job. It replaces the slot time in the dedupe key. */
-export function jobOfSlot(
+export function buildSlotJob(
   { code, target, name, payload, key }: SlotSource,
   at: Date,
   { run_now }: { run_now?: string } = {},

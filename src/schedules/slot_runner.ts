@@ -13,8 +13,8 @@ import { classifyError } from '../jobs/policy/outcome.js';
 import { JobPostponed, SlotSkipped } from '../jobs/targets/target_errors.js';
 import { targetOf, type DeclaredFields, type ScheduleHandler } from './schedule_declaration.js';
 import { isLate, MissedSlotPolicy, skipLateSlot, type SkipReason } from './schedule_rules.js';
-import { findSchedule, recordRun, recordSkip, SCHEDULES_COLLECTIONS, slotWaits } from './schedules.store.js';
-import type { EndedRun, SchedulesCollections } from './schedules.store.js';
+import { findSchedule, recordRun, recordSkip, SCHEDULES_COLLECTIONS, hasWaitingSlot } from './schedules.store.js';
+import type { FinishedSlotRun, SchedulesCollections } from './schedules.store.js';
 import type { SlotPayload } from './slot_jobs.js';
 
 const RETRY_DELAY_MS = 1_000;
@@ -53,7 +53,7 @@ export class SlotRunner {
     if (reason) return this.skip(declared.code, slot, reason);
     const started_at = this.clock.now();
     const began = this.clock.monotonic();
-    const record = (outcome: Pick<EndedRun, 'result' | 'error'>): Promise<void> => {
+    const record = (outcome: Pick<FinishedSlotRun, 'result' | 'error'>): Promise<void> => {
       const ms = Math.round(this.clock.monotonic() - began);
       const run = { slot, ...(payload.run_now && { run_now: true as const }), started_at, ms, attempts: ctx.attempt };
       return this.tryRecord(declared.code, recordRun(this.collections, declared.code, { ...run, ...outcome }));
@@ -75,7 +75,7 @@ export class SlotRunner {
     if (!isLate(slot, now)) return undefined;
     try {
       const newerWaits =
-        policy === MissedSlotPolicy.runOnce && (await slotWaits(this.collections, targetOf(code), slot));
+        policy === MissedSlotPolicy.runOnce && (await hasWaitingSlot(this.collections, targetOf(code), slot));
       const schedule = await findSchedule(this.collections, code);
       return skipLateSlot({ slot, now, policy, newerWaits, lastRun: schedule?.last_run });
     } catch (error) {

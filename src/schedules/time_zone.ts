@@ -38,11 +38,11 @@ export function firstInstantOf(zone: TimeZone, wall: number): number {
   const after = zone.offsetAt(wall + DAY);
   const matches = [wall - before, wall - after].filter((instant) => instant + zone.offsetAt(instant) === wall);
   if (matches.length > 0) return Math.min(...matches);
-  return changeBetween(zone, wall - after, wall - before);
+  return findOffsetChange(zone, wall - after, wall - before);
 }
 
 /** Finds the instant in `(from, to]` at which the offset changes. The range must contain exactly one change. */
-export function changeBetween(zone: TimeZone, from: number, to: number): number {
+export function findOffsetChange(zone: TimeZone, from: number, to: number): number {
   const offset = zone.offsetAt(from);
   let [low, high] = [from, to];
   while (high - low > 1) {

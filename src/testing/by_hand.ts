@@ -11,14 +11,14 @@ import { ExpiredClaims } from '../jobs/long_lane/expired_claims.js';
 import { LongLaneWorker } from '../jobs/long_lane/long_lane.worker.js';
 import { RetentionWorker } from '../jobs/pod/retention.worker.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collections.js';
-import type { Slots } from './slots.js';
+import type { ManualScheduler } from './slots.js';
 import type { TestClock } from './test_clock.js';
-import { dueTargets, forgetPods, nextTimes } from './testing.store.js';
+import { dueTargets, resetPods, findNextDueTimes } from './testing.store.js';
 
 /** One empty round does not prove that a lane is idle, because a round may check only some of its targets. */
 const EMPTY_ROUNDS_UNTIL_IDLE = 2;
 
-export interface Drain {
+export interface DrainControl {
   /** The maximum number of rounds. A round runs each lane once. */
   readonly rounds: number;
   /** Called after each round. It may throw to stop the drain. */
@@ -26,9 +26,9 @@ export interface Drain {
 }
 
 /** Runs the lanes until no job is due. Returns false if the round limit is reached first. */
-export async function runDry(
+export async function runUntilIdle(
   lanes: readonly { runOnce(): Promise<number> }[],
-  { rounds, afterRound }: Drain,
+  { rounds, afterRound }: DrainControl,
 ): Promise<boolean> {
   for (let round = 0, empty = 0; empty < EMPTY_ROUNDS_UNTIL_IDLE; round++) {
     if (round === rounds) return false;
@@ -40,7 +40,7 @@ export async function runDry(
   return true;
 }
 
-export class ByHand {
+export class ManualRunner {
   private readonly collections: JobsCollections;
   private readonly leases: PartitionLeaseService;
   private readonly pause: TargetPause;
@@ -52,7 +52,7 @@ export class ByHand {
   constructor(
     app: INestApplicationContext,
     private readonly clock: TestClock,
-    private readonly schedules: Slots | undefined,
+    private readonly schedules: ManualScheduler | undefined,
   ) {
     this.collections = app.get(JOBS_COLLECTIONS);
     this.leases = app.get(PartitionLeaseService);
@@ -65,19 +65,19 @@ export class ByHand {
 
   /** Acquires all partitions, because this is the only pod, and resets the schedules to the test clock. */
   async begin(): Promise<void> {
-    await forgetPods(this.collections);
+    await resetPods(this.collections);
     await this.leases.heartbeat();
     await this.schedules?.begin();
   }
 
   /** Runs all jobs that are due now. */
-  async drain(drain: Drain): Promise<void> {
+  async drain(drain: DrainControl): Promise<void> {
     await this.catchUp();
-    if (!(await runDry([this.fastLane, this.longLane], drain))) throw await this.roundLimitError(drain.rounds);
+    if (!(await runUntilIdle([this.fastLane, this.longLane], drain))) throw await this.roundLimitError(drain.rounds);
   }
 
   /** Advances the clock by `ms` in steps, stopping to run work at each time when some becomes due. */
-  async advance(ms: number, drain: Drain): Promise<void> {
+  async advance(ms: number, drain: DrainControl): Promise<void> {
     const end = new Date(this.clock.now().getTime() + ms);
     await this.drain(drain);
     while (this.clock.now() < end) {
@@ -105,7 +105,7 @@ export class ByHand {
     const now = this.clock.now();
     const probe_ms = this.pause.nextProbeMs();
     const times = [
-      ...(await nextTimes(this.collections, now)),
+      ...(await findNextDueTimes(this.collections, now)),
       await this.schedules?.next(end),
       this.clock.nextTimer(),
       probe_ms === undefined ? undefined : new Date(now.getTime() + probe_ms),

@@ -17,7 +17,7 @@ interface Failure {
   readonly fromHandler: boolean;
 }
 
-export class Failures {
+export class FailureTracker {
   private readonly injections = new Map<string, Injection[]>();
   private readonly injectedErrors = new WeakSet<Error>();
   private readonly recorded: Failure[] = [];
@@ -30,7 +30,7 @@ export class Failures {
   }
 
   /** Makes the next `times` calls of the target's handler throw `error` instead of running. */
-  order(target: RegisteredTarget, error: Error, times: number): void {
+  inject(target: RegisteredTarget, error: Error, times: number): void {
     this.injectedErrors.add(error);
     const injections = this.injections.get(target.name);
     if (injections) return void injections.push({ error, remaining: times });
@@ -43,11 +43,11 @@ export class Failures {
     });
   }
 
-  forgetOrders(): void {
+  clearInjected(): void {
     for (const injections of this.injections.values()) injections.splice(0);
   }
 
-  begin(): void {
+  clearRecorded(): void {
     this.recorded.splice(0);
   }
 

@@ -2,14 +2,14 @@
 import type { INestApplicationContext } from '@nestjs/common';
 import type { Clock } from '../common/ports/clock.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
-import { SCHEDULES_COLLECTIONS, schedulesUpTo, type SchedulesCollections } from '../schedules/schedules.store.js';
+import { SCHEDULES_COLLECTIONS, findSchedulesDueBy, type SchedulesCollections } from '../schedules/schedules.store.js';
 import { SchedulesTick } from '../schedules/schedules_tick.js';
-import { forgetSlots } from './testing.store.js';
+import { resetSchedules } from './testing.store.js';
 
 /** A query limit far above the number of schedules in any test. */
 const MAX_SCHEDULES = 10_000;
 
-export class Slots {
+export class ManualScheduler {
   private readonly collections: SchedulesCollections;
   private readonly schedules: SchedulesService;
   private readonly ticks: SchedulesTick;
@@ -24,7 +24,7 @@ export class Slots {
   }
 
   begin(): Promise<void> {
-    return forgetSlots(this.collections, this.clock.now());
+    return resetSchedules(this.collections, this.clock.now());
   }
 
   /** Enqueues a job for each schedule that is due. */
@@ -35,7 +35,7 @@ export class Slots {
   /** Returns the next time when any schedule is due, or undefined if none is due by `end`. */
   async next(end: Date): Promise<Date | undefined> {
     const now = this.clock.now();
-    const docs = await schedulesUpTo(this.collections, this.schedules.ticked(), end, MAX_SCHEDULES);
+    const docs = await findSchedulesDueBy(this.collections, this.schedules.ticked(), end, MAX_SCHEDULES);
     const times = docs.map(({ next_run_at }) => next_run_at!).filter((time) => time > now);
     return times.sort((a, b) => a.getTime() - b.getTime())[0];
   }

@@ -4,7 +4,7 @@ import { CLOCK, machineTimers, type Clock, type Timer } from '../common/ports/cl
 import { RANDOM } from '../common/ports/random.js';
 
 /** Replaces the engine's clock and disables retry jitter, so that retry times are exact. */
-export const goBy = (builder: TestingModuleBuilder, clock: Clock): TestingModuleBuilder =>
+export const overrideClock = (builder: TestingModuleBuilder, clock: Clock): TestingModuleBuilder =>
   builder
     .overrideProvider(CLOCK)
     .useValue(clock)

@@ -16,12 +16,12 @@ import type { RegisteredTarget } from '../jobs/targets/target_options.js';
 import type { JobTargetRef } from '../jobs/targets/target_ref.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS } from '../schedules/schedules.store.js';
-import { ByHand, type Drain } from './by_hand.js';
-import { Failures } from './failures.js';
-import { Slots } from './slots.js';
-import { goBy, TestClock } from './test_clock.js';
-import { findJobs, forgetJobs } from './testing.store.js';
-import { msOf, timeOf, type Duration } from './times.js';
+import { ManualRunner, type DrainControl } from './by_hand.js';
+import { FailureTracker } from './failures.js';
+import { ManualScheduler } from './slots.js';
+import { overrideClock, TestClock } from './test_clock.js';
+import { findJobs, resetJobs } from './testing.store.js';
+import { parseDuration, parseTime, type Duration } from './times.js';
 
 /** Options for `testJobs`. */
 export interface TestJobsOptions<App extends INestApplicationContext> {
@@ -70,13 +70,13 @@ export async function testJobs<App extends INestApplicationContext = TestingModu
   options: TestJobsOptions<App> = {},
 ): Promise<TestJobs<App>> {
   assertIsBuilder(builder);
-  const clock = new TestClock(options.now === undefined ? systemTime.wall() : timeOf(options.now, 'now').getTime());
+  const clock = new TestClock(options.now === undefined ? systemTime.wall() : parseTime(options.now, 'now').getTime());
   const manualConfig = (raw: JobsModuleOptions): BootConfig => {
     const config = resolveJobsOptions(raw);
     const lease = { ...config.lease, ttl_ms: CENTURY_MS, worker_ttl_ms: CENTURY_MS };
     return { ...config, workers: 'manual', lease, shutdown_grace_ms: GRACE_MS, expires: 'never' };
   };
-  const module = await goBy(builder, clock)
+  const module = await overrideClock(builder, clock)
     .overrideProvider(JOBS_CONFIG)
     .useFactory({ factory: manualConfig, inject: [JOBS_OPTIONS] })
     .compile();
@@ -100,9 +100,9 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
   private readonly collections: JobsCollections;
   private readonly targets: JobTargetsRegistry;
   private readonly pause: TargetPause;
-  private readonly failures: Failures;
-  private readonly scheduler: Slots | undefined;
-  private readonly runner: ByHand;
+  private readonly failures: FailureTracker;
+  private readonly scheduler: ManualScheduler | undefined;
+  private readonly runner: ManualRunner;
 
   /** @internal Use `testJobs` to create an instance. */
   constructor(
@@ -112,9 +112,9 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
     this.collections = app.get(JOBS_COLLECTIONS);
     this.targets = app.get(JobTargetsRegistry);
     this.pause = app.get(TargetPause);
-    this.failures = new Failures(app.get(JobsEvents));
-    this.scheduler = hasProvider(app, SCHEDULES_COLLECTIONS) ? new Slots(app, clock) : undefined;
-    this.runner = new ByHand(app, clock, this.scheduler);
+    this.failures = new FailureTracker(app.get(JobsEvents));
+    this.scheduler = hasProvider(app, SCHEDULES_COLLECTIONS) ? new ManualScheduler(app, clock) : undefined;
+    this.runner = new ManualRunner(app, clock, this.scheduler);
   }
 
   /** @internal */
@@ -158,14 +158,14 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
    * at its due time. Rethrows errors like `drain`; the clock then stays at the time of the failure.
    */
   advance(duration: Duration, options: DrainOptions = {}): Promise<void> {
-    const ms = msOf(duration);
+    const ms = parseDuration(duration);
     return this.withFailureCheck(options, (drain) => this.runner.advance(ms, drain));
   }
 
   /** Runs the schedule `code` now, with `slot` as its scheduled time. Also runs all other due jobs, like `drain`. */
   async runSlot(code: string, slot: Date | string, options: DrainOptions = {}): Promise<void> {
     if (!this.scheduler) throw usageError('no_schedules', 'this module does not import SchedulesModule.forRoot()');
-    await this.app.get(SchedulesService).runNow(code, timeOf(slot, 'slot'), null);
+    await this.app.get(SchedulesService).runNow(code, parseTime(slot, 'slot'), null);
     await this.drain(options);
   }
 
@@ -177,14 +177,14 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
     if (!isNativeError(error)) throw usageError('invalid_error', 'fail: expected an Error to throw', 'error');
     if (!(times >= 1))
       throw usageError('invalid_times', `fail: expected times to be at least 1, got ${times}`, 'times');
-    this.failures.order(this.requireTarget(target), error, times);
+    this.failures.inject(this.requireTarget(target), error, times);
   }
 
   /** Deletes all jobs, pauses, rate-limit usage and injected failures. Schedules and the clock are unchanged. */
   async clear(): Promise<void> {
-    this.failures.forgetOrders();
-    await this.pause.written();
-    await forgetJobs(this.collections);
+    this.failures.clearInjected();
+    await this.pause.flush();
+    await resetJobs(this.collections);
     await this.pause.refresh();
   }
 
@@ -201,9 +201,9 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
     return this.targets.require(typeof target === 'string' ? target : target.name);
   }
 
-  private withFailureCheck(options: DrainOptions, work: (drain: Drain) => Promise<void>): Promise<void> {
+  private withFailureCheck(options: DrainOptions, work: (drain: DrainControl) => Promise<void>): Promise<void> {
     const { allowFailures = false, rounds = 100 } = options;
-    this.failures.begin();
+    this.failures.clearRecorded();
     return work({ rounds, afterRound: () => this.failures.throwFirst(allowFailures) });
   }
 }

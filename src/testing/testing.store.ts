@@ -11,7 +11,7 @@ export function findJobs({ jobs }: JobsCollections, target?: string): Promise<Jo
 }
 
 /** Returns the earliest due time of a waiting job and the earliest claim expiry, both after `now`. */
-export async function nextTimes({ jobs }: JobsCollections, now: Date): Promise<(Date | undefined)[]> {
+export async function findNextDueTimes({ jobs }: JobsCollections, now: Date): Promise<(Date | undefined)[]> {
   const later = { $gt: now };
   const [waiting, running] = await Promise.all([
     jobs.findOne({ status: 'PENDING', next_run_at: later }, { sort: { next_run_at: 1 } }),
@@ -26,7 +26,7 @@ export function dueTargets({ jobs }: JobsCollections, now: Date): Promise<string
 }
 
 /** Releases the partitions that a killed test process still owns. On a fake clock its leases would never expire. */
-export async function forgetPods({ partitions, workers }: JobsCollections): Promise<void> {
+export async function resetPods({ partitions, workers }: JobsCollections): Promise<void> {
   await workers.deleteMany({});
   await partitions.updateMany({ owner: { $ne: null } }, { $set: { owner: null, lease_until: null, inflight: [] } });
 }
@@ -44,7 +44,7 @@ const RUN_HISTORY_FIELDS: Readonly<Partial<Record<keyof ScheduleDoc, ''>>> = {
 };
 
 /** Restarts all schedules from `now`. An earlier test may have left them days ahead or behind. */
-export async function forgetSlots({ schedules }: SchedulesCollections, now: Date): Promise<void> {
+export async function resetSchedules({ schedules }: SchedulesCollections, now: Date): Promise<void> {
   const docs = await schedules.find().toArray();
   await Promise.all(
     docs.map(({ _id, last_slot_at: _, ...schedule }) =>
@@ -54,6 +54,6 @@ export async function forgetSlots({ schedules }: SchedulesCollections, now: Date
 }
 
 /** Keeps the `nextVersion` counters, because the application's documents already use those versions. */
-export async function forgetJobs({ jobs, targets, rateLimits }: JobsCollections): Promise<void> {
+export async function resetJobs({ jobs, targets, rateLimits }: JobsCollections): Promise<void> {
   await Promise.all([jobs.deleteMany({}), targets.deleteMany({}), rateLimits.deleteMany({})]);
 }

@@ -6,7 +6,7 @@ const UNITS = { ms: 1, s: 1_000, min: 60_000, h: 3_600_000, d: 24 * 3_600_000 } 
 /** A number of milliseconds, or a string such as `'2 min'` or `'1.5 h'`. Units: `ms`, `s`, `min`, `h`, `d`. */
 export type Duration = number | `${number} ${keyof typeof UNITS}`;
 
-export function msOf(duration: Duration): number {
+export function parseDuration(duration: Duration): number {
   const [, count, unit] = /^(\d+(?:\.\d+)?) (ms|s|min|h|d)$/.exec(String(duration)) ?? [];
   const ms = unit === undefined ? duration : Number(count) * UNITS[unit as keyof typeof UNITS];
   if (typeof ms === 'number' && ms >= 0 && Number.isFinite(ms)) return Math.round(ms);
@@ -18,7 +18,7 @@ export function msOf(duration: Duration): number {
 }
 
 /** A string must include a time zone, so that the test does not depend on the machine's zone. */
-export function timeOf(time: Date | string, field: string): Date {
+export function parseTime(time: Date | string, field: string): Date {
   const date = new Date(time);
   const hasZone = time instanceof Date || /(Z|[+-]\d{2}:?\d{2})$/i.test(time);
   if (hasZone && !Number.isNaN(date.getTime())) return date;

@@ -1,7 +1,7 @@
 /** Bulk retry and bulk skip of dead jobs: filters, limits, audit entries and repeated calls. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
-import { errorKind } from '../../src/jobs/policy/deaths.js';
+import { normalizeErrorText } from '../../src/jobs/policy/deaths.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
@@ -229,7 +229,7 @@ describe('dead jobs that may have been delivered', () => {
 });
 
 it('filters by error message, ignoring numbers and ids in it', async () => {
-  const failedWith = (error: string) => ({ death: { class: 'answered', error: errorKind(error) } });
+  const failedWith = (error: string) => ({ death: { class: 'answered', error: normalizeErrorText(error) } });
   await admin.insertMany([
     ...dead(2, failedWith('order 17 of 65f1c0ffee65f1c0ffee65f1 is closed')),
     ...dead(1, failedWith('order 17 is unknown')),

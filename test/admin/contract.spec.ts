@@ -4,11 +4,18 @@ import { DocumentBuilder, SwaggerModule, type OpenAPIObject } from '@nestjs/swag
 import fc from 'fast-check';
 import request from 'supertest';
 import { JobStatus } from '../../src/index.js';
-import { placeCursor } from '../../src/admin/services/cursor.js';
+import { encodeScanCursor } from '../../src/admin/services/cursor.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import { AdminApp } from '../support/admin_app.js';
-import { faultsIn, fields, routesIn, valueFor, type Known, type Route } from '../support/openapi.js';
-import { declares, Slots } from '../support/schedule_pod.js';
+import {
+  findSchemaErrors,
+  arbitraryObject,
+  listRoutes,
+  arbitraryValue,
+  type KnownValues,
+  type Route,
+} from '../support/openapi.js';
+import { provideSchedules, SlotRecorder } from '../support/schedule_pod.js';
 import { TestDatabase } from '../support/pod.js';
 
 /** A fixed seed keeps the test deterministic. Change it to try other requests. */
@@ -16,7 +23,7 @@ const PROPERTY_OPTIONS = { seed: 1, numRuns: 200 };
 const database = new TestDatabase();
 let admin: AdminApp;
 let document: OpenAPIObject;
-let known: Known;
+let known: KnownValues;
 
 beforeAll(async () => {
   const targets = [{ name: 'orders:ship', lane: 'fast' as const, handler: async () => undefined }];
@@ -25,7 +32,7 @@ beforeAll(async () => {
     targets,
     jobs: { admin: { bulk_limit: 2 } },
     imports: [SchedulesModule.forRoot()],
-    providers: [declares([new Slots().declaration('hourly', '0 * * * *')])],
+    providers: [provideSchedules([new SlotRecorder().declaration('hourly', '0 * * * *')])],
   });
   await admin.pod.leases.heartbeat();
   document = SwaggerModule.createDocument(admin.app, new DocumentBuilder().build());
@@ -60,7 +67,7 @@ beforeAll(async () => {
     key: ['DO-1'],
     error: ['no'],
     cron_override: ['*/5 * * * *'],
-    cursor: jobs.slice(0, 9).map((job) => placeCursor({ _id: job._id })),
+    cursor: jobs.slice(0, 9).map((job) => encodeScanCursor({ _id: job._id })),
   };
 });
 afterAll(async () => {
@@ -76,19 +83,19 @@ function requestFor({ parameters, body }: Route): fc.Arbitrary<{ path: object; q
   const names = Object.keys(inPath).map((name) => [name, fc.constantFrom(...known[name]!, 'nobody')]);
   return fc.record({
     path: fc.record(Object.fromEntries(names) as Record<string, fc.Arbitrary<string>>),
-    query: fields(document, schemasIn('query'), known, required),
-    body: body ? fc.option(valueFor(document, body, known), { nil: undefined }) : fc.constant(undefined),
+    query: arbitraryObject(document, schemasIn('query'), known, required),
+    body: body ? fc.option(arbitraryValue(document, body, known), { nil: undefined }) : fc.constant(undefined),
   });
 }
 
 it('every response has a documented status and matches its schema', async () => {
   const requests = fc
-    .constantFrom(...routesIn(document).filter(({ path }) => !path.endsWith('/events'))) // The event stream never ends.
+    .constantFrom(...listRoutes(document).filter(({ path }) => !path.endsWith('/events'))) // The event stream never ends.
     .chain((route) => requestFor(route).map((parts) => ({ route, ...parts })));
   const succeededRoutes = new Set<string>();
   const usedParameters = new Set<string>();
   await fc.assert(
-    fc.asyncProperty(requests, async ({ route: { method, path: template, answers }, path, query, body }) => {
+    fc.asyncProperty(requests, async ({ route: { method, path: template, responses: answers }, path, query, body }) => {
       const names = path as Record<string, string>;
       const url = template.replace(/\{(\w+)\}/g, (_, name: string) => encodeURIComponent(names[name]!));
       const call = request(admin.app.getHttpServer())[method](url).set('x-role', 'admin').set('x-user', 'ada');
@@ -96,7 +103,7 @@ it('every response has a documented status and matches its schema', async () => 
         ? call.query(query)
         : call.type('json').send(JSON.stringify(body)));
       const schema = answers[status];
-      const faults = schema ? faultsIn(document, schema, answer) : ['not described'];
+      const faults = schema ? findSchemaErrors(document, schema, answer) : ['not described'];
       expect({ status, answer, faults }).toEqual({ status, answer, faults: [] });
       if (status >= 300) return;
       succeededRoutes.add(`${method} ${template}`);
@@ -105,6 +112,6 @@ it('every response has a documented status and matches its schema', async () => 
     PROPERTY_OPTIONS,
   );
   // Check that enough requests succeeded. Error responses alone would prove little.
-  expect(succeededRoutes.size).toBeGreaterThan(routesIn(document).length / 2);
+  expect(succeededRoutes.size).toBeGreaterThan(listRoutes(document).length / 2);
   expect(usedParameters.size).toBeGreaterThan(5);
 });

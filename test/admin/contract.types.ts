@@ -16,7 +16,7 @@ import type { AdminErrorBody } from '../../src/admin/http/error.dto.js';
 import type { AdminRole } from '../../src/admin/http/role.js';
 import type { JobLane, JobStatus } from '../../src/jobs/jobs.types.js';
 import type { DeathClass } from '../../src/jobs/policy/deaths.js';
-import type { Matter } from '../../src/jobs/policy/needs.js';
+import type { Issue as EngineIssue } from '../../src/jobs/policy/needs.js';
 import type { SkipReason } from '../../src/schedules/schedule_rules.js';
 
 /** The dotted paths of all fields of `T`, such as `'head' | 'head.code'`. */
@@ -35,19 +35,19 @@ type ExpectNone<T extends never> = T;
 export type DtoChecks = [
   ExpectNone<MismatchedFields<AdminErrorBody, Api.ErrorBody>>,
   ExpectNone<MismatchedFields<MeDto, Api.Me>>,
-  ExpectNone<MismatchedFields<PulseDto, Api.Pulse>>,
+  ExpectNone<MismatchedFields<PulseDto, Api.ChangeNotification>>,
   ExpectNone<MismatchedFields<HistoryDto, Api.History>>,
   ExpectNone<MismatchedFields<OverviewDto, Api.Overview>>,
-  ExpectNone<MismatchedFields<MatterDto, Api.Matter>>,
+  ExpectNone<MismatchedFields<MatterDto, Api.Issue>>,
   ExpectNone<MismatchedFields<engine.PartitionDto, Api.PartitionState>>,
   ExpectNone<MismatchedFields<engine.PodDto, Api.PodState>>,
-  ExpectNone<MismatchedFields<engine.AuditRowDto, Api.AuditRow>>,
+  ExpectNone<MismatchedFields<engine.AuditRowDto, Api.AuditEntry>>,
   ExpectNone<MismatchedFields<engine.OutcomeDto, Api.ActionOutcome>>,
   ExpectNone<MismatchedFields<queries.WaitReasonsDto, Api.WaitReasons>>,
   ExpectNone<MismatchedFields<queries.BlockedKeyDto, Api.BlockedKey>>,
   ExpectNone<MismatchedFields<queries.DeadGroupDto, Api.DeadGroup>>,
   ExpectNone<MismatchedFields<queries.RunningJobDto, Api.RunningJob>>,
-  ExpectNone<MismatchedFields<queries.FoundDto, Api.Found>>,
+  ExpectNone<MismatchedFields<queries.FoundDto, Api.SearchResult>>,
   ExpectNone<MismatchedFields<jobs.JobPageDto, Api.JobPage>>,
   ExpectNone<MismatchedFields<jobs.JobDetailDto, Api.JobDetail>>,
   ExpectNone<MismatchedFields<jobs.SkippedDto, Api.Skipped>>,
@@ -70,8 +70,8 @@ export type ServerTypeChecks = [
   ExpectNone<Difference<JobLane, Api.Lane>>,
   ExpectNone<Difference<DeathClass, Api.DeathClass>>,
   ExpectNone<Difference<SkipReason, Api.SkipReason>>,
-  ExpectNone<Difference<Matter, Api.Matter<Date>>>,
-  ExpectNone<MismatchedFields<Matter, Api.Matter>>,
+  ExpectNone<Difference<EngineIssue, Api.Issue<Date>>>,
+  ExpectNone<MismatchedFields<EngineIssue, Api.Issue>>,
 ];
 
 // @ts-expect-error the first type has an extra nested field

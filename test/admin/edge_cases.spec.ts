@@ -49,7 +49,7 @@ it('returns 503 before the 30 s driver timeout if the database is unresponsive',
   const uri = `mongodb://127.0.0.1:${proxy.port}/?directConnection=true`;
   const proxiedAdmin = await AdminApp.start(Object.assign(new TestDatabase(), { uri }));
   try {
-    proxy.become('hole');
+    proxy.setMode('hole');
     const id = '65f1c0ffee65f1c0ffee65f1';
     const [read, change] = await Promise.all([
       proxiedAdmin.get(`/jobs/${id}`).timeout(20_000),
@@ -58,8 +58,8 @@ it('returns 503 before the 30 s driver timeout if the database is unresponsive',
     expect([read.status, read.body]).toEqual([503, body(503, 'unavailable')]);
     expect([change.status, change.body]).toEqual([503, body(503, 'commit_unknown')]);
   } finally {
-    proxy.become('refuse'); // Closes the hung connections.
-    proxy.become('pass');
+    proxy.setMode('refuse'); // Closes the hung connections.
+    proxy.setMode('pass');
     await proxiedAdmin.close();
     await proxy.close();
   }

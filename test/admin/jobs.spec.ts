@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { partitionOf } from '../../src/jobs/enqueue/enqueue_row.js';
-import { removeIn, reviveDead } from '../../src/jobs/store/job_change.store.js';
+import { deleteJobInStatus, retryDeadJob } from '../../src/jobs/store/job_change.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/pod.js';
@@ -431,8 +431,8 @@ describe('POST /jobs/:id/retry', () => {
     const { connection, host } = admin.pod;
     const seen = new Date(job.closed_at!.getTime() - 1);
     await inTransaction(connection, async ({ session }) => {
-      expect(await reviveDead(session, host, job, admin.clock.now(), seen)).toBeUndefined();
-      expect(await removeIn(session, host, job, 'DEAD', seen)).toBeUndefined();
+      expect(await retryDeadJob(session, host, job, admin.clock.now(), seen)).toBeUndefined();
+      expect(await deleteJobInStatus(session, host, job, 'DEAD', seen)).toBeUndefined();
     });
     expect(await admin.find(job)).toEqual(job);
   });

@@ -5,11 +5,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { countByTarget } from '../../src/admin/store/counts.store.js';
 import { countJobs, listJobs } from '../../src/admin/store/job_list.store.js';
-import { readSlice } from '../../src/admin/store/bulk.store.js';
-import { listWaitingOf, readKeysBehind } from '../../src/admin/store/blocked_keys.store.js';
+import { readDeadBatch } from '../../src/admin/store/bulk.store.js';
+import { listWaitingByKey, readKeysAfter } from '../../src/admin/store/blocked_keys.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import mongoose from 'mongoose';
-import { plansOf, record, type Command } from '../../scripts/bench/query_plans.js';
+import { plansOf, recordCommands, type Command } from '../../scripts/bench/query_plans.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
 
 const LIMIT = 20;
@@ -20,7 +20,7 @@ let pod: TestPod;
 
 async function captureCommands(work: () => Promise<unknown>): Promise<Command[]> {
   const commands: Command[] = [];
-  await work().finally(record(pod.connection, commands));
+  await work().finally(recordCommands(pod.connection, commands));
   return commands;
 }
 
@@ -89,7 +89,7 @@ describe('examines no more documents than the limit in a large backlog', () => {
     [
       'a batch of a bulk action',
       () =>
-        readSlice(
+        readDeadBatch(
           pod.collections,
           { target: 'a:a', to: new Date(pod.now().getTime() + 1) },
           { limit: LIMIT, scan_limit: LIMIT },
@@ -114,17 +114,17 @@ describe('examines no more documents than the limit in a large backlog', () => {
     [
       'the waiting jobs of one key',
       () =>
-        listWaitingOf(
+        listWaitingByKey(
           pod.collections,
           { key: 'k13', partition: 1, targets: ['a:a', 'b:b', 'n:n'] },
           { skip: 0, limit: LIMIT },
         ),
       LIMIT + 3, // One extra index seek per target.
     ],
-    ['keys in order', () => readKeysBehind(pod.collections, { limit: LIMIT }), LIMIT],
+    ['keys in order', () => readKeysAfter(pod.collections, { limit: LIMIT }), LIMIT],
     [
       'keys after a cursor',
-      () => readKeysBehind(pod.collections, { after: { target: 'a:a', partition: 1, order_key: 'k13' }, limit: LIMIT }),
+      () => readKeysAfter(pod.collections, { after: { target: 'a:a', partition: 1, order_key: 'k13' }, limit: LIMIT }),
       LIMIT,
     ],
   ])('%s', async (_, work, limit) => {

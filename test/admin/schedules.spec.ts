@@ -15,11 +15,11 @@ import {
 import { SchedulesTick } from '../../src/schedules/schedules_tick.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/pod.js';
-import { declares, schedulePod, Slots } from '../support/schedule_pod.js';
+import { provideSchedules, schedulePod, SlotRecorder } from '../support/schedule_pod.js';
 
 const HOUR = 3_600_000;
 const database = new TestDatabase();
-const slots = new Slots();
+const slots = new SlotRecorder();
 let admin: AdminApp;
 let collections: SchedulesCollections;
 let tick: SchedulesTick;
@@ -38,7 +38,7 @@ const changes = async (): Promise<unknown[]> =>
 beforeAll(async () => {
   admin = await AdminApp.start(database, {
     imports: [SchedulesModule.forRoot({ timezone: 'UTC' })],
-    providers: [declares([slots.declaration('hourly', '0 * * * *'), slots.declaration('daily', '0 9 * * *')])],
+    providers: [provideSchedules([slots.declaration('hourly', '0 * * * *'), slots.declaration('daily', '0 9 * * *')])],
   });
   collections = admin.app.get<SchedulesCollections>(SCHEDULES_COLLECTIONS);
   tick = admin.app.get(SchedulesTick);

@@ -3,7 +3,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { once } from 'node:events';
 import net from 'node:net';
 import type { AddressInfo } from 'node:net';
-import { read } from '../../scripts/bench/query_plans.js';
+import { parsePlan } from '../../scripts/bench/query_plans.js';
 import { withLatency } from '../../scripts/bench/round_trip.js';
 
 const executionStats = { totalKeysExamined: 5, totalDocsExamined: 4, nReturned: 3 };
@@ -12,7 +12,7 @@ const scan = { stage: 'IXSCAN', indexName: 'due_fast' };
 describe('parsePlan', () => {
   it('returns the indexes and stages of a classic plan', () => {
     const winningPlan = { stage: 'LIMIT', inputStage: { stage: 'FETCH', inputStage: scan } };
-    expect(read({ queryPlanner: { winningPlan }, executionStats })).toEqual({
+    expect(parsePlan({ queryPlanner: { winningPlan }, executionStats })).toEqual({
       stages: ['LIMIT', 'FETCH', 'IXSCAN'],
       indexes: ['due_fast'],
       sorts: false,
@@ -24,7 +24,7 @@ describe('parsePlan', () => {
 
   it('reads slot-based plans and stages with several inputs', () => {
     const queryPlan = { stage: 'SORT', inputStage: { stage: 'OR', inputStages: [scan, { stage: 'COLLSCAN' }] } };
-    const plan = read({ queryPlanner: { winningPlan: { queryPlan, slotBasedPlan: {} } }, executionStats });
+    const plan = parsePlan({ queryPlanner: { winningPlan: { queryPlan, slotBasedPlan: {} } }, executionStats });
     expect(plan).toMatchObject({ sorts: true, indexes: ['due_fast'], stages: ['SORT', 'OR', 'IXSCAN', 'COLLSCAN'] });
   });
 
@@ -32,7 +32,7 @@ describe('parsePlan', () => {
     [{ stage: 'IDHACK' }, '_id_'],
     [{ stage: 'EXPRESS_IXSCAN', indexName: 'code' }, 'code'],
   ])('returns the index of the fast-path stage %j', (winningPlan, index) => {
-    expect(read({ queryPlanner: { winningPlan }, executionStats }).indexes).toEqual([index]);
+    expect(parsePlan({ queryPlanner: { winningPlan }, executionStats }).indexes).toEqual([index]);
   });
 });
 

@@ -4,10 +4,10 @@ import mongoose, { type Connection } from 'mongoose';
 import { adopt, type Adopted } from '../../src/cli/adopt/adopt.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
-import { earlierPartition, ids, makeEarlierDatabase } from '../support/earlier_database.js';
+import { legacyPartitionOf, legacyJobIds, createLegacyDatabase } from '../support/earlier_database.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
-import { schedulePod, Slots } from '../support/schedule_pod.js';
+import { schedulePod, SlotRecorder } from '../support/schedule_pod.js';
 
 const MINUTE = 60_000;
 let db: TestDatabase;
@@ -18,7 +18,7 @@ beforeEach(async () => {
   db = new TestDatabase();
   connection = await mongoose.createConnection(db.uri, { dbName: db.name }).asPromise();
   at = new Date(Date.now() - 5 * MINUTE);
-  await makeEarlierDatabase(connection, at);
+  await createLegacyDatabase(connection, at);
 });
 afterEach(async () => {
   await connection.close();
@@ -98,8 +98,8 @@ describe('adopt', () => {
     expect(counts(await run(true))).toEqual(EXPECTED_COUNTS);
     const recorder = new JobRecorder();
     const clock = new FakeClock(Date.now());
-    const slots = new Slots();
-    const { pod, row } = await schedulePod(db, {
+    const slots = new SlotRecorder();
+    const { pod, findSchedule: row } = await schedulePod(db, {
       clock,
       jobs: { partitions: 64 },
       declare: [
@@ -119,7 +119,7 @@ describe('adopt', () => {
     expect(slots.runs).toHaveLength(1); // it had started before the crash, so it is not skipped as late
     expect(recorder.jobs.find((job) => job.dedupe_key === 'no-key')!.payload).toEqual({
       at: at.toISOString(),
-      id: ids.settled.toHexString(),
+      id: legacyJobIds.settled.toHexString(),
     });
     const left = await pod.jobs.find({}, { sort: { dedupe_key: 1 } }).toArray();
     expect(left.map(({ dedupe_key, status, death }) => [dedupe_key, status, death?.class])).toEqual([
@@ -211,7 +211,7 @@ describe('adopt', () => {
     const recorder = new JobRecorder();
     const pod = await db.pod({ partitions: 64 }, recorder.targets(), new FakeClock(Date.now()));
     await drain(pod);
-    const late = { status: 'PENDING', attempts: 0, version: 4, next_run_at: at, partition: earlierPartition('K1') };
+    const late = { status: 'PENDING', attempts: 0, version: 4, next_run_at: at, partition: legacyPartitionOf('K1') };
     await connection
       .collection('jobs')
       .insertOne({ ...late, target: 'once', code: 'once', lane: 'fast', key: 'K1', dedupe_key: 'K1:4' });

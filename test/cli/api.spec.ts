@@ -1,12 +1,12 @@
 /** Tests `npx sidelane jobs|targets|schedules` against a running application with role-based admin tokens. */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import type { AddressInfo } from 'node:net';
-import { command } from '../../src/cli/command.js';
+import { runCli } from '../../src/cli/command.js';
 import { AdminTokensGuard, roleOfToken } from '../../src/examples/admin_auth/admin_tokens.guard.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import { ADMIN_PATH, AdminApp, type AdminAppOptions } from '../support/admin_app.js';
 import { TestDatabase } from '../support/pod.js';
-import { declares, Slots } from '../support/schedule_pod.js';
+import { provideSchedules, SlotRecorder } from '../support/schedule_pod.js';
 
 const ADA = 'token-of-ada-0001';
 const EVE = 'token-of-eve-0001';
@@ -22,10 +22,10 @@ async function sidelane(
   let stderr = '';
   const env = { SIDELANE_TOKEN: token, ...(url && { SIDELANE_URL: `http://127.0.0.1:${port}${ADMIN_PATH}` }) };
   const args = commandLine.match(/'[^']*'|\S+/g)!.map((word) => word.replaceAll("'", ''));
-  const code = await command(args, {
+  const code = await runCli(args, {
     env,
-    say: (text) => void (stdout += text),
-    complain: (text) => void (stderr += text),
+    print: (text) => void (stdout += text),
+    printError: (text) => void (stderr += text),
   });
   return { code, stdout, stderr };
 }
@@ -37,7 +37,7 @@ beforeAll(async () => {
     guards: [AdminTokensGuard],
     role: roleOfToken as AdminAppOptions['role'],
     imports: [SchedulesModule.forRoot({ timezone: 'UTC' })],
-    providers: [declares([new Slots().declaration('hourly', '0 * * * *')])],
+    providers: [provideSchedules([new SlotRecorder().declaration('hourly', '0 * * * *')])],
   });
   delete process.env['ADMIN_TOKENS'];
   await admin.pod.leases.heartbeat();

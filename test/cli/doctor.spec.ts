@@ -1,14 +1,14 @@
 /** Creates each kind of problem in a real database and checks how `npx sidelane doctor` reports it. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';
-import { command } from '../../src/cli/command.js';
+import { runCli } from '../../src/cli/command.js';
 import type { Finding } from '../../src/cli/doctor/findings.js';
 import { createIndexes } from '../../src/common/mongo/indexes.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
 import { openAfterProbe, pauseByAdmin, pauseByEngine, resumeByAdmin } from '../../src/jobs/store/target_pause.store.js';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
-import { makeEarlierDatabase } from '../support/earlier_database.js';
+import { createLegacyDatabase } from '../support/earlier_database.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
 
 const TARGET = { name: 'orders:announce', lane: 'fast', handler: async () => undefined } as const;
@@ -46,10 +46,10 @@ afterAll(async () => {
 async function doctor(database = db.name, ...more: string[]): Promise<{ code: number; output: string }> {
   let output = '';
   const say = (text: string): void => void (output += text);
-  const code = await command(['doctor', '--db', database, ...more], {
+  const code = await runCli(['doctor', '--db', database, ...more], {
     env: { MONGO_URI: db.uri },
-    say,
-    complain: say,
+    print: say,
+    printError: say,
   });
   return { code, output };
 }
@@ -205,7 +205,7 @@ describe('doctor', () => {
   });
 
   it('suggests adopt for a legacy database', async () => {
-    await makeEarlierDatabase(connection.useDb(other), new Date());
+    await createLegacyDatabase(connection.useDb(other), new Date());
     expect(await findings(other)).toMatchObject([
       { code: 'not_adopted', todo: expect.stringContaining('npx sidelane adopt') },
     ]);
@@ -227,7 +227,7 @@ describe('a command that cannot run', () => {
   ])('exits with 2 and prints the reason: %j %j', async (args, env, message) => {
     let stderr = '';
     const complain = (text: string): void => void (stderr += text);
-    expect(await command(args, { env, say: () => undefined, complain })).toBe(2);
+    expect(await runCli(args, { env, print: () => undefined, printError: complain })).toBe(2);
     expect(stderr).toContain(message);
     expect(stderr).not.toContain('secret');
   });

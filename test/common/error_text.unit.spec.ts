@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { errorText, stackOf } from '../../src/common/errors.js';
-import { comesOfDatabaseAway } from '../../src/common/mongo/unavailable.js';
+import { isCausedByUnavailableDatabase } from '../../src/common/mongo/unavailable.js';
 import { isTransient } from '../../src/common/mongo/write_errors.js';
 import { historyErrorText, LAST_ERROR_CHARS, lastErrorText } from '../../src/jobs/policy/failure_text.js';
 import { logText } from '../../src/jobs/policy/log_text.js';
@@ -109,7 +109,7 @@ describe('formatting a thrown value', () => {
 
   it.each(THROWN_VALUES)('classifies %s as a failed attempt, not as a database failure', (_, error) => {
     expect(classifyError(error, 'at_most_once').kind).toBe('answered');
-    expect([comesOfDatabaseAway(error), isTransient(error)]).toEqual([false, false]);
+    expect([isCausedByUnavailableDatabase(error), isTransient(error)]).toEqual([false, false]);
   });
 });
 

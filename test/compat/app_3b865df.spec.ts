@@ -31,7 +31,7 @@ async function start(folder: string, env: Record<string, string> = {}) {
   const database = testDatabase();
   const child = startNode(['dist/main.js'], { MONGO_URI: database.uri, QUEUE_REDIS_URL: '', ...env }, { cwd: folder });
   cleanUps.push(() => child.end('SIGKILL'), database.drop);
-  await child.said('listening on ');
+  await child.waitForOutput('listening on ');
   const url = /listening on (\S+)/.exec(child.output())![1]!;
   const send = (route: string, body?: object, role = 'admin') => {
     const [method, path] = route.split(' ');

@@ -24,7 +24,7 @@ afterAll(async () => {
 async function start(app: string, name: string) {
   const pod = startNode(['deploy_pod.mjs'], { MONGO_URI: database.uri, POD: name }, { cwd: app });
   pods.push(pod);
-  await pod.said('ready');
+  await pod.waitForOutput('ready');
   return pod;
 }
 
@@ -68,7 +68,7 @@ it('loses, duplicates and reorders no job during a deploy and a rollback', async
   await Promise.all([ranJobsOf('new', 'rollback'), ranJobsOf('rollback', 'new'), moreChanges(150)]);
   await stop(current);
   rollback.process.kill('SIGUSR2');
-  await rollback.said('stopped enqueuing');
+  await rollback.waitForOutput('stopped enqueuing');
   await waitFor(
     'an empty queue',
     async () => (await db.collection('jobs').findOne({ target: { $in: TARGETS } })) === null,

@@ -1,10 +1,10 @@
 /** Browser tests of the admin actions: each dialog's text, the request that it sends, and the result shown. */
 import { describe, expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import { stage } from './support/stage.js';
-import { barriers, hold } from './support/visit.js';
+import { setUpBrowserTests } from './support/stage.js';
+import { findAccessibilityIssues, holdRequests } from './support/visit.js';
 
-const ctx = stage();
+const ctx = setUpBrowserTests();
 
 const dialog = (page: Page): ReturnType<Page['locator']> => page.locator('dialog[open]');
 const press = (page: Page, name: string | RegExp): Promise<void> => page.getByRole('button', { name }).first().click();
@@ -29,7 +29,7 @@ describe('a group of dead jobs', () => {
       /Retry 38 jobs\?.*failed before \d\d:\d\d:\d\d\. Jobs that fail later are not affected/,
     );
     expect(await textOf(page)).toContain('No risk of duplicates');
-    expect(await barriers(page)).toEqual([]);
+    expect(await findAccessibilityIssues(page)).toEqual([]);
     await dialog(page).getByLabel('Reason').fill('tax numbers are there');
     await dialog(page).getByRole('button', { name: 'Retry 5 jobs' }).click();
 
@@ -66,7 +66,7 @@ describe('a group of dead jobs', () => {
       if (changes().length > 0) await held;
       await route.continue();
     });
-    await hold(page, '**/audit/*/outcome'); // the outcome would replace the text that this test waits for
+    await holdRequests(page, '**/audit/*/outcome'); // the outcome would replace the text that this test waits for
     await dialog(page).getByRole('button', { name: 'Retry 38 jobs' }).click();
     await dialog(page).getByText('Retried 10…').waitFor();
     await dialog(page).getByRole('button', { name: 'Stop' }).click();
@@ -127,7 +127,7 @@ describe('a group of dead jobs', () => {
     await page.getByLabel(/^Select “no answer within/).check();
     await press(page, 'Retry…');
     expect(await textOf(page)).toContain('These jobs may already have been delivered');
-    expect(await barriers(page)).toEqual([]);
+    expect(await findAccessibilityIssues(page)).toEqual([]);
     await dialog(page).getByRole('button', { name: 'Retry 3 jobs' }).click();
     expect(changes()).toEqual([]);
     await dialog(page).getByLabel('The receiver does not have them').check();
@@ -140,7 +140,7 @@ describe('a group of dead jobs', () => {
     const page = await ctx.open('#/jobs');
     await page.getByLabel(/^Select “in flight/).check();
     await press(page, 'Skip…');
-    expect(await barriers(page)).toEqual([]);
+    expect(await findAccessibilityIssues(page)).toEqual([]);
     const confirm = dialog(page).getByRole('button', { name: 'Skip 2 jobs' });
     expect(await confirm.isDisabled()).toBe(true);
     const saved = page.waitForEvent('download');
@@ -167,7 +167,7 @@ describe('cancelling waiting jobs', () => {
     await press(page, 'Cancel…');
     await dialog(page).getByText('The jobs will be deleted permanently and will not run.').waitFor();
     expect(await textOf(page)).toMatch(/that were waiting at \d\d:\d\d:\d\d\. Jobs enqueued later are not affected/);
-    expect(await barriers(page)).toEqual([]);
+    expect(await findAccessibilityIssues(page)).toEqual([]);
     const confirm = dialog(page).getByRole('button', { name: 'Cancel 2 jobs' });
     expect(await confirm.isDisabled()).toBe(true);
     await dialog(page).getByLabel('Type 2 to confirm').fill('2');
@@ -350,7 +350,7 @@ describe('a single action', () => {
     const expectedPath = path();
     const page = await ctx.open(hash());
     await press(page, button);
-    expect(await barriers(page)).toEqual([]);
+    expect(await findAccessibilityIssues(page)).toEqual([]);
     await dialog(page)
       .getByLabel(/^Reason/)
       .fill('why not');
@@ -365,7 +365,7 @@ describe('a single action', () => {
     const cronField = dialog(page).getByLabel('Cron expression');
     await cronField.fill('0 10 * * *');
     await dialog(page).getByText('every day at 10:00').waitFor();
-    expect(await barriers(page)).toEqual([]);
+    expect(await findAccessibilityIssues(page)).toEqual([]);
     await dialog(page).getByRole('button', { name: 'Override' }).click();
     await dialog(page).waitFor({ state: 'hidden' });
     await press(page, 'Override cron…');

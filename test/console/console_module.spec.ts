@@ -9,7 +9,7 @@ import { gzipSync } from 'node:zlib';
 import request from 'supertest';
 import { ADMIN_HTTP } from '../../src/admin/http/config.js';
 import { ConsoleModule, type ConsoleModuleOptions } from '../../src/entries/console.js';
-import { builtPage } from './support/built_page.js';
+import { ensureConsoleBuilt } from './support/built_page.js';
 
 const ASSETS = 'dist/console/app/assets';
 
@@ -45,7 +45,7 @@ function settingsIn(html: string): Record<string, unknown> {
   >;
 }
 
-beforeAll(builtPage, 120_000);
+beforeAll(ensureConsoleBuilt, 120_000);
 afterEach(async () => app?.close());
 
 it('serves the page despite a global guard, with a relative URL for the admin API', async () => {

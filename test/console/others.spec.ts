@@ -2,10 +2,10 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Page, Route } from 'playwright-core';
 import { waitFor } from '../support/wait_for.js';
-import { stage } from './support/stage.js';
-import { faultsSoFar, hold } from './support/visit.js';
+import { setUpBrowserTests } from './support/stage.js';
+import { takePageErrors, holdRequests } from './support/visit.js';
 
-const ctx = stage();
+const ctx = setUpBrowserTests();
 
 const dialog = (page: Page): ReturnType<Page['locator']> => page.locator('dialog[open]');
 const press = (page: Page, name: string | RegExp): Promise<void> => page.getByRole('button', { name }).first().click();
@@ -19,7 +19,7 @@ const focused = (page: Page): Promise<string> =>
 describe('while the next view loads', () => {
   it('keeps the previous list and its headline together', async () => {
     const page = await ctx.open('#/jobs?target=http%3Ainvoices', '41 jobs in http:invoices are dead');
-    const release = await hold(page, '**/jobs/dead/groups?target=kafka%3Aorders*');
+    const release = await holdRequests(page, '**/jobs/dead/groups?target=kafka%3Aorders*');
     await page.getByLabel(/^Select “422/).check();
     await page.evaluate("location.hash = '#/jobs?target=kafka%3Aorders'");
     await page.locator('main.leaving').waitFor();
@@ -34,7 +34,7 @@ describe('while the next view loads', () => {
   it('keeps the previous job page', async () => {
     const [one, other] = ctx.api.data.jobs.filter(({ status }) => status === 'DEAD');
     const page = await ctx.open(`#/jobs/${one!._id}`, one!.key);
-    const release = await hold(page, `**/jobs/${other!._id}`);
+    const release = await holdRequests(page, `**/jobs/${other!._id}`);
     await page.evaluate(`location.hash = '#/jobs/${other!._id}'`);
     await page.locator('main.leaving').waitFor();
     await waitForTitle(page, one!.key!);
@@ -232,8 +232,8 @@ describe('an open dialog', () => {
     await page.getByLabel(/^Select “no answer within/).check();
     await press(page, 'Retry…');
     await dialog(page).getByRole('checkbox').check();
-    const release = await hold(page, '**/jobs/bulk/retry');
-    await hold(page, '**/audit/*/outcome'); // the outcome would replace the text that this test waits for
+    const release = await holdRequests(page, '**/jobs/bulk/retry');
+    await holdRequests(page, '**/audit/*/outcome'); // the outcome would replace the text that this test waits for
     await dialog(page).getByRole('button', { name: 'Retry 3 jobs' }).click();
     await dialog(page).getByRole('button', { name: 'Close' }).waitFor();
     await clickBackdrop(page);
@@ -333,7 +333,7 @@ describe('when only some requests fail', () => {
     await waitForTitle(page, 'This view failed to render.');
     await page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name: 'Jobs' }).click();
     await waitForTitle(page, '43 jobs are dead');
-    faultsSoFar(); // discard the error that React logs
+    takePageErrors(); // discard the error that React logs
   });
 });
 
@@ -355,7 +355,7 @@ it.each(['running', 'stats', '0', 'f'.repeat(24)])(
 
 it('combines filters that are entered before the list has loaded', async () => {
   const page = await ctx.open('#/jobs?status=PENDING');
-  const release = await hold(page, '**/jobs?*target=*');
+  const release = await holdRequests(page, '**/jobs?*target=*');
   const field = page.getByLabel('Filter the list');
   for (const text of ['http:invoices', 'DO-1']) {
     await field.fill(text);
@@ -368,8 +368,8 @@ it('combines filters that are entered before the list has loaded', async () => {
 
 it('recognizes a target name that is typed before the targets have loaded', async () => {
   const page = await ctx.open('#/jobs');
-  await hold(page, '**/jobs/stats');
-  const release = await hold(page, '**/overview');
+  await holdRequests(page, '**/jobs/stats');
+  const release = await holdRequests(page, '**/overview');
   await page.reload();
   await waitForTitle(page, '43 jobs are dead');
   const field = page.getByLabel('Filter the list');
@@ -384,8 +384,8 @@ it('recognizes a target name that is typed before the targets have loaded', asyn
 
 it('discards a pending filter if the user navigates away', async () => {
   const page = await ctx.open('#/jobs');
-  await hold(page, '**/jobs/stats');
-  const release = await hold(page, '**/overview');
+  await holdRequests(page, '**/jobs/stats');
+  const release = await holdRequests(page, '**/overview');
   await page.reload();
   await waitForTitle(page, '43 jobs are dead');
   await page.getByLabel('Filter the list').fill('kafka:orders');
@@ -409,7 +409,7 @@ describe('a removed filter that is still visible while the list loads', () => {
     ['#/audit?actor=mara&about=DO-1', 'mara', '#/audit'],
   ])('stays removed when another filter is removed: %s', async (hash, first, rest) => {
     const page = await ctx.open(hash, 'DO-1');
-    const release = await hold(page, /sidelane\/(jobs|audit)\?/);
+    const release = await holdRequests(page, /sidelane\/(jobs|audit)\?/);
     await removeFilter(page, first);
     await page.locator('main.leaving').waitFor();
     await removeFilter(page, 'DO-1');
@@ -420,7 +420,7 @@ describe('a removed filter that is still visible while the list loads', () => {
 
   it('stays removed when the user adds a filter or switches tabs', async () => {
     const page = await ctx.open('#/jobs?status=PENDING&target=http%3Ainvoices');
-    await hold(page, '**/jobs?*');
+    await holdRequests(page, '**/jobs?*');
     await removeFilter(page, 'http:invoices');
     await page.locator('main.leaving').waitFor();
     await page.getByLabel('Filter the list').fill('DO-48198');

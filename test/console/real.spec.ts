@@ -11,7 +11,7 @@ import type { Browser, Page } from 'playwright-core';
 import type { Overview } from '../../src/admin/contract/index.js';
 import { startNode, type Child } from '../support/child.js';
 import { startBrowser } from './support/browser.js';
-import { answers, barriers, faultsSoFar, visit } from './support/visit.js';
+import { waitForHeadline, findAccessibilityIssues, takePageErrors, visit } from './support/visit.js';
 
 const DATABASE = `console_${randomUUID().slice(0, 8)}`;
 const WAITING = 100_000;
@@ -61,7 +61,7 @@ beforeAll(async () => {
   const env = { DEV_DATABASE: DATABASE, DEV_PORTS: '0,0,0,0', DEV_SOURCES: '' };
   sample = startNode(['--import', 'tsx', 'scripts/dev/main.ts'], env);
   browser = await startBrowser();
-  await sample.said('Ctrl-C stops');
+  await sample.waitForOutput('Ctrl-C stops');
   consoleUrl = /Console +(\S+)/.exec(sample.output())![1]!;
   await insertWaiting();
 }, START_MS);
@@ -74,19 +74,19 @@ afterAll(async () => {
   await connection.close();
 }, START_MS);
 
-afterEach(() => expect(faultsSoFar()).toEqual([]));
+afterEach(() => expect(takePageErrors()).toEqual([]));
 
 async function open(hash: string, title: RegExp | string): Promise<void> {
   await page?.context().close();
   page = await visit(browser, consoleUrl + hash);
-  await answers(page, title);
+  await waitForHeadline(page, title);
 }
 
 const DOCS = readFileSync('docs/console.md', 'utf8');
 
 /** Checks accessibility and layout. With SCREENSHOTS set, also saves a screenshot if docs/console.md uses it. */
 async function checkAndCapture(name: string): Promise<void> {
-  expect(await barriers(page)).toEqual([]);
+  expect(await findAccessibilityIssues(page)).toEqual([]);
   const folder = process.env['SCREENSHOTS'];
   if (folder && DOCS.includes(`${name}.png`)) await page.screenshot({ path: join(folder, `${name}.png`) });
 }
@@ -122,7 +122,7 @@ it('retries five jobs first and reports that they failed again', async () => {
 it('shows a job and the other jobs with the same key', async () => {
   await open('#/jobs?status=DEAD&target=labels%3Aprint', /is dead/);
   await page.getByRole('link', { name: 'DO-1001' }).click();
-  await answers(page, 'The labels:print job for DO-1001 failed.');
+  await waitForHeadline(page, 'The labels:print job for DO-1001 failed.');
   await page.getByText('Jobs with key DO-1001').waitFor();
   await checkAndCapture('job');
 });
@@ -148,7 +148,7 @@ it('counts and cancels the waiting jobs of one target', async () => {
   await page.getByLabel('Type 4 to confirm').fill('4');
   await clickInDialog('Cancel 4 jobs');
   await page.getByText('Cancelled 4 jobs.').waitFor();
-  await answers(page, 'No waiting jobs in carrier:book.');
+  await waitForHeadline(page, 'No waiting jobs in carrier:book.');
 });
 
 it('resumes a target and records the action in the audit log', async () => {
@@ -160,7 +160,7 @@ it('resumes a target and records the action in the audit log', async () => {
     .click();
   await page.getByLabel('Reason').fill('mail server maintenance finished');
   await clickInDialog('Resume');
-  await answers(page, '1 of 14 targets is paused.');
+  await waitForHeadline(page, '1 of 14 targets is paused.');
   await open('#/audit', /^The last change was at .*, by dev\.$/);
   await page.getByText('mail server maintenance finished').waitFor();
   await checkAndCapture('audit');
@@ -182,12 +182,12 @@ it('runs a waiting job now and cancels another', async () => {
   await page.locator('main a.key').first().click();
   await press('Run now…');
   await clickInDialog('Run now');
-  await answers(page, /^This job has completed or was deleted/);
+  await waitForHeadline(page, /^This job has completed or was deleted/);
   await open('#/jobs?status=PENDING&target=reminders%3Asend', '1 job in reminders:send is waiting');
   await page.locator('main a.key').first().click();
   await press('Cancel…');
   await clickInDialog('Cancel job');
-  await answers(page, 'This job has completed or was deleted.');
+  await waitForHeadline(page, 'This job has completed or was deleted.');
   await open('#/jobs?status=PENDING&target=reminders%3Asend', 'No waiting jobs in reminders:send.');
 });
 
@@ -199,7 +199,7 @@ it('skips a dead job', async () => {
   await checkAndCapture('remove');
   await clickInDialog('Skip job');
   await page.getByText('Skipped 1 job.').waitFor();
-  await answers(page, 'No dead jobs in texts:send.');
+  await waitForHeadline(page, 'No dead jobs in texts:send.');
 });
 
 it('pauses a target from its detail page', async () => {
@@ -216,7 +216,7 @@ it('enables, overrides and disables a schedule', async () => {
   await checkAndCapture('schedule');
   await press('Enable…');
   await clickInDialog('Enable');
-  await answers(page, 'weekly_invoices has not run yet.');
+  await waitForHeadline(page, 'weekly_invoices has not run yet.');
   await press('Override cron…');
   await page.locator('dialog').getByLabel('Cron expression').fill('0 7 * * 2');
   await clickInDialog('Override');
@@ -227,7 +227,7 @@ it('enables, overrides and disables a schedule', async () => {
   await page.getByText('(overridden)').waitFor({ state: 'detached' });
   await press('Disable…');
   await clickInDialog('Disable');
-  await answers(page, 'weekly_invoices is disabled.');
+  await waitForHeadline(page, 'weekly_invoices is disabled.');
 });
 
 it('lists running and completed jobs, and drains a pod', async () => {

@@ -4,17 +4,17 @@ import type { ServerResponse } from 'node:http';
 import type { Page } from 'playwright-core';
 import { setTimeout as pause } from 'node:timers/promises';
 import { waitFor } from '../support/wait_for.js';
-import { stage } from './support/stage.js';
-import { barriers, faultsSoFar } from './support/visit.js';
+import { setUpBrowserTests } from './support/stage.js';
+import { findAccessibilityIssues, takePageErrors } from './support/visit.js';
 
-const ctx = stage();
+const ctx = setUpBrowserTests();
 const waitForTitle = (page: Page, title: string | RegExp): Promise<void> =>
   page.locator('main h1').filter({ hasText: title }).waitFor();
 
 it('asks for a token once, stores it in the tab and clears it on request', async () => {
   ctx.api.token = 'open-sesame-123456';
   const page = await ctx.open('#/jobs', 'Sign in');
-  expect(await barriers(page)).toEqual([]);
+  expect(await findAccessibilityIssues(page)).toEqual([]);
   await page.getByLabel('Token').fill('wrong');
   await page.keyboard.press('Enter');
   await page.getByText('This token was not accepted.').waitFor();
@@ -50,11 +50,11 @@ describe('behind a proxy', () => {
     await waitForTitle(page, 'Sign in');
     await page.getByText('Your session has expired.').waitFor();
     expect(await page.locator('.banner p').count()).toBe(0);
-    expect(await barriers(page)).toEqual([]);
+    expect(await findAccessibilityIssues(page)).toEqual([]);
     ctx.api.proxy = undefined;
     await page.getByRole('button', { name: 'Sign in again' }).click();
     await waitForTitle(page, /paused/);
-    faultsSoFar(); // discard the Content Security Policy error caused by the redirect
+    takePageErrors(); // discard the Content Security Policy error caused by the redirect
   });
 
   it('stays on the sign-in page if the session is still expired', async () => {

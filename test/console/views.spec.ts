@@ -1,9 +1,9 @@
 /** Checks that every view renders and is accessible, in both themes and on a small phone. */
 import { expect, it } from '@jest/globals';
-import { stage } from './support/stage.js';
-import { barriers } from './support/visit.js';
+import { setUpBrowserTests } from './support/stage.js';
+import { findAccessibilityIssues } from './support/visit.js';
 
-const ctx = stage();
+const ctx = setUpBrowserTests();
 const idOf = (key: string): string => ctx.api.data.jobs.find((job) => job.key === key)!._id;
 
 const VIEWS: [hash: () => string, title: RegExp][] = [
@@ -33,11 +33,11 @@ it('marks an unregistered target, also on a phone', async () => {
   const page = await ctx.open('#/targets', '2 of 7 targets are paused, 1 is not registered.');
   await page.setViewportSize({ width: 360, height: 740 });
   await page.locator('main tbody').getByText('Not registered on any live pod').waitFor();
-  expect(await barriers(page)).toEqual([]);
+  expect(await findAccessibilityIssues(page)).toEqual([]);
 });
 
 it.each(VIEWS)('renders view %# without accessibility or layout problems', async (hash, title) => {
   const page = await ctx.open(hash(), title);
   await expect(page.title()).resolves.toMatch(/ · production · Sidelane$/);
-  expect(await barriers(page)).toEqual([]);
+  expect(await findAccessibilityIssues(page)).toEqual([]);
 });

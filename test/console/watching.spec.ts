@@ -2,10 +2,10 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import { waitFor } from '../support/wait_for.js';
-import { stage } from './support/stage.js';
-import { answers, hold } from './support/visit.js';
+import { setUpBrowserTests } from './support/stage.js';
+import { waitForHeadline, holdRequests } from './support/visit.js';
 
-const ctx = stage();
+const ctx = setUpBrowserTests();
 
 const GROUPS = 'jobs/dead/groups';
 const reads = (path: string): number => ctx.api.reads.filter((each) => each === path).length;
@@ -21,7 +21,7 @@ it('sends no requests in a hidden tab and refetches when the tab is visible agai
       document.dispatchEvent(new Event('visibilitychange'));`);
   ctx.api.reads.length = 0;
   await page.reload();
-  await answers(page, '43 jobs are dead');
+  await waitForHeadline(page, '43 jobs are dead');
   await waitForStream();
   await waitFor('the initial requests', () => ['overview', 'jobs/stats', GROUPS].every(reads));
 
@@ -56,9 +56,9 @@ describe("a response from the server's cache", () => {
     await dialog(page).getByRole('checkbox').check();
     await dialog(page).getByRole('button', { name: 'Retry 2 jobs' }).click();
     await dialog(page).waitFor({ state: 'detached' });
-    await answers(page, '41 jobs are dead');
+    await waitForHeadline(page, '41 jobs are dead');
     await page.reload();
-    await answers(page, '41 jobs are dead');
+    await waitForHeadline(page, '41 jobs are dead');
     expect(cacheHeaders.slice(1).every((each) => each !== 'max-age=15')).toBe(true);
     expect(cacheHeaders.length).toBeGreaterThan(2);
   });
@@ -107,7 +107,7 @@ describe("a response from the server's cache", () => {
     await waitFor('two refetches', () => reads(GROUPS) === before + 2, 15_000);
     expect(await page.locator('main h1').textContent()).toMatch(/^43 jobs are dead/);
     ctx.api.proxy = undefined;
-    await answers(page, '41 jobs are dead');
+    await waitForHeadline(page, '41 jobs are dead');
   });
 });
 
@@ -115,7 +115,7 @@ it('repeats a request that was in progress during a user action', async () => {
   const page = await ctx.open('#/targets');
   await press(page, 'Resume…');
   await dialog(page).getByLabel('Reason').fill('it is back');
-  const release = await hold(page, '**/targets');
+  const release = await holdRequests(page, '**/targets');
   const pendingRequest = page.waitForRequest('**/targets');
   ctx.api.pulse({ changes: 'by somebody' });
   await pendingRequest;
@@ -131,7 +131,7 @@ it("bypasses the server's cache in other tabs after a user action", async () => 
   const page = await ctx.open('#/targets');
   const other = await page.context().newPage();
   await other.goto(`${ctx.api.url}#/schedules`);
-  await answers(other, /./);
+  await waitForHeadline(other, /./);
   await press(page, 'Resume…');
   await dialog(page).getByLabel('Reason').fill('it is back');
   await dialog(page).getByRole('button', { name: 'Resume' }).click();
@@ -147,25 +147,25 @@ describe('with a wrong browser clock', () => {
     const page = await ctx.open('#/');
     await page.clock.install({ time: Date.now() + SKEW_MS });
     await page.reload();
-    await answers(page, 'Four issues need attention.');
+    await waitForHeadline(page, 'Four issues need attention.');
     await waitForStream();
     ctx.api.data.overview.needs = [];
     setResponseAge(1_000);
     ctx.api.pulse({ dead: 'now' });
-    await answers(page, 'Nothing needs attention.');
+    await waitForHeadline(page, 'Nothing needs attention.');
   });
 
   it('keeps refreshing and fetches the database time if the clock is set back', async () => {
     const page = await ctx.open('#/');
     await page.clock.install();
     await page.reload();
-    await answers(page, 'Four issues need attention.');
+    await waitForHeadline(page, 'Four issues need attention.');
     await waitForStream();
     const before = reads('me');
     await page.clock.setSystemTime(Date.now() - SKEW_MS);
     ctx.api.data.overview.needs = [];
     setResponseAge(1_000);
-    await answers(page, 'Nothing needs attention.');
+    await waitForHeadline(page, 'Nothing needs attention.');
     await waitFor('the request for the database time', () => reads('me') > before);
   });
 

@@ -1,10 +1,10 @@
 /** Browser tests of navigation: shareable URLs, the back button, keyboard shortcuts and search. */
 import { expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import { stage } from './support/stage.js';
-import { barriers } from './support/visit.js';
+import { setUpBrowserTests } from './support/stage.js';
+import { findAccessibilityIssues } from './support/visit.js';
 
-const ctx = stage();
+const ctx = setUpBrowserTests();
 const waitForTitle = (page: Page, title: string | RegExp): Promise<void> =>
   page.locator('main h1').filter({ hasText: title }).waitFor();
 const hashOf = (page: Page): string => new URL(page.url()).hash;
@@ -75,7 +75,7 @@ it('finds and summarizes the jobs of a key', async () => {
   const found = page.locator('.found');
   await found.getByText('The invoice failed, dead since').waitFor();
   expect(await found.locator('.key-history li').count()).toBe(4);
-  expect(await barriers(page)).toEqual([]);
+  expect(await findAccessibilityIssues(page)).toEqual([]);
   await page.keyboard.press('Enter');
   await waitForTitle(page, 'The invoice for DO-48213 failed.');
   expect(await page.locator('dialog').count()).toBe(0);
@@ -90,7 +90,7 @@ it('warns if the search did not cover all waiting jobs', async () => {
   await page.keyboard.type('DO-1');
   await found.getByText('No match for “DO-1” in running jobs, dead jobs or the newest 10,000 waiting jobs.').waitFor();
   expect(await found.textContent()).not.toContain('No waiting');
-  expect(await barriers(page)).toEqual([]);
+  expect(await findAccessibilityIssues(page)).toEqual([]);
 
   const jobs = ctx.api.data.jobs.filter(({ key }) => key === 'DO-48213');
   response = { data: jobs.map((job) => ({ ...job, found_by: 'key' })), more: true, only_newest: 10_000 };
@@ -194,7 +194,7 @@ it('links each issue to its section in the bundled runbook', async () => {
   ]);
   const [opened] = await Promise.all([page.waitForEvent('popup'), links.first().click()]);
   await opened.getByRole('heading', { name: 'DEAD rows' }).waitFor();
-  expect(await barriers(opened)).toEqual([]);
+  expect(await findAccessibilityIssues(opened)).toEqual([]);
 });
 
 it('escapes HTML in a payload and marks redacted values', async () => {

@@ -1,10 +1,10 @@
 /** The README's demo, at a small size. CI also runs it with Kafka (`npm run test:demos`). */
 import { afterAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { bareMachine } from '../support/bare_machine.js';
+import { createMinimalEnv } from '../support/bare_machine.js';
 import { startNode, type Child } from '../support/child.js';
 
-const env = bareMachine();
+const env = createMinimalEnv();
 let demo: Child | undefined;
 afterAll(() => demo?.end());
 

@@ -2,6 +2,7 @@ import { expect, it } from '@jest/globals';
 import { parseDemoArguments } from '../../scripts/demo/arguments.js';
 import { AT_LEAST_ONCE_TOPIC, AT_MOST_ONCE_TOPIC } from '../../scripts/demo/receiver.js';
 import { countEvents, violations, type DemoJob } from '../../scripts/demo/verdict.js';
+import type { DeathClass } from '../../src/jobs/policy/deaths.js';
 
 /**
  * Returns the violations for an order with committed versions 1 to 3. All three jobs are DONE, unless `second`
@@ -20,7 +21,7 @@ function findViolations(arrived: number[], second: Partial<DemoJob> | 'missing' 
   return violations(countEvents({ committed: ['e1', 'e2', 'e3'], arrivals, jobs }));
 }
 
-const dead = (cause: string) => ({ status: 'DEAD', death: { class: cause, error: '', group: '' } }) as const;
+const dead = (cause: DeathClass) => ({ status: 'DEAD', death: { class: cause, error: '', group: '' } }) as const;
 
 it('passes when every event arrived and the DONE jobs are kept', () => expect(findViolations([1, 2, 3])).toEqual([]));
 

@@ -53,7 +53,7 @@ beforeAll(async () => {
   // Use a long grace period: the database can stall for seconds, and a shutdown timeout changes the exit code.
   const env = { DEV_DATABASE: DATABASE, DEV_PORTS: '0,0', SHUTDOWN_GRACE_MS: '30000' };
   command = startNode(['--import', 'tsx', 'scripts/dev/main.ts'], env);
-  await command.said('Ctrl-C stops');
+  await command.waitForOutput('Ctrl-C stops');
   const printed = [...command.output().matchAll(CURL)];
   [, authorization, origin] = printed[0] as unknown as [string, string, string];
   routes = printed.map(([, , , route]) => route!);
@@ -144,7 +144,7 @@ it('restarts its pods gracefully when a source file changes', async () => {
   const before = await podPids();
   expect(before).toHaveLength(2);
   utimesSync(SOURCE, new Date(), new Date());
-  await command.said('pod 2 restarted');
+  await command.waitForOutput('pod 2 restarted');
   // A killed pod would still be listed as live for 30 s.
   await waitFor(
     'two new pods to replace the old ones',

@@ -7,7 +7,7 @@ import { parseArguments } from '../../scripts/faults/arguments.js';
 import { command, type CommandDeps } from '../../scripts/faults/command.js';
 import { formatTable, formatReport } from '../../scripts/faults/report.js';
 import { ReportFile } from '../../scripts/faults/rounds_file.js';
-import { hashOf } from '../support/program.js';
+import { hashSources } from '../support/program.js';
 import type { RoundReport, Scenario } from './harness/scenario.types.js';
 
 const report = (change: Partial<RoundReport> = {}): RoundReport => ({
@@ -160,8 +160,8 @@ describe('the hash of the code under test', () => {
     ['the boundary between name and content', [{ path: 'src/a.tsa', text: '' }]],
     ['the number of files', [source, { path: 'src/b.ts', text: '' }]],
   ])('changes when %s changes', (_, changed) => {
-    expect(hashOf(changed)).not.toBe(hashOf([source]));
-    expect(hashOf([{ ...source }])).toBe(hashOf([source]));
+    expect(hashSources(changed)).not.toBe(hashSources([source]));
+    expect(hashSources([{ ...source }])).toBe(hashSources([source]));
   });
 });
 

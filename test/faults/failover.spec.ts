@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CRASH_POINTS } from '../../src/common/ports/crash_points.js';
-import { programOf } from '../support/program.js';
+import { compiledPathOf } from '../support/program.js';
 import { Breakpoint, pauseIfArmed } from './harness/breakpoint.js';
 import { findUnsentDeadJobs } from './harness/dead_unsent.js';
 import { kindOf, KINDS } from './harness/kinds.js';
@@ -62,7 +62,8 @@ describe('a breakpoint', () => {
     const breakpoint = new Breakpoint(folder, 'after_mark');
     breakpoint.arm();
     const script = `import(process.argv[1]).then(({ pauseIfArmed }) => pauseIfArmed(process.argv[2], 'after_mark'))`;
-    const start = () => spawn(process.execPath, ['-e', script, programOf('test/faults/harness/breakpoint.ts'), folder]);
+    const start = () =>
+      spawn(process.execPath, ['-e', script, compiledPathOf('test/faults/harness/breakpoint.ts'), folder]);
     const first = once(start(), 'exit');
     expect(await breakpoint.reached(20_000)).toBe(true);
     expect(await once(start(), 'exit')).toEqual([0, null]);

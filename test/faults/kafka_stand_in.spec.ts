@@ -2,10 +2,10 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { kafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
+import { classifyKafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
 import { resolveKafkaOptions } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { BROKERS, KafkaStandIn, type Broker, type ProduceMode } from './harness/kafka_stand_in.js';
+import { BROKERS, FakeKafkaCluster, type Broker, type ProduceMode } from './harness/kafka_stand_in.js';
 import { monotonicMs, readEventLogs } from './harness/ledger.js';
 
 const REQUEST_MS = 1_000;
@@ -16,13 +16,13 @@ const other = (broker: Broker): Broker => (broker === 0 ? 1 : 0);
 
 describe('FakeKafkaCluster', () => {
   let folder: string;
-  let kafka: KafkaStandIn;
+  let kafka: FakeKafkaCluster;
   let producer: KafkaProducer;
   let sent = 0;
 
   beforeEach(async () => {
     folder = mkdtempSync(join(tmpdir(), 'sidelane-stand-in-'));
-    kafka = await KafkaStandIn.open(folder);
+    kafka = await FakeKafkaCluster.open(folder);
     producer = createProducer(kafka.brokers);
   });
   afterEach(async () => {
@@ -42,7 +42,7 @@ describe('FakeKafkaCluster', () => {
     const ended = producer.send([{ topic: TOPIC, key, value, headers: { event_id: `${++sent}` } }]);
     return ended.then(
       () => 'sent',
-      (error: unknown) => kafkaFailure(error as KafkaSendFailure),
+      (error: unknown) => classifyKafkaFailure(error as KafkaSendFailure),
     );
   }
 
@@ -74,13 +74,13 @@ describe('FakeKafkaCluster', () => {
     { mood: 'hang_up', takes: false, ends: 'unknown' },
     { mood: 'stale', takes: false, ends: 'not_sent' },
   ])('in mode $mood: accepted is $takes and the send result is $ends', async ({ mood, takes, ends }) => {
-    kafka.mood = () => mood;
+    kafka.produceMode = () => mood;
     kafka.lateMs = 15 * REQUEST_MS;
     expect(await send('a')).toBe(ends);
     expect(readLog()).toEqual(takes ? accepted('a', 1) : []);
     // The producer retries twice if it is certain that nothing was written.
-    expect(kafka.met(mood, TOPIC)).toBe(ends === 'not_sent' ? 3 : 1);
-    expect(kafka.met(mood, 'once')).toBe(0);
+    expect(kafka.countRequests(mood, TOPIC)).toBe(ends === 'not_sent' ? 3 : 1);
+    expect(kafka.countRequests(mood, 'once')).toBe(0);
     kafka.heal();
     expect(await send('b')).toBe('sent');
     expect(readLog()).toEqual([...(takes ? accepted('a', 1) : []), ...accepted('b', takes ? 2 : 1)]);
@@ -90,7 +90,7 @@ describe('FakeKafkaCluster', () => {
     expect(await send('a')).toBe('sent');
     kafka.moveLeaders();
     expect(await send('b')).toBe('sent');
-    expect(kafka.met('normal', TOPIC)).toBe(3);
+    expect(kafka.countRequests('normal', TOPIC)).toBe(3);
     expect(readLog()).toEqual([...accepted('a', 1), ...accepted('b', 2)]);
   });
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
-import { abortLeft } from '../support/left_transactions.js';
+import { abortIdleTransactions } from '../support/left_transactions.js';
 import { waitFor } from '../support/wait_for.js';
 import { TransactionLimit, type Locks } from './harness/left_transactions.js';
 import { MongoProxy } from './harness/mongo_proxy.js';
@@ -24,7 +24,7 @@ describe('a transaction that a pod leaves open', () => {
     proxy.become('pass');
     await pod.close(true);
     await proxy.close();
-    await abortLeft(appName);
+    await abortIdleTransactions(appName);
     await direct.dropDatabase();
     await direct.close();
   });

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
-import { Rests } from './harness/rests.js';
+import { CircuitBreakerWatcher } from './harness/rests.js';
 
 const LONG_WAIT_MS = 5_000;
 /** Long enough for only one or two polls. */
@@ -29,30 +29,30 @@ describe('CircuitBreakerWatcher', () => {
 
   it('counts each new pause once, and ignores pauses from before it was created', async () => {
     await pauseTarget('a', 'old');
-    const breakers = await Rests.of({ connection }, ['a']);
-    expect(await breakers.found(1, SHORT_WAIT_MS)).toBe(false);
+    const breakers = await CircuitBreakerWatcher.of({ connection }, ['a']);
+    expect(await breakers.waitForPauses(1, SHORT_WAIT_MS)).toBe(false);
     await pauseTarget('a', 'first');
-    expect(await breakers.found(1, LONG_WAIT_MS)).toBe(true);
-    expect(await breakers.found(1, SHORT_WAIT_MS)).toBe(false);
+    expect(await breakers.waitForPauses(1, LONG_WAIT_MS)).toBe(true);
+    expect(await breakers.waitForPauses(1, SHORT_WAIT_MS)).toBe(false);
     await pauseTarget('a', 'second');
-    expect(await breakers.found(2, SHORT_WAIT_MS)).toBe(false);
+    expect(await breakers.waitForPauses(2, SHORT_WAIT_MS)).toBe(false);
   });
 
   it('waits for all of its targets, and ignores admin pauses', async () => {
-    const breakers = await Rests.of({ connection }, ['a', 'b']);
+    const breakers = await CircuitBreakerWatcher.of({ connection }, ['a', 'b']);
     await pauseTarget('a', '1');
     await pauseTarget('b', '2', 'admin');
     await pauseTarget('c', '3');
-    expect(await breakers.found(1, SHORT_WAIT_MS)).toBe(false);
+    expect(await breakers.waitForPauses(1, SHORT_WAIT_MS)).toBe(false);
     await pauseTarget('a', '4');
     await pauseTarget('b', '5');
-    expect(await breakers.found(1, LONG_WAIT_MS)).toBe(true);
+    expect(await breakers.waitForPauses(1, LONG_WAIT_MS)).toBe(true);
   });
 
   it('reports whether all of its targets have resumed', async () => {
     await pauseTarget('a', '1');
     await pauseTarget('b', '2');
-    expect(await (await Rests.of({ connection }, ['a'])).over(SHORT_WAIT_MS)).toBe(false);
-    expect(await (await Rests.of({ connection }, ['c'])).over(LONG_WAIT_MS)).toBe(true);
+    expect(await (await CircuitBreakerWatcher.of({ connection }, ['a'])).waitForResume(SHORT_WAIT_MS)).toBe(false);
+    expect(await (await CircuitBreakerWatcher.of({ connection }, ['c'])).waitForResume(LONG_WAIT_MS)).toBe(true);
   });
 });

@@ -17,7 +17,7 @@ import {
 import { classifyExit, type EndedPod } from './harness/gather.js';
 import { FAST_KINDS, missingKinds } from './harness/kinds.js';
 import { EventLog, eventLogBytes, readEventLogs, readSlots, type LogEvent, type LogLine } from './harness/ledger.js';
-import { attempt, runRound, checkMinimumActivity } from './harness/run_round.js';
+import { runRoundStep, runRound, checkMinimumActivity } from './harness/run_round.js';
 
 describe('draining the queue', () => {
   const MINUTE = 60_000;
@@ -221,9 +221,9 @@ describe('a round', () => {
   it('records a violation if a step throws', async () => {
     const recorded: string[] = [];
     const world = { addViolation: (invariant: string, text: string) => void recorded.push(`${invariant} ${text}`) };
-    expect(await attempt(world, 'died', 'boot', () => Promise.resolve())).toBe(true);
+    expect(await runRoundStep(world, 'died', 'boot', () => Promise.resolve())).toBe(true);
     expect(recorded).toEqual([]);
-    expect(await attempt(world, 'died', 'boot', () => Promise.reject(new Error('no')))).toBe(false);
+    expect(await runRoundStep(world, 'died', 'boot', () => Promise.reject(new Error('no')))).toBe(false);
     expect(recorded).toEqual([expect.stringMatching(/^died boot: Error: no\n/)]);
   });
 

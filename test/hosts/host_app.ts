@@ -9,12 +9,12 @@ import { CHECKOUT } from '../support/program.js';
 import { npm } from './npm.js';
 
 /** Arguments for npm: fail on a peer dependency conflict, and prefer cached packages. */
-export const INSTALL = ['install', '--strict-peer-deps', '--prefer-offline', '--no-audit', '--no-fund'];
+export const INSTALL_ARGS = ['install', '--strict-peer-deps', '--prefer-offline', '--no-audit', '--no-fund'];
 
 const databases: TestDatabase[] = [];
 
 /** Creates a temporary folder. The folder and the applications' databases are removed after the suite. */
-export function scratchFolder(): string {
+export function createTempFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), 'sidelane-hosts-'));
   afterAll(async () => {
     for (const database of databases) await database.drop();
@@ -52,16 +52,16 @@ function withNewDatabase(env: Record<string, string>): Record<string, string> {
 async function expectJobToRun(appFolder: string, env: Record<string, string>): Promise<void> {
   const app = startNode(['dist/main.js'], { ...env, PORT: '0' }, { cwd: appFolder, node: 'node' });
   try {
-    await app.said('listening on ');
+    await app.waitForOutput('listening on ');
     const url = /listening on (\S+)/.exec(app.output())![1]!;
     expect((await fetch(`${url}/orders/A1`, { method: 'POST' })).status).toBe(201);
-    await app.said("announced { no: 'A1' }");
+    await app.waitForOutput("announced { no: 'A1' }");
   } finally {
     await app.end();
   }
 }
 
-export async function expectHostToWork(
+export async function expectAppToWork(
   folder: string,
   kind: string,
   source: string,
@@ -69,7 +69,7 @@ export async function expectHostToWork(
 ): Promise<void> {
   const appFolder = createApp(folder, kind);
   // A git install builds the package in its `prepare` script.
-  await npm(appFolder, [...INSTALL, ...(source.startsWith('git+') ? [] : ['--ignore-scripts']), source], {
+  await npm(appFolder, [...INSTALL_ARGS, ...(source.startsWith('git+') ? [] : ['--ignore-scripts']), source], {
     SCARF_ANALYTICS: 'false',
     ...env,
   });

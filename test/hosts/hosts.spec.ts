@@ -11,8 +11,8 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { CHECKOUT } from '../support/program.js';
-import { expectHostToWork, INSTALL, scratchFolder } from './host_app.js';
-import { nodeVersion } from './node_versions.js';
+import { expectAppToWork, INSTALL_ARGS, createTempFolder } from './host_app.js';
+import { installNode } from './node_versions.js';
 import { npm } from './npm.js';
 import { createRepository, packTarball } from './sources.js';
 
@@ -24,16 +24,16 @@ const APPS = [
 ];
 const NODE_VERSIONS = [20, 22, 24];
 /** With the `linked` strategy, a package can load only the dependencies that it declares. */
-const ISOLATED_INSTALL_ARGS = [...INSTALL, '--ignore-scripts', '--install-strategy=linked'];
+const ISOLATED_INSTALL_ARGS = [...INSTALL_ARGS, '--ignore-scripts', '--install-strategy=linked'];
 const MINUTE = 60_000;
 
-const folder = scratchFolder();
+const folder = createTempFolder();
 const nodeFolders = new Map<number, string>();
 let tarball: string;
 
 beforeAll(async () => {
   tarball = await packTarball(folder);
-  for (const major of NODE_VERSIONS) nodeFolders.set(major, await nodeVersion(major));
+  for (const major of NODE_VERSIONS) nodeFolders.set(major, await installNode(major));
 }, 5 * MINUTE);
 
 describe('the package', () => {
@@ -75,7 +75,7 @@ it.each(APPS)(
   'a $kind application installs the package from $source, compiles, delivers a job and tests it, on Node $node',
   async ({ kind, node, source }) => {
     const env = { PATH: `${nodeFolders.get(node)}${delimiter}${process.env['PATH']}` };
-    await expectHostToWork(folder, kind, source === 'git' ? createRepository(folder) : tarball, env);
+    await expectAppToWork(folder, kind, source === 'git' ? createRepository(folder) : tarball, env);
   },
   8 * MINUTE,
 );

@@ -5,7 +5,7 @@ import { cacheFolder } from '../../scripts/services/state.store.js';
 import { npm } from './npm.js';
 
 /** Returns the folder that contains the `node` binary of this major version. */
-export async function nodeVersion(major: number): Promise<string> {
+export async function installNode(major: number): Promise<string> {
   if (process.version.startsWith(`v${major}.`)) return dirname(process.execPath);
   const folder = join(cacheFolder(), `node-${major}`);
   const bin = join(folder, 'node_modules/node/bin');

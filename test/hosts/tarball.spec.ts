@@ -3,11 +3,11 @@
  * applications.
  */
 import { it } from '@jest/globals';
-import { expectHostToWork, scratchFolder } from './host_app.js';
+import { expectAppToWork, createTempFolder } from './host_app.js';
 import { packTarball } from './sources.js';
 
-const folder = scratchFolder();
+const folder = createTempFolder();
 
 it("an application installs the tarball, runs the README's first job and tests it", async () => {
-  await expectHostToWork(folder, 'nest11-esm', await packTarball(folder));
+  await expectAppToWork(folder, 'nest11-esm', await packTarball(folder));
 }, 300_000);

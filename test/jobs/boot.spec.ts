@@ -19,12 +19,12 @@ import {
 } from '../../src/index.js';
 import { SchedulesModule } from '../../src/entries/schedules.js';
 import { DatabaseClock } from '../../src/common/ports/clock.js';
-import { isDatabaseAway, untilThere } from '../../src/common/mongo/unavailable.js';
-import { leaveConnection, openClient, prepareDatabase } from '../../src/jobs/boot.js';
+import { isDatabaseUnavailable, retryWhileUnavailable } from '../../src/common/mongo/unavailable.js';
+import { unregisterEngine, openClient, prepareDatabase } from '../../src/jobs/boot.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
 import { testJobs } from '../../src/testing/index.js';
-import { Host } from '../support/host/host.js';
+import { AppProcess } from '../support/host/host.js';
 import { realClock } from '../support/real_clock.js';
 import { TcpProxy } from '../support/tcp_proxy.js';
 import { waitFor } from '../support/wait_for.js';
@@ -80,36 +80,36 @@ describe('startup while the database is unavailable', () => {
   it('logs, retries, and runs jobs once the database is back, without a restart', async () => {
     openDatabase();
     const proxy = await openProxy('refuse');
-    const host = Host.start({
+    const host = AppProcess.start({
       db,
       uri: proxyUri(proxy),
       mongoose: { serverSelectionTimeoutMS: 300, retryDelay: 200, retryAttempts: 300 },
     });
     opened.push({ close: () => host.kill() });
-    await host.child.said('Unable to connect to the database. Retrying (3)');
-    proxy.become('pass');
-    const response = await fetch(`${await host.up()}/jobs`, {
+    await host.child.waitForOutput('Unable to connect to the database. Retrying (3)');
+    proxy.setMode('pass');
+    const response = await fetch(`${await host.waitUntilListening()}/jobs`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ target: 'fast:at_least_once', dedupe_key: 'one' }),
     });
     expect(response.status).toBe(201);
-    await waitFor('the job has run', () => host.said('ended').length === 1, 20_000);
-    expect(host.said('UNHANDLED')).toEqual([]);
+    await waitFor('the job has run', () => host.detailsOf('ended').length === 1, 20_000);
+    expect(host.detailsOf('UNHANDLED')).toEqual([]);
   }, 60_000);
 
   it('logs, waits and continues after an outage during index creation', async () => {
     openDatabase();
     const proxy = await openProxy('pass');
-    const lost = proxy.becomeAt('createIndexes\0', 'refuse');
-    const host = Host.start({ db, uri: proxyUri(proxy), mongoose: { serverSelectionTimeoutMS: 300 } });
+    const lost = proxy.setModeOnBytes('createIndexes\0', 'refuse');
+    const host = AppProcess.start({ db, uri: proxyUri(proxy), mongoose: { serverSelectionTimeoutMS: 300 } });
     opened.push({ close: () => host.kill() });
     await lost;
-    await host.child.said('boot waits for the database');
-    proxy.become('pass');
-    await host.up();
+    await host.child.waitForOutput('boot waits for the database');
+    proxy.setMode('pass');
+    await host.waitUntilListening();
     expect(await indexNames()).toEqual(expect.arrayContaining(JOB_INDEXES.map(({ name }) => name)));
-    expect(host.said('UNHANDLED')).toEqual([]);
+    expect(host.detailsOf('UNHANDLED')).toEqual([]);
   }, 60_000);
 
   it.each([
@@ -120,17 +120,17 @@ describe('startup while the database is unavailable', () => {
     async (_, command) => {
       openDatabase();
       const proxy = await openProxy('pass');
-      const lost = proxy.becomeAt(command, 'refuse');
+      const lost = proxy.setModeOnBytes(command, 'refuse');
       const mongooseOptions = { serverSelectionTimeoutMS: 300 };
       const env = { SCHEDULE: '0 0 * * *' };
-      const host = Host.start({ db, uri: proxyUri(proxy), mongoose: mongooseOptions, env });
+      const host = AppProcess.start({ db, uri: proxyUri(proxy), mongoose: mongooseOptions, env });
       opened.push({ close: () => host.kill() });
       await lost;
-      await host.child.said('boot waits for the database');
-      proxy.become('pass');
-      await host.up();
+      await host.child.waitForOutput('boot waits for the database');
+      proxy.setMode('pass');
+      await host.waitUntilListening();
       expect(await connection.collection('schedules').countDocuments({ code: 'nothing' })).toBe(1);
-      expect(host.said('UNHANDLED')).toEqual([]);
+      expect(host.detailsOf('UNHANDLED')).toEqual([]);
     },
     60_000,
   );
@@ -146,15 +146,15 @@ describe('startup while the database is unavailable', () => {
       intervalMs: 20,
       onUnavailable: () => undefined,
     };
-    const host = await untilThere(
+    const host = await retryWhileUnavailable(
       () => mongoose.createConnection(proxyUri(proxy), mongooseOptions).asPromise(),
       retryOptions, // on a busy machine, connecting can take more than 300 ms
     );
     opened.push(host);
     const events = new JobsEvents();
     const collections = await prepareDatabase(host, config, events);
-    proxy.become('refuse');
-    events.on(({ type }) => void (type === 'boot_waits' && proxy.become('pass')));
+    proxy.setMode('refuse');
+    events.on(({ type }) => void (type === 'boot_waits' && proxy.setMode('pass')));
     const client = await openClient(host, collections, config, events);
     opened.push(client);
     expect(await client.db(db).collection('job_partitions').countDocuments()).toBe(PARTITIONS);
@@ -178,14 +178,14 @@ describe('startup while the database is unavailable', () => {
     await connection.collection('schedules').createIndex({ next_run_at: 1 }, { name: 'code' });
     await expect(boot(AppModule)).rejects.toMatchObject({ code: 'index_conflict' });
     await connection.collection('schedules').dropIndexes();
-    leaveConnection(shared); // JobsModule had already started on this connection
+    unregisterEngine(shared); // JobsModule had already started on this connection
     await boot(AppModule);
   });
 
   it('fails with the database error after boot_wait_ms', async () => {
     openDatabase();
     const proxy = await openProxy('pass');
-    const lost = proxy.becomeAt('createIndexes\0', 'refuse');
+    const lost = proxy.setModeOnBytes('createIndexes\0', 'refuse');
     // On a busy machine, the first connection may need several attempts.
     const fastRetries = { serverSelectionTimeoutMS: 300, retryAttempts: 300, retryDelay: 50 };
     const failed = boot(appModule({ boot_wait_ms: 1_500 }, proxyUri(proxy), fastRetries)).then(
@@ -194,7 +194,7 @@ describe('startup while the database is unavailable', () => {
     );
     await lost;
     const error = await failed;
-    expect(isDatabaseAway(error)).toBe(true);
+    expect(isDatabaseUnavailable(error)).toBe(true);
     expect(error).not.toBeInstanceOf(BootError);
   }, 60_000);
 
@@ -209,10 +209,10 @@ describe('startup while the database is unavailable', () => {
       onUnavailable: (_: unknown, left: number) => void retries.push(left),
     };
     const conflict = Object.assign(new Error('conflict'), { code: 85 });
-    await expect(untilThere(() => Promise.reject(conflict), retryOptions)).rejects.toBe(conflict);
+    await expect(retryWhileUnavailable(() => Promise.reject(conflict), retryOptions)).rejects.toBe(conflict);
     expect(retries).toEqual([]);
     const unavailable = Object.assign(new Error('stepped down'), { code: 10107 });
-    await expect(untilThere(() => Promise.reject(unavailable), retryOptions)).rejects.toBe(unavailable);
+    await expect(retryWhileUnavailable(() => Promise.reject(unavailable), retryOptions)).rejects.toBe(unavailable);
     expect(retries.length).toBeGreaterThanOrEqual(1);
     expect(retries.length).toBeLessThanOrEqual(5);
   });
@@ -249,7 +249,7 @@ describe('startup with an unsuitable database', () => {
     openDatabase();
     const proxy = await openProxy('pass');
     const hello = Buffer.from('setName\0');
-    proxy.answer = (chunk) => {
+    proxy.transformResponse = (chunk) => {
       const at = chunk.indexOf(hello);
       if (at >= 0) chunk.write('another', at);
       return chunk;

@@ -124,7 +124,7 @@ class Engine {
     await pod.pause.refresh();
     const round = pod.drain().catch(() => undefined);
     await Promise.race([sending, round]);
-    await pod.die();
+    await pod.crash();
     this.hangs = undefined;
     app.getHttpServer().close();
     await this.boot(new Date(clock.now().getTime() + LEASE_MS));

@@ -88,7 +88,7 @@ describe.each(['fast', 'long'] as const)('with a wait queue timeout, in the %s l
     await pod.leases.heartbeat();
     await pod.sideEffect.enqueue('pay:card', {});
     const drained = pod.drain();
-    await Promise.race([drained, clock.armed(1_000)]);
+    await Promise.race([drained, clock.waitForTimer(1_000)]);
     await freePool();
     clock.advance(1_000);
     await drained;
@@ -139,7 +139,7 @@ it('the sweep defers a job whose on_end hook needs a connection, and requeues th
     clock.advance(1_000);
   }
   expect(await otherConnection.collection('jobs').countDocuments({ status: 'RUNNING' })).toBe(2);
-  await dying.die();
+  await dying.crash();
   const pod = await db.pod({}, targets, clock);
   clock.advance(5 * 60_000);
   await fillPool(pod);
@@ -167,7 +167,7 @@ it('does not treat a hook that gets no connection on several pods as a hook that
   const dying = await db.pod({}, [card], clock);
   await dying.sideEffect.enqueue(card.name, {});
   await dying.longLane.startOnce();
-  await dying.die();
+  await dying.crash();
   for (let sweeps = 0; sweeps < 4; sweeps++) {
     const pod = await db.pod({}, [card], clock);
     clock.advance(5 * 60_000);

@@ -18,7 +18,7 @@ import { SchedulesModule } from '../../src/entries/schedules.js';
 import { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.js';
 import { PartitionLeaseService } from '../../src/jobs/fast_lane/partition_lease.service.js';
 import { SchedulesService } from '../../src/schedules/schedules.service.js';
-import { declares } from '../support/schedule_pod.js';
+import { provideSchedules } from '../support/schedule_pod.js';
 
 const uri = process.env['MONGO_URI']!;
 let admin: Connection;
@@ -58,7 +58,7 @@ describe('with connectionName', () => {
         jobsModule(),
         SchedulesModule.forRoot(),
       ],
-      [declares([nightly])],
+      [provideSchedules([nightly])],
     );
     const ran: unknown[] = [];
     const handler = async ({ payload }: { payload: unknown }): Promise<void> => void ran.push(payload);
@@ -205,7 +205,7 @@ describe('with application collections that have the same names', () => {
     ];
     const nightly = { code: 'nightly', cron: '0 1 * * *', handler: async () => undefined };
     const imports = [MongooseModule.forFeature(models), ...engine({ collection_prefix: 'engine_' })];
-    const app = await boot(imports, [declares([nightly])]);
+    const app = await boot(imports, [provideSchedules([nightly])]);
     const ran: unknown[] = [];
     const handler = async ({ payload }: { payload: unknown }): Promise<void> => void ran.push(payload);
     app.get(JobTargetsRegistry).register({ name: 'orders:announce', lane: 'fast', handler });

@@ -4,7 +4,7 @@ import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js'
 import { SchedulesModule, SchedulesService } from '../../src/entries/schedules.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase } from '../support/pod.js';
-import { Traffic } from '../support/traffic.js';
+import { CommandTracker } from '../support/traffic.js';
 
 const MINUTE = 60_000;
 
@@ -36,12 +36,12 @@ describe('an idle pod with its loops running, 10 targets and 20 schedules', () =
         },
       ],
     });
-    const traffic = new Traffic(pod);
-    await traffic.pass(clock, MINUTE); // let the pod acquire its partitions and reach its longest poll interval
+    const traffic = new CommandTracker(pod);
+    await traffic.advance(clock, MINUTE); // let the pod acquire its partitions and reach its longest poll interval
     expect(pod.leases.readable()).toHaveLength(64);
     traffic.names.length = 0;
     const syncs = clock.syncs;
-    await traffic.pass(clock, 2 * MINUTE);
+    await traffic.advance(clock, 2 * MINUTE);
     expect(traffic.names.length).toBeGreaterThan(60); // proves that the loops were running
     expect(traffic.names.length + clock.syncs - syncs).toBeLessThan(120);
   }, 60_000);
@@ -71,12 +71,12 @@ describe('a lane that was idle', () => {
       [{ name: 'test:late', lane, handler }],
       clock,
     );
-    const traffic = new Traffic(pod);
-    await traffic.pass(clock, MINUTE); // let the lane reach its longest poll interval
+    const traffic = new CommandTracker(pod);
+    await traffic.advance(clock, MINUTE); // let the lane reach its longest poll interval
     const enqueued = clock.monotonic();
     await pod.sideEffect.enqueue('test:late', 1, { delay_ms });
     await traffic.settled();
-    await traffic.pass(clock, 2 * delay_ms + 10_000, TOLERANCE_MS);
+    await traffic.advance(clock, 2 * delay_ms + 10_000, TOLERANCE_MS);
     expect(starts).toHaveLength(2);
     expect(starts[0]! - enqueued - delay_ms).toBeLessThanOrEqual(TOLERANCE_MS);
     expect(starts[1]! - starts[0]! - 4_300).toBeLessThanOrEqual(TOLERANCE_MS);
@@ -96,13 +96,13 @@ describe('a lane that was idle', () => {
         handler: async () => void (started = clock.monotonic()),
       };
       const pod = await db.pod({ workers: 'on' }, [full, quick], clock);
-      const traffic = new Traffic(pod);
+      const traffic = new CommandTracker(pod);
       await pod.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: full.name, payload })));
-      await traffic.pass(clock, 500, TOLERANCE_MS);
+      await traffic.advance(clock, 500, TOLERANCE_MS);
       const enqueued = clock.monotonic();
       await pod.sideEffect.enqueue(quick.name, 1, { delay_ms });
       await traffic.settled();
-      await traffic.pass(clock, 10_000, TOLERANCE_MS);
+      await traffic.advance(clock, 10_000, TOLERANCE_MS);
       end();
       // While another target has a backlog, the lane polls once per second.
       expect(started - enqueued - delay_ms).toBeLessThanOrEqual(1_000);
@@ -136,15 +136,15 @@ describe('a lane that was idle', () => {
     const later: JobTargetOptions = { name: 'a:later', lane, handler: async () => undefined };
     const sooner = { ...later, name: 'b:sooner', handler: async () => void (started = clock.monotonic()) };
     const pod = await db.pod({ workers: 'on', partitions: 1, hints: 'off' }, [later, sooner], clock);
-    const traffic = new Traffic(pod);
-    await traffic.pass(clock, MINUTE); // let the lane reach its longest poll interval
+    const traffic = new CommandTracker(pod);
+    await traffic.advance(clock, MINUTE); // let the lane reach its longest poll interval
     const enqueued = clock.monotonic();
     await pod.sideEffect.enqueueMany([
       ...Array.from({ length: 300 }, () => ({ target: later.name, payload: 1, delay_ms: 4_900 })),
       { target: sooner.name, payload: 1, delay_ms: 2_500 },
     ]);
     (lane === 'fast' ? pod.lane : pod.longLane).loop.wake();
-    await traffic.pass(clock, 4_000, TOLERANCE_MS);
+    await traffic.advance(clock, 4_000, TOLERANCE_MS);
     expect(started - enqueued - 2_500).toBeLessThanOrEqual(1_000);
   });
 });

@@ -7,19 +7,19 @@ import { RowLockedError, UnacknowledgedWriteError } from '../../src/common/error
 import { engineDatabase } from '../../src/common/mongo/engine_database.js';
 import type { WriteOptions, WritePolicy } from '../../src/common/mongo/store_writer.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
-import { LateMajority } from '../support/late_majority.js';
+import { LaggingReplicaSet } from '../support/late_majority.js';
 import { TestDatabase } from '../support/pod.js';
 
 const LAG_S = 2;
 
-let servers: LateMajority;
+let servers: LaggingReplicaSet;
 let db: TestDatabase;
 beforeAll(async () => {
-  servers = await LateMajority.start();
+  servers = await LaggingReplicaSet.start();
   db = new TestDatabase(servers.uri);
 });
 afterAll(async () => {
-  await servers?.lag(0);
+  await servers?.setLag(0);
   await db?.drop();
   await servers?.stop();
 });
@@ -36,10 +36,10 @@ it.each(['fast', 'long'] as const)('runs and completes jobs with and without a r
   const payloads = ['a', 'b'];
   const jobs = payloads.map((payload, n) => ({ target: n % 2 ? 'test:free' : 'test:limited', key: payload, payload }));
   await pod.sideEffect.enqueueMany(jobs);
-  await servers.lag(LAG_S);
+  await servers.setLag(LAG_S);
   await pod.leases.heartbeat();
   await pod.drain();
-  await servers.lag(0);
+  await servers.setLag(0);
   expect(new Set(seen)).toEqual(new Set(payloads));
   expect(seen).toHaveLength(payloads.length);
   expect(await pod.jobs.countDocuments()).toBe(0);
@@ -54,7 +54,7 @@ async function setUpLaggingCollection() {
   const open = () => engineDatabase(connection, 60_000);
   const docs = (await open()).collection<{ _id: number; marked?: boolean }>('late_rows');
   await docs.insertMany([{ _id: 1 }, { _id: 2 }]);
-  await servers.lag(LAG_S);
+  await servers.setLag(LAG_S);
   /** Each call has a new writer, which does not know the lag yet. */
   const write = async <T>(send: (options: WriteOptions) => Promise<T>, policy?: WritePolicy) =>
     (await open()).writer.write(send, policy).catch((error: unknown) => error);
@@ -78,6 +78,6 @@ it('distinguishes lag from a lock for every kind of write, and returns only ackn
   expect(locked).toEqual(Array(3).fill(expect.any(RowLockedError)));
   await session.abortTransaction();
   await session.endSession();
-  await servers.lag(0);
+  await servers.setLag(0);
   await db.reset();
 });

@@ -4,14 +4,14 @@
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { fieldOf } from '../../src/common/errors.js';
-import { LockedRows } from '../../src/jobs/fast_lane/locked_rows.js';
+import { LockedJobs } from '../../src/jobs/fast_lane/locked_rows.js';
 import { LaneChange } from '../../src/jobs/gates/lane_change.js';
 import type { Job, JobLane } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { holdCommit } from '../support/held_commit.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
-import { schedulePod, Slots } from '../support/schedule_pod.js';
+import { schedulePod, SlotRecorder } from '../support/schedule_pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
 import { waitFor } from '../support/wait_for.js';
 
@@ -66,8 +66,8 @@ describe('the fast lane', () => {
 
   /** Retries blocked writes until one job is left. On a busy machine, writes to unlocked jobs can time out too. */
   async function waitForOneLockedJob(pod: TestPod): Promise<void> {
-    const held = pod.module.get(LockedRows);
-    await waitFor('the other jobs are finalized', () => (void held.again(), held.rows.size === 1));
+    const held = pod.module.get(LockedJobs);
+    await waitFor('the other jobs are finalized', () => (void held.retryAll(), held.jobs.size === 1));
   }
 
   it('continues with other keys while a sent job is locked and cannot be deleted', async () => {
@@ -130,8 +130,8 @@ describe('the fast lane', () => {
     await waitForOneLockedJob(pod);
     await enqueue(pod, 'a2');
     await pod.drain();
-    await pod.die();
-    await locks.loseWaiting();
+    await pod.crash();
+    await locks.killBlockedOperations();
     await locks.end();
 
     clock.advance(30_001);
@@ -150,13 +150,13 @@ describe('the fast lane', () => {
     await pod.lane.runOnce();
     await enqueue(pod, 'c1');
     await pod.drain(); // this batch moves each of the two locked jobs into its own in-flight marker
-    await pod.die();
-    await locks.loseWaiting();
+    await pod.crash();
+    await locks.killBlockedOperations();
     await locks.end();
     clock.advance(30_001);
     const next = (await startOwner({ max_in_flight: 2 }, 1, clock)).pod;
-    await next.die();
-    await longer.loseWaiting();
+    await next.crash();
+    await longer.killBlockedOperations();
     await longer.end();
     clock.advance(30_001);
     const last = await startOwner({ max_in_flight: 2 }, 1, clock);
@@ -229,7 +229,7 @@ describe('the fast lane', () => {
   it('acquires the other free partitions while one partition is locked', async () => {
     const clock = new FakeClock();
     const { pod } = await startOwner({}, 4, clock);
-    await pod.die();
+    await pod.crash();
     clock.advance(30_001);
     await locks.hold('job_partitions', { partition: 2 });
     const { pod: next } = await startOwner({}, 4, clock);
@@ -247,7 +247,7 @@ describe('the fast lane', () => {
     pod.lane.start();
     await started;
     await locks.hold('jobs', { payload: held });
-    await pod.die();
+    await pod.crash();
     clock.advance(30_001);
     return clock;
   }
@@ -272,7 +272,7 @@ describe('the fast lane', () => {
     await next.leases.heartbeat();
     expect(next.eventsOf('dead')).toHaveLength(2);
     await locks.end();
-    await next.module.get(LockedRows).again();
+    await next.module.get(LockedJobs).retryAll();
     expect(new Set(next.eventsOf('dead').map(({ row: doc }) => doc.id)).size).toBe(3);
     expect(next.eventsOf('taken_over')).toMatchObject([{ dead: 1 }, { dead: 1 }, { dead: 1 }]);
   });
@@ -285,10 +285,10 @@ describe('the fast lane', () => {
     // The first heartbeat detects the expired lease, and the second acquires it again.
     for (let beat = 0; beat < 2; beat++) await next.leases.heartbeat();
     const { module, leases } = next;
-    await module.get(LockedRows).again();
+    await module.get(LockedJobs).retryAll();
     await leases.heartbeat();
     await locks.end();
-    await module.get(LockedRows).again();
+    await module.get(LockedJobs).retryAll();
     await next.drain();
     expect(sent.payloads).toEqual([]);
     expect(await next.jobs.findOne()).toMatchObject({ status: 'DEAD', death: { class: 'taken_over' } });
@@ -305,10 +305,10 @@ describe('the fast lane', () => {
     await next.drain();
     const doc = await next.jobs.findOne();
     expect(doc).toMatchObject({ status: 'PENDING', attempts: 1, crashes: 1 });
-    const locked = stalled.module.get(LockedRows);
-    expect(locked.rows.size).toBe(1);
-    await locked.again();
-    expect(locked.rows.size).toBe(0);
+    const locked = stalled.module.get(LockedJobs);
+    expect(locked.jobs.size).toBe(1);
+    await locked.retryAll();
+    expect(locked.jobs.size).toBe(0);
     expect(await next.jobs.findOne()).toEqual(doc);
   });
 });
@@ -433,7 +433,7 @@ describe('the long lane', () => {
     await locks.hold('jobs', { payload: 'a1' });
     const before = (await pod.jobs.findOne({ payload: 'b1' }))!.lease_until!;
     clock.advance(60_000);
-    await pod.keeper.look();
+    await pod.claimRenewal.poll();
     expect((await pod.jobs.findOne({ payload: 'b1' }))!.lease_until!.getTime()).toBe(before.getTime() + 60_000);
 
     for (const end of finish.values()) end();
@@ -449,7 +449,7 @@ describe('the long lane', () => {
     const { pod } = await startWorker({ handler: () => new Promise(() => undefined) }, clock);
     await enqueue(pod, 'a1', 'b1', 'c1');
     await pod.longLane.startOnce();
-    await pod.die();
+    await pod.crash();
     await locks.hold('jobs', { payload: 'a1' });
     clock.advance(300_001);
     const { pod: next } = await startWorker({}, clock);
@@ -480,7 +480,7 @@ describe('a target that changes its lane', () => {
   it('does not block other targets while its jobs are being moved', async () => {
     const { pod, sent, change } = await setUpLaneChange('fast', 'a1');
     const held = holdCommit(pod);
-    const following = change.follow();
+    const following = change.moveMisplacedJobs();
     await held.written;
     await pod.sideEffect.enqueue(U, 'm1', { key: 'm' });
     await pod.drain().catch(() => undefined);
@@ -506,7 +506,7 @@ describe('a target that changes its lane', () => {
       'j1',
     );
     await locks.hold('jobs', { payload: 'b1' });
-    await change.follow();
+    await change.moveMisplacedJobs();
     await enqueue(pod, 'b2', 'c2');
     await pod.drain();
     expect(new Set(sent.payloads)).toEqual(new Set(['a1', 'c1', 'd1', 'e1', 'f1', 'g1', 'h1', 'i1', 'j1', 'c2']));
@@ -520,7 +520,7 @@ describe('a target that changes its lane', () => {
     const { pod, sent, change } = await setUpLaneChange('fast', 'a1', 'b1', 'c1');
     await locks.hold('jobs', { payload: 'b1' });
     const follow = async (): Promise<number> => {
-      await change.follow();
+      await change.moveMisplacedJobs();
       await pod.drain();
       return sent.payloads.length;
     };
@@ -536,7 +536,7 @@ describe('a target that changes its lane', () => {
 describe('schedules', () => {
   it('tick and sync at startup while another schedule is locked', async () => {
     const clock = new FakeClock();
-    const slots = new Slots();
+    const slots = new SlotRecorder();
     const declare = (cron: string) => ['a', 'b'].map((code) => slots.declaration(code, cron));
     const { pod, tick } = await schedulePod(db, { clock, declare: declare('* * * * *') });
     await locks.hold('schedules', { code: 'a' });
@@ -544,7 +544,7 @@ describe('schedules', () => {
     await expect(tick.tickOnce()).rejects.toThrow(/locked by another transaction/);
     expect(await pod.jobs.find().toArray()).toMatchObject([{ code: 'b' }]);
 
-    const { row: doc } = await schedulePod(db, { clock, declare: declare('0 * * * *') });
+    const { findSchedule: doc } = await schedulePod(db, { clock, declare: declare('0 * * * *') });
     expect((await doc('b')).cron).toBe('0 * * * *');
   });
 });

@@ -2,11 +2,11 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { KafkaConnection } from '../../src/kafka/kafka.connection.js';
-import { kafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
+import { classifyKafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
 import type { KafkaRecord } from '../../src/kafka/kafka.message.js';
 import { resolveKafkaOptions, type KafkaConfig } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { PartitionBrokers } from './partition_brokers.js';
+import { FakeBrokers } from './partition_brokers.js';
 
 const record = (id: string, topic = 'orders', key: string | null = 'DO-1'): KafkaRecord => ({
   topic,
@@ -41,12 +41,12 @@ class UnresponsiveBroker {
 }
 
 describe('a producer with several brokers', () => {
-  let kafka: PartitionBrokers;
+  let kafka: FakeBrokers;
   let silent: UnresponsiveBroker;
   let producer: KafkaProducer | undefined;
 
   beforeEach(async () => {
-    kafka = await PartitionBrokers.open(2);
+    kafka = await FakeBrokers.open(2);
     silent = await new UnresponsiveBroker().open();
   });
 
@@ -61,7 +61,7 @@ describe('a producer with several brokers', () => {
   const failureOf = async (sent: Promise<unknown>): Promise<string> =>
     sent.then(
       () => 'sent',
-      (error: unknown) => kafkaFailure(error as KafkaSendFailure),
+      (error: unknown) => classifyKafkaFailure(error as KafkaSendFailure),
     );
 
   it('tries the next broker within the same send if the first does not respond', async () => {
@@ -105,7 +105,7 @@ describe('a producer with several brokers', () => {
     const connection = new KafkaConnection(config([kafka.brokers[0]!]));
     await connection.close();
     expect(await failureOf(connection.send({ records: [record('a')] }))).toBe('not_sent');
-    expect((await connection.parcels([record('b')]))[0]!.failure).toBeDefined();
+    expect((await connection.groupByPartition([record('b')]))[0]!.failure).toBeDefined();
     expect(kafka.connections).toBe(0);
   });
 });

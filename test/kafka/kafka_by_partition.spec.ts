@@ -16,7 +16,7 @@ import {
   TargetUnreachable,
 } from '../../src/jobs/targets/target_errors.js';
 import type { KafkaModuleOptions } from '../../src/kafka/kafka.options.js';
-import { PartitionBrokers, type PartitionFault } from './partition_brokers.js';
+import { FakeBrokers, type PartitionFault } from './partition_brokers.js';
 import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
 
 // kafkajs reads NODE_ENV on import and has different defaults for "test". Use the production defaults.
@@ -104,11 +104,11 @@ function keyOf(partition: number, partitionCount: number, nth = 0): string {
 }
 
 describe('at-most-once batches, with faults injected per partition', () => {
-  let kafka: PartitionBrokers;
+  let kafka: FakeBrokers;
   let pod: Pod;
 
   beforeEach(async () => {
-    kafka = await PartitionBrokers.open(2);
+    kafka = await FakeBrokers.open(2);
     pod = new Pod('orders', { brokers: kafka.brokers });
   });
 

@@ -5,7 +5,7 @@ import {
   KafkaLoginFailed,
   KafkaNotCovered,
   KafkaSendFailure,
-  kafkaFailure,
+  classifyKafkaFailure,
   type KafkaPhase,
   type KafkaSendFacts,
 } from '../../src/kafka/kafka.errors.js';
@@ -142,7 +142,7 @@ const multiPartitionCases: [condition: string, error: unknown, phase: KafkaPhase
 ];
 
 const classOf = (error: unknown, phase: KafkaPhase, facts?: KafkaSendFacts): string =>
-  kafkaFailure(new KafkaSendFailure(phase, error, facts));
+  classifyKafkaFailure(new KafkaSendFailure(phase, error, facts));
 
 /** Finds the Kafka error code in the error or its causes. */
 function codeIn(error: unknown): number | undefined {

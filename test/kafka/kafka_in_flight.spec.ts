@@ -3,18 +3,18 @@ import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/glo
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
-import { PartitionBrokers } from './partition_brokers.js';
+import { FakeBrokers } from './partition_brokers.js';
 
 const T = 'kafka:orders';
 const KEYS = ['DO-1', 'DO-2', 'DO-3', 'DO-4', 'DO-5'];
 
 describe('an at-most-once target with twenty jobs in flight', () => {
   const db = new TestDatabase();
-  let kafka: PartitionBrokers;
+  let kafka: FakeBrokers;
   let pod: TestPod;
 
   beforeEach(async () => {
-    kafka = await PartitionBrokers.open(2);
+    kafka = await FakeBrokers.open(2);
     const topics = [{ event: 'order_changed', default_topic: 'orders', max_in_flight: 20 }];
     const { brokers } = kafka;
     const timeouts = { connect_timeout_ms: 6_000, request_timeout_ms: 5_000 };

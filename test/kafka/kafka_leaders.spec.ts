@@ -4,14 +4,14 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { machineTimers } from '../../src/common/ports/clock.js';
-import { kafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
+import { classifyKafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { resolveKafkaOptions } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { KafkaStandIn } from '../faults/harness/kafka_stand_in.js';
+import { FakeKafkaCluster } from '../faults/harness/kafka_stand_in.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
-import { PartitionBrokers } from './partition_brokers.js';
+import { FakeBrokers } from './partition_brokers.js';
 
 const timeouts = { connect_timeout_ms: 6_000, request_timeout_ms: 5_000 };
 const NOT_LEADER = 6;
@@ -19,11 +19,11 @@ const NOT_LEADER = 6;
 describe('leader changes', () => {
   const db = new TestDatabase();
   let folder: string;
-  let kafka: KafkaStandIn;
+  let kafka: FakeKafkaCluster;
 
   beforeEach(async () => {
     folder = mkdtempSync(join(tmpdir(), 'sidelane-leaders-'));
-    kafka = await KafkaStandIn.open(folder);
+    kafka = await FakeKafkaCluster.open(folder);
   });
 
   afterEach(async () => {
@@ -81,8 +81,8 @@ describe('a slow broker', () => {
   const db = new TestDatabase();
   const folder = mkdtempSync(join(tmpdir(), 'sidelane-leaders-'));
   const wallClock = Date.now.bind(Date);
-  let kafka: KafkaStandIn;
-  beforeAll(async () => void (kafka = await KafkaStandIn.open(folder)));
+  let kafka: FakeKafkaCluster;
+  beforeAll(async () => void (kafka = await FakeKafkaCluster.open(folder)));
   afterAll(async () => {
     Date.now = wallClock;
     await db.drop();
@@ -96,7 +96,7 @@ describe('a slow broker', () => {
     const pod = await db.pod({ partitions: 1 }, [], new FakeClock(), { imports });
     await pod.leases.heartbeat();
     kafka.lateMs = 500;
-    kafka.mood = () => {
+    kafka.produceMode = () => {
       Date.now = () => wallClock() + 3_600_000;
       return 'late';
     };
@@ -108,11 +108,11 @@ describe('a slow broker', () => {
 });
 
 describe('producer retries', () => {
-  let kafka: PartitionBrokers;
+  let kafka: FakeBrokers;
   let producer: KafkaProducer;
 
   beforeEach(async () => {
-    kafka = await PartitionBrokers.open(1);
+    kafka = await FakeBrokers.open(1);
   });
 
   afterEach(async () => {
@@ -127,7 +127,7 @@ describe('producer retries', () => {
     const record = { topic: 'orders', key: 'DO-1', value: '"a"', headers: { event_id: 'a' } };
     return producer.send([record]).then(
       () => 'sent',
-      (error: unknown) => kafkaFailure(error as KafkaSendFailure),
+      (error: unknown) => classifyKafkaFailure(error as KafkaSendFailure),
     );
   }
 

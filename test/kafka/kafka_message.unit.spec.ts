@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { hash } from 'node:crypto';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { toRecord } from '../../src/kafka/kafka.message.js';
-import { createPartitioner, placeIn } from '../../src/kafka/partitions.js';
+import { createPartitioner, createRecordPartitioner } from '../../src/kafka/partitions.js';
 
 const TRACE = '4bf92f3577b34da6a3ce929d0e0e4736';
 const md5 = (text: string): string => hash('md5', text, 'hex');
@@ -96,11 +96,11 @@ describe('the partition of a key', () => {
     const partitionMetadata = partitionsOf(12);
     const args = { topic: 'orders', partitionMetadata, message: { key, value: '' } };
     expect(createPartitioner()(args)).toBe(expected);
-    expect(placeIn('orders', partitionMetadata)(toRecord({ ...job, key }, 'orders'))).toBe(expected);
+    expect(createRecordPartitioner('orders', partitionMetadata)(toRecord({ ...job, key }, 'orders'))).toBe(expected);
   });
 
   it('does not change while a partition has no leader', () => {
-    const partitioner = placeIn(
+    const partitioner = createRecordPartitioner(
       'orders',
       partitionsOf(12, (id) => id !== 7),
     );
@@ -113,18 +113,21 @@ describe('the partition of a record without a key', () => {
   const ids = Array.from({ length: 100 }, (_, id) => id);
 
   it('is deterministic and spread over all partitions', () => {
-    const [one, again] = [placeIn('orders', partitionsOf(4)), placeIn('orders', partitionsOf(4))];
+    const [one, again] = [
+      createRecordPartitioner('orders', partitionsOf(4)),
+      createRecordPartitioner('orders', partitionsOf(4)),
+    ];
     expect(ids.map((id) => one(keylessRecord(id)))).toEqual(ids.map((id) => again(keylessRecord(id))));
     expect(new Set(ids.map((id) => one(keylessRecord(id)))).size).toBe(4);
   });
 
   it('is a partition with a leader, if any has one', () => {
-    const partitioner = placeIn(
+    const partitioner = createRecordPartitioner(
       'orders',
       partitionsOf(4, (id) => id > 1),
     );
     expect(new Set(ids.map((id) => partitioner(keylessRecord(id))))).toEqual(new Set([2, 3]));
-    const leaderless = placeIn(
+    const leaderless = createRecordPartitioner(
       'orders',
       partitionsOf(2, () => false),
     );

@@ -3,16 +3,16 @@ import { afterAll, afterEach, beforeEach, expect, it } from '@jest/globals';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
-import { PartitionBrokers } from './partition_brokers.js';
+import { FakeBrokers } from './partition_brokers.js';
 
 const KEYS = ['DO-1', 'DO-2', 'DO-3', 'DO-4', 'DO-5'];
 const db = new TestDatabase();
 const clock = new FakeClock();
-let kafka: PartitionBrokers;
+let kafka: FakeBrokers;
 let pod: TestPod;
 
 beforeEach(async () => {
-  kafka = await PartitionBrokers.open(2);
+  kafka = await FakeBrokers.open(2);
   const topics = [{ event: 'order_changed', default_topic: 'orders', delivery_mode: 'at_least_once' as const }];
   const imports = [KafkaModule.forRoot({ brokers: kafka.brokers, topics, target_topics: '' })];
   pod = await db.pod({ partitions: 1 }, [], clock, { imports });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { sameAccess } from '../../src/kafka/access.js';
+import { isSameAccess } from '../../src/kafka/access.js';
 import { BootError } from '../../src/common/errors.js';
 import { DeliveryMode } from '../../src/jobs/jobs.types.js';
 import { resolveKafkaOptions, type KafkaModuleOptions } from '../../src/kafka/kafka.options.js';
@@ -154,6 +154,6 @@ describe('Kafka options', () => {
 
 it('ignores the order of brokers when comparing connection settings', () => {
   const access = (...brokers: string[]) => ({ brokers, ssl: undefined, sasl: undefined });
-  expect(sameAccess(access('a:1', 'b:1'), access('b:1', 'a:1'))).toBe(true);
-  expect(sameAccess(access('a:1', 'b:1'), access('a:1', 'c:1'))).toBe(false);
+  expect(isSameAccess(access('a:1', 'b:1'), access('b:1', 'a:1'))).toBe(true);
+  expect(isSameAccess(access('a:1', 'b:1'), access('a:1', 'c:1'))).toBe(false);
 });

@@ -1,14 +1,14 @@
 /** A missing, unauthorized or invalid topic must not affect other topics. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { kafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
+import { classifyKafkaFailure, type KafkaSendFailure } from '../../src/kafka/kafka.errors.js';
 import type { KafkaRecord } from '../../src/kafka/kafka.message.js';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { resolveKafkaOptions } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { linesOf } from '../../src/jobs/observability/jobs.log.js';
+import { toLogLines } from '../../src/jobs/observability/jobs.log.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase } from '../support/pod.js';
-import { PartitionBrokers } from './partition_brokers.js';
+import { FakeBrokers } from './partition_brokers.js';
 
 /** The error code in the metadata response, and the expected failure class for the records of that topic. */
 const BAD_TOPICS: [what: string, code: number, expected: string][] = [
@@ -23,10 +23,10 @@ const record = (topic: string, id: string): KafkaRecord => {
 
 describe('when a topic', () => {
   const db = new TestDatabase();
-  let kafka: PartitionBrokers;
+  let kafka: FakeBrokers;
 
   beforeEach(async () => {
-    kafka = await PartitionBrokers.open(2);
+    kafka = await FakeBrokers.open(2);
   });
 
   afterEach(async () => {
@@ -40,7 +40,7 @@ describe('when a topic', () => {
   const failureOf = async (sent: Promise<unknown>): Promise<string> =>
     sent.then(
       () => 'sent',
-      (error: unknown) => kafkaFailure(error as KafkaSendFailure),
+      (error: unknown) => classifyKafkaFailure(error as KafkaSendFailure),
     );
 
   it('does not exist, pauses its target and logs how to create it', async () => {
@@ -51,7 +51,7 @@ describe('when a topic', () => {
     await pod.leases.heartbeat();
     await pod.sideEffect.enqueue('kafka:bad', 1, { code: 'bad', key: '1' });
     await pod.drain();
-    const [line] = pod.eventsOf('target_paused').flatMap(linesOf);
+    const [line] = pod.eventsOf('target_paused').flatMap(toLogLines);
     expect(line?.line['reason']).toContain(
       `topic bad does not exist, and Sidelane does not create topics. Run: kafka-topics.sh --bootstrap-server ${kafka.brokers[0]!} --create --topic bad`,
     );

@@ -15,7 +15,7 @@ const MESSAGE_TOO_LARGE = 10;
 /** The offset in a response if nothing was appended. */
 const NO_OFFSET = -1;
 
-export class PartitionBrokers {
+export class FakeBrokers {
   private readonly servers: net.Server[] = [];
   private readonly sockets = new Set<net.Socket>();
   /** The injected fault of each partition. Partitions without an entry work normally. */
@@ -38,8 +38,8 @@ export class PartitionBrokers {
 
   private constructor(public partitions: number) {}
 
-  static async open(partitions: number): Promise<PartitionBrokers> {
-    const cluster = new PartitionBrokers(partitions);
+  static async open(partitions: number): Promise<FakeBrokers> {
+    const cluster = new FakeBrokers(partitions);
     for (const id of [0, 1]) {
       const server = net.createServer((socket) => cluster.accept(socket, id));
       await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -79,18 +79,18 @@ export class PartitionBrokers {
 
   private respond(socket: net.Socket, broker: number, request: wire.Request): void {
     if (this.silent) return;
-    if (request.api === wire.Api.apiVersions) socket.write(wire.apiVersionsAnswer(request));
+    if (request.api === wire.Api.apiVersions) socket.write(wire.encodeApiVersionsResponse(request));
     if (request.api === wire.Api.metadata) {
       const leaders = Array.from({ length: this.partitions }, (_, partition) => partition % 2);
       const facts = { brokers: this.ports, topics: wire.metadataTopics(request), leaders, errors: this.topicErrors };
-      const response = wire.metadataAnswer(request, facts);
+      const response = wire.encodeMetadataResponse(request, facts);
       setTimeout(() => socket.write(response), this.metadataMs);
     }
     if (request.api === wire.Api.produce) this.produce(socket, broker, request);
   }
 
   private produce(socket: net.Socket, broker: number, request: wire.Request): void {
-    const produced = wire.producedOf(request);
+    const produced = wire.readProducedRecords(request);
     this.requests.push(produced.map(({ partition }) => partition));
     const faults = produced.map(({ partition, values }): PartitionFault => {
       const records = values.map((value) => JSON.parse(value) as unknown);
@@ -109,7 +109,7 @@ export class PartitionBrokers {
       partition,
       ...resultOf(faults[index]!),
     }));
-    socket.write(wire.produceAnswer(request, results));
+    socket.write(wire.encodeProduceResponse(request, results));
   }
 }
 

@@ -8,11 +8,11 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { placeFor, prepareKafka, runBroker } from '../../scripts/services/kafka/kafka.broker.js';
+import { createBrokerConfig, prepareKafka, runBroker } from '../../scripts/services/kafka/kafka.broker.js';
 import { classpath } from '../../scripts/services/kafka/kafka_jars.maven.js';
 import { propertiesFile, writeProperties } from '../../scripts/services/kafka/kafka_storage.files.js';
 import { freePort } from '../../scripts/services/loopback.port.js';
-import { end, recordOf } from '../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../scripts/services/process.birth.js';
 
 const run = promisify(execFile);
 const SECURITY = 'org.apache.kafka.common.security';
@@ -34,7 +34,7 @@ export interface SecuredBroker {
 export async function startSecuredBroker(): Promise<SecuredBroker> {
   const folder = mkdtempSync(join(tmpdir(), 'sidelane-secured-'));
   const java = await prepareKafka(() => undefined);
-  const layout = await placeFor(join(folder, 'broker'));
+  const layout = await createBrokerConfig(join(folder, 'broker'));
   const ports = { secure: await freePort(), expired: await freePort() };
   const certificates = await makeCertificates(folder);
   const secured = { ...layout, properties: propertiesOf(layout, ports, certificates) };
@@ -47,14 +47,14 @@ export async function startSecuredBroker(): Promise<SecuredBroker> {
   ]);
   const format = ['-cp', classpath(), 'kafka.tools.StorageTool', 'format', '-c', propertiesFile(layout.folder)];
   await run(java, [...format, `--cluster-id=${randomBytes(16).toString('base64url')}`, ...users]);
-  const broker = recordOf((await runBroker(secured, java, true)).pid);
+  const broker = identifyProcess((await runBroker(secured, java, true)).pid);
   return {
     plain: `127.0.0.1:${layout.port}`,
     secure: `127.0.0.1:${ports.secure}`,
     expired: `127.0.0.1:${ports.expired}`,
     ca: readFileSync(join(folder, 'ca.pem'), 'utf8'),
     async remove() {
-      await end(broker, 'SIGKILL');
+      await terminateProcess(broker, 'SIGKILL');
       rmSync(folder, { recursive: true, force: true });
     },
   };

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
-import { command } from '../../src/cli/command.js';
+import { runCli } from '../../src/cli/command.js';
 import { JOBS_DEFAULTS } from '../../src/index.js';
-import { agreeOnPartitions, ensureIndexes } from '../../src/jobs/store/boot.store.js';
+import { ensurePartitionCount, ensureIndexes } from '../../src/jobs/store/boot.store.js';
 import { openHostCollections } from '../../src/jobs/store/collections.js';
 import { openMigrationDatabase } from '../../src/migrations/format.store.js';
 import type { MigrationCatalog, MigrationDatabase } from '../../src/migrations/migration.types.js';
@@ -39,7 +39,7 @@ export function useDatabase() {
       ...options
     }: Partial<MigrateOptions> & { catalog?: MigrationCatalog; through?: MigrationDatabase } = {}) {
       const collections = await openHostCollections(connection, JOBS_DEFAULTS);
-      const prepare = () => ensureIndexes(collections).then(() => agreeOnPartitions(collections, 4));
+      const prepare = () => ensureIndexes(collections).then(() => ensurePartitionCount(collections, 4));
       await new Migrator(through ?? (await open()), catalog).migrate({
         manual: false,
         worker_ttl_ms: 30_000,
@@ -51,10 +51,10 @@ export function useDatabase() {
     async cli(line: string) {
       let output = '';
       const say = (text: string) => void (output += text);
-      const code = await command([...line.split(' '), '--db', database.name], {
+      const code = await runCli([...line.split(' '), '--db', database.name], {
         env: { MONGO_URI: database.uri },
-        say,
-        complain: say,
+        print: say,
+        printError: say,
       });
       return { code, output };
     },

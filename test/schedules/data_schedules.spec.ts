@@ -8,7 +8,7 @@ import type { Job } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import type { DataSchedule } from '../../src/schedules/data_schedules.js';
 import { DueSlots } from '../../src/schedules/due_slots.js';
-import { schedulesUpTo } from '../../src/schedules/schedules.store.js';
+import { findSchedulesDueBy } from '../../src/schedules/schedules.store.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase } from '../support/pod.js';
 import { schedulePod, type SchedulePod } from '../support/schedule_pod.js';
@@ -127,7 +127,7 @@ describe('dynamic schedules', () => {
 
   describe('when set again', () => {
     it('write nothing and keep the due slot if unchanged', async () => {
-      const { pod, service, row } = await boot();
+      const { pod, service, findSchedule: row } = await boot();
       await service.set(monday('17'));
       const before = await row(`${T}/17`);
       clock.advance(6 * DAY + 8 * HOUR);
@@ -158,16 +158,16 @@ describe('dynamic schedules', () => {
       await app.tick.tickOnce();
       await app.pod.drain();
       expect(slotsRun()).toEqual([[{ customer: '17' }, due.toISOString()]]);
-      expect(await app.row(`${T}/17`)).toMatchObject({ next_run_at: new Date('2030-01-08T09:00:00Z') });
+      expect(await app.findSchedule(`${T}/17`)).toMatchObject({ next_run_at: new Date('2030-01-08T09:00:00Z') });
     });
 
     it('never enqueue the old payload from a concurrent tick', async () => {
       const { pod, service, collections, tick } = await boot();
       await service.set(monday('17'));
       clock.advance(6 * DAY + 8 * HOUR);
-      const seen = await schedulesUpTo(collections, [T], clock.now(), 10);
+      const seen = await findSchedulesDueBy(collections, [T], clock.now(), 10);
       await service.set(monday('17', { payload: 'new' }));
-      await pod.module.get(DueSlots).turn(seen, []);
+      await pod.module.get(DueSlots).enqueueDue(seen, []);
       expect(await pod.jobs.countDocuments()).toBe(0);
       await tick.tickOnce();
       expect(await pod.jobs.find().toArray()).toMatchObject([{ payload: 'new' }]);
@@ -178,11 +178,11 @@ describe('dynamic schedules', () => {
     const { pod, service, collections, tick } = await boot();
     await service.set(monday('17'));
     clock.advance(6 * DAY + 8 * HOUR - 5_000);
-    const seen = await schedulesUpTo(collections, [T], new Date('2030-01-07T08:00:00Z'), 10);
+    const seen = await findSchedulesDueBy(collections, [T], new Date('2030-01-07T08:00:00Z'), 10);
     await service.remove({ target: T, name: '17' });
     await service.set(monday('17', { payload: 'new' }));
     clock.advance(5_000);
-    await pod.module.get(DueSlots).turn(seen, []);
+    await pod.module.get(DueSlots).enqueueDue(seen, []);
     expect(await pod.jobs.countDocuments()).toBe(0);
     await tick.tickOnce();
     expect(await pod.jobs.find().toArray()).toMatchObject([{ payload: 'new' }]);
@@ -236,15 +236,15 @@ describe('dynamic schedules', () => {
 
     it('keep only one waiting job while the target is paused', async () => {
       const app = await boot();
-      app.pod.pause.closeHere([T]);
+      app.pod.pause.blockLocally([T]);
       await app.service.set(monday('17', { cron: '0 * * * *' }));
       for (let hour = 0; hour < 5; hour++) {
         clock.advance(HOUR);
         await app.tick.tickOnce();
       }
       expect(await app.pod.jobs.countDocuments()).toBe(1);
-      expect(await app.row(`${T}/17`)).toMatchObject({ last_skip_reason: 'previous_slot_waiting' });
-      app.pod.pause.openHere(T);
+      expect(await app.findSchedule(`${T}/17`)).toMatchObject({ last_skip_reason: 'previous_slot_waiting' });
+      app.pod.pause.unblockLocally(T);
       await app.pod.drain();
       clock.advance(HOUR);
       await app.tick.tickOnce();
@@ -295,7 +295,7 @@ describe('dynamic schedules', () => {
     const app = await boot({ schema } as Partial<JobTargetOptions>);
     await runUntil('2030-01-07T08:06:00Z', app);
     expect(ran.map(({ payload }) => payload)).toEqual([{ customer: '18' }]);
-    expect(await app.row(`${T}/17`)).toMatchObject({
+    expect(await app.findSchedule(`${T}/17`)).toMatchObject({
       last_skip_reason: 'refused',
       next_run_at: new Date('2030-01-14T08:00:00Z'),
     });

@@ -9,7 +9,7 @@ import {
   planTick,
   skipLateSlot,
   tickDelayMs,
-  withoutSlot,
+  skipDueSlots,
   type LateSlot,
   type MissedSlotPolicy,
 } from '../../src/schedules/schedule_rules.js';
@@ -89,7 +89,7 @@ describe('a tick', () => {
   });
 
   it('adds the newest slot to the skipped range if it is not enqueued', () => {
-    expect(withoutSlot(plan('00:10:00', '00:30:00', 'run_once'), 'target_paused')).toEqual({
+    expect(skipDueSlots(plan('00:10:00', '00:30:00', 'run_once'), 'target_paused')).toEqual({
       newest: at('00:30:00'),
       enqueue: false,
       skipped: { first: at('00:10:00'), last: at('00:30:00'), reason: 'target_paused' },

@@ -7,9 +7,9 @@ import { afterAll, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import type { ChildOrders, FromChild, LedgerEntry, ToChild } from '../support/schedule_child.js';
+import type { ChildConfig, FromChild, LedgerEntry, ToChild } from '../support/schedule_child.js';
 import { TestDatabase } from '../support/pod.js';
-import { CHECKOUT, programOf } from '../support/program.js';
+import { CHECKOUT, compiledPathOf } from '../support/program.js';
 import { sized } from '../support/size.js';
 
 const CODES = 50;
@@ -46,7 +46,7 @@ describe('four pod processes', () => {
 
   function start(index: number, onMessage: (message: FromChild) => void): Pod {
     const skew = SKEWS_MS[index]!;
-    const config: ChildOrders = {
+    const config: ChildConfig = {
       uri: db.uri,
       db: db.name,
       name: `pod${index}`,
@@ -55,7 +55,7 @@ describe('four pod processes', () => {
       skew,
       schedules: Array.from({ length: CODES }, (_, minute) => ({ code: codeOf(minute), cron: `${minute} * * * *` })),
     };
-    const child = fork(programOf('test/support/schedule_child.ts'), [JSON.stringify(config)], {
+    const child = fork(compiledPathOf('test/support/schedule_child.ts'), [JSON.stringify(config)], {
       cwd: CHECKOUT,
       execArgv: [],
     });

@@ -5,11 +5,11 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Scope } from '@nestjs/common';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
-import { reviveSlice } from '../../src/admin/store/bulk.store.js';
-import { reviveDead } from '../../src/jobs/store/job_change.store.js';
+import { retryDeadBatch } from '../../src/admin/store/bulk.store.js';
+import { retryDeadJob } from '../../src/jobs/store/job_change.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
-import { GIVE_UP_MS } from '../../src/jobs/pod/shutdown.js';
+import { ABORT_TIMEOUT_MS } from '../../src/jobs/pod/shutdown.js';
 import {
   JobPostponed,
   JobRejected,
@@ -25,14 +25,14 @@ import {
   changeSchedule,
   recordRun,
   recordSkip,
-  schedulesUpTo,
+  findSchedulesDueBy,
   updateDeclared,
 } from '../../src/schedules/schedules.store.js';
 import { systemTime } from '../../src/common/ports/clock.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/pod.js';
-import { schedulePod, Slots, type SchedulePod } from '../support/schedule_pod.js';
+import { schedulePod, SlotRecorder, type SchedulePod } from '../support/schedule_pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
 
 const SECOND = 1_000;
@@ -44,10 +44,10 @@ describe('schedules', () => {
   const db = new TestDatabase();
   const stuck = new StuckTransactions(db);
   let clock: FakeClock;
-  let slots: Slots;
+  let slots: SlotRecorder;
   beforeEach(() => {
     clock = new FakeClock();
-    slots = new Slots();
+    slots = new SlotRecorder();
   });
   afterEach(async () => {
     await stuck.end();
@@ -55,7 +55,7 @@ describe('schedules', () => {
   });
   afterAll(() => db.drop());
 
-  const boot = (...declare: ReturnType<Slots['declaration']>[]): Promise<SchedulePod> =>
+  const boot = (...declare: ReturnType<SlotRecorder['declaration']>[]): Promise<SchedulePod> =>
     schedulePod(db, { clock, declare });
   const slotJobs = (pod: TestPod) => pod.jobs.find().sort({ dedupe_key: 1 }).toArray();
   const slotKeys = async (pod: TestPod): Promise<string[]> => (await slotJobs(pod)).map((job) => job.dedupe_key);
@@ -99,7 +99,7 @@ describe('schedules', () => {
 
   describe('at boot', () => {
     it('stores a declared schedule as enabled, with its next slot and time zone', async () => {
-      const { row } = await boot({ ...slots.declaration('daily', '0 9 * * *'), timezone: '+07:00' });
+      const { findSchedule: row } = await boot({ ...slots.declaration('daily', '0 9 * * *'), timezone: '+07:00' });
       expect(await row('daily')).toMatchObject({
         code: 'daily',
         cron: '0 9 * * *',
@@ -120,12 +120,12 @@ describe('schedules', () => {
       const providers = [{ provide: 'listener', useFactory: listen, inject: [JobsEvents] }];
       const declare = [declaration, { ...slots.declaration('hourly', '0 * * * *'), timezone: 'UTC' }];
       const first = await schedulePod(db, { clock, declare, providers });
-      expect(await first.row('daily')).toMatchObject({ timezone: '+07:00', next_run_at: at('02:00:00') });
+      expect(await first.findSchedule('daily')).toMatchObject({ timezone: '+07:00', next_run_at: at('02:00:00') });
       expect(warnings).toEqual([{ type: 'zone_assumed', timezone: '+07:00', codes: ['daily'] }]);
       await first.pod.close();
       const schedules = { timezone: 'Asia/Tokyo' };
       const second = await schedulePod(db, { clock, declare: [declaration], schedules, providers });
-      expect(await second.row('daily')).toMatchObject({
+      expect(await second.findSchedule('daily')).toMatchObject({
         timezone: 'Asia/Tokyo',
         next_run_at: new Date('2030-01-02T00:00:00Z'),
       });
@@ -137,7 +137,7 @@ describe('schedules', () => {
       ['*/6 * * * *', 'run_once'],
       ['*/30 * * * * *', 'skip'],
     ])('gives %s the default missed slot policy %s', async (cron, policy) => {
-      const { row } = await boot(
+      const { findSchedule: row } = await boot(
         slots.declaration('a', cron),
         slots.declaration('b', cron, { missed_slot_policy: 'run_once' }),
       );
@@ -154,7 +154,7 @@ describe('schedules', () => {
       await first.pod.close();
       clock.advance(5 * HOUR);
       const second = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 7 }));
-      expect(await second.row('hourly')).toMatchObject({
+      expect(await second.findSchedule('hourly')).toMatchObject({
         enabled: false,
         cron_override: '30 * * * *',
         retry_count: 7,
@@ -168,8 +168,8 @@ describe('schedules', () => {
       await first.pod.close();
       clock.advance(30 * MINUTE);
       const second = await boot(slots.declaration('a', '45 * * * *'), slots.declaration('b', '45 * * * *'));
-      expect(await second.row('a')).toMatchObject({ cron: '45 * * * *', next_run_at: at('00:45:00') });
-      expect(await second.row('b')).toMatchObject({ cron: '45 * * * *', next_run_at: at('00:10:00') });
+      expect(await second.findSchedule('a')).toMatchObject({ cron: '45 * * * *', next_run_at: at('00:45:00') });
+      expect(await second.findSchedule('b')).toMatchObject({ cron: '45 * * * *', next_run_at: at('00:10:00') });
     });
 
     it.each([
@@ -183,7 +183,7 @@ describe('schedules', () => {
       await second.tick.tickOnce();
       await second.pod.drain();
       expect(slots.times).toEqual(['01:00:00']);
-      expect(await second.row('settle')).toMatchObject({ ...change, next_run_at: next });
+      expect(await second.findSchedule('settle')).toMatchObject({ ...change, next_run_at: next });
     });
 
     it('records a slot that became due during a deployment and is skipped', async () => {
@@ -192,8 +192,11 @@ describe('schedules', () => {
       clock.advance(8 * MINUTE);
       const second = await boot(slots.declaration('five', '*/20 * * * *', { missed_slot_policy: 'skip' }));
       await second.tick.tickOnce();
-      expect(await second.row('five')).toMatchObject({ last_skipped_at: at('00:05:00'), last_skip_reason: 'late' });
-      expect((await second.row('five')).next_run_at).toEqual(at('00:20:00'));
+      expect(await second.findSchedule('five')).toMatchObject({
+        last_skipped_at: at('00:05:00'),
+        last_skip_reason: 'late',
+      });
+      expect((await second.findSchedule('five')).next_run_at).toEqual(at('00:20:00'));
     });
 
     it('does not run a leftover slot when a schedule changes from every minute to nightly', async () => {
@@ -204,7 +207,7 @@ describe('schedules', () => {
       await second.tick.tickOnce();
       await second.pod.drain();
       expect(slots.times).toEqual([]);
-      expect((await second.row('settle')).next_run_at).toEqual(at('02:00:00'));
+      expect((await second.findSchedule('settle')).next_run_at).toEqual(at('02:00:00'));
     });
 
     it('keeps the original time zone of an override', async () => {
@@ -212,12 +215,12 @@ describe('schedules', () => {
       await first.admin.override('daily', '0 12 * * *', 'test');
       await first.pod.close();
       const second = await boot(slots.declaration('daily', '0 9 * * *', { timezone: '+07:00' }));
-      expect(await second.row('daily')).toMatchObject({ timezone: '+07:00', next_run_at: at('12:00:00') });
+      expect(await second.findSchedule('daily')).toMatchObject({ timezone: '+07:00', next_run_at: at('12:00:00') });
       clock.advance(12 * HOUR);
       await second.tick.tickOnce();
-      expect((await second.row('daily')).next_run_at).toEqual(new Date('2030-01-02T12:00:00Z'));
+      expect((await second.findSchedule('daily')).next_run_at).toEqual(new Date('2030-01-02T12:00:00Z'));
       await second.admin.clearOverride('daily', 'test');
-      const stored = await second.row('daily');
+      const stored = await second.findSchedule('daily');
       expect(stored.next_run_at).toEqual(new Date('2030-01-02T02:00:00Z'));
       expect(stored).not.toHaveProperty('override_timezone');
     });
@@ -228,7 +231,7 @@ describe('schedules', () => {
         const first = await boot(slots.declaration('back', cron));
         await first.pod.close();
         clock.advance(15 * 24 * HOUR + 12 * HOUR);
-        const { pod, tick, row } = await boot(slots.declaration('back', cron));
+        const { pod, tick, findSchedule: row } = await boot(slots.declaration('back', cron));
         await tick.tickOnce();
         expect(await pod.jobs.countDocuments()).toBe(0);
         expect(await row('back')).toMatchObject({ last_skip_reason: 'abandoned' });
@@ -250,7 +253,7 @@ describe('schedules', () => {
 
     it('syncs the schedules but does not tick if workers are off', async () => {
       const declare = [slots.declaration('hourly', '0 * * * *')];
-      const { pod, row } = await schedulePod(db, { clock, declare, jobs: { workers: 'off' } });
+      const { pod, findSchedule: row } = await schedulePod(db, { clock, declare, jobs: { workers: 'off' } });
       expect(await row('hourly')).toMatchObject({ next_run_at: at('01:00:00') });
       expect(await pod.commandsOf(async () => clock.advance(2 * HOUR))).toEqual([]);
     });
@@ -308,13 +311,13 @@ describe('schedules', () => {
       await live(1, old);
       const fresh = await version('0 3 * * *');
       await live(4, old, fresh);
-      expect(await fresh.row('nightly')).toMatchObject({ cron: '0 3 * * *', next_run_at: at('03:00:00') });
+      expect(await fresh.findSchedule('nightly')).toMatchObject({ cron: '0 3 * * *', next_run_at: at('03:00:00') });
       const restarted = await version('0 2 * * *');
       await live(4, old, fresh, restarted);
-      expect(await fresh.row('nightly')).toMatchObject({ cron: '0 2 * * *', next_run_at: at('02:00:00') });
-      await restarted.pod.die();
+      expect(await fresh.findSchedule('nightly')).toMatchObject({ cron: '0 2 * * *', next_run_at: at('02:00:00') });
+      await restarted.pod.crash();
       await live(4, old, fresh);
-      expect(await fresh.row('nightly')).toMatchObject({ cron: '0 3 * * *', next_run_at: at('03:00:00') });
+      expect(await fresh.findSchedule('nightly')).toMatchObject({ cron: '0 3 * * *', next_run_at: at('03:00:00') });
     });
 
     it('does not overwrite the declaration of a new pod before its first heartbeat', async () => {
@@ -322,7 +325,7 @@ describe('schedules', () => {
       await live(1, old);
       const fresh = await version('0 3 * * *');
       await live(1, old);
-      expect(await fresh.row('nightly')).toMatchObject({ cron: '0 3 * * *' });
+      expect(await fresh.findSchedule('nightly')).toMatchObject({ cron: '0 3 * * *' });
     });
   });
 
@@ -467,7 +470,7 @@ describe('schedules', () => {
 
   describe('a tick', () => {
     it('enqueues one long-lane job for a due slot and advances the schedule', async () => {
-      const { pod, tick, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { pod, tick, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR);
       await tick.tickOnce();
       expect(await slotJobs(pod)).toMatchObject([
@@ -547,11 +550,11 @@ describe('schedules', () => {
       const declaration = slots.declaration('hourly', '0 * * * *');
       const [stalled, live] = [await boot(declaration), await boot(declaration)];
       clock.advance(HOUR);
-      const [seen] = await schedulesUpTo(stalled.collections, ['schedule:hourly'], clock.now(), 10);
+      const [seen] = await findSchedulesDueBy(stalled.collections, ['schedule:hourly'], clock.now(), 10);
       await live.tick.tickOnce();
       await live.pod.drain();
       expect(await live.pod.jobs.countDocuments()).toBe(0); // the job is deleted, so its dedupe key no longer applies
-      await stalled.pod.module.get(DueSlots).turn([seen!], []);
+      await stalled.pod.module.get(DueSlots).enqueueDue([seen!], []);
       expect(await stalled.pod.jobs.countDocuments()).toBe(0);
       expect(slots.times).toEqual(['01:00:00']);
     });
@@ -564,9 +567,9 @@ describe('schedules', () => {
     ])('writes nothing for a schedule that was %s after it was read', async (_, change) => {
       const { pod, collections } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR);
-      const [seen] = await schedulesUpTo(collections, ['schedule:hourly'], clock.now(), 10);
+      const [seen] = await findSchedulesDueBy(collections, ['schedule:hourly'], clock.now(), 10);
       await collections.schedules.updateOne({ code: 'hourly' }, { $set: change });
-      await pod.module.get(DueSlots).turn([seen!], []);
+      await pod.module.get(DueSlots).enqueueDue([seen!], []);
       expect(await pod.jobs.countDocuments()).toBe(0);
     });
 
@@ -581,7 +584,7 @@ describe('schedules', () => {
       };
       await expect(dying.tick.tickOnce()).rejects.toThrow('the pod is gone');
       expect(await live.pod.jobs.countDocuments()).toBe(0);
-      expect((await live.row('hourly')).next_run_at).toEqual(at('01:00:00'));
+      expect((await live.findSchedule('hourly')).next_run_at).toEqual(at('01:00:00'));
       await live.tick.tickOnce();
       expect(await slotKeys(live.pod)).toEqual(['hourly:2030-01-01T01:00:00.000Z']);
       expect(dying.pod.eventsOf('slot_enqueued')).toEqual([]);
@@ -611,13 +614,13 @@ describe('schedules', () => {
       });
       await admin.disable('hourly', 'test');
       await behind.admin.enable('hourly', 'test');
-      expect((await behind.row('hourly')).next_run_at).toEqual(at('02:00:00'));
+      expect((await behind.findSchedule('hourly')).next_run_at).toEqual(at('02:00:00'));
     });
   });
 
   describe('missed slots', () => {
     it('run_once: runs the newest slot and records the others as missed', async () => {
-      const { pod, tick, row } = await boot(slots.declaration('ten', '*/10 * * * *'));
+      const { pod, tick, findSchedule: row } = await boot(slots.declaration('ten', '*/10 * * * *'));
       clock.advance(HOUR + 5 * MINUTE);
       await tick.tickOnce();
       expect(await slotKeys(pod)).toEqual(['ten:2030-01-01T01:00:00.000Z']);
@@ -640,7 +643,7 @@ describe('schedules', () => {
     });
 
     it('run_once: runs a single late slot', async () => {
-      const { pod, tick, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { pod, tick, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR + 40 * MINUTE);
       await tick.tickOnce();
       await pod.drain();
@@ -649,7 +652,7 @@ describe('schedules', () => {
     });
 
     it('skip: skips and records a slot that is more than 60 s late', async () => {
-      const { pod, tick, row } = await boot(slots.declaration('five', '*/5 * * * *'));
+      const { pod, tick, findSchedule: row } = await boot(slots.declaration('five', '*/5 * * * *'));
       clock.advance(16 * MINUTE + 1);
       await tick.tickOnce();
       expect(await pod.jobs.countDocuments()).toBe(0);
@@ -662,7 +665,7 @@ describe('schedules', () => {
     });
 
     it('skip: runs the newest slot if it is at most 60 s late', async () => {
-      const { pod, tick, row } = await boot(slots.declaration('five', '*/5 * * * *'));
+      const { pod, tick, findSchedule: row } = await boot(slots.declaration('five', '*/5 * * * *'));
       clock.advance(16 * MINUTE);
       await tick.tickOnce();
       expect(await slotKeys(pod)).toEqual(['five:2030-01-01T00:15:00.000Z']);
@@ -670,7 +673,7 @@ describe('schedules', () => {
     });
 
     it('still run if an admin overrides the expression first', async () => {
-      const { pod, tick, admin, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { pod, tick, admin, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR + 2 * MINUTE);
       await admin.override('hourly', '0 5 * * *', 'test');
       await tick.tickOnce();
@@ -680,7 +683,7 @@ describe('schedules', () => {
     });
 
     it('are not caught up after a schedule is re-enabled, but an already enqueued slot runs', async () => {
-      const { pod, tick, admin, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { pod, tick, admin, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(HOUR);
       await tick.tickOnce();
       await admin.disable('hourly', 'test');
@@ -695,7 +698,7 @@ describe('schedules', () => {
     });
 
     it('leave only one waiting job while the target is paused', async () => {
-      const { pod, tick, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { pod, tick, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       const targets = pod.collections.targets;
       const paused = { state: 'paused', since: at('00:00:00'), reason: 'works', by: 'admin' } as const;
       await targets.insertOne({ _id: 'schedule:hourly', ...paused });
@@ -727,10 +730,13 @@ describe('schedules', () => {
     });
 
     it('run after an invalid override is cleared, which is reported once and blocks no other schedule', async () => {
-      const { pod, tick, admin, collections, row } = await boot(
-        slots.declaration('bad', '0 * * * *'),
-        slots.declaration('good', '0 * * * *'),
-      );
+      const {
+        pod,
+        tick,
+        admin,
+        collections,
+        findSchedule: row,
+      } = await boot(slots.declaration('bad', '0 * * * *'), slots.declaration('good', '0 * * * *'));
       await collections.schedules.updateOne({ code: 'bad' }, { $set: { cron_override: '99 * * * *' } });
       clock.advance(HOUR);
       await tick.tickOnce();
@@ -767,7 +773,7 @@ describe('schedules', () => {
       await dying.tick.tickOnce();
       await dying.pod.longLane.startOnce();
       await running;
-      await dying.pod.die();
+      await dying.pod.crash();
       slots.work = () => undefined;
       const live = await boot(slots.declaration('hourly', '0 * * * *'));
       clock.advance(5 * MINUTE);
@@ -813,7 +819,7 @@ describe('schedules', () => {
 
       it('runs again after its pod was killed', async () => {
         const dying = await running(() => new Promise(() => undefined));
-        await dying.pod.die();
+        await dying.pod.crash();
         await expectFinished(await boot(declare()));
       });
 
@@ -825,17 +831,17 @@ describe('schedules', () => {
           'PENDING',
         ],
         // RUNNING until the process exits
-        ['ignored the signal', () => new Promise(() => undefined), [GIVE_UP_MS], 'RUNNING'],
+        ['ignored the signal', () => new Promise(() => undefined), [ABORT_TIMEOUT_MS], 'RUNNING'],
       ])('runs again after a shutdown in which the handler %s', async (_, work, more, status) => {
         const old = await running(work);
         const stopped = old.pod.longLane.stop(25 * SECOND);
         for (const wait of [25 * SECOND, ...more]) {
-          await Promise.race([clock.armed(wait), stopped]);
+          await Promise.race([clock.waitForTimer(wait), stopped]);
           clock.advance(wait);
         }
         await stopped;
         expect(await slotJobs(old.pod)).toMatchObject([{ status, attempts: 0, crashes: 0 }]);
-        await old.pod.die();
+        await old.pod.crash();
         await expectFinished(await boot(declare()));
       });
 
@@ -861,7 +867,7 @@ describe('schedules', () => {
       expect(slots.runs).toMatchObject([
         { slot: at('01:00:00'), job: { payload: { slot: '2030-01-01T01:00:00.000Z' } } },
       ]);
-      expect(await app.row('hourly')).toMatchObject({
+      expect(await app.findSchedule('hourly')).toMatchObject({
         last_run_at: at('01:00:00'),
         last_run: { started_at: at('01:00:00'), ms: 1_500, result: 'success' },
         last_success_at: at('01:00:00'),
@@ -871,7 +877,7 @@ describe('schedules', () => {
     });
 
     it('stays in last_run if the write for the previous run is applied late', async () => {
-      const { collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { collections, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       const record = (time: string, ms: number): Promise<void> =>
         recordRun(collections, 'hourly', { slot: at(time), started_at: at(time), ms, result: 'success', attempts: 1 });
       await record('02:00:00', 2);
@@ -882,7 +888,7 @@ describe('schedules', () => {
     });
 
     it('stays recorded as a success if a stalled pod fails the same slot later', async () => {
-      const { collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { collections, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       const record = (started: string, result: 'success' | 'failure'): Promise<void> =>
         recordRun(collections, 'hourly', { slot: at('02:00:00'), started_at: at(started), ms: 1, result, attempts: 1 });
       await record('02:06:00', 'success');
@@ -905,7 +911,7 @@ describe('schedules', () => {
       expect(slots.runs.map(({ ctx }) => ctx.attempt)).toEqual([1, 2, 3]);
       expect(await slotJobs(app.pod)).toMatchObject([{ status: 'DEAD', attempts: 3 }]);
       const failed = { last_run: { result: 'failure' }, last_run_at: at('01:00:00') };
-      expect(await app.row('hourly')).toMatchObject({
+      expect(await app.findSchedule('hourly')).toMatchObject({
         ...failed,
         runs: [{ slot: at('01:00:00'), result: 'failure', attempts: 3, error: 'no' }],
       });
@@ -927,8 +933,8 @@ describe('schedules', () => {
       await advanceAndTick(app);
       await app.pod.drain();
       expect(await slotJobs(app.pod)).toMatchObject([{ status: 'PENDING', attempts: 0 }]);
-      expect(await app.row('hourly')).not.toHaveProperty('runs');
-      expect(await app.row('hourly')).not.toHaveProperty('last_run');
+      expect(await app.findSchedule('hourly')).not.toHaveProperty('runs');
+      expect(await app.findSchedule('hourly')).not.toHaveProperty('last_run');
     });
 
     it('is not recorded as a failure if shutdown interrupts it, unless it throws JobRejected', async () => {
@@ -945,12 +951,12 @@ describe('schedules', () => {
       await app.pod.longLane.startOnce();
       await running;
       const stopped = app.pod.longLane.stop(25 * SECOND);
-      await clock.armed(25 * SECOND);
+      await clock.waitForTimer(25 * SECOND);
       clock.advance(25 * SECOND);
       clock.release(); // let timers run, because a failed write is retried after a delay
       await stopped;
-      expect(await app.row('aborted')).not.toHaveProperty('runs');
-      expect(await app.row('rejected')).toMatchObject({ runs: [{ result: 'failure', error: 'never' }] });
+      expect(await app.findSchedule('aborted')).not.toHaveProperty('runs');
+      expect(await app.findSchedule('rejected')).toMatchObject({ runs: [{ result: 'failure', error: 'never' }] });
     });
 
     it('that fails every time leaves only the ten newest dead jobs', async () => {
@@ -999,7 +1005,7 @@ describe('schedules', () => {
       await app.pod.longLane.startOnce();
       for (let minute = 0; minute < 150; minute++) {
         clock.advance(MINUTE);
-        await app.pod.keeper.look();
+        await app.pod.claimRenewal.poll();
         if (minute % 30 === 0) await app.tick.tickOnce();
       }
       await app.pod.longLane.startOnce();
@@ -1015,7 +1021,7 @@ describe('schedules', () => {
     it('uses the timeout_ms and keep_dead_ms of its schedule', async () => {
       const rules = { timeout_ms: 5 * HOUR, keep_dead_ms: 7 * 24 * HOUR, retry_count: 1 };
       const app = await boot(slots.declaration('hourly', '0 * * * *', rules));
-      expect(await app.row('hourly')).not.toHaveProperty('timeout_ms');
+      expect(await app.findSchedule('hourly')).not.toHaveProperty('timeout_ms');
       let signal: AbortSignal | undefined;
       slots.work = (run) => {
         signal = run.ctx.signal;
@@ -1026,12 +1032,12 @@ describe('schedules', () => {
       for (let minute = 0; minute < 300; minute++) {
         expect(signal!.aborted).toBe(false);
         clock.advance(MINUTE);
-        await app.pod.keeper.look();
+        await app.pod.claimRenewal.poll();
       }
       await app.pod.longLane.idle();
       const expire_at = new Date(clock.now().getTime() + rules.keep_dead_ms);
       expect(await slotJobs(app.pod)).toMatchObject([{ status: 'DEAD', attempts: 1, expire_at }]);
-      expect(await app.row('hourly')).toMatchObject({ runs: [{ result: 'failure', attempts: 1 }] });
+      expect(await app.findSchedule('hourly')).toMatchObject({ runs: [{ result: 'failure', attempts: 1 }] });
     });
 
     it('skip: is skipped as late if it starts more than 60 s late', async () => {
@@ -1041,7 +1047,10 @@ describe('schedules', () => {
       await app.pod.drain();
       expect(slots.runs).toEqual([]);
       expect(await app.pod.jobs.countDocuments()).toBe(0);
-      expect(await app.row('five')).toMatchObject({ last_skipped_at: at('00:05:00'), last_skip_reason: 'late' });
+      expect(await app.findSchedule('five')).toMatchObject({
+        last_skipped_at: at('00:05:00'),
+        last_skip_reason: 'late',
+      });
       expect(app.pod.eventsOf('slot_skipped')).toEqual([
         {
           type: 'slot_skipped',
@@ -1091,7 +1100,7 @@ describe('schedules', () => {
       await advanceAndTick(app, 5 * MINUTE);
       await app.pod.drain();
       expect(slots.times).toEqual(['00:05:00']);
-      expect(await app.row('five')).toMatchObject({
+      expect(await app.findSchedule('five')).toMatchObject({
         last_skipped_at: at('00:10:00'),
         last_skip_reason: 'previous_slot_running',
       });
@@ -1105,7 +1114,7 @@ describe('schedules', () => {
       expect(await slotKeys(app.pod)).toHaveLength(3);
       await app.pod.drain();
       expect(slots.times).toEqual(['00:30:00']);
-      expect(await app.row('ten')).toMatchObject({
+      expect(await app.findSchedule('ten')).toMatchObject({
         last_skipped_at: at('00:20:00'),
         last_skip_reason: 'newer_slot_waiting',
       });
@@ -1126,13 +1135,13 @@ describe('schedules', () => {
       clock.advance(4 * MINUTE);
       await app.pod.drain();
       expect(slots.times).toEqual(['00:05:00', '00:05:00']);
-      expect((await app.row('five')).last_skipped_at).toBeUndefined();
+      expect((await app.findSchedule('five')).last_skipped_at).toBeUndefined();
     });
 
     const retryOne = ({ pod }: SchedulePod, job: JobDoc) =>
-      inTransaction(pod.connection, ({ session }) => reviveDead(session, pod.host, job, clock.now()));
+      inTransaction(pod.connection, ({ session }) => retryDeadJob(session, pod.host, job, clock.now()));
     const retryMany = ({ pod }: SchedulePod, job: JobDoc) =>
-      inTransaction(pod.connection, ({ session }) => reviveSlice(session, pod.host, [job], clock.now()));
+      inTransaction(pod.connection, ({ session }) => retryDeadBatch(session, pod.host, [job], clock.now()));
 
     it.each([
       ['skip, single retry', 'skip', retryOne],
@@ -1155,7 +1164,7 @@ describe('schedules', () => {
       await app.pod.drain();
       expect(slots.times.filter((time) => time === '00:05:00')).toHaveLength(2);
       expect(slots.runs.find(({ job }) => job.retried_at)).toMatchObject({ ctx: { attempt: 1 } });
-      expect(await app.row('five')).not.toHaveProperty('last_skip_reason');
+      expect(await app.findSchedule('five')).not.toHaveProperty('last_skip_reason');
       expect(await app.pod.jobs.countDocuments()).toBe(0);
     });
 
@@ -1165,7 +1174,7 @@ describe('schedules', () => {
       clock.advance(3 * MINUTE);
       await app.pod.drain();
       expect(slots.runs).toMatchObject([{ slot: at('00:00:00'), job: { payload: { run_now: true } } }]);
-      const stored = await app.row('five');
+      const stored = await app.findSchedule('five');
       expect(stored.last_run).toMatchObject({ result: 'success' });
       expect(stored.last_run_at).toBeUndefined();
       expect(stored.next_run_at).toEqual(at('00:05:00'));
@@ -1247,7 +1256,7 @@ describe('schedules', () => {
       await live.tick.tickOnce();
       await live.pod.drain();
       expect(slots.times).toEqual(['01:00:00']);
-      const stored = await live.row('hourly');
+      const stored = await live.findSchedule('hourly');
       expect(stored.next_run_at).toEqual(at('02:00:00'));
       expect(stored.cron_override).toBe(cron_override);
     });
@@ -1261,7 +1270,7 @@ describe('schedules', () => {
       ['its enabled flag', { enabled: false }],
       ['its last_slot_at', { last_slot_at: at('01:00:00') }],
     ])('does not update a schedule if %s changed since it was read', async (_, change) => {
-      const { pod, collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { pod, collections, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       const seen = await row('hourly');
       await collections.schedules.updateOne({ code: 'hourly' }, { $set: change });
       const before = await row('hourly');
@@ -1280,14 +1289,14 @@ describe('schedules', () => {
       const first = await boot(slots.declaration('hourly', '0 * * * *'));
       await first.collections.schedules.updateOne({ code: 'hourly' }, { $set: { cron_override: null as never } });
       await first.pod.close();
-      const { admin, row } = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 7 }));
+      const { admin, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *', { retry_count: 7 }));
       expect(await row('hourly')).toMatchObject({ retry_count: 7 });
       await admin.clearOverride('hourly', 'test');
       expect(await row('hourly')).not.toHaveProperty('cron_override');
     });
 
     it('does not overwrite a newer skip with an older one', async () => {
-      const { collections, row } = await boot(slots.declaration('hourly', '0 * * * *'));
+      const { collections, findSchedule: row } = await boot(slots.declaration('hourly', '0 * * * *'));
       await recordSkip(collections, 'hourly', at('02:00:00'), 'late');
       await recordSkip(collections, 'hourly', at('01:00:00'), 'previous_slot_running');
       expect(await row('hourly')).toMatchObject({ last_skipped_at: at('02:00:00'), last_skip_reason: 'late' });
@@ -1295,7 +1304,7 @@ describe('schedules', () => {
 
     it('applies only one of twenty concurrent advances based on the same read', async () => {
       const { pod, collections } = await boot(slots.declaration('hourly', '0 * * * *'));
-      const [seen] = await schedulesUpTo(collections, ['schedule:hourly'], at('01:00:00'), 10);
+      const [seen] = await findSchedulesDueBy(collections, ['schedule:hourly'], at('01:00:00'), 10);
       const step = { schedule: seen!, newest: at('01:00:00'), next: at('02:00:00') };
       const won = await Promise.all(
         Array.from({ length: 20 }, () =>

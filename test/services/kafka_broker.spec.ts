@@ -3,12 +3,12 @@ import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import type { Producer } from 'kafkajs';
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { ensure } from '../../scripts/services/debian.packages.js';
+import { ensureProgram } from '../../scripts/services/debian.packages.js';
 import { startKafka, startKafkaMock } from '../../scripts/services/kafka/kafka.handle.js';
 import { createTopics } from '../../scripts/services/kafka/kafka_topics.js';
 import type { KafkaHandle } from '../../scripts/services/kafka/kafka.types.js';
-import { answers, portOf } from '../../scripts/services/loopback.port.js';
-import { birthOf } from '../../scripts/services/process.birth.js';
+import { isPortOpen, portOf } from '../../scripts/services/loopback.port.js';
+import { processStartTime } from '../../scripts/services/process.birth.js';
 
 const client = (brokers: string, requestTimeout = 5_000): Kafka =>
   new Kafka({ brokers: [brokers], logLevel: logLevel.NOTHING, requestTimeout, enforceRequestTimeout: true });
@@ -86,7 +86,7 @@ describe('a dedicated Apache Kafka broker', () => {
   it('cannot be reached when stopped, and serves its data on the same port after a restart', async () => {
     const before = broker.brokers;
     await broker.stop();
-    expect(await answers(portOf(before))).toBe(false);
+    expect(await isPortOpen(portOf(before))).toBe(false);
     await broker.restart();
     expect(broker.brokers).toBe(before);
     const values = await consume(client(broker.brokers), 'orders', 4);
@@ -94,7 +94,7 @@ describe('a dedicated Apache Kafka broker', () => {
   });
 
   it('listens on loopback only', async () => {
-    const lsof = await ensure('lsof', ['lsof'], () => undefined);
+    const lsof = await ensureProgram('lsof', ['lsof'], () => undefined);
     const args = ['-a', '-n', '-P', '-p', String(broker.pid), '-iTCP', '-sTCP:LISTEN', '-Fn'];
     const listening = execFileSync(lsof, args, { encoding: 'utf8' }).match(/(?<=^n).+/gm);
     expect(listening).toContain(broker.brokers);
@@ -105,8 +105,8 @@ describe('a dedicated Apache Kafka broker', () => {
     const other = await startKafka();
     const { pid } = other;
     await other.remove();
-    expect(birthOf(pid)).toBeUndefined();
-    expect(await answers(portOf(other.brokers))).toBe(false);
+    expect(processStartTime(pid)).toBeUndefined();
+    expect(await isPortOpen(portOf(other.brokers))).toBe(false);
   });
 });
 

@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { LOOPBACK, portOf } from '../../scripts/services/loopback.port.js';
-import { end, recordOf } from '../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../scripts/services/process.birth.js';
 import { redisServer } from '../../scripts/services/redis/redis.provider.js';
 
 async function sendCommand(port: number, command: string): Promise<string> {
@@ -21,7 +21,7 @@ describe('the development Redis server', () => {
   let pids: number[] = [];
 
   afterEach(async () => {
-    for (const pid of pids) await end(recordOf(pid));
+    for (const pid of pids) await terminateProcess(identifyProcess(pid));
     rmSync(folder, { recursive: true, force: true });
   });
 
@@ -33,7 +33,7 @@ describe('the development Redis server', () => {
     expect(await sendCommand(port, 'CONFIG GET bind')).toContain('127.0.0.1');
     expect(await sendCommand(port, 'CONFIG GET maxmemory-policy')).toContain('noeviction');
     expect(await sendCommand(port, 'CONFIG GET save')).toMatch(/save\r\n\$0\r\n/);
-    for (const pid of pids) await end(recordOf(pid));
+    for (const pid of pids) await terminateProcess(identifyProcess(pid));
     pids = [];
     expect(readdirSync(folder)).toEqual(['redis.log']);
   });

@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { isAlive, recordOf } from '../../scripts/services/process.birth.js';
+import { isAlive, identifyProcess } from '../../scripts/services/process.birth.js';
 import type { Provider, Service, ServiceName } from '../../scripts/services/services.types.js';
 import { down, ServiceMissingError, status, up } from '../../scripts/services/services.js';
 import { readRecord, writeRecord } from '../../scripts/services/state.store.js';
@@ -178,7 +178,7 @@ describe('starting a service', () => {
   it('replaces a live process whose port is closed', async () => {
     const good = provider('good');
     const config = createConfig([good]);
-    const unresponsive = recordOf(idleProcess());
+    const unresponsive = identifyProcess(idleProcess());
     server.close();
     await once(server, 'close');
     writeRecord(folder, 'redis', { provider: 'good', address, processes: [unresponsive] });
@@ -198,7 +198,7 @@ describe('starting a service', () => {
   });
 
   it('never stops an unrelated process that reused a recorded pid', async () => {
-    const foreign = recordOf(idleProcess());
+    const foreign = identifyProcess(idleProcess());
     const config = createConfig([provider('good')]);
     writeRecord(folder, 'redis', { provider: 'good', address, processes: [{ pid: foreign.pid, birth: 'another' }] });
     await down(['redis'], log, config);

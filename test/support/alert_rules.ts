@@ -24,7 +24,7 @@ const UNITS: Readonly<Record<string, number>> = { m: MINUTE_MS, h: 60 * MINUTE_M
 const parseDuration = (duration: string): number => Number.parseInt(duration) * UNITS[duration.at(-1)!]!;
 
 /** Returns the names of the alerts that fire at time `ms`, meaning that their condition held for the `for` duration. */
-export function firing(series: readonly Series[], ms: number): string[] {
+export function firingAlerts(series: readonly Series[], ms: number): string[] {
   const yaml = readFileSync(new URL('../../docs/alerts.yml', import.meta.url), 'utf8').replaceAll(/^ *#.*\n/gm, '');
   const rules = [...yaml.matchAll(/- alert: (\w+)\n +expr: (?:>-\n)?([^]+?)\n(?: +for: (\w+)\n)? +labels:/g)];
   if (rules.length !== yaml.split('- alert:').length - 1) throw new Error('cannot parse every rule in docs/alerts.yml');

@@ -8,7 +8,7 @@ import { onPath } from '../../scripts/services/debian.packages.js';
  * Returns environment variables that simulate a machine with Node and MongoDB, but no Java, Kafka, Redis or apt. Call
  * it outside of a test, because it registers an `afterAll` hook.
  */
-export function bareMachine(): Record<string, string> {
+export function createMinimalEnv(): Record<string, string> {
   const folder = mkdtempSync(join(tmpdir(), 'sidelane-bare-'));
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
   symlinkSync(process.execPath, join(folder, 'node'));

@@ -1,21 +1,21 @@
 /** Starts child processes for tests, captures their output, and stops them. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { CHECKOUT, programOf } from './program.js';
+import { CHECKOUT, compiledPathOf } from './program.js';
 
 export interface Child {
   readonly process: ChildProcess;
   /** Returns everything that the process has written to stdout and stderr so far. */
   output(): string;
   /** Resolves when the output contains `text`. Rejects if the process exits first. */
-  said(text: string): Promise<void>;
+  waitForOutput(text: string): Promise<void>;
   /** Sends the signal (default SIGTERM) and waits for the process to exit. */
   end(signal?: NodeJS.Signals): Promise<{ code: number | null; signal: NodeJS.Signals | null }>;
 }
 
 /** Runs a TypeScript file from `src` or `test/support` as a child process. */
 export function startChild(path: string, env: Record<string, string>): Child {
-  return startNode([programOf(path)], env);
+  return startNode([compiledPathOf(path)], env);
 }
 
 /** Starts Node with `args`. Pass `node: 'node'` to use the binary on the child's PATH instead of the current one. */
@@ -41,7 +41,7 @@ export function startNode(
   return {
     process: child,
     output: () => output,
-    said: (text) =>
+    waitForOutput: (text) =>
       new Promise((resolve, reject) => {
         const checkOutput = (): void => {
           if (!output.includes(text)) return;

@@ -1,10 +1,10 @@
 /** Runs `npx sidelane` in this process. */
-import { command } from '../../src/cli/command.js';
+import { runCli } from '../../src/cli/command.js';
 
 export async function cli(uri: string, ...args: string[]): Promise<{ code: number; output: string }> {
   let output = '';
   const print = (text: string): void => void (output += text);
-  const code = await command(args, { env: { MONGO_URI: uri }, say: print, complain: print });
+  const code = await runCli(args, { env: { MONGO_URI: uri }, print, printError: print });
   return { code, output };
 }
 

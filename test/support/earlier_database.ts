@@ -7,17 +7,17 @@ type Doc = Record<string, unknown>;
 
 const { ObjectId } = mongoose.Types;
 /** The legacy engine's partition hash. It does not reuse Sidelane's code, so tests can check that the two agree. */
-export const earlierPartition = (key: string): number =>
+export const legacyPartitionOf = (key: string): number =>
   Number(BigInt(`0x${createHash('md5').update(key).digest('hex')}`) % 64n);
 
-export const ids = {
+export const legacyJobIds = {
   sentOnce: new ObjectId(),
   sentAgain: new ObjectId(),
   settled: new ObjectId(),
   delivered: new ObjectId(),
 };
 
-export async function makeEarlierDatabase(connection: Connection, at: Date): Promise<void> {
+export async function createLegacyDatabase(connection: Connection, at: Date): Promise<void> {
   const collection = (name: string): mongo.Collection => connection.db!.collection(name);
   const pending = { partialFilterExpression: { status: 'PENDING' } };
   const running = { partialFilterExpression: { status: 'RUNNING' } };
@@ -45,7 +45,7 @@ export async function makeEarlierDatabase(connection: Connection, at: Date): Pro
     created_at: at,
     updated_at: at,
     __v: 0,
-    partition: earlierPartition(String(fields['key'] ?? fields['dedupe_key'])),
+    partition: legacyPartitionOf(String(fields['key'] ?? fields['dedupe_key'])),
     ...fields,
   });
   const claim = { status: 'RUNNING', claimed_by: 'old', claim_token: 'x', lease_until: at };
@@ -55,7 +55,7 @@ export async function makeEarlierDatabase(connection: Connection, at: Date): Pro
     job({ target: 'once', lane: 'fast', key: 'K1', version: 3, dedupe_key: 'K1:3' }),
     job({ target: 'once', lane: 'fast', key: 'K1', version: 1, dedupe_key: 'K1:1', attempts: 2, next_run_at: later }),
     job({ target: 'once', lane: 'fast', key: 'K1', version: 2, dedupe_key: 'K1:2' }),
-    job({ target: 'once', lane: 'fast', key: null, dedupe_key: 'no-key', payload: { at, id: ids.settled } }),
+    job({ target: 'once', lane: 'fast', key: null, dedupe_key: 'no-key', payload: { at, id: legacyJobIds.settled } }),
     job({ target: 'once', lane: 'fast', key: 'K3', dedupe_key: 'K3', status: 'DEAD', closed_at: at, attempts: 6 }),
     job({
       target: 'once',
@@ -66,18 +66,25 @@ export async function makeEarlierDatabase(connection: Connection, at: Date): Pro
       closed_at: at,
       last_error: 'no answer',
     }),
-    job({ _id: ids.sentOnce, target: 'once', lane: 'fast', key: 'K4', dedupe_key: 'sent-once' }),
-    job({ _id: ids.sentAgain, target: 'again', lane: 'fast', key: 'K5', dedupe_key: 'sent-again' }),
-    job({ _id: ids.settled, target: 'once', lane: 'fast', key: 'K6', dedupe_key: 'settled', outcome_token: 'T6' }),
+    job({ _id: legacyJobIds.sentOnce, target: 'once', lane: 'fast', key: 'K4', dedupe_key: 'sent-once' }),
+    job({ _id: legacyJobIds.sentAgain, target: 'again', lane: 'fast', key: 'K5', dedupe_key: 'sent-again' }),
+    job({
+      _id: legacyJobIds.settled,
+      target: 'once',
+      lane: 'fast',
+      key: 'K6',
+      dedupe_key: 'settled',
+      outcome_token: 'T6',
+    }),
     job({ target: 'report', lane: 'long', dedupe_key: 'waits' }),
     job({ target: 'report', lane: 'long', dedupe_key: 'ran', ...claim }),
     job({ ...nightly, dedupe_key: `nightly:${slot}`, payload: { slot }, ...claim, running_code: 'nightly' }),
   ]);
   const markers = new Map<number, Doc>([
-    [earlierPartition('K4'), { inflight: [String(ids.sentOnce)], inflight_token: 'T4' }],
-    [earlierPartition('K5'), { inflight: [String(ids.sentAgain)], inflight_token: 'T5' }],
-    [earlierPartition('K6'), { inflight: [String(ids.settled)], inflight_token: 'T6' }],
-    [63, { inflight: [String(ids.delivered)], inflight_token: 'T63' }], // this job is already deleted
+    [legacyPartitionOf('K4'), { inflight: [String(legacyJobIds.sentOnce)], inflight_token: 'T4' }],
+    [legacyPartitionOf('K5'), { inflight: [String(legacyJobIds.sentAgain)], inflight_token: 'T5' }],
+    [legacyPartitionOf('K6'), { inflight: [String(legacyJobIds.settled)], inflight_token: 'T6' }],
+    [63, { inflight: [String(legacyJobIds.delivered)], inflight_token: 'T63' }], // this job is already deleted
   ]);
   await collection('job_partitions').insertMany(
     Array.from({ length: 64 }, (_, partition) => {

@@ -29,7 +29,7 @@ export class FakeClock extends TestClock {
   }
 
   /** Resolves once a timer of exactly `ms` milliseconds is pending. */
-  async armed(ms: number): Promise<void> {
+  async waitForTimer(ms: number): Promise<void> {
     if ([...this.pendingTimers].some((pending) => pending.ms === ms)) return;
     await new Promise<void>((resolve) => this.watchers.push({ ms, resolve }));
   }

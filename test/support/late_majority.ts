@@ -6,14 +6,14 @@ import { join } from 'node:path';
 import { freePort, LOOPBACK } from '../../scripts/services/loopback.port.js';
 import { findMongod } from '../../scripts/services/mongo/mongod.binary.js';
 import { runMongod, startMember, uriOf } from '../../scripts/services/mongo/mongod.server.js';
-import { end, recordOf } from '../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../scripts/services/process.birth.js';
 
 interface Config {
   version: number;
   members: object[];
 }
 
-export class LateMajority {
+export class LaggingReplicaSet {
   private constructor(
     private readonly folder: string,
     private readonly pids: readonly number[],
@@ -21,7 +21,7 @@ export class LateMajority {
     private readonly ports: readonly [number, number],
   ) {}
 
-  static async start(): Promise<LateMajority> {
+  static async start(): Promise<LaggingReplicaSet> {
     const binary = await findMongod(() => undefined);
     const folder = mkdtempSync(join(tmpdir(), 'sidelane-late-'));
     const ports = [await freePort(), await freePort()] as const;
@@ -33,8 +33,8 @@ export class LateMajority {
     });
     const pids = [await runMongod(member(0)), await startMember(member(1))];
     const client = await new mongoose.mongo.MongoClient(uriOf(ports[0])).connect();
-    const set = new LateMajority(folder, pids, client, ports);
-    await set.lag(0);
+    const set = new LaggingReplicaSet(folder, pids, client, ports);
+    await set.setLag(0);
     return set;
   }
 
@@ -43,7 +43,7 @@ export class LateMajority {
   }
 
   /** Sets the replication lag and waits until it takes effect. `seconds` must be 0, or at least 2. */
-  async lag(seconds: number): Promise<void> {
+  async setLag(seconds: number): Promise<void> {
     const admin = this.client.db('admin');
     const { config } = (await admin.command({ replSetGetConfig: 1 })) as unknown as { config: Config };
     const secondary = { _id: 1, host: `${LOOPBACK}:${this.ports[1]}`, priority: 0, hidden: true };
@@ -59,7 +59,7 @@ export class LateMajority {
 
   async stop(): Promise<void> {
     await this.client.close();
-    for (const pid of this.pids) await end(recordOf(pid), 'SIGKILL');
+    for (const pid of this.pids) await terminateProcess(identifyProcess(pid), 'SIGKILL');
     rmSync(this.folder, { recursive: true, force: true });
   }
 }

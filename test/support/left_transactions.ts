@@ -13,7 +13,7 @@ export interface OpenTransaction {
 }
 
 /** Aborts the idle transactions of clients with this `appName`, except those that start after this call. */
-export async function abortLeft(appName: string | RegExp, uri = process.env['MONGO_URI']!): Promise<void> {
+export async function abortIdleTransactions(appName: string | RegExp, uri = process.env['MONGO_URI']!): Promise<void> {
   const calledAt = Date.now();
   const client = new mongoose.mongo.MongoClient(uri);
   try {

@@ -15,18 +15,18 @@ import { isUint8Array } from 'node:util/types';
  * - `reset`: the socket breaks during the write, and the driver throws `write ECONNRESET`.
  * - `hold`: the command is delayed until `release()` is called.
  */
-export type Loss = 'silent' | 'reset' | 'hold';
+export type LossMode = 'silent' | 'reset' | 'hold';
 
 export interface LostCommand {
   /** Resolves when the command has been intercepted. */
-  readonly met: Promise<void>;
+  readonly intercepted: Promise<void>;
   /** Sends a command that was delayed with `hold`. The server then runs it normally. */
   release(): void;
 }
 
 interface Rule {
   readonly text: readonly string[];
-  readonly mode: Loss;
+  readonly mode: LossMode;
   onMatch(send: () => void): void;
 }
 
@@ -46,7 +46,7 @@ export class LostCommands {
   }
 
   /** Intercepts the next command with this name that contains all `substrings` (collection names, fields or values). */
-  loseNext(command: string, mode: Loss = 'silent', ...substrings: string[]): LostCommand {
+  loseNext(command: string, mode: LossMode = 'silent', ...substrings: string[]): LostCommand {
     let send = (): void => undefined;
     let onMatch!: Rule['onMatch'];
     const intercepted = new Promise<void>((resolve) => {
@@ -56,7 +56,7 @@ export class LostCommands {
       };
     });
     this.rules.push({ text: [command, ...substrings], mode, onMatch });
-    return { met: intercepted, release: () => send() };
+    return { intercepted, release: () => send() };
   }
 
   /** Simulates a slow network: from now on, every command of every client waits until `hold` calls `send`. */

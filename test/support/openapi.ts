@@ -33,12 +33,12 @@ export interface Route {
   readonly parameters: readonly { name: string; in: string; required?: boolean; schema: Schema }[];
   readonly body: Schema | undefined;
   /** Response schemas by HTTP status code. */
-  readonly answers: Readonly<Record<string, Schema | undefined>>;
+  readonly responses: Readonly<Record<string, Schema | undefined>>;
 }
 
 const jsonSchemaOf = (part: Content | undefined): Schema | undefined => part?.content?.['application/json']?.schema;
 
-export function routesIn({ paths }: OpenAPIObject): Route[] {
+export function listRoutes({ paths }: OpenAPIObject): Route[] {
   return Object.entries(paths).flatMap(([path, item]) =>
     (['get', 'post', 'put', 'delete'] as const).flatMap((method) => {
       const operation = item[method];
@@ -49,16 +49,16 @@ export function routesIn({ paths }: OpenAPIObject): Route[] {
         path,
         parameters: (operation.parameters ?? []) as unknown as Route['parameters'],
         body: jsonSchemaOf(operation.requestBody as Content | undefined),
-        answers: Object.fromEntries(responses.map(([status, response]) => [status, jsonSchemaOf(response)])),
+        responses: Object.fromEntries(responses.map(([status, response]) => [status, jsonSchemaOf(response)])),
       };
     }),
   );
 }
 
 /** Validates `value` and returns the errors, each with its path. A property that is not in the schema is an error. */
-export function faultsIn(document: OpenAPIObject, schema: Schema, value: unknown, path = 'response'): string[] {
+export function findSchemaErrors(document: OpenAPIObject, schema: Schema, value: unknown, path = 'response'): string[] {
   const validate = (each: Schema, part: unknown, partPath: string): string[] =>
-    faultsIn(document, each, part, partPath);
+    findSchemaErrors(document, each, part, partPath);
   const mismatch = (expected: string): string[] => [
     `${path}: expected ${expected}, got ${JSON.stringify(value)?.slice(0, 80)}`,
   ];
@@ -115,10 +115,15 @@ const FOUR_DIGIT_YEARS = {
 };
 
 /** Values that exist in the application under test, such as target names, by field name. */
-export type Known = Readonly<Record<string, readonly string[]>>;
+export type KnownValues = Readonly<Record<string, readonly string[]>>;
 
 /** Generates values for a schema. 95% follow the schema, preferring `known` values; the rest are arbitrary JSON. */
-export function valueFor(document: OpenAPIObject, schema: Schema, known: Known, field = ''): fc.Arbitrary<unknown> {
+export function arbitraryValue(
+  document: OpenAPIObject,
+  schema: Schema,
+  known: KnownValues,
+  field = '',
+): fc.Arbitrary<unknown> {
   const arbitrary = arbitraryValidValue(document, schema, known, field);
   return fc.oneof({ weight: 19, arbitrary }, { weight: 1, arbitrary: fc.jsonValue() });
 }
@@ -126,7 +131,7 @@ export function valueFor(document: OpenAPIObject, schema: Schema, known: Known, 
 function arbitraryValidValue(
   document: OpenAPIObject,
   schema: Schema,
-  known: Known,
+  known: KnownValues,
   field: string,
 ): fc.Arbitrary<unknown> {
   if (schema.$ref) return arbitraryValidValue(document, resolveRef(document, schema.$ref), known, field);
@@ -145,21 +150,21 @@ function arbitraryValidValue(
     case 'boolean':
       return fc.boolean();
     case 'array':
-      return fc.array(valueFor(document, schema.items!, known, field), { minLength: 1, maxLength: 3 });
+      return fc.array(arbitraryValue(document, schema.items!, known, field), { minLength: 1, maxLength: 3 });
     default:
-      return fields(document, schema.properties ?? {}, known, schema.required);
+      return arbitraryObject(document, schema.properties ?? {}, known, schema.required);
   }
 }
 
 /** Generates objects with these properties. Optional fields are usually omitted, as in real requests. */
-export function fields(
+export function arbitraryObject(
   document: OpenAPIObject,
   properties: Readonly<Record<string, Schema>>,
-  known: Known,
+  known: KnownValues,
   required: readonly string[] = [],
 ): fc.Arbitrary<object> {
   const values = Object.entries(properties).map(([name, schema]) => {
-    const value = valueFor(document, schema, known, name);
+    const value = arbitraryValue(document, schema, known, name);
     return [name, required.includes(name) ? value : fc.oneof({ weight: 3, arbitrary: fc.constant(undefined) }, value)];
   });
   const record = fc.record(Object.fromEntries(values) as Record<string, fc.Arbitrary<unknown>>);

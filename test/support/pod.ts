@@ -27,11 +27,11 @@ import {
 } from '../../src/jobs/store/collections.js';
 import { JobTargetsRegistry } from '../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
-import { runDry } from '../../src/testing/by_hand.js';
-import { goBy } from '../../src/testing/test_clock.js';
+import { runUntilIdle } from '../../src/testing/by_hand.js';
+import { overrideClock } from '../../src/testing/test_clock.js';
 import { testDatabase } from '../../src/testing/test_database.js';
 import { FakeClock } from './fake_clock.js';
-import { abortLeft } from './left_transactions.js';
+import { abortIdleTransactions } from './left_transactions.js';
 
 /** Discards log output. Tests assert on events instead. */
 const SILENT_LOGGER = { log: () => undefined, error: () => undefined, warn: () => undefined };
@@ -64,7 +64,7 @@ export class TestDatabase {
         ...imports,
       ],
     });
-    const module = await goBy(builder, clock).setLogger(SILENT_LOGGER).compile();
+    const module = await overrideClock(builder, clock).setLogger(SILENT_LOGGER).compile();
     for (const target of targets) module.get(JobTargetsRegistry).register(target);
     const pod = new TestPod(module, clock);
     pod.booted = false;
@@ -77,7 +77,7 @@ export class TestDatabase {
   /** Closes the pods and empties all collections for the next test. */
   async reset(): Promise<void> {
     for (const pod of this.pods.splice(0)) await pod.close();
-    await this.abortLeft();
+    await this.abortIdleTransactions();
     const connection = await mongoose.createConnection(this.uri, { dbName: this.name }).asPromise();
     for (const { name } of await connection.listCollections()) {
       await connection.collection(name).deleteMany({});
@@ -86,8 +86,8 @@ export class TestDatabase {
   }
 
   /** Aborts the transactions that pods left open. */
-  abortLeft(): Promise<void> {
-    return abortLeft(this.name, this.uri);
+  abortIdleTransactions(): Promise<void> {
+    return abortIdleTransactions(this.name, this.uri);
   }
 
   async drop(): Promise<void> {
@@ -110,7 +110,7 @@ export class TestPod {
   readonly longLane: LongLaneWorker;
   readonly history: History;
   readonly pause: TargetPause;
-  readonly keeper: ClaimRenewal;
+  readonly claimRenewal: ClaimRenewal;
   readonly sweeper: ExpiredClaims;
   readonly events: JobsEvent[] = [];
   /** @internal While false, `events` records only Redis events. Those can arrive during or after startup. */
@@ -130,7 +130,7 @@ export class TestPod {
     this.longLane = module.get(LongLaneWorker);
     this.history = module.get(History);
     this.pause = module.get(TargetPause);
-    this.keeper = module.get(ClaimRenewal);
+    this.claimRenewal = module.get(ClaimRenewal);
     this.sweeper = module.get(ExpiredClaims);
     module.get(JobsEvents).on((event) => {
       if (this.booted || isRedisEvent(event)) this.events.push(event);
@@ -147,7 +147,7 @@ export class TestPod {
 
   /** Runs both lanes until no job is due. Throws if that takes more than `rounds` iterations. */
   async drain(rounds = 100): Promise<void> {
-    const isDrained = await runDry([this.lane, this.longLane], { rounds, afterRound: () => undefined });
+    const isDrained = await runUntilIdle([this.lane, this.longLane], { rounds, afterRound: () => undefined });
     if (!isDrained) throw new Error(`jobs are still due after ${rounds} iterations of both lanes`);
   }
 
@@ -166,7 +166,7 @@ export class TestPod {
   }
 
   /** Simulates a crash: closes the connections without releasing leases or writing job outcomes. */
-  async die(): Promise<void> {
+  async crash(): Promise<void> {
     this.closed = true;
     await Promise.all([this.connection.close(true), this.module.get<mongo.MongoClient>(ENGINE_CLIENT).close()]);
   }

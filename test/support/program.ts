@@ -26,7 +26,7 @@ const MAX_CACHED_BUILDS = 8;
 let buildFolder: string | undefined;
 
 /** Returns the path of the compiled file for `main`, which must be a source file in one of `FOLDERS`. */
-export function programOf(main: string): string {
+export function compiledPathOf(main: string): string {
   buildFolder ??= build();
   utimesSync(buildFolder, new Date(), new Date()); // marks the build as recently used, so that `prune` keeps it
   return join(buildFolder, main.replace(/\.ts$/, '.js'));
@@ -49,7 +49,7 @@ function readSources(folders: readonly string[]): Source[] {
 }
 
 /** Hashes the paths and contents of the sources. */
-export function hashOf(sources: readonly Source[]): string {
+export function hashSources(sources: readonly Source[]): string {
   const hash = createHash('sha256');
   for (const { path, text } of sources) hash.update(JSON.stringify([path, text]));
   return hash.digest('hex').slice(0, 16);
@@ -60,13 +60,13 @@ let codeHash: string | undefined;
 /**
  * Returns a hash of the engine and the fault-injection suite, to identify the tested code. Computed once per process.
  */
-export function codeUnderTest(): string {
-  return (codeHash ??= hashOf(readSources(['src', 'test/faults'])));
+export function hashCodeUnderTest(): string {
+  return (codeHash ??= hashSources(readSources(['src', 'test/faults'])));
 }
 
 function build(): string {
   const sources = readSources(FOLDERS);
-  const folder = join(CACHE, hashOf(sources));
+  const folder = join(CACHE, hashSources(sources));
   if (existsSync(folder)) return folder;
   prune();
   const tempFolder = `${folder}.${randomUUID()}`;

@@ -14,20 +14,20 @@ import type { SchedulesService } from '../../src/schedules/schedules.service.js'
 /** One target per lane, without hooks or limits. */
 export const PLAIN = ['race:fast', 'race:long'] as const;
 /** One target per lane, with an `on_end` hook that records the jobs that ended without success. */
-export const TOLD = ['race:on_end_fast', 'race:on_end_long'] as const;
+export const WITH_ON_END = ['race:on_end_fast', 'race:on_end_long'] as const;
 export const TENANT = 'race:tenant';
-export const TENANT_PLACES = 2;
+export const TENANT_MAX_RUNNING = 2;
 /** One target per lane. The two share one rate limit. */
 export const LIMITED = ['race:limited_fast', 'race:limited_long'] as const;
-export const TICKETS = { limit: 10, window_ms: 8_000 } as const;
+export const RATE_LIMIT = { limit: 10, window_ms: 8_000 } as const;
 export const INDEX = 'race:index';
 export const SLOT = 'race:slot';
-export const ORDER = 'race:command';
+export const COMMAND = 'race:command';
 
 const DAY_MS = 24 * 3_600_000;
 
 /** Payload of all targets except `COMMAND`. */
-export interface Work {
+export interface RacePayload {
   n?: number;
   hold_ms?: number;
   refuse?: true;
@@ -39,7 +39,7 @@ export interface Work {
  * - `later`: enqueues that job with a delay of one day, without an update.
  * - `set`, `remove`: sets or removes a dynamic schedule.
  */
-export type Order =
+export type Command =
   { index: string } | { later: string } | { set: string; cron: string; n: number } | { remove: string };
 
 export interface Run {
@@ -47,7 +47,7 @@ export interface Run {
   target: string;
   dedupe_key: string;
   key?: string;
-  payload: Work;
+  payload: RacePayload;
   headers: Record<string, string>;
   /** Start time by the engine's clock, which each process synchronizes separately. */
   began: Date;
@@ -80,25 +80,25 @@ export function racingTargets(pod?: RacingPod): JobTargetOptions[] {
   const handler = (job: Job): Promise<void> => runAndRecord(pod!, job);
   const on_end: JobTargetOptions['on_end'] = async ({ dedupe_key }, { why }, { session }) =>
     void (await ledgerOf(pod!.connection).ends.insertOne({ dedupe_key, why }, { session }));
-  const rate_limit = { key: () => 'account', scope: 'provider', ...TICKETS };
+  const rate_limit = { key: () => 'account', scope: 'provider', ...RATE_LIMIT };
   return [
     { name: PLAIN[0], lane: 'fast', handler },
     { name: PLAIN[1], lane: 'long', delivery_mode: 'at_most_once', handler },
-    { name: TOLD[0], lane: 'fast', handler, on_end },
-    { name: TOLD[1], lane: 'long', handler, on_end },
-    { name: TENANT, lane: 'long', max_running: TENANT_PLACES, running_per: 'key', handler },
+    { name: WITH_ON_END[0], lane: 'fast', handler, on_end },
+    { name: WITH_ON_END[1], lane: 'long', handler, on_end },
+    { name: TENANT, lane: 'long', max_running: TENANT_MAX_RUNNING, running_per: 'key', handler },
     { name: LIMITED[0], lane: 'fast', rate_limit, handler },
     { name: LIMITED[1], lane: 'long', rate_limit, handler },
     { name: INDEX, lane: 'long', exclusive: true, running_per: 'key', handler },
     { name: SLOT, lane: 'long', handler },
-    { name: ORDER, lane: 'long', handler: ({ payload }) => runCommand(pod!, payload as unknown as Order) },
+    { name: COMMAND, lane: 'long', handler: ({ payload }) => runCommand(pod!, payload as unknown as Command) },
   ];
 }
 
 async function runAndRecord({ connection, now }: RacingPod, job: Job): Promise<void> {
   const [began, from] = [now(), new Date()];
   const { target, dedupe_key, key, headers } = job;
-  const payload = job.payload as Work;
+  const payload = job.payload as RacePayload;
   const { runs } = ledgerOf(connection);
   const entry = {
     pod: process.pid,
@@ -117,7 +117,7 @@ async function runAndRecord({ connection, now }: RacingPod, job: Job): Promise<v
   if (payload.refuse) throw new JobRejected('rejected on purpose');
 }
 
-async function runCommand({ connection, jobs, schedules }: RacingPod, command: Order): Promise<void> {
+async function runCommand({ connection, jobs, schedules }: RacingPod, command: Command): Promise<void> {
   if ('remove' in command) return void (await schedules.remove({ target: SLOT, name: command.remove }));
   if ('set' in command) {
     const { set: name, cron, n } = command;
@@ -132,7 +132,7 @@ async function runCommand({ connection, jobs, schedules }: RacingPod, command: O
     const { customers } = ledgerOf(connection);
     const change = { $inc: { changes: 1 } };
     const customer = await customers.findOneAndUpdate({ _id: key }, change, { session, returnDocument: 'after' });
-    const payload: Work = { n: customer!.changes, hold_ms: 20 };
+    const payload: RacePayload = { n: customer!.changes, hold_ms: 20 };
     await jobs.enqueue(INDEX, payload, { key, dedupe: { key, while: 'waiting' } });
   });
 }

@@ -8,7 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePort, LOOPBACK } from '../../scripts/services/loopback.port.js';
-import { end, recordOf } from '../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../scripts/services/process.birth.js';
 import { launch } from '../../scripts/services/process.launch.js';
 
 export class TestRedis {
@@ -27,7 +27,7 @@ export class TestRedis {
   }
 
   /** Returns a server that is not started yet, so its port refuses connections. */
-  static async absent(): Promise<TestRedis> {
+  static async createStopped(): Promise<TestRedis> {
     return new TestRedis(await freePort(), []);
   }
 
@@ -58,7 +58,7 @@ export class TestRedis {
   }
 
   async stop(): Promise<void> {
-    if (this.pid !== undefined) await end(recordOf(this.pid), 'SIGKILL');
+    if (this.pid !== undefined) await terminateProcess(identifyProcess(this.pid), 'SIGKILL');
     this.pid = undefined;
   }
 

@@ -10,7 +10,7 @@ import { CLOCK, type Clock, type Timer } from '../../src/common/ports/clock.js';
 import { JobsEvents, JobsModule } from '../../src/index.js';
 import { SchedulesModule, SchedulesService } from '../../src/entries/schedules.js';
 
-export interface ChildOrders {
+export interface ChildConfig {
   readonly uri: string;
   readonly db: string;
   readonly name: string;
@@ -26,13 +26,13 @@ export interface ChildOrders {
  * Starting at the real time `at`, the clock runs fast from `from` to `until` (both in ms after `origin`). It then
  * continues at normal speed.
  */
-export interface Lap {
+export interface FastForward {
   at: number;
   from: number;
   until: number;
 }
 
-export type ToChild = Lap | { stop: true };
+export type ToChild = FastForward | { stop: true };
 export type FromChild = { ready: true } | { ran: string } | { stopped: string[] };
 
 export interface LedgerEntry {
@@ -47,11 +47,11 @@ const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 
 class FastClock implements Clock {
-  private fastForward: Lap = { at: Infinity, from: 0, until: 0 }; // the clock is stopped at first
+  private fastForward: FastForward = { at: Infinity, from: 0, until: 0 }; // the clock is stopped at first
 
-  constructor(private readonly config: ChildOrders) {}
+  constructor(private readonly config: ChildConfig) {}
 
-  run(fastForward: Lap): void {
+  run(fastForward: FastForward): void {
     this.fastForward = fastForward;
   }
 
@@ -80,7 +80,7 @@ class FastClock implements Clock {
 
 const send = (message: FromChild): void => void process.send!(message);
 
-async function main(config: ChildOrders): Promise<void> {
+async function main(config: ChildConfig): Promise<void> {
   const clock = new FastClock(config);
 
   @Module({
@@ -152,7 +152,7 @@ function withClock(pod: new () => object, clock: Clock): new () => object {
 }
 
 Logger.overrideLogger(false);
-main(JSON.parse(process.argv[2]!) as ChildOrders).catch((error: unknown) => {
+main(JSON.parse(process.argv[2]!) as ChildConfig).catch((error: unknown) => {
   console.error(error);
   process.exit(1);
 });

@@ -21,7 +21,7 @@ export interface SchedulePod {
   readonly admin: SchedulesAdmin;
   readonly service: SchedulesService;
   readonly collections: SchedulesCollections;
-  row(code: string): Promise<ScheduleDoc>;
+  findSchedule(code: string): Promise<ScheduleDoc>;
 }
 
 export interface SchedulePodOptions {
@@ -36,7 +36,7 @@ export interface SchedulePodOptions {
 /**
  * Returns a provider that declares schedules like an application module does, before they are synced to the database.
  */
-export const declares = (declarations: readonly ScheduleDeclaration[]): Provider => ({
+export const provideSchedules = (declarations: readonly ScheduleDeclaration[]): Provider => ({
   provide: Symbol('declarations'),
   useFactory: (schedules: SchedulesService) => declarations.forEach((each) => schedules.declare(each)),
   inject: [SchedulesService],
@@ -46,7 +46,7 @@ export async function schedulePod(db: TestDatabase, options: SchedulePodOptions)
   const { clock, declare = [], providers = [], targets = [], jobs = {}, schedules = {} } = options;
   const pod = await db.pod(jobs, targets, clock, {
     imports: [SchedulesModule.forRoot(schedules)],
-    providers: [declares(declare), AdminAudit, SCHEDULES_ADMIN_PROVIDER, ...providers],
+    providers: [provideSchedules(declare), AdminAudit, SCHEDULES_ADMIN_PROVIDER, ...providers],
   });
   const collections = pod.module.get<SchedulesCollections>(SCHEDULES_COLLECTIONS);
   return {
@@ -55,12 +55,12 @@ export async function schedulePod(db: TestDatabase, options: SchedulePodOptions)
     admin: pod.module.get(SchedulesAdmin),
     service: pod.module.get(SchedulesService),
     collections,
-    row: async (code) => (await collections.schedules.findOne({ code }))!,
+    findSchedule: async (code) => (await collections.schedules.findOne({ code }))!,
   };
 }
 
 /** Creates schedule declarations whose handler records each run and then calls `work`, which a test can replace. */
-export class Slots {
+export class SlotRecorder {
   readonly runs: SlotRun[] = [];
   work: (run: SlotRun) => unknown = () => undefined;
 

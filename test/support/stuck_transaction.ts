@@ -34,7 +34,7 @@ export class StuckTransactions {
   }
 
   /** Kills the operations that wait for these locks on the server, as if the network had lost them. */
-  async loseWaiting(): Promise<void> {
+  async killBlockedOperations(): Promise<void> {
     const admin = this.clients[0]!.db('admin');
     const waiting = { ns: new RegExp(`^${this.db.name}\\.`), op: { $in: ['update', 'remove', 'command'] } };
     for (;;) {

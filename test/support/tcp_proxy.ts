@@ -4,22 +4,22 @@
  */
 import net from 'node:net';
 
-export type Network = 'pass' | 'refuse' | 'hole';
+export type ProxyMode = 'pass' | 'refuse' | 'hole';
 
 export class TcpProxy {
   private readonly server = net.createServer((client) => this.accept(client));
   private readonly sockets = new Set<net.Socket>();
-  private mode: Network = 'pass';
-  private trigger: { bytes: Buffer; then: Network; onTriggered: () => void } | undefined;
+  private mode: ProxyMode = 'pass';
+  private trigger: { bytes: Buffer; then: ProxyMode; onTriggered: () => void } | undefined;
   /** Replace this function to modify the server's responses. */
-  answer = (chunk: Buffer): Buffer => chunk;
+  transformResponse = (chunk: Buffer): Buffer => chunk;
   /** Number of connections accepted so far. */
-  taken = 0;
+  connectionCount = 0;
 
   private constructor(private readonly target?: number) {}
 
   /** Starts a proxy to the local port `target`. Without a target, the proxy never responds. */
-  static async open(target?: number, mode: Network = target === undefined ? 'hole' : 'pass'): Promise<TcpProxy> {
+  static async open(target?: number, mode: ProxyMode = target === undefined ? 'hole' : 'pass'): Promise<TcpProxy> {
     const proxy = new TcpProxy(target);
     proxy.mode = mode;
     await new Promise<void>((resolve) => proxy.server.listen(0, '127.0.0.1', resolve));
@@ -31,13 +31,13 @@ export class TcpProxy {
   }
 
   /** Also affects open connections: `refuse` closes them, and `hole` discards their traffic. */
-  become(mode: Network): void {
+  setMode(mode: ProxyMode): void {
     this.mode = mode;
     if (mode === 'refuse') for (const socket of this.sockets) socket.destroy();
   }
 
   /** Switches to `mode` as soon as a client sends `bytes`, and then resolves. Those bytes do not reach the server. */
-  becomeAt(bytes: string, mode: Network): Promise<void> {
+  setModeOnBytes(bytes: string, mode: ProxyMode): Promise<void> {
     return new Promise((onTriggered) => (this.trigger = { bytes: Buffer.from(bytes), then: mode, onTriggered }));
   }
 
@@ -47,7 +47,7 @@ export class TcpProxy {
   }
 
   private accept(client: net.Socket): void {
-    this.taken++;
+    this.connectionCount++;
     this.track(client);
     if (this.mode === 'refuse') return void client.destroy();
     if (this.target === undefined) return void client.resume();
@@ -59,12 +59,12 @@ export class TcpProxy {
       if (this.trigger && chunk.includes(this.trigger.bytes)) {
         const { then, onTriggered } = this.trigger;
         this.trigger = undefined;
-        this.become(then);
+        this.setMode(then);
         onTriggered();
       }
       if (this.mode === 'pass') server.write(chunk);
     });
-    server.on('data', (chunk) => void (this.mode === 'pass' && client.write(this.answer(chunk))));
+    server.on('data', (chunk) => void (this.mode === 'pass' && client.write(this.transformResponse(chunk))));
   }
 
   private track(socket: net.Socket): void {

@@ -5,7 +5,7 @@ import type { FakeClock } from './fake_clock.js';
 import type { TestPod } from './pod.js';
 
 /** Tracks a pod's pending MongoDB commands, so that a test advances its fake clock only while the pod is idle. */
-export class Traffic {
+export class CommandTracker {
   readonly names: string[] = [];
   /** Number of commands that the test is delaying on purpose. `settled` does not wait for them. */
   held = 0;
@@ -34,7 +34,7 @@ export class Traffic {
   }
 
   /** Advances the clock by `ms` in steps. After each step, waits for the commands that it triggered. */
-  async pass(clock: FakeClock, ms: number, step_ms = 500): Promise<void> {
+  async advance(clock: FakeClock, ms: number, step_ms = 500): Promise<void> {
     for (let elapsed = 0; elapsed < ms; elapsed += step_ms) {
       clock.advance(step_ms);
       await this.settled();

@@ -1,9 +1,9 @@
 import { expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { bareMachine } from '../support/bare_machine.js';
+import { createMinimalEnv } from '../support/bare_machine.js';
 import { startNode } from '../support/child.js';
 
-const env = bareMachine();
+const env = createMinimalEnv();
 
 it.each([
   { CI: '', code: 0, failed: 0 },

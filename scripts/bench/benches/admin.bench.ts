@@ -9,7 +9,7 @@ import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
 import { ensureIndexes } from '../../../src/jobs/store/boot.store.js';
 import { openHostCollections } from '../../../src/jobs/store/collections.js';
 import { startBrowser } from '../../../test/console/support/browser.js';
-import { builtPage } from '../../../test/console/support/built_page.js';
+import { ensureConsoleBuilt } from '../../../test/console/support/built_page.js';
 import { listAdminRequests } from '../admin_questions.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose } from '../database.js';
@@ -33,7 +33,7 @@ export const admin: Bench = {
     const jobCount = context.size(1_000_000, 5_000);
     const database = databaseName('admin');
     const connection = await connect(context.mongoUri, database);
-    await builtPage();
+    await ensureConsoleBuilt();
     const browser = await startBrowser();
     try {
       const collections = await openHostCollections(connection, JOBS_DEFAULTS);

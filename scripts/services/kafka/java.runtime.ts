@@ -1,6 +1,6 @@
 // Finds Java and Maven for running Apache Kafka, and installs them if possible.
 import { execFileSync } from 'node:child_process';
-import { ensure, mayInstall, onPath } from '../debian.packages.js';
+import { ensureProgram, mayInstall, onPath } from '../debian.packages.js';
 import type { Log } from '../services.types.js';
 import { haveJars } from './kafka_jars.maven.js';
 
@@ -27,10 +27,10 @@ export async function javaUnavailable(): Promise<string | undefined> {
 }
 
 export async function ensureJava(log: Log): Promise<string> {
-  const java = await ensure('java', ['default-jre-headless'], log);
+  const java = await ensureProgram('java', ['default-jre-headless'], log);
   if (isTooOld(java))
     throw new Error(`the installed Java is too old; Kafka needs version ${MIN_JAVA_VERSION} or later`);
   return java;
 }
 
-export const ensureMaven = (log: Log): Promise<string> => ensure('mvn', ['maven'], log);
+export const ensureMaven = (log: Log): Promise<string> => ensureProgram('mvn', ['maven'], log);

@@ -5,8 +5,8 @@ import { launch } from '../process.launch.js';
 import type { Log } from '../services.types.js';
 import { ensureJava, ensureMaven } from './java.runtime.js';
 import { classpath, fetchJars, haveJars } from './kafka_jars.maven.js';
-import { layOut, propertiesFile } from './kafka_storage.files.js';
-import type { BrokerPlace } from './kafka_storage.files.js';
+import { prepareBrokerFiles, propertiesFile } from './kafka_storage.files.js';
+import type { LocalBrokerConfig } from './kafka_storage.files.js';
 
 const START_TIMEOUT_MS = 60_000;
 
@@ -15,7 +15,7 @@ const JVM = ['-Xms64m', '-Xmx512m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1
 const LOGGER = 'org.slf4j.simpleLogger';
 const LOGGING = [`-D${LOGGER}.defaultLogLevel=warn`, `-D${LOGGER}.log.kafka.server.KafkaRaftServer=info`];
 
-export interface RunningBroker extends BrokerPlace {
+export interface RunningBroker extends LocalBrokerConfig {
   brokers: string;
   pid: number;
 }
@@ -26,13 +26,17 @@ export async function prepareKafka(log: Log): Promise<string> {
   return java;
 }
 
-export async function placeFor(folder: string, preferredPort = 0): Promise<BrokerPlace> {
+export async function createBrokerConfig(folder: string, preferredPort = 0): Promise<LocalBrokerConfig> {
   return { folder, port: await freePort(preferredPort), controllerPort: await freePort() };
 }
 
 /** Starts the broker. Reuses the data in its folder, or creates empty storage if there is none. */
-export async function runBroker(config: BrokerPlace, java: string, exitWithParent: boolean): Promise<RunningBroker> {
-  await layOut(config, java);
+export async function runBroker(
+  config: LocalBrokerConfig,
+  java: string,
+  exitWithParent: boolean,
+): Promise<RunningBroker> {
+  await prepareBrokerFiles(config, java);
   const { pid } = await launch({
     command: java,
     args: [...JVM, ...LOGGING, '-cp', classpath(), 'kafka.Kafka', propertiesFile(config.folder)],

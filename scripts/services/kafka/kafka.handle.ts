@@ -3,11 +3,11 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ensure, lacking } from '../debian.packages.js';
-import { end, freeze, recordOf, signal } from '../process.birth.js';
+import { ensureProgram, programUnavailable } from '../debian.packages.js';
+import { terminateProcess, freeze, identifyProcess, signal } from '../process.birth.js';
 import type { Log, ProcessRecord } from '../services.types.js';
 import { javaUnavailable } from './java.runtime.js';
-import { placeFor, prepareKafka, runBroker } from './kafka.broker.js';
+import { createBrokerConfig, prepareKafka, runBroker } from './kafka.broker.js';
 import { runMockBroker } from './kafka_mock.broker.js';
 import type { KafkaHandle } from './kafka.types.js';
 
@@ -20,19 +20,19 @@ export async function startKafka(log: Log = silent): Promise<KafkaHandle> {
   if (missing !== undefined) throw new Error(`Apache Kafka cannot run here: ${missing}`);
   const java = await prepareKafka(log);
   const folder = newFolder();
-  const config = await placeFor(folder);
-  const run = async (): Promise<ProcessRecord> => recordOf((await runBroker(config, java, true)).pid);
+  const config = await createBrokerConfig(folder);
+  const run = async (): Promise<ProcessRecord> => identifyProcess((await runBroker(config, java, true)).pid);
   return createHandle('Apache Kafka', `127.0.0.1:${config.port}`, folder, await run(), run);
 }
 
 export async function startKafkaMock(log: Log = silent): Promise<KafkaHandle> {
-  const missing = lacking('kcat');
+  const missing = programUnavailable('kcat');
   if (missing !== undefined) throw new Error(`kcat's mock broker cannot run here: ${missing}`);
-  const command = await ensure('kcat', ['kcat'], log);
+  const command = await ensureProgram('kcat', ['kcat'], log);
   const folder = newFolder();
   mkdirSync(folder, { recursive: true });
   const { brokers, pid } = await runMockBroker(command, join(folder, 'kafka_mock.log'), true);
-  return createHandle('kcat mock', brokers, folder, recordOf(pid), async () => {
+  return createHandle('kcat mock', brokers, folder, identifyProcess(pid), async () => {
     throw new Error("kcat's mock broker cannot be restarted, because it keeps neither its port nor its data");
   });
 }
@@ -51,15 +51,15 @@ function createHandle(
     get pid() {
       return current.pid;
     },
-    stop: () => end(current),
+    stop: () => terminateProcess(current),
     async restart() {
-      await end(current);
+      await terminateProcess(current);
       current = await run();
     },
     freeze: () => freeze(current),
     thaw: () => void signal(current, 'SIGCONT'),
     async remove() {
-      await end(current, 'SIGKILL');
+      await terminateProcess(current, 'SIGKILL');
       rmSync(folder, { recursive: true, force: true });
     },
   };

@@ -2,10 +2,10 @@
 // data, which avoids crash recovery.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { ensure, lacking } from '../debian.packages.js';
+import { ensureProgram, programUnavailable } from '../debian.packages.js';
 import type { Provider } from '../services.types.js';
 import { javaUnavailable } from './java.runtime.js';
-import { placeFor, prepareKafka, runBroker } from './kafka.broker.js';
+import { createBrokerConfig, prepareKafka, runBroker } from './kafka.broker.js';
 import { runMockBroker } from './kafka_mock.broker.js';
 
 const DEFAULT_PORT = 9092;
@@ -17,16 +17,16 @@ export const apacheKafka: Provider = {
     const java = await prepareKafka(log);
     const home = join(folder, 'kafka');
     rmSync(home, { recursive: true, force: true });
-    const { brokers, pid } = await runBroker(await placeFor(home, DEFAULT_PORT), java, false);
+    const { brokers, pid } = await runBroker(await createBrokerConfig(home, DEFAULT_PORT), java, false);
     return { address: brokers, pids: [pid] };
   },
 };
 
 export const kafkaMock: Provider = {
   name: "kcat's mock broker",
-  unavailable: async () => lacking('kcat'),
+  unavailable: async () => programUnavailable('kcat'),
   async start({ folder, log }) {
-    const command = await ensure('kcat', ['kcat'], log);
+    const command = await ensureProgram('kcat', ['kcat'], log);
     const { brokers, pid } = await runMockBroker(command, join(folder, 'kafka_mock.log'), false);
     return { address: brokers, pids: [pid] };
   },

@@ -11,7 +11,7 @@ import { classpath, KAFKA_VERSION } from './kafka_jars.maven.js';
 
 const run = promisify(execFile);
 
-export interface BrokerPlace {
+export interface LocalBrokerConfig {
   folder: string;
   port: number;
   controllerPort: number;
@@ -23,7 +23,7 @@ export const propertiesFile = (folder: string): string => join(folder, 'server.p
 const dataFolder = (folder: string): string => join(folder, 'data');
 
 /** Configures a single node as both broker and controller, so internal topics have one replica. */
-export function writeProperties({ folder, port, controllerPort, properties: overrides }: BrokerPlace): void {
+export function writeProperties({ folder, port, controllerPort, properties: overrides }: LocalBrokerConfig): void {
   const properties = {
     'process.roles': 'broker,controller',
     'node.id': 1,
@@ -50,7 +50,7 @@ export function writeProperties({ folder, port, controllerPort, properties: over
   writeFileSync(propertiesFile(folder), `${lines.join('\n')}\n`);
 }
 
-export async function layOut(config: BrokerPlace, java: string): Promise<void> {
+export async function prepareBrokerFiles(config: LocalBrokerConfig, java: string): Promise<void> {
   const { folder } = config;
   mkdirSync(folder, { recursive: true });
   writeProperties(config);

@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import mongoose from 'mongoose';
 import { LOOPBACK } from '../loopback.port.js';
-import { end, pause, recordOf } from '../process.birth.js';
+import { terminateProcess, pause, identifyProcess } from '../process.birth.js';
 import { launch } from '../process.launch.js';
 
 const REPLICA_SET = 'rs0';
@@ -29,7 +29,7 @@ export async function runMongod(mongod: Mongod): Promise<number> {
   try {
     await becomePrimary(mongod.port);
   } catch (error) {
-    await end(recordOf(pid), 'SIGKILL'); // the caller never gets the pid, so it cannot clean up
+    await terminateProcess(identifyProcess(pid), 'SIGKILL'); // the caller never gets the pid, so it cannot clean up
     throw error;
   }
   return pid;

@@ -1,6 +1,6 @@
 // Starts the development Redis server on loopback, without persistence.
 import { join } from 'node:path';
-import { ensure, lacking } from '../debian.packages.js';
+import { ensureProgram, programUnavailable } from '../debian.packages.js';
 import { freePort, LOOPBACK } from '../loopback.port.js';
 import { launch } from '../process.launch.js';
 import type { Provider } from '../services.types.js';
@@ -10,9 +10,9 @@ const START_TIMEOUT_MS = 15_000;
 
 export const redisServer: Provider = {
   name: 'redis-server',
-  unavailable: async () => lacking('redis-server'),
+  unavailable: async () => programUnavailable('redis-server'),
   async start({ folder, log }) {
-    const command = await ensure('redis-server', ['redis-server'], log);
+    const command = await ensureProgram('redis-server', ['redis-server'], log);
     const port = await freePort(DEFAULT_PORT);
     const baseArgs = ['--port', String(port), '--bind', LOOPBACK, '--dir', folder];
     const { pid } = await launch({

@@ -59,7 +59,7 @@ export interface BulkCancelResult extends BulkResultBase {
 }
 
 /** The result of any bulk action, for clients that handle retry, skip and cancel with the same code. */
-export type BulkAnswer = DeadJobsBulkResult & Partial<BulkCancelResult>;
+export type BulkResult = DeadJobsBulkResult & Partial<BulkCancelResult>;
 
 export interface AuditedJob<Time = string, Id = string> extends Pick<
   Job<Time, Id>,
@@ -68,7 +68,7 @@ export interface AuditedJob<Time = string, Id = string> extends Pick<
   start_before?: Time;
 }
 
-export interface AuditRow<Time = string, Id = string> extends Attribution<Time> {
+export interface AuditEntry<Time = string, Id = string> extends Attribution<Time> {
   _id: Id;
   action: string;
   /** The job id, target, schedule or pod. For a bulk action, its filter as JSON. */

@@ -43,6 +43,6 @@ export interface ChangeTokens {
 }
 
 /** The data of a server-sent `pulse` event. */
-export interface Pulse<Time = string> extends ChangeTokens {
+export interface ChangeNotification<Time = string> extends ChangeTokens {
   at: Time;
 }

@@ -116,7 +116,7 @@ export interface FoundJob<Time = string, Id = string> extends Job<Time, Id> {
   found_by: (typeof FOUND_BY)[number];
 }
 
-export interface Found<Time = string, Id = string> {
+export interface SearchResult<Time = string, Id = string> {
   data: FoundJob<Time, Id>[];
   more: boolean;
   /** Set if the search scanned only this many of the newest running or waiting jobs. */

@@ -3,7 +3,7 @@ import type { Count } from './common.js';
 import type { TargetStatus, Totals } from './targets.js';
 
 /** An issue on the overview. The engine's alert rules in `jobs/policy/alert_rules.ts` explain each kind. */
-export type Matter<Time = string> =
+export type Issue<Time = string> =
   | {
       kind: 'dead_jobs';
       target: string;
@@ -41,7 +41,7 @@ export interface TargetSummary<Time = string> extends Pick<TargetStatus, 'name' 
   oldest_due_at?: Time;
 }
 
-export interface Pod<Time = string> {
+export interface PodSummary<Time = string> {
   pod: string;
   live: boolean;
   heartbeat_at: Time;
@@ -61,11 +61,11 @@ export interface PartitionSummary {
 export interface Overview<Time = string> {
   at: Time;
   /** Issues that need attention, most urgent first. */
-  needs: Matter<Time>[];
+  needs: Issue<Time>[];
   /** Issues that the engine handles automatically. */
-  handled: Matter<Time>[];
+  handled: Issue<Time>[];
   targets: TargetSummary<Time>[];
-  pods: Pod<Time>[];
+  pods: PodSummary<Time>[];
   partitions: PartitionSummary[];
   last_hour: Totals;
 }

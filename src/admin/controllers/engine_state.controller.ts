@@ -4,13 +4,13 @@ import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
-import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
+import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
-import { ListOf, whole } from '../http/list.dto.js';
-import { Needs } from '../http/role.js';
+import { ListOf, singlePage } from '../http/list.dto.js';
+import { RequiresRole } from '../http/role.js';
 import * as dto from '../dto/engine_state.dto.js';
 import { EngineState } from '../services/status/engine_state.service.js';
-import { Outcomes } from '../services/jobs/action_results.service.js';
+import { ActionResults } from '../services/jobs/action_results.service.js';
 
 @AdminApi({ path: 'partitions', tag: 'engine' })
 export class PartitionsController {
@@ -18,9 +18,9 @@ export class PartitionsController {
 
   @Get()
   @ApiOperation({ summary: 'List the fast-lane partitions with their owner, lease and in-flight jobs' })
-  @ApiOkResponse({ type: ListOf(dto.PartitionDto), example: whole([dto.PARTITION_EXAMPLE]) })
+  @ApiOkResponse({ type: ListOf(dto.PartitionDto), example: singlePage([dto.PARTITION_EXAMPLE]) })
   async list(): Promise<Api.List<Api.PartitionState<Date>>> {
-    return whole(await this.state.partitions());
+    return singlePage(await this.state.partitions());
   }
 }
 
@@ -30,26 +30,26 @@ export class PodsController {
 
   @Get()
   @ApiOperation({ summary: 'List the worker pods, most recent heartbeat first' })
-  @ApiOkResponse({ type: ListOf(dto.PodDto), example: whole([dto.POD_EXAMPLE]) })
+  @ApiOkResponse({ type: ListOf(dto.PodDto), example: singlePage([dto.POD_EXAMPLE]) })
   async list(): Promise<Api.List<Api.PodState<Date>>> {
-    return whole(await this.state.pods());
+    return singlePage(await this.state.pods());
   }
 
   @Post(':pod/quiet')
   @HttpCode(200)
-  @Needs('operate')
+  @RequiresRole('operate')
   @ApiOperation({
     summary: 'Drain a pod, or stop draining it. A draining pod finishes its running jobs and takes no new ones',
   })
   @ApiOkResponse({ type: dto.PodDto, example: dto.POD_EXAMPLE })
-  @ApiUnknown('No pod has this id')
-  @ApiLost('A concurrent request is changing the pod')
+  @ApiNotFound('No pod has this id')
+  @ApiConflict('A concurrent request is changing the pod')
   async quiet(
     @AdminParam('pod', { example: dto.POD_EXAMPLE.pod }) pod: string,
     @AdminBody(dto.QuietBody) { quiet, reason }: dto.QuietBody,
     @AdminActor() actor: string,
   ): Promise<Api.PodState<Date>> {
-    return this.state.quiet({ pod, quiet, actor, reason });
+    return this.state.setDraining({ pod, quiet, actor, reason });
   }
 }
 
@@ -57,16 +57,16 @@ export class PodsController {
 export class AuditController {
   constructor(
     @Inject(EngineState) private readonly state: EngineState,
-    @Inject(Outcomes) private readonly actionResults: Outcomes,
+    @Inject(ActionResults) private readonly actionResults: ActionResults,
   ) {}
 
   @Get()
   @ApiOperation({ summary: 'List the audit log of admin actions, newest first' })
-  @ApiOkResponse({ type: ListOf(dto.AuditRowDto), example: whole([dto.AUDIT_EXAMPLE]) })
+  @ApiOkResponse({ type: ListOf(dto.AuditRowDto), example: singlePage([dto.AUDIT_EXAMPLE]) })
   async list(
     @AdminQuery(dto.AuditQueryDto) query: dto.AuditQueryDto,
-  ): Promise<Api.List<Api.AuditRow<Date, Types.ObjectId>>> {
-    return this.state.changes(query);
+  ): Promise<Api.List<Api.AuditEntry<Date, Types.ObjectId>>> {
+    return this.state.listAuditEntries(query);
   }
 
   @Get(':id/outcome')
@@ -75,10 +75,10 @@ export class AuditController {
     type: dto.OutcomeDto,
     example: { waiting: 3, running: 0, dead: 1, done: 34, removed: 0, gone: 0, at_least: false },
   })
-  @ApiUnknown('No audit entry has this id')
+  @ApiNotFound('No audit entry has this id')
   async outcome(
     @AdminParam('id', { pattern: /^[0-9a-f]{24}$/i, example: dto.AUDIT_EXAMPLE._id }) id: string,
   ): Promise<Api.ActionOutcome> {
-    return this.actionResults.of(id);
+    return this.actionResults.read(id);
   }
 }

@@ -8,16 +8,16 @@ import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { AdminQuery } from '../http/input.js';
-import { ListOf, whole } from '../http/list.dto.js';
+import { ListOf, singlePage } from '../http/list.dto.js';
 import { TargetPagingDto } from '../http/paging.dto.js';
 import { BlockedKeys } from '../services/jobs/blocked_keys.service.js';
 import { DeadGroups } from '../services/jobs/dead_groups.service.js';
 import * as dto from '../dto/job_queries.dto.js';
 import { HISTORY_EXAMPLE, HistoryDto, HistoryQueryDto } from '../dto/history.dto.js';
-import { Recent } from '../services/status/history.service.js';
+import { HistoryReader } from '../services/status/history.service.js';
 import { RunningJobs } from '../services/jobs/running_jobs.service.js';
-import { Search } from '../services/jobs/search.service.js';
-import { Shared } from './response_cache.js';
+import { JobSearch } from '../services/jobs/search.service.js';
+import { Cached } from './response_cache.js';
 import { STATS_EXAMPLE, StatsDto } from '../dto/targets.dto.js';
 import { TargetStates } from '../services/status/target_states.service.js';
 import { WaitReasons } from '../services/jobs/wait_reasons.service.js';
@@ -33,7 +33,7 @@ export class JobsOverviewController {
   ) {}
 
   @Get('stats')
-  @Shared()
+  @Cached()
   @ApiOperation({ summary: 'Count jobs by status and target. `at_least` is set on a count that reached its limit' })
   @ApiOkResponse({ type: StatsDto, example: STATS_EXAMPLE })
   async stats(): Promise<Api.Stats<Date>> {
@@ -41,7 +41,7 @@ export class JobsOverviewController {
   }
 
   @Get('wait_reasons')
-  @Shared()
+  @Cached()
   @ApiOperation({ summary: 'Count waiting jobs by the reason why they wait' })
   @ApiOkResponse({ type: dto.WaitReasonsDto, example: dto.WAIT_REASONS_EXAMPLE })
   async waiting(@AdminQuery(dto.OneTargetDto) { target }: dto.OneTargetDto): Promise<Api.WaitReasons<Date>> {
@@ -49,9 +49,9 @@ export class JobsOverviewController {
   }
 
   @Get('blocked')
-  @Shared()
+  @Cached()
   @ApiOperation({ summary: 'List the ordering keys that are blocked because their first job is delayed or dead' })
-  @ApiOkResponse({ type: ListOf(dto.BlockedKeyDto), example: whole([dto.BLOCKED_EXAMPLE]) })
+  @ApiOkResponse({ type: ListOf(dto.BlockedKeyDto), example: singlePage([dto.BLOCKED_EXAMPLE]) })
   async blocked(
     @AdminQuery(TargetPagingDto) query: TargetPagingDto,
   ): Promise<Api.List<Api.BlockedKey<Date, Types.ObjectId>>> {
@@ -59,17 +59,17 @@ export class JobsOverviewController {
   }
 
   @Get('dead/groups')
-  @Shared()
+  @Cached()
   @ApiOperation({ summary: 'List dead jobs, grouped by target, code, failure class and error' })
-  @ApiOkResponse({ type: ListOf(dto.DeadGroupDto), example: whole([dto.DEAD_GROUP_EXAMPLE]) })
+  @ApiOkResponse({ type: ListOf(dto.DeadGroupDto), example: singlePage([dto.DEAD_GROUP_EXAMPLE]) })
   async dead(@AdminQuery(TargetPagingDto) query: TargetPagingDto): Promise<Api.List<Api.DeadGroup<Date>>> {
     return this.groups.list(query);
   }
 
   @Get('running')
-  @Shared()
+  @Cached()
   @ApiOperation({ summary: 'List the running jobs of both lanes, longest-running first' })
-  @ApiOkResponse({ type: ListOf(dto.RunningJobDto), example: whole([dto.RUNNING_EXAMPLE]) })
+  @ApiOkResponse({ type: ListOf(dto.RunningJobDto), example: singlePage([dto.RUNNING_EXAMPLE]) })
   async runs(
     @AdminQuery(dto.RunningQueryDto) query: dto.RunningQueryDto,
   ): Promise<Api.List<Api.RunningJob<Date, Types.ObjectId>>> {
@@ -79,19 +79,19 @@ export class JobsOverviewController {
 
 @AdminApi({ path: 'search', tag: 'jobs' })
 export class SearchController {
-  constructor(@Inject(Search) private readonly search: Search) {}
+  constructor(@Inject(JobSearch) private readonly search: JobSearch) {}
 
   @Get()
   @ApiOperation({ summary: 'Find jobs by id, key, dedupe key, trace id or code' })
   @ApiOkResponse({ type: dto.FoundDto, example: dto.FOUND_EXAMPLE })
-  async find(@AdminQuery(dto.SearchDto) { q }: dto.SearchDto): Promise<Api.Found<Date, Types.ObjectId>> {
+  async find(@AdminQuery(dto.SearchDto) { q }: dto.SearchDto): Promise<Api.SearchResult<Date, Types.ObjectId>> {
     return this.search.find(q);
   }
 }
 
 @AdminApi({ path: 'stats', tag: 'jobs' })
 export class HistoryController {
-  constructor(@Inject(Recent) private readonly historyReader: Recent) {}
+  constructor(@Inject(HistoryReader) private readonly historyReader: HistoryReader) {}
 
   @Get('history')
   @ApiOperation({

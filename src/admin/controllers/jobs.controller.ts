@@ -4,9 +4,9 @@ import { ApiAcceptedResponse, ApiOkResponse, ApiOperation } from '@nestjs/swagge
 import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
-import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
+import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
-import { Needs } from '../http/role.js';
+import { RequiresRole } from '../http/role.js';
 import { ReasonDto } from '../http/reason.dto.js';
 import {
   CancelledDto,
@@ -21,7 +21,7 @@ import {
 } from '../dto/jobs.dto.js';
 import { JobsAdminService } from '../services/jobs/jobs_admin.service.js';
 import { JobsReader } from '../services/jobs/jobs_reader.service.js';
-import { Shared } from './response_cache.js';
+import { Cached } from './response_cache.js';
 import { WaitReasons } from '../services/jobs/wait_reasons.service.js';
 
 const NO_SUCH_JOB = 'No job has this id';
@@ -36,7 +36,7 @@ export class JobsController {
   ) {}
 
   @Get()
-  @Shared()
+  @Cached()
   @ApiOperation({
     summary:
       'List jobs, newest first (dead jobs by `closed_at`). With `key`, waiting jobs come first, in run order. The waiting jobs of a `target` are sorted by key or priority',
@@ -54,18 +54,18 @@ export class JobsController {
   @Get(':id')
   @ApiOperation({ summary: 'Get a job with its redacted payload, headers, progress and run history' })
   @ApiOkResponse({ type: JobDetailDto, example: { ...JOB_EXAMPLE, payload: { delivery_no: 'DO-0001' }, history: [] } })
-  @ApiUnknown(NO_SUCH_JOB)
+  @ApiNotFound(NO_SUCH_JOB)
   async detail(@Id() id: string): Promise<Api.JobDetail<Date, Types.ObjectId>> {
     return this.reader.detail(id);
   }
 
   @Post(':id/run_now')
   @HttpCode(200)
-  @Needs('operate')
+  @RequiresRole('operate')
   @ApiOperation({ summary: 'Run a waiting job now. The job cannot overtake an earlier job with the same key' })
   @ApiOkResponse({ type: JobDto, example: { ...JOB_EXAMPLE, status: 'PENDING', wait_reason: 'due' } })
-  @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost(
+  @ApiNotFound(NO_SUCH_JOB)
+  @ApiConflict(
     'The job is not waiting (`invalid_status`), or an earlier job with the same key must run first (`behind_key`)',
   )
   async runNow(
@@ -73,17 +73,17 @@ export class JobsController {
     @AdminBody(ReasonDto) { reason }: ReasonDto,
     @AdminActor() actor: string,
   ): Promise<Api.Job<Date, Types.ObjectId>> {
-    const [job] = await this.reasons.mark([await this.service.runNow({ id, actor, reason })]);
+    const [job] = await this.reasons.annotate([await this.service.runNow({ id, actor, reason })]);
     return job!;
   }
 
   @Post(':id/retry')
   @HttpCode(200)
-  @Needs('operate')
+  @RequiresRole('operate')
   @ApiOperation({ summary: 'Retry a dead job and reset its attempts' })
   @ApiOkResponse({ type: JobDto, example: { ...JOB_EXAMPLE, status: 'PENDING', attempts: 0 } })
-  @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost('The job is not DEAD (`invalid_status`), or became DEAD again after `closed_at` (`died_again`)')
+  @ApiNotFound(NO_SUCH_JOB)
+  @ApiConflict('The job is not DEAD (`invalid_status`), or became DEAD again after `closed_at` (`died_again`)')
   async retry(
     @Id() id: string,
     @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
@@ -94,11 +94,11 @@ export class JobsController {
 
   @Post(':id/skip')
   @HttpCode(200)
-  @Needs('admin')
+  @RequiresRole('admin')
   @ApiOperation({ summary: 'Skip a dead job. This deletes the job' })
   @ApiOkResponse({ type: SkippedDto, description: 'The job was deleted', example: { _id: JOB_ID, skipped: true } })
-  @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost('The job is not DEAD (`invalid_status`), or became DEAD again after `closed_at` (`died_again`)')
+  @ApiNotFound(NO_SUCH_JOB)
+  @ApiConflict('The job is not DEAD (`invalid_status`), or became DEAD again after `closed_at` (`died_again`)')
   async skip(
     @Id() id: string,
     @AdminBody(DeadJobBody) { reason, closed_at }: DeadJobBody,
@@ -109,7 +109,7 @@ export class JobsController {
 
   @Post(':id/cancel')
   @HttpCode(200)
-  @Needs('admin')
+  @RequiresRole('admin')
   @ApiOperation({
     summary: 'Cancel a job. A waiting job is deleted immediately; a running job is aborted, then deleted',
   })
@@ -123,8 +123,8 @@ export class JobsController {
     description: 'The job is running, and cancellation has been requested',
     example: { _id: JOB_ID, cancelled: true, state: 'cancel_requested' },
   })
-  @ApiUnknown(NO_SUCH_JOB)
-  @ApiLost('The job is neither waiting nor running (`invalid_status`), or is being sent right now (`in_flight`)')
+  @ApiNotFound(NO_SUCH_JOB)
+  @ApiConflict('The job is neither waiting nor running (`invalid_status`), or is being sent right now (`in_flight`)')
   async cancel(
     @Id() id: string,
     @AdminBody(ReasonDto) { reason }: ReasonDto,

@@ -8,7 +8,7 @@ import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { AdminBody } from '../http/input.js';
-import { Needs } from '../http/role.js';
+import { RequiresRole } from '../http/role.js';
 import { BulkAnswerDto, BulkCancelAnswerDto, BulkCancelDto, BulkDto, BulkRetryDto } from '../dto/jobs_bulk.dto.js';
 import { JobsBulkCancel } from '../services/jobs/jobs_bulk_cancel.service.js';
 import { JobsBulkService } from '../services/jobs/jobs_bulk.service.js';
@@ -25,7 +25,7 @@ export class JobsBulkController {
 
   @Post('retry')
   @HttpCode(200)
-  @Needs('admin')
+  @RequiresRole('admin')
   @ApiOperation({
     summary: 'Retry dead jobs, up to a limit per request. By default, excludes jobs that may have been delivered',
   })
@@ -39,7 +39,7 @@ export class JobsBulkController {
 
   @Post('skip')
   @HttpCode(200)
-  @Needs('admin')
+  @RequiresRole('admin')
   @ApiOperation({ summary: 'Skip (delete) dead jobs, up to a limit per request. Repeat the request while jobs remain' })
   @ApiOkResponse({ type: BulkAnswerDto, example: EXAMPLE })
   async skip(@AdminBody(BulkDto) body: BulkDto, @AdminActor() actor: string): Promise<Api.DeadJobsBulkResult<Date>> {
@@ -48,7 +48,7 @@ export class JobsBulkController {
 
   @Post('cancel')
   @HttpCode(200)
-  @Needs('admin')
+  @RequiresRole('admin')
   @ApiOperation({
     summary: 'Cancel the waiting jobs of a target, up to a limit per request. Running jobs are not affected',
   })

@@ -19,7 +19,7 @@ import { HttpAdapterHost } from '@nestjs/core';
 import { ApiHeader } from '@nestjs/swagger';
 import { from, lastValueFrom, type Observable } from 'rxjs';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { Pulse } from '../services/status/change_feed.service.js';
+import { ChangeFeed } from '../services/status/change_feed.service.js';
 
 interface CachePolicy {
   readonly fresh_ms: number;
@@ -52,13 +52,13 @@ interface HttpRequest {
 }
 
 @Injectable()
-export class SharedAnswers implements NestInterceptor {
+export class ResponseCache implements NestInterceptor {
   /** Keyed by URL path and query string. The oldest entry comes first. */
   private readonly entries = new Map<string, CacheEntry>();
 
   constructor(
     @Inject(CLOCK) private readonly clock: Clock,
-    @Inject(Pulse) private readonly changeFeed: Pulse,
+    @Inject(ChangeFeed) private readonly changeFeed: ChangeFeed,
     @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
   ) {}
 
@@ -108,10 +108,10 @@ function maxAgeOf({ 'cache-control': cacheControl = '' }: HttpRequest['headers']
 }
 
 /** Enables the response cache on an expensive GET route. The response must not depend on the caller. */
-export const Shared = (policy: CachePolicy = { fresh_ms: FRESH_MS }): MethodDecorator =>
+export const Cached = (policy: CachePolicy = { fresh_ms: FRESH_MS }): MethodDecorator =>
   applyDecorators(
     SetMetadata(POLICY_METADATA, policy),
-    UseInterceptors(SharedAnswers),
+    UseInterceptors(ResponseCache),
     ApiHeader({
       name: 'Cache-Control',
       required: false,

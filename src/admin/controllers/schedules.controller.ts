@@ -5,12 +5,12 @@ import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import { notFound } from '../http/error.js';
 import { AdminActor } from '../http/actor.js';
-import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
+import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
-import { ListOf, pageOf, whole } from '../http/list.dto.js';
+import { ListOf, pageOf, singlePage } from '../http/list.dto.js';
 import { invalidCursor, TargetPagingDto } from '../http/paging.dto.js';
 import { ReasonDto } from '../http/reason.dto.js';
-import { Needs } from '../http/role.js';
+import { RequiresRole } from '../http/role.js';
 import { CronOverrideBody, PREVIEW_EXAMPLE, PreviewBody, PreviewQuery } from '../dto/schedules.dto.js';
 import { RUN_NOW_EXAMPLE, RunNowBody, SCHEDULE_EXAMPLE, ScheduleBody, ScheduleRunsBody } from '../dto/schedules.dto.js';
 import { SchedulesAdmin } from '../services/schedules_admin.service.js';
@@ -18,7 +18,7 @@ import { SchedulesAdmin } from '../services/schedules_admin.service.js';
 const CODE = { description: 'Code of the schedule', example: 'nightly_report' };
 const NO_SUCH_SCHEDULE = 'No schedule has this code';
 const ApiScheduleConflict = (): MethodDecorator =>
-  ApiLost('Concurrent changes to the schedule kept conflicting; try again', 'conflict');
+  ApiConflict('Concurrent changes to the schedule kept conflicting; try again', 'conflict');
 
 @AdminApi({ path: 'schedules', tag: 'schedules' })
 export class SchedulesController {
@@ -33,13 +33,13 @@ export class SchedulesController {
   @ApiOperation({
     summary: 'List the declared schedules or, with `target`, the dynamic schedules of that target. Sorted by code',
   })
-  @ApiOkResponse({ type: ListOf(ScheduleBody), example: whole([SCHEDULE_EXAMPLE]) })
-  @ApiUnknown('This application does not import SchedulesModule')
+  @ApiOkResponse({ type: ListOf(ScheduleBody), example: singlePage([SCHEDULE_EXAMPLE]) })
+  @ApiNotFound('This application does not import SchedulesModule')
   async list(
     @AdminQuery(TargetPagingDto) { target, cursor, limit }: TargetPagingDto,
   ): Promise<Api.List<Api.Schedule<Date, Types.ObjectId>>> {
-    if (target === undefined) return whole(await this.admin.list());
-    const data = await this.admin.listOf(target, { after: cursor && decodeScheduleCursor(cursor, target), limit });
+    if (target === undefined) return singlePage(await this.admin.list());
+    const data = await this.admin.listDynamic(target, { after: cursor && decodeScheduleCursor(cursor, target), limit });
     const last = data.length === limit ? data.at(-1) : undefined;
     return pageOf(data, last && Buffer.from(last.code).toString('base64url'));
   }
@@ -47,9 +47,9 @@ export class SchedulesController {
   @Get(':code')
   @ApiOperation({ summary: 'Get a declared or dynamic schedule' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiNotFound(NO_SUCH_SCHEDULE)
   one(@AdminParam('code', CODE) code: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
-    return this.admin.one(code);
+    return this.admin.get(code);
   }
 
   @Get(':code/runs')
@@ -57,17 +57,17 @@ export class SchedulesController {
     summary: 'Get the results of recent slots, the time of the last success, and who disabled the schedule',
   })
   @ApiOkResponse({ type: ScheduleRunsBody, example: { code: SCHEDULE_EXAMPLE.code, data: SCHEDULE_EXAMPLE.runs } })
-  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiNotFound(NO_SUCH_SCHEDULE)
   runs(@AdminParam('code', CODE) code: string): Promise<Api.ScheduleRuns<Date>> {
     return this.admin.runs(code);
   }
 
   @Post(':code/enable')
-  @Needs('operate')
+  @RequiresRole('operate')
   @HttpCode(200)
   @ApiOperation({ summary: 'Enable a schedule. It continues with the next slot; missed slots do not run' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiNotFound(NO_SUCH_SCHEDULE)
   @ApiScheduleConflict()
   enable(
     @AdminParam('code', CODE) code: string,
@@ -78,11 +78,11 @@ export class SchedulesController {
   }
 
   @Post(':code/disable')
-  @Needs('operate')
+  @RequiresRole('operate')
   @HttpCode(200)
   @ApiOperation({ summary: 'Disable a schedule. A slot that is already enqueued still runs' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiNotFound(NO_SUCH_SCHEDULE)
   @ApiScheduleConflict()
   disable(
     @AdminParam('code', CODE) code: string,
@@ -93,10 +93,10 @@ export class SchedulesController {
   }
 
   @Put(':code/cron_override')
-  @Needs('admin')
+  @RequiresRole('admin')
   @ApiOperation({ summary: 'Override the cron expression of a schedule' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiNotFound(NO_SUCH_SCHEDULE)
   @ApiScheduleConflict()
   override(
     @AdminParam('code', CODE) code: string,
@@ -107,10 +107,10 @@ export class SchedulesController {
   }
 
   @Delete(':code/cron_override')
-  @Needs('admin')
+  @RequiresRole('admin')
   @ApiOperation({ summary: 'Clear the override and restore the original cron expression' })
   @ApiOkResponse({ type: ScheduleBody, example: SCHEDULE_EXAMPLE })
-  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiNotFound(NO_SUCH_SCHEDULE)
   @ApiScheduleConflict()
   clearOverride(
     @AdminParam('code', CODE) code: string,
@@ -121,12 +121,12 @@ export class SchedulesController {
   }
 
   @Post(':code/run_now')
-  @Needs('operate')
+  @RequiresRole('operate')
   @HttpCode(200)
   @ApiOperation({ summary: 'Run a schedule now, in addition to its regular slots' })
   @ApiOkResponse({ type: RunNowBody, example: RUN_NOW_EXAMPLE })
-  @ApiUnknown('No live pod declares a schedule with this code')
-  @ApiLost(
+  @ApiNotFound('No live pod declares a schedule with this code')
+  @ApiConflict(
     'This pod has not registered the target of this dynamic schedule. Send the request to a pod that the message lists',
     'other_pod',
   )
@@ -141,7 +141,7 @@ export class SchedulesController {
   @Get(':code/preview')
   @ApiOperation({ summary: 'Preview the next slots of a schedule' })
   @ApiOkResponse({ type: PreviewBody, example: PREVIEW_EXAMPLE })
-  @ApiUnknown(NO_SUCH_SCHEDULE)
+  @ApiNotFound(NO_SUCH_SCHEDULE)
   preview(
     @AdminParam('code', CODE) code: string,
     @AdminQuery(PreviewQuery) { count }: PreviewQuery,

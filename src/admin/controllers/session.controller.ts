@@ -13,8 +13,8 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOB_ID } from '../dto/jobs.dto.js';
 import { OVERVIEW_EXAMPLE, OverviewDto } from '../dto/overview.dto.js';
 import { OverviewReader } from '../services/status/overview.service.js';
-import { Pulse, type PulseEvent } from '../services/status/change_feed.service.js';
-import { Shared } from './response_cache.js';
+import { ChangeFeed, type ChangeFeedEvent } from '../services/status/change_feed.service.js';
+import { Cached } from './response_cache.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';
 
@@ -33,7 +33,7 @@ export class MeDto implements Api.Me<Date> {
   at: Date;
 }
 
-export class PulseDto implements Api.Pulse<Date> {
+export class PulseDto implements Api.ChangeNotification<Date> {
   @ApiProperty({ type: Date })
   at: Date;
 
@@ -69,7 +69,7 @@ export class OverviewController {
 
   @Get()
   // With these cache lifetimes, an open console costs about one database command per second.
-  @Shared({ fresh_ms: 5_000, idle_ms: 15_000 })
+  @Cached({ fresh_ms: 5_000, idle_ms: 15_000 })
   @ApiOperation({ summary: 'Get the current issues and a summary of targets, pods and partitions' })
   @ApiOkResponse({ type: OverviewDto, example: OVERVIEW_EXAMPLE })
   async now(): Promise<Api.Overview<Date>> {
@@ -79,13 +79,13 @@ export class OverviewController {
 
 @AdminApi({ path: 'events', tag: 'session' })
 export class EventsController {
-  constructor(@Inject(Pulse) private readonly changeFeed: Pulse) {}
+  constructor(@Inject(ChangeFeed) private readonly changeFeed: ChangeFeed) {}
 
   @Sse()
   @ApiOperation({ summary: 'Stream change notifications as server-sent `pulse` events, at most one per second' })
   @ApiProduces('text/event-stream')
   @ApiOkResponse({ type: PulseDto, example: { at: TIME, jobs: JOB_ID, dead: TIME, changes: JOB_ID } })
-  events(): Observable<PulseEvent> {
+  events(): Observable<ChangeFeedEvent> {
     return this.changeFeed.watch();
   }
 }

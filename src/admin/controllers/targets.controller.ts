@@ -3,12 +3,12 @@ import { Get, HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
-import { AdminApi, ApiLost, ApiUnknown } from '../http/admin_api.decorator.js';
+import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam } from '../http/input.js';
-import { ListOf, whole } from '../http/list.dto.js';
+import { ListOf, singlePage } from '../http/list.dto.js';
 import { RequiredReasonDto } from '../http/reason.dto.js';
-import { Needs } from '../http/role.js';
-import { Shared } from './response_cache.js';
+import { RequiresRole } from '../http/role.js';
+import { Cached } from './response_cache.js';
 import { ResumeBody, TARGET_DETAIL_EXAMPLE, TARGET_EXAMPLE, TargetDetailDto, TargetDto } from '../dto/targets.dto.js';
 import { TargetDetails } from '../services/status/target_detail.service.js';
 import { TargetStates } from '../services/status/target_states.service.js';
@@ -24,29 +24,29 @@ export class TargetsController {
   ) {}
 
   @Get()
-  @Shared()
+  @Cached()
   @ApiOperation({ summary: 'List targets with their pause state and job counts' })
-  @ApiOkResponse({ type: ListOf(TargetDto), example: whole([TARGET_EXAMPLE]) })
+  @ApiOkResponse({ type: ListOf(TargetDto), example: singlePage([TARGET_EXAMPLE]) })
   async list(): Promise<Api.List<Api.Target<Date>>> {
-    return whole(await this.targets.list());
+    return singlePage(await this.targets.list());
   }
 
   @Get(':name')
-  @Shared()
+  @Cached()
   @ApiOperation({ summary: 'Get a target with its state, settings, pods, wait reasons and totals for the last hour' })
   @ApiOkResponse({ type: TargetDetailDto, example: TARGET_DETAIL_EXAMPLE })
-  @ApiUnknown(NO_SUCH_TARGET)
+  @ApiNotFound(NO_SUCH_TARGET)
   async detail(@Name() target: string): Promise<Api.TargetDetail<Date>> {
-    return this.details.of(target);
+    return this.details.read(target);
   }
 
   @Post(':name/pause')
-  @Needs('operate')
+  @RequiresRole('operate')
   @HttpCode(200)
   @ApiOperation({ summary: 'Pause a target until it is resumed. Its jobs wait without using attempts' })
   @ApiOkResponse({ type: TargetDto, example: TARGET_EXAMPLE })
-  @ApiUnknown(NO_SUCH_TARGET)
-  @ApiLost('An admin has already paused the target')
+  @ApiNotFound(NO_SUCH_TARGET)
+  @ApiConflict('An admin has already paused the target')
   async pause(
     @Name() target: string,
     @AdminBody(RequiredReasonDto) { reason }: RequiredReasonDto,
@@ -56,12 +56,12 @@ export class TargetsController {
   }
 
   @Post(':name/resume')
-  @Needs('operate')
+  @RequiresRole('operate')
   @HttpCode(200)
   @ApiOperation({ summary: 'Resume a target after an admin pause or an automatic pause' })
   @ApiOkResponse({ type: TargetDto, example: { ...TARGET_EXAMPLE, state: 'open', reason: 'maintenance is over' } })
-  @ApiUnknown(NO_SUCH_TARGET)
-  @ApiLost('The target is not paused, or was paused again after `since`. The message says by whom and why')
+  @ApiNotFound(NO_SUCH_TARGET)
+  @ApiConflict('The target is not paused, or was paused again after `since`. The message says by whom and why')
   async resume(
     @Name() target: string,
     @AdminBody(ResumeBody) { reason, since }: ResumeBody,

@@ -135,7 +135,7 @@ export class AuditedJobDto implements Api.AuditedJob<Date> {
   last_error?: string;
 }
 
-export class AuditRowDto implements Api.AuditRow<Date> {
+export class AuditRowDto implements Api.AuditEntry<Date> {
   @ApiProperty({ type: String, example: JOB_ID })
   _id: string;
 

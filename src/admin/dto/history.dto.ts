@@ -3,7 +3,7 @@ import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsIn, IsOptional } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
-import { HISTORY_BOUNDS_MS, nothing } from '../../jobs/policy/history.js';
+import { HISTORY_BOUNDS_MS, emptyHistoryCounts } from '../../jobs/policy/history.js';
 import type { HistoryStep } from '../../jobs/store/jobs.schema.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';
@@ -105,5 +105,5 @@ export const HISTORY_EXAMPLE = {
   from: TIME,
   to: TIME,
   bounds_ms: HISTORY_BOUNDS_MS,
-  data: [{ at: TIME, ...nothing(), enqueued: 48, succeeded: 47, failed: { answered: 1 } }],
+  data: [{ at: TIME, ...emptyHistoryCounts(), enqueued: 48, succeeded: 47, failed: { answered: 1 } }],
 };

@@ -186,7 +186,7 @@ export class FoundJobDto extends JobDto implements Api.FoundJob<Date> {
   found_by: (typeof FOUND_BY)[number];
 }
 
-export class FoundDto implements Api.Found<Date> {
+export class FoundDto implements Api.SearchResult<Date> {
   @ApiProperty({ type: [FoundJobDto], description: 'Newest first' })
   data: FoundJobDto[];
 

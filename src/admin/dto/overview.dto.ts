@@ -7,7 +7,7 @@ import { TotalsDto } from './targets.dto.js';
 const TIME = '2026-01-31T08:00:00.000Z';
 const POD = 'host-1:4242:1b9d6bcd';
 const TARGET = 'kafka:delivery-orders-retail';
-const KINDS: readonly Api.Matter['kind'][] = [
+const KINDS: readonly Api.Issue['kind'][] = [
   'no_pods',
   'unserved',
   'dead_jobs',
@@ -25,7 +25,7 @@ const KINDS: readonly Api.Matter['kind'][] = [
 /** An issue on the overview. `kind` determines which of the optional fields are set. */
 export class MatterDto {
   @ApiProperty({ enum: KINDS, enumName: 'MatterKind', example: 'dead_jobs' })
-  kind: Api.Matter['kind'];
+  kind: Api.Issue['kind'];
 
   @ApiPropertyOptional({ type: String, example: TARGET })
   target?: string;
@@ -110,7 +110,7 @@ export class TargetGlanceDto implements Api.TargetSummary<Date> {
   oldest_due_at?: Date;
 }
 
-export class PodGlanceDto implements Api.Pod<Date> {
+export class PodGlanceDto implements Api.PodSummary<Date> {
   @ApiProperty({ type: String, example: POD })
   pod: string;
 
@@ -151,10 +151,10 @@ export class OverviewDto implements Api.Overview<Date> {
   at: Date;
 
   @ApiProperty({ type: [MatterDto], description: 'Issues that need attention, most urgent first' })
-  needs: Api.Matter<Date>[];
+  needs: Api.Issue<Date>[];
 
   @ApiProperty({ type: [MatterDto], description: 'Issues that the engine handles automatically' })
-  handled: Api.Matter<Date>[];
+  handled: Api.Issue<Date>[];
 
   @ApiProperty({ type: [TargetGlanceDto] })
   targets: TargetGlanceDto[];

@@ -8,12 +8,12 @@ import type { OnModuleInit, Type } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { BootError, errorText } from '../../common/errors.js';
-import { say } from '../../common/host_log.js';
+import { safeLog } from '../../common/host_log.js';
 import { rememberActor } from './actor.js';
 import { adminError } from './error.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
 import { isRead } from './request.guard.js';
-import { ADMIN_ROLES, mayDo, neededRole, rememberRole } from './role.js';
+import { ADMIN_ROLES, satisfiesRole, requiredRoleOf, rememberRole } from './role.js';
 
 const NO_GUARDS =
   'admin API: no guard is configured, so every admin route returns 403. Configure one: ' +
@@ -30,7 +30,7 @@ export class AdminGuard implements CanActivate, OnModuleInit {
 
   async onModuleInit(): Promise<void> {
     this.guards = await Promise.all(this.config.guards.map((guard) => this.resolve(guard)));
-    if (this.guards.length === 0) say('warn', NO_GUARDS);
+    if (this.guards.length === 0) safeLog('warn', NO_GUARDS);
   }
 
   async canActivate(context: ExecutionContext): Promise<boolean> {
@@ -49,8 +49,9 @@ export class AdminGuard implements CanActivate, OnModuleInit {
   private async checkRole(request: { method: string }, handler: object): Promise<void> {
     const role = this.config.role ? await this.config.role(request) : 'admin';
     if (role === undefined || !ADMIN_ROLES.includes(role)) throw forbidden('administrator access is required');
-    const required = neededRole(handler, isRead(request.method));
-    if (!mayDo(role, required)) throw forbidden(`this action requires the role ${required}, but your role is ${role}`);
+    const required = requiredRoleOf(handler, isRead(request.method));
+    if (!satisfiesRole(role, required))
+      throw forbidden(`this action requires the role ${required}, but your role is ${role}`);
     rememberRole(request, role);
   }
 

@@ -15,7 +15,7 @@ import {
 import { AdminErrorBody } from './error.dto.js';
 import { AdminErrorFilter } from './error.filter.js';
 import { AdminGuard } from './admin.guard.js';
-import { AdminPatience } from './database_timeout.js';
+import { DatabaseTimeoutInterceptor } from './database_timeout.js';
 import { AdminRequestGuard } from './request.guard.js';
 
 /**
@@ -29,7 +29,7 @@ export function AdminApi({ path, tag }: { path: string; tag: string }): ClassDec
   return applyDecorators(
     Controller({ path, version: '1' }),
     UseGuards(AdminRequestGuard, AdminGuard),
-    UseInterceptors(AdminPatience),
+    UseInterceptors(DatabaseTimeoutInterceptor),
     UseFilters(AdminErrorFilter),
     ApiTags(tag),
     ApiSecurity(ADMIN_SECURITY),
@@ -73,13 +73,13 @@ export function AdminApi({ path, tag }: { path: string; tag: string }): ClassDec
 }
 
 /** Documents a route's 404 response in OpenAPI. */
-export function ApiUnknown(description: string): MethodDecorator {
+export function ApiNotFound(description: string): MethodDecorator {
   const example = { statusCode: 404, code: 'not_found', message: ['no job has this id'] };
   return ApiNotFoundResponse({ type: AdminErrorBody, description, example });
 }
 
 /** Documents a route's 409 response in OpenAPI: the resource is in the wrong state or was changed concurrently. */
-export function ApiLost(description: string, code = 'invalid_status'): MethodDecorator {
+export function ApiConflict(description: string, code = 'invalid_status'): MethodDecorator {
   const example = { statusCode: 409, code, message: ['the resource is not in the expected state'] };
   return ApiConflictResponse({ type: AdminErrorBody, description, example });
 }

@@ -6,7 +6,7 @@ import type { ApplicationConfig } from '@nestjs/core';
 const VERSION = '1';
 
 /** Returns a path such as `/api/v1/sidelane`. */
-export function adminPlace(application: ApplicationConfig, path: string): string {
+export function adminBasePath(application: ApplicationConfig, path: string): string {
   const versioning = application.getVersioning();
   const version =
     versioning?.type === VersioningType.URI

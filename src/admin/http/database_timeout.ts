@@ -5,7 +5,7 @@
 import { Inject, Injectable, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import { Observable } from 'rxjs';
 import { CommitUnknownError, NoAnswerError } from '../../common/errors.js';
-import { answerTimers, type Timer } from '../../common/ports/clock.js';
+import { replyTimers, type Timer } from '../../common/ports/clock.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
 import { isRead } from './request.guard.js';
 
@@ -14,7 +14,7 @@ const PING_INTERVAL_MS = 1_500;
 const PING_TIMEOUT_MS = 2_000;
 
 @Injectable()
-export class AdminPatience implements NestInterceptor {
+export class DatabaseTimeoutInterceptor implements NestInterceptor {
   constructor(@Inject(ADMIN_HTTP) private readonly config: AdminHttpConfig) {}
 
   intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
@@ -60,7 +60,7 @@ class DatabaseWatchdog {
   }
 
   private scheduleCheck(): void {
-    this.timer = answerTimers.after(PING_INTERVAL_MS, () => this.check());
+    this.timer = replyTimers.after(PING_INTERVAL_MS, () => this.check());
   }
 
   private check(): void {
@@ -69,7 +69,7 @@ class DatabaseWatchdog {
       this.end();
       this.onUnavailable();
     };
-    this.timer = answerTimers.after(PING_TIMEOUT_MS, fail);
+    this.timer = replyTimers.after(PING_TIMEOUT_MS, fail);
     this.ping().then(() => {
       if (this.ended) return;
       this.timer?.cancel();

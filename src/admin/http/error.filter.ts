@@ -12,8 +12,8 @@ import {
   RowLockedError,
   stackOf,
 } from '../../common/errors.js';
-import { say } from '../../common/host_log.js';
-import { isDatabaseAway } from '../../common/mongo/unavailable.js';
+import { safeLog } from '../../common/host_log.js';
+import { isDatabaseUnavailable } from '../../common/mongo/unavailable.js';
 import { AdminError } from './error.js';
 import type { AdminErrorBody } from './error.dto.js';
 
@@ -43,13 +43,13 @@ export class AdminErrorFilter implements ExceptionFilter {
   constructor(@Inject(HttpAdapterHost) private readonly host: HttpAdapterHost) {}
 
   catch(error: unknown, context: ArgumentsHost): void {
-    this.answer(error, context.switchToHttp().getResponse());
+    this.respond(error, context.switchToHttp().getResponse());
   }
 
-  answer(error: unknown, response: unknown): void {
+  respond(error: unknown, response: unknown): void {
     const body = adminErrorBody(error);
     if (body.statusCode >= 500) {
-      say('error', `admin request failed: ${errorText(error)}`, stackOf(error));
+      safeLog('error', `admin request failed: ${errorText(error)}`, stackOf(error));
     }
     const { httpAdapter } = this.host;
     if (httpAdapter.isHeadersSent(response)) return httpAdapter.end(response) as void;
@@ -63,7 +63,7 @@ export function adminErrorBody(error: unknown): AdminErrorBody {
   // Do not report a plain failure: the admin would try again, and a repeated "run now" would run twice.
   if (error instanceof CommitUnknownError) return bodyOf(503, error.code, [COMMIT_UNKNOWN_MESSAGE]);
   if (error instanceof RowLockedError) return bodyOf(409, error.code, [error.message]);
-  if (isDatabaseAway(error)) return bodyOf(503, 'unavailable', [UNAVAILABLE_MESSAGE]);
+  if (isDatabaseUnavailable(error)) return bodyOf(503, 'unavailable', [UNAVAILABLE_MESSAGE]);
   if (error instanceof HttpException) {
     const status = error.getStatus();
     return status >= 500 ? internalErrorBody(status) : bodyOf(status, codeOf(status), messagesOf(error));

@@ -4,7 +4,7 @@ import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import type * as Api from '../contract/index.js';
 
 /** Returns a short list as a single page. */
-export const whole = <T>(data: T[]): Api.List<T> => ({ data, total: data.length, total_at_least: false });
+export const singlePage = <T>(data: T[]): Api.List<T> => ({ data, total: data.length, total_at_least: false });
 
 /** Returns one page of a list whose total is not counted. `total` is the length of the page. */
 export const pageOf = <T>(data: T[], next_cursor: string | undefined): Api.List<T> => ({

@@ -22,7 +22,7 @@ export class AdminRequestGuard implements CanActivate {
     const { method, headers } = http.getRequest<{ method: string; headers: Headers }>();
     const { httpAdapter } = this.host;
     for (const [name, value] of RESPONSE_HEADERS) httpAdapter.setHeader(http.getResponse(), name, value);
-    if (!isRead(method) && isForeign(headers, this.config.origins)) {
+    if (!isRead(method) && isUntrustedOrigin(headers, this.config.origins)) {
       throw adminError(
         403,
         'foreign_origin',
@@ -47,7 +47,7 @@ export const isRead = (method: string): boolean => method === 'GET' || method ==
 const JSON_TYPE = /^application\/json\s*(;|$)/i;
 
 /** Modern browsers send `Sec-Fetch-Site` and older ones `Origin`. Non-browser clients send neither and are allowed. */
-export function isForeign(headers: Headers, trusted: readonly string[]): boolean {
+export function isUntrustedOrigin(headers: Headers, trusted: readonly string[]): boolean {
   const origin = headerValue(headers['origin']);
   if (trusted.includes(origin)) return false;
   const site = headerValue(headers['sec-fetch-site']);

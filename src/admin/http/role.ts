@@ -17,15 +17,15 @@ export type AdminRole = (typeof ADMIN_ROLES)[number];
 const ROLE_METADATA = 'sidelane:role';
 
 /** Declares the minimum role for a route. Read-only routes can omit it. */
-export const Needs = (role: AdminRole): MethodDecorator =>
+export const RequiresRole = (role: AdminRole): MethodDecorator =>
   applyDecorators(SetMetadata(ROLE_METADATA, role), ApiExtension('x-role', role));
 
 /** If a route declares no role, reads require `view` and writes require `admin`. */
-export function neededRole(handler: object, isRead: boolean): AdminRole {
+export function requiredRoleOf(handler: object, isRead: boolean): AdminRole {
   return (Reflect.getMetadata(ROLE_METADATA, handler) as AdminRole | undefined) ?? (isRead ? 'view' : 'admin');
 }
 
-export const mayDo = (role: AdminRole, required: AdminRole): boolean =>
+export const satisfiesRole = (role: AdminRole, required: AdminRole): boolean =>
   ADMIN_ROLES.indexOf(role) >= ADMIN_ROLES.indexOf(required);
 
 const roles = new WeakMap<object, AdminRole>();

@@ -7,12 +7,12 @@ import { ApplicationConfig, HttpAdapterHost } from '@nestjs/core';
 import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
 import { AdminErrorFilter } from './error.filter.js';
 import { notFound } from './error.js';
-import { adminPlace } from './base_url.js';
+import { adminBasePath } from './base_url.js';
 
 type Next = (error?: unknown) => void;
 
 @Injectable()
-export class AdminEdges implements OnModuleInit {
+export class UnroutedErrorHandler implements OnModuleInit {
   constructor(
     @Inject(ADMIN_HTTP) private readonly config: AdminHttpConfig,
     @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
@@ -26,14 +26,14 @@ export class AdminEdges implements OnModuleInit {
     if (this.config.path === '' || httpAdapter?.getType() !== 'express') return;
     const filter = new AdminErrorFilter(this.host);
     const use = httpAdapter.use.bind(httpAdapter) as (path: string, handler: unknown) => void;
-    use(this.basePath(), (_: unknown, response: unknown) => filter.answer(notFound('no such admin route'), response));
+    use(this.basePath(), (_: unknown, response: unknown) => filter.respond(notFound('no such admin route'), response));
     // Express recognizes an error handler by its four parameters.
     use(this.basePath(), (error: unknown, _: unknown, response: unknown, _next: Next) =>
-      filter.answer(error, response),
+      filter.respond(error, response),
     );
   }
 
   private basePath(): string {
-    return adminPlace(this.application, this.config.path);
+    return adminBasePath(this.application, this.config.path);
   }
 }

@@ -2,7 +2,7 @@
 import type * as Api from '../contract/index.js';
 import { SUSPECT_CRASHES } from '../../jobs/policy/crashes.js';
 
-export interface Waiting {
+export interface RetryState {
   readonly attempts: number;
   readonly crashes: number;
   readonly run_at: Date;
@@ -11,7 +11,7 @@ export interface Waiting {
   readonly last_error?: string | undefined;
 }
 
-export interface Surroundings {
+export interface WaitContext {
   readonly now: Date;
   readonly served: boolean;
   readonly paused: boolean;
@@ -21,21 +21,31 @@ export interface Surroundings {
 }
 
 /** Returns the wait reason that applies regardless of a job's own state: no pod serves the target, or it is paused. */
-export function heldTogether({ served, paused }: Pick<Surroundings, 'served' | 'paused'>): Api.WaitReason | undefined {
+export function sharedWaitReason({
+  served,
+  paused,
+}: Pick<WaitContext, 'served' | 'paused'>): Api.WaitReason | undefined {
   if (!served) return 'no_owner';
   return paused ? 'target_paused' : undefined;
 }
 
-export function waitReason(job: Waiting, { now, served, paused, behind, full }: Surroundings): Api.WaitReason {
-  const shared = heldTogether({ served, paused });
+export function waitReason(job: RetryState, { now, served, paused, behind, full }: WaitContext): Api.WaitReason {
+  const shared = sharedWaitReason({ served, paused });
   if (shared) return shared;
   if (behind) return `behind_${behind}`;
-  if (job.next_run_at > now) return whyLater(job);
+  if (job.next_run_at > now) return delayReason(job);
   return full ? 'max_running' : 'due';
 }
 
 /** Returns the wait reason of a job that is first in its key but not due yet. */
-export function whyLater({ attempts, crashes, run_at, next_run_at, retried_at, last_error }: Waiting): Api.WaitReason {
+export function delayReason({
+  attempts,
+  crashes,
+  run_at,
+  next_run_at,
+  retried_at,
+  last_error,
+}: RetryState): Api.WaitReason {
   if (next_run_at <= run_at && !retried_at) return 'scheduled'; // a throttled bulk retry also sets `run_at`
   const failed = attempts > 0 || last_error !== undefined; // an unreachable target sets an error but uses no attempt
   // Suspected poison jobs are delayed to run one at a time, and a bulk retry can be throttled. Both count as `retry`.

@@ -11,7 +11,7 @@ import { listTargets } from '../../jobs/store/target_pause.store.js';
 
 const MAX_PODS = 1_000;
 
-export interface Scene {
+export interface ClusterSnapshot {
   readonly now: Date;
   /** Targets that are or were paused. */
   readonly pauses: readonly TargetDoc[];
@@ -25,14 +25,14 @@ export interface Scene {
 }
 
 @Injectable()
-export class SceneReader {
+export class ClusterSnapshotReader {
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  async read(): Promise<Scene> {
+  async read(): Promise<ClusterSnapshot> {
     const now = this.clock.now();
     const [pauses, pods, partitions] = await Promise.all([
       listTargets(this.collections),

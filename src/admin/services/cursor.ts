@@ -5,26 +5,26 @@
 import mongoose from 'mongoose';
 import { isPlainText, MAX_TEXT_CHARS } from '../http/field_validators.js';
 import { invalidCursor } from '../http/paging.dto.js';
-import type { KeyPlace, RowPlace } from '../store/blocked_keys.store.js';
+import type { KeyPosition, JobPosition } from '../store/blocked_keys.store.js';
 import { JobLane } from '../../jobs/jobs.types.js';
-import type { LanePlace } from '../../jobs/store/job_control.store.js';
-import { readPlace, writePlace } from '../../jobs/store/lane_place.js';
-import type { Place } from '../store/bounded_scan.store.js';
+import type { LanePosition } from '../../jobs/store/job_control.store.js';
+import { parseLanePosition, formatLanePosition } from '../../jobs/store/lane_place.js';
+import type { ScanPosition } from '../store/bounded_scan.store.js';
 
 /** The length of a scan cursor that contains only an `_id`. Job cursors (`encodeJobCursor`) are always longer. */
-export const PLACE_CHARS = 16;
+export const ID_CURSOR_CHARS = 16;
 
 /** Encodes the id (12 bytes), followed by `closed_at` (8 bytes) if the list is sorted by that field. */
-export function placeCursor({ _id, closed_at }: Place): string {
+export function encodeScanCursor({ _id, closed_at }: ScanPosition): string {
   const time = Buffer.alloc(closed_at ? 8 : 0);
   if (closed_at) time.writeBigInt64BE(BigInt(closed_at.getTime()));
   return Buffer.concat([Buffer.from(_id.toHexString(), 'hex'), time]).toString('base64url');
 }
 
 /** Rejects a cursor that was created for a different sort order than `by`. */
-export function readPlaceCursor(cursor: string | undefined, by?: 'closed_at'): Place | undefined {
+export function decodeScanCursor(cursor: string | undefined, by?: 'closed_at'): ScanPosition | undefined {
   if (cursor === undefined) return undefined;
-  if (!/^[\w-]+$/.test(cursor) || cursor.length !== (by ? 27 : PLACE_CHARS)) throw invalidCursor();
+  if (!/^[\w-]+$/.test(cursor) || cursor.length !== (by ? 27 : ID_CURSOR_CHARS)) throw invalidCursor();
   const bytes = Buffer.from(cursor, 'base64url');
   const _id = new mongoose.Types.ObjectId(bytes.subarray(0, 12).toString('hex'));
   if (!by) return { _id };
@@ -34,21 +34,22 @@ export function readPlaceCursor(cursor: string | undefined, by?: 'closed_at'): P
 }
 
 /** Encodes a position in a lane's list of waiting jobs. */
-export const laneCursor = (lane: JobLane, position: LanePlace): string => `${lane}-${writePlace(position)}`;
+export const encodeLaneCursor = (lane: JobLane, position: LanePosition): string =>
+  `${lane}-${formatLanePosition(position)}`;
 
-export function readLaneCursor(cursor: string | undefined): { lane: JobLane; after: LanePlace } | undefined {
+export function decodeLaneCursor(cursor: string | undefined): { lane: JobLane; after: LanePosition } | undefined {
   if (cursor === undefined) return undefined;
   const lane = Object.values(JobLane).find((each) => cursor.startsWith(`${each}-`));
-  const after = lane && readPlace(cursor.slice(lane.length + 1), lane);
+  const after = lane && parseLanePosition(cursor.slice(lane.length + 1), lane);
   if (!lane || !after) throw invalidCursor();
   return { lane, after };
 }
 
-export function keyCursor({ target, partition, order_key }: KeyPlace): string {
+export function encodeKeyCursor({ target, partition, order_key }: KeyPosition): string {
   return encodeParts([target, partition, order_key]);
 }
 
-export function readKeyCursor(cursor: string | undefined, expectedTarget?: string): KeyPlace | undefined {
+export function decodeKeyCursor(cursor: string | undefined, expectedTarget?: string): KeyPosition | undefined {
   if (cursor === undefined) return undefined;
   const [target, partition, order_key] = decodeParts(cursor);
   if (!isPlainText(target, MAX_TEXT_CHARS) || !isPlainText(order_key, MAX_TEXT_CHARS)) throw invalidCursor();
@@ -58,11 +59,11 @@ export function readKeyCursor(cursor: string | undefined, expectedTarget?: strin
   return { target, partition: partition as number, order_key };
 }
 
-export function rowCursor({ target, version, _id }: RowPlace): string {
+export function encodeJobCursor({ target, version, _id }: JobPosition): string {
   return encodeParts([target, version, _id.toHexString()]);
 }
 
-export function readRowCursor(cursor: string): RowPlace {
+export function decodeJobCursor(cursor: string): JobPosition {
   const [target, version, id] = decodeParts(cursor);
   if (!isPlainText(target, MAX_TEXT_CHARS) || typeof version !== 'number') throw invalidCursor();
   if (typeof id !== 'string' || !/^[0-9a-f]{24}$/.test(id)) throw invalidCursor();

@@ -17,12 +17,12 @@ import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedule
 import type { ScheduleDoc, SlotRunDoc } from '../../schedules/schedules.schema.js';
 import type { SchedulesService } from '../../schedules/schedules.service.js';
 import {
-  allDeclared,
+  listDeclaredSchedules,
   changeSchedule,
   findSchedule,
-  podsWith,
+  findPodsWithTarget,
   runningSince,
-  schedulesOf,
+  listDynamicSchedules,
 } from '../../schedules/schedules.store.js';
 import type { ScheduleChange, SchedulesCollections } from '../../schedules/schedules.store.js';
 import type { SchedulesTick } from '../../schedules/schedules_tick.js';
@@ -65,25 +65,25 @@ export class SchedulesAdmin {
 
   /** Lists only the declared schedules, because there can be a million dynamic ones. */
   async list(): Promise<Api.Schedule<Date, Types.ObjectId>[]> {
-    return this.views(await allDeclared(this.collections));
+    return this.views(await listDeclaredSchedules(this.collections));
   }
 
   /**
    * Lists the declared schedules for the overview. Omits the next slots, which take longer to compute than the query.
    */
-  async facts(): Promise<CheckedSchedule[]> {
-    return this.checkOwnership(await allDeclared(this.collections));
+  async listForOverview(): Promise<CheckedSchedule[]> {
+    return this.checkOwnership(await listDeclaredSchedules(this.collections));
   }
 
   /** Returns a page of the target's dynamic schedules, sorted by code. */
-  async listOf(
+  async listDynamic(
     target: string,
     page: { after: string | undefined; limit: number },
   ): Promise<Api.Schedule<Date, Types.ObjectId>[]> {
-    return this.views(await schedulesOf(this.collections, target, page));
+    return this.views(await listDynamicSchedules(this.collections, target, page));
   }
 
-  async one(code: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
+  async get(code: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.view(await this.require(code));
   }
 
@@ -141,7 +141,7 @@ export class SchedulesAdmin {
 
   async runNow(code: string, actor: string, reason?: string): Promise<Api.ManualRun<Date>> {
     const schedule = await findSchedule(this.collections, code);
-    const known = schedule && (await this.ownership.known([schedule.target])).size > 0;
+    const known = schedule && (await this.ownership.filterRegistered([schedule.target])).size > 0;
     if (!known) throw notFound(`no live pod declares ${code}`);
     if (schedule.name !== undefined && !this.schedules.ticked().includes(schedule.target))
       throw await this.otherPodError(schedule.target);
@@ -154,7 +154,7 @@ export class SchedulesAdmin {
 
   private async otherPodError(target: string): Promise<AdminError> {
     const since = new Date(this.clock.now().getTime() - this.config.lease.worker_ttl_ms);
-    const pods = await podsWith(this.collections, target, since);
+    const pods = await findPodsWithTarget(this.collections, target, since);
     const names = pods.slice(0, MAX_LISTED_PODS).join(', ');
     return adminError(
       409,
@@ -224,7 +224,7 @@ export class SchedulesAdmin {
   }
 
   private async checkOwnership(docs: readonly ScheduleDoc[]): Promise<CheckedSchedule[]> {
-    const known = await this.ownership.known(docs.map(({ target }) => target));
+    const known = await this.ownership.filterRegistered(docs.map(({ target }) => target));
     return docs.map((schedule) => ({
       ...schedule,
       runs: sortBySlot(schedule.runs),

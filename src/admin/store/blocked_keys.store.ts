@@ -10,7 +10,7 @@ import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
 /** The fields needed to determine why a job is waiting. */
-export const WAITING = {
+export const WAIT_REASON_FIELDS = {
   _id: 1,
   target: 1,
   code: 1,
@@ -25,9 +25,9 @@ export const WAITING = {
   retried_at: 1,
   last_error: 1,
 } as const;
-export type WaitingRow = Pick<JobDoc, keyof typeof WAITING>;
+export type WaitingKeyJob = Pick<JobDoc, keyof typeof WAIT_REASON_FIELDS>;
 
-export interface OneKey {
+export interface KeyFilter {
   readonly key: string;
   readonly partition: number;
   /** The targets that may have jobs with this key. Each costs one index seek. */
@@ -35,25 +35,29 @@ export interface OneKey {
   readonly code?: string | undefined;
 }
 
-export type RowPlace = Pick<JobDoc, 'target' | 'version' | '_id'>;
+export type JobPosition = Pick<JobDoc, 'target' | 'version' | '_id'>;
 
 /** Lists the waiting jobs of one key, sorted by target and then in run order. */
-export async function listWaitingOf(
+export async function listWaitingByKey(
   { jobs }: JobsCollections,
-  key: OneKey,
-  { after, skip, limit }: { after?: RowPlace | undefined; skip: number; limit: number },
+  key: KeyFilter,
+  { after, skip, limit }: { after?: JobPosition | undefined; skip: number; limit: number },
 ): Promise<ListedJob[]> {
   const sort = { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 } as const;
   const options = { projection: LISTED, sort, skip, ...oneBatch(limit), hint: 'in_order' };
   return jobs.find<ListedJob>({ ...waitingFilter(key), ...(after && afterFilter(after)) }, options).toArray();
 }
 
-export async function countWaitingOf({ jobs }: JobsCollections, key: OneKey, maxCount: number): Promise<Api.Count> {
+export async function countWaitingByKey(
+  { jobs }: JobsCollections,
+  key: KeyFilter,
+  maxCount: number,
+): Promise<Api.Count> {
   const count = await jobs.countDocuments(waitingFilter(key), { limit: maxCount + 1, hint: 'in_order' });
   return { count: Math.min(count, maxCount), at_least: count > maxCount };
 }
 
-function waitingFilter({ key, partition, targets, code }: OneKey): mongo.Filter<JobDoc> {
+function waitingFilter({ key, partition, targets, code }: KeyFilter): mongo.Filter<JobDoc> {
   const indexPrefix = { target: { $in: [...targets] }, partition: { $eq: partition }, order_key: { $eq: key } };
   return {
     status: 'PENDING',
@@ -64,13 +68,13 @@ function waitingFilter({ key, partition, targets, code }: OneKey): mongo.Filter<
   };
 }
 
-function afterFilter({ target, version, _id }: RowPlace): mongo.Filter<JobDoc> {
+function afterFilter({ target, version, _id }: JobPosition): mongo.Filter<JobDoc> {
   const sameTarget = [{ version: { $gt: version } }, { version, _id: { $gt: _id } }];
   return { $or: [{ target: { $gt: target } }, ...sameTarget.map((more) => ({ target: { $eq: target }, ...more }))] };
 }
 
 /** The last key that a scan has read. */
-export interface KeyPlace {
+export interface KeyPosition {
   readonly target: string;
   readonly partition: number;
   readonly order_key: string;
@@ -80,18 +84,18 @@ export interface KeyPlace {
  * Reads the jobs of the keys that follow `after`, in index order. `only` restricts the scan to one target. Takes up to
  * three queries, because the remaining keys span three index ranges.
  */
-export async function readKeysBehind(
+export async function readKeysAfter(
   { jobs }: JobsCollections,
-  { after, only, limit }: { after?: KeyPlace | undefined; only?: string | undefined; limit: number },
-): Promise<WaitingRow[]> {
-  const docs: WaitingRow[] = [];
+  { after, only, limit }: { after?: KeyPosition | undefined; only?: string | undefined; limit: number },
+): Promise<WaitingKeyJob[]> {
+  const docs: WaitingKeyJob[] = [];
   for (const range of rangesAfter(after, only)) {
     if (docs.length === limit) break;
     const found = await jobs
       .find(
         { status: 'PENDING', lane: 'fast', ...range },
         {
-          projection: WAITING,
+          projection: WAIT_REASON_FIELDS,
           sort: { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 },
           ...oneBatch(limit - docs.length),
           hint: 'in_order',
@@ -103,7 +107,7 @@ export async function readKeysBehind(
   return docs;
 }
 
-function rangesAfter(after: KeyPlace | undefined, only: string | undefined): mongo.Filter<JobDoc>[] {
+function rangesAfter(after: KeyPosition | undefined, only: string | undefined): mongo.Filter<JobDoc>[] {
   if (!after) return [{ target: only === undefined ? { $gt: '' } : { $eq: only } }];
   const { target, partition, order_key } = after;
   return [
@@ -116,7 +120,7 @@ function rangesAfter(after: KeyPlace | undefined, only: string | undefined): mon
 }
 
 /** Checks whether the target has a waiting fast-lane job that is not due yet. */
-export async function hasLaterRows(
+export async function hasJobsDueLater(
   { jobs }: JobsCollections,
   { target, partitions, now }: { target: string; partitions: readonly number[]; now: Date },
 ): Promise<boolean> {

@@ -9,9 +9,9 @@ import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
 /** A job's position in the sort order of a scan. */
-export type Place = Pick<JobDoc, '_id' | 'closed_at'>;
+export type ScanPosition = Pick<JobDoc, '_id' | 'closed_at'>;
 
-export interface Look {
+export interface BoundedScan {
   /** The conditions that the index named by `hint` covers. */
   readonly range: mongo.Filter<JobDoc>;
   readonly hint: string;
@@ -19,25 +19,25 @@ export interface Look {
   readonly by?: 'closed_at';
   readonly order: 1 | -1;
   /** The scan starts after this position. */
-  readonly after?: Place | undefined;
+  readonly after?: ScanPosition | undefined;
   /** The maximum number of jobs that one call examines. */
   readonly scan_limit: number;
   /** Excludes jobs that have all of these field values. */
   readonly without?: Readonly<Record<string, string>> | undefined;
 }
 
-export interface Found<T> {
+export interface ScanResult<T> {
   readonly docs: T[];
   /** The position where the scan stopped. Absent if it reached the end of the range. */
-  readonly scanned_to?: Place;
+  readonly scanned_to?: ScanPosition;
 }
 
-export async function findWithin<T extends Place>(
+export async function scanJobs<T extends ScanPosition>(
   { jobs }: JobsCollections,
-  scan: Look,
+  scan: BoundedScan,
   matching: mongo.Filter<JobDoc>,
   { skip = 0, limit, projection }: { skip?: number; limit: number; projection: mongo.BSON.Document },
-): Promise<Found<T>> {
+): Promise<ScanResult<T>> {
   const { hint, without } = scan;
   const hasUnindexedConditions = Object.keys(matching).length > 0 || without !== undefined;
   const found = hasUnindexedConditions
@@ -60,11 +60,11 @@ export async function findWithin<T extends Place>(
 /**
  * Counts the matches among the next `scan_limit` jobs. The same aggregation finds the position where the scan stopped.
  */
-export async function countWithin(
+export async function countInScan(
   { jobs }: JobsCollections,
-  scan: Look,
+  scan: BoundedScan,
   matching: mongo.Filter<JobDoc>,
-): Promise<{ count: number; scanned_to?: Place }> {
+): Promise<{ count: number; scanned_to?: ScanPosition }> {
   const { by, order, without } = scan;
   const conditions = [...asExpressions(matching), ...(without ? [{ $not: [{ $and: equalTo(without) }] }] : [])];
   const pipeline = [
@@ -79,7 +79,7 @@ export async function countWithin(
     },
   ];
   const [found] = await jobs
-    .aggregate<{ scanned: number; edge: Place; count: number }>(pipeline, { hint: scan.hint })
+    .aggregate<{ scanned: number; edge: ScanPosition; count: number }>(pipeline, { hint: scan.hint })
     .toArray();
   if (!found) return { count: 0 };
   return { count: found.count, ...(found.scanned === scan.scan_limit && { scanned_to: found.edge }) };
@@ -103,13 +103,13 @@ function asExpressions(matching: mongo.Filter<JobDoc>): object[] {
   });
 }
 
-function scanStages(scan: Look): object[] {
+function scanStages(scan: BoundedScan): object[] {
   return [{ $match: rangeOf(scan) }, { $sort: sortOf(scan) }, { $limit: scan.scan_limit }];
 }
 
-const sortOf = ({ by, order }: Look): Record<string, 1 | -1> => ({ ...(by && { [by]: order }), _id: order });
+const sortOf = ({ by, order }: BoundedScan): Record<string, 1 | -1> => ({ ...(by && { [by]: order }), _id: order });
 
-const positionOf = ({ _id, closed_at }: Place): Place => ({ _id, ...(closed_at && { closed_at }) });
+const positionOf = ({ _id, closed_at }: ScanPosition): ScanPosition => ({ _id, ...(closed_at && { closed_at }) });
 
 /** Returns the more restrictive of two `_id` bounds. A cursor may come from a list with a wider range. */
 function tighterBound(
@@ -121,7 +121,7 @@ function tighterBound(
   return a.toHexString() > b.toHexString() === (order === 1) ? a : b;
 }
 
-function rangeOf({ range, by, order, after }: Look): mongo.Filter<JobDoc> {
+function rangeOf({ range, by, order, after }: BoundedScan): mongo.Filter<JobDoc> {
   const operator = order === 1 ? '$gt' : '$lt';
   if (!by) {
     const idRange = range._id as { $gt?: Types.ObjectId; $lt?: Types.ObjectId } | undefined;
@@ -136,7 +136,7 @@ function rangeOf({ range, by, order, after }: Look): mongo.Filter<JobDoc> {
 }
 
 /** Finds the last job within the scan limit, if the range has that many jobs. The index covers this query. */
-async function findScanEnd(jobs: JobsCollections['jobs'], scan: Look): Promise<{ scanned_to?: Place }> {
+async function findScanEnd(jobs: JobsCollections['jobs'], scan: BoundedScan): Promise<{ scanned_to?: ScanPosition }> {
   const { by, hint } = scan;
   const options = {
     projection: { _id: 1, ...(by && { [by]: 1 }) },

@@ -5,11 +5,11 @@
  */
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
-import { revival } from '../../jobs/store/job_change.store.js';
-import { countWithin, findWithin, type Found, type Look, type Place } from './bounded_scan.store.js';
+import { buildRetryUpdate } from '../../jobs/store/job_change.store.js';
+import { countInScan, scanJobs, type ScanResult, type BoundedScan, type ScanPosition } from './bounded_scan.store.js';
 import { BY_ID, deleteJobs, filtersByTarget, updateJobs } from '../../jobs/store/by_target.store.js';
 import type { HostCollections, JobsCollections } from '../../jobs/store/collections.js';
-import { conditionsOf, within, type JobConditions } from '../../jobs/store/job_filter.store.js';
+import { conditionsOf, timeRangeFilter, type JobConditions } from '../../jobs/store/job_filter.store.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
 export interface DeadFilter extends Omit<JobConditions, 'status' | 'lane'> {
@@ -37,7 +37,7 @@ const BATCH_FIELDS = {
   closed_at: 1,
   start_before: 1,
 } as const;
-export type SliceRow = Pick<JobDoc, keyof typeof BATCH_FIELDS>;
+export type BulkJob = Pick<JobDoc, keyof typeof BATCH_FIELDS>;
 /** Identifies a dead job and, through `closed_at`, the particular failure that the caller read. */
 type DeadJobRef = Pick<JobDoc, '_id' | 'target' | 'closed_at'>;
 
@@ -45,23 +45,23 @@ type DeadJobRef = Pick<JobDoc, '_id' | 'target' | 'closed_at'>;
  * Reads the next batch of dead jobs, oldest failure first. Unindexed conditions are checked on at most `scan_limit`
  * jobs, so a short or empty batch can still have a `scanned_to` to continue from.
  */
-export async function readSlice(
+export async function readDeadBatch(
   collections: JobsCollections,
   filter: DeadFilter,
-  { after, limit, scan_limit }: { after?: Place | undefined; limit: number; scan_limit: number },
-): Promise<Found<SliceRow>> {
+  { after, limit, scan_limit }: { after?: ScanPosition | undefined; limit: number; scan_limit: number },
+): Promise<ScanResult<BulkJob>> {
   if (filter.ids) return readByIds(collections, filter, filter.ids, { after, limit });
   const { others, ...range } = planScan(filter);
   const scan = { ...range, order: 1, after, scan_limit } as const;
-  return findWithin<SliceRow>(collections, scan, others, { limit, projection: BATCH_FIELDS });
+  return scanJobs<BulkJob>(collections, scan, others, { limit, projection: BATCH_FIELDS });
 }
 
 async function readByIds(
   { jobs }: JobsCollections,
   filter: DeadFilter,
   ids: readonly Types.ObjectId[],
-  { after, limit }: { after?: Place | undefined; limit: number },
-): Promise<Found<SliceRow>> {
+  { after, limit }: { after?: ScanPosition | undefined; limit: number },
+): Promise<ScanResult<BulkJob>> {
   const conditions = { ...deadJobsFilter(filter), _id: { $in: [...ids], ...(after && { $gt: after._id }) } };
   const docs = await jobs
     .find(conditions, { projection: BATCH_FIELDS, sort: { _id: 1 }, ...oneBatch(limit) })
@@ -73,23 +73,23 @@ async function readByIds(
 export async function countDead(
   collections: JobsCollections,
   filter: DeadFilter,
-  { after, scan_limit }: { after?: Place | undefined; scan_limit: number },
-): Promise<{ count: number; scanned_to?: Place }> {
+  { after, scan_limit }: { after?: ScanPosition | undefined; scan_limit: number },
+): Promise<{ count: number; scanned_to?: ScanPosition }> {
   const { ids } = filter;
   if (ids)
     return { count: await collections.jobs.countDocuments({ ...deadJobsFilter(filter), _id: { $in: [...ids] } }) };
   const { others, ...range } = planScan(filter);
-  return countWithin(collections, { ...range, order: 1, after, scan_limit }, others);
+  return countInScan(collections, { ...range, order: 1, after, scan_limit }, others);
 }
 
 /** Makes dead jobs PENDING and returns their previous state. `dueAt` gives the due time for each index in `batch`. */
-export async function reviveSlice(
+export async function retryDeadBatch(
   session: ClientSession,
   collections: HostCollections,
   batch: readonly DeadJobRef[],
   now: Date,
   dueAt: (index: number) => Date = () => now,
-): Promise<SliceRow[]> {
+): Promise<BulkJob[]> {
   const docs = await findStillDead(session, collections, batch);
   const byDueTime = new Map<number, DeadJobRef[]>();
   batch.forEach((job, index) => {
@@ -97,19 +97,24 @@ export async function reviveSlice(
     byDueTime.set(at, [...(byDueTime.get(at) ?? []), job]);
   });
   for (const [at, group] of byDueTime) {
-    await updateJobs(collections.jobs, filtersByTarget(group, sameFailureFilter(group)), revival(now, new Date(at)), {
-      session,
-    });
+    await updateJobs(
+      collections.jobs,
+      filtersByTarget(group, sameFailureFilter(group)),
+      buildRetryUpdate(now, new Date(at)),
+      {
+        session,
+      },
+    );
   }
   return docs;
 }
 
 /** Deletes the jobs that are still DEAD and returns them. */
-export async function removeSlice(
+export async function removeDeadBatch(
   session: ClientSession,
   collections: HostCollections,
   batch: readonly DeadJobRef[],
-): Promise<SliceRow[]> {
+): Promise<BulkJob[]> {
   const docs = await findStillDead(session, collections, batch);
   await deleteJobs(collections.jobs, filtersByTarget(batch, sameFailureFilter(batch)), { session });
   return docs;
@@ -123,9 +128,12 @@ const WAITING_FIELDS = {
   created_at: 1,
   retried_at: 1,
 } as const;
-export type WaitingRow = Pick<JobDoc, keyof typeof WAITING_FIELDS>;
+export type WaitingBulkJob = Pick<JobDoc, keyof typeof WAITING_FIELDS>;
 
-export async function findWaiting({ jobs }: JobsCollections, ids: readonly Types.ObjectId[]): Promise<WaitingRow[]> {
+export async function findWaiting(
+  { jobs }: JobsCollections,
+  ids: readonly Types.ObjectId[],
+): Promise<WaitingBulkJob[]> {
   return jobs.find({ _id: { $in: [...ids] }, status: 'PENDING' }, { projection: WAITING_FIELDS }).toArray();
 }
 
@@ -134,7 +142,7 @@ export async function removeWaiting(
   session: ClientSession,
   { jobs }: HostCollections,
   ids: readonly Types.ObjectId[],
-): Promise<WaitingRow[]> {
+): Promise<WaitingBulkJob[]> {
   const waiting = { _id: { $in: [...ids] }, status: 'PENDING' } as const;
   const docs = await jobs.find(waiting, { session, projection: WAITING_FIELDS, sort: { _id: 1 } }).toArray();
   await deleteJobs(jobs, filtersByTarget(docs, { status: 'PENDING' }), { session });
@@ -160,21 +168,21 @@ function findStillDead(
   session: ClientSession,
   { jobs }: HostCollections,
   batch: readonly DeadJobRef[],
-): Promise<SliceRow[]> {
+): Promise<BulkJob[]> {
   return jobs
     .find(sameFailureFilter(batch), { session, projection: BATCH_FIELDS, sort: { _id: 1 }, ...BY_ID })
     .toArray();
 }
 
 /** Splits a filter into `range`, which the index `hint` covers in `closed_at` order, and the unindexed `others`. */
-function planScan({ target, from, to, ids: _, ...rest }: DeadFilter): Pick<Look, 'range' | 'hint' | 'by'> & {
+function planScan({ target, from, to, ids: _, ...rest }: DeadFilter): Pick<BoundedScan, 'range' | 'hint' | 'by'> & {
   others: mongo.Filter<JobDoc>;
 } {
-  const range = { ...conditionsOf({ status: 'DEAD', target }), closed_at: within(from, to)! };
+  const range = { ...conditionsOf({ status: 'DEAD', target }), closed_at: timeRangeFilter(from, to)! };
   const hint = target === undefined ? 'dead_by_time' : 'dead_by_target';
   return { range, hint, by: 'closed_at', others: conditionsOf(rest) };
 }
 
 function deadJobsFilter({ from, to, ids: _, ...rest }: DeadFilter): mongo.Filter<JobDoc> {
-  return { ...conditionsOf({ status: 'DEAD', ...rest }), closed_at: within(from, to)! };
+  return { ...conditionsOf({ status: 'DEAD', ...rest }), closed_at: timeRangeFilter(from, to)! };
 }

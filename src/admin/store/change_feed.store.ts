@@ -4,7 +4,7 @@ import type * as Api from '../contract/index.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 
 /** Runs one aggregation that reads the newest entry of three indexes, and the targets that were ever paused. */
-export async function readMarks({ jobs, audit, targets }: JobsCollections): Promise<Api.ChangeTokens> {
+export async function readChangeTokens({ jobs, audit, targets }: JobsCollections): Promise<Api.ChangeTokens> {
   const pipeline = [
     { $sort: { _id: -1 } },
     { $limit: 1 },

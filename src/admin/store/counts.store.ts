@@ -6,11 +6,17 @@
  */
 import type * as Api from '../contract/index.js';
 import type { JobLane, JobStatus } from '../../jobs/jobs.types.js';
-import { askTogether, type Question } from '../../jobs/store/ask_together.store.js';
+import { runCombinedQuery, type Subquery } from '../../jobs/store/ask_together.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
-import { namesOnDead, namesOnRows, SORTS, type LikelyTarget, type NamesOnRows } from '../../jobs/store/names.store.js';
+import {
+  findDeadTargetNames,
+  findWaitingTargetNames,
+  SORTS,
+  type LikelyTarget,
+  type StoredTargetNames,
+} from '../../jobs/store/names.store.js';
 
-export interface Counted {
+export interface JobCounts {
   readonly statuses: ReadonlyMap<JobStatus, Api.Count>;
   /** Counts by status, then by target. Includes any unexpected target that was found on a job. */
   readonly targets: ReadonlyMap<JobStatus, ReadonlyMap<string, Api.Count>>;
@@ -28,11 +34,11 @@ const STATUSES: readonly JobStatus[] = ['PENDING', 'RUNNING', 'DEAD', 'DONE'];
 const MAX_TARGET_NAMES = 100;
 
 /** Finds the targets that have waiting jobs. Takes a single command if all of them are in `likely`. */
-export async function namesThatWait(
+export async function findTargetsWithWaitingJobs(
   collections: JobsCollections,
   likely: readonly LikelyTarget[] = [],
-): Promise<NamesOnRows> {
-  const found = await namesOnRows(collections, { most: MAX_TARGET_NAMES, likely });
+): Promise<StoredTargetNames> {
+  const found = await findWaitingTargetNames(collections, { maxUnexpected: MAX_TARGET_NAMES, likely });
   if (found.complete) return found;
   // The lookup hit its limit, so assume that all the likely targets have waiting jobs too.
   const withLikely = (lane: JobLane): string[] => {
@@ -47,20 +53,20 @@ export async function countByTarget(
   collections: JobsCollections,
   expected: readonly LikelyTarget[],
   maxCount: number,
-  names?: NamesOnRows,
-): Promise<Counted> {
-  const newest = await askTogether<TargetCount>(
+  names?: StoredTargetNames,
+): Promise<JobCounts> {
+  const newest = await runCombinedQuery<TargetCount>(
     collections,
     STATUSES.map((status) => newestByTargetQuery(status, maxCount)),
   );
   const statuses = sumByStatus(newest, maxCount);
   const isTruncated = (status: JobStatus): boolean => statuses.get(status)!.at_least;
-  const namesOf = async (): Promise<NamesOnRows> => names ?? namesThatWait(collections, expected);
+  const namesOf = async (): Promise<StoredTargetNames> => names ?? findTargetsWithWaitingJobs(collections, expected);
   const [waiting, dead] = await Promise.all([
     isTruncated('PENDING') ? namesOf().then(toTargetLanes) : [],
     isTruncated('DEAD') ? findTargetsWithDeadJobs(collections, expected) : [],
   ]);
-  const exact = await askTogether<TargetCount>(collections, [
+  const exact = await runCombinedQuery<TargetCount>(collections, [
     ...waiting.map((target) => waitingCountQuery(target, maxCount)),
     ...dead.map((name) => deadCountQuery(name, maxCount)),
   ]);
@@ -69,8 +75,8 @@ export async function countByTarget(
 }
 
 /** Like `countByTarget`, for a single target. */
-export async function countOneTarget(collections: JobsCollections, name: string, maxCount: number): Promise<Counted> {
-  const results = await askTogether<TargetCount>(collections, [
+export async function countOneTarget(collections: JobsCollections, name: string, maxCount: number): Promise<JobCounts> {
+  const results = await runCombinedQuery<TargetCount>(collections, [
     ...LANES.map((lane) => waitingCountQuery({ name, lane }, maxCount)),
     deadCountQuery(name, maxCount),
     ...STATUSES.filter((status) => !isCountedPerTarget(status)).map((status) => newestByTargetQuery(status, maxCount)),
@@ -84,14 +90,17 @@ interface TargetLane {
   readonly lane: JobLane;
 }
 
-const toTargetLanes = (names: NamesOnRows): TargetLane[] =>
+const toTargetLanes = (names: StoredTargetNames): TargetLane[] =>
   LANES.flatMap((lane) => names[lane].map((name) => ({ name, lane })));
 
 async function findTargetsWithDeadJobs(
   collections: JobsCollections,
   expected: readonly LikelyTarget[],
 ): Promise<string[]> {
-  const { dead, complete } = await namesOnDead(collections, { most: MAX_TARGET_NAMES, likely: expected });
+  const { dead, complete } = await findDeadTargetNames(collections, {
+    maxUnexpected: MAX_TARGET_NAMES,
+    likely: expected,
+  });
   return complete ? dead : [...new Set([...dead, ...expected.map(({ name }) => name)])];
 }
 
@@ -99,7 +108,7 @@ async function findTargetsWithDeadJobs(
  * RUNNING and DONE are counted only among the newest jobs. If that sample was truncated, a target that is missing from
  * it may still have jobs.
  */
-export function countOf({ statuses, targets }: Counted, status: JobStatus, target: string): Api.Count {
+export function countOf({ statuses, targets }: JobCounts, status: JobStatus, target: string): Api.Count {
   const uncounted = !isCountedPerTarget(status) && (statuses.get(status)?.at_least ?? false);
   return targets.get(status)?.get(target) ?? { count: 0, at_least: uncounted };
 }
@@ -108,7 +117,7 @@ function isCountedPerTarget(status: JobStatus): boolean {
   return status === 'PENDING' || status === 'DEAD';
 }
 
-function newestByTargetQuery(status: JobStatus, maxCount: number): Question {
+function newestByTargetQuery(status: JobStatus, maxCount: number): Subquery {
   return [
     { $match: { status } },
     { $sort: { status: 1, _id: -1 } },
@@ -118,10 +127,10 @@ function newestByTargetQuery(status: JobStatus, maxCount: number): Question {
   ];
 }
 
-const waitingCountQuery = ({ name, lane }: TargetLane, maxCount: number): Question =>
+const waitingCountQuery = ({ name, lane }: TargetLane, maxCount: number): Subquery =>
   targetCountQuery({ status: 'PENDING', lane }, name, maxCount, SORTS[lane]);
 
-const deadCountQuery = (name: string, maxCount: number): Question =>
+const deadCountQuery = (name: string, maxCount: number): Subquery =>
   targetCountQuery({ status: 'DEAD' }, name, maxCount, SORTS.dead);
 
 function targetCountQuery(
@@ -129,7 +138,7 @@ function targetCountQuery(
   target: string,
   maxCount: number,
   sort: object,
-): Question {
+): Subquery {
   return [
     { $match: { ...match, target: { $eq: target } } },
     { $sort: sort },
@@ -148,7 +157,7 @@ function sumByStatus(results: readonly TargetCount[], maxCount: number): Map<Job
 function sumByTarget(
   results: readonly TargetCount[],
   maxCount: number,
-  statuses: Counted['statuses'],
+  statuses: JobCounts['statuses'],
 ): Map<JobStatus, Map<string, Api.Count>> {
   const counts = new Map(STATUSES.map((status) => [status, new Map<string, Api.Count>()]));
   for (const { status, target, count } of results) {

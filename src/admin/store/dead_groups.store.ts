@@ -4,12 +4,12 @@
  */
 import type * as Api from '../contract/index.js';
 import { oneBatch } from '../../common/mongo/one_batch.js';
-import { askTogether, type Question } from '../../jobs/store/ask_together.store.js';
+import { runCombinedQuery, type Subquery } from '../../jobs/store/ask_together.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
 const GROUP_FIELDS = { _id: 1, target: 1, code: 1, death: 1, last_error: 1, closed_at: 1 } as const;
-export type DeadOne = Pick<JobDoc, '_id' | 'target' | 'code' | 'last_error'> & {
+export type GroupedDeadJob = Pick<JobDoc, '_id' | 'target' | 'code' | 'last_error'> & {
   readonly death: NonNullable<JobDoc['death']>;
   readonly closed_at: Date;
 };
@@ -21,13 +21,13 @@ export async function readGroups(
   { jobs }: JobsCollections,
   { after, prefix }: { after: string; prefix: string },
   limit: number,
-): Promise<DeadOne[]> {
+): Promise<GroupedDeadJob[]> {
   // Use `$gte` with the next possible id. With `$gt`, the server may scan every job of the previous group.
   const from = after === '' ? prefix : `${after}\u0001`;
   const group = { $gte: from, $lt: `${prefix}\uffff` };
   const sort = { status: 1, 'death.group': 1, closed_at: -1, _id: -1 } as const;
   const options = { projection: GROUP_FIELDS, sort, ...oneBatch(limit), hint: 'dead_by_group' };
-  return jobs.find<DeadOne>({ status: 'DEAD', 'death.group': group }, options).toArray();
+  return jobs.find<GroupedDeadJob>({ status: 'DEAD', 'death.group': group }, options).toArray();
 }
 
 export interface GroupSize {
@@ -37,12 +37,12 @@ export interface GroupSize {
 }
 
 /** Returns each group's job count, up to `maxCount`, and the time of its earliest failure. */
-export async function sizesOf(
+export async function readGroupSizes(
   collections: JobsCollections,
   groups: readonly string[],
   maxCount: number,
 ): Promise<Map<string, GroupSize>> {
-  const results = await askTogether<{ group: string; count?: number; first?: Date }>(
+  const results = await runCombinedQuery<{ group: string; count?: number; first?: Date }>(
     collections,
     groups.flatMap((group) => [countQuery(group, maxCount), earliestQuery(group)]),
   );
@@ -55,7 +55,7 @@ export async function sizesOf(
   );
 }
 
-function countQuery(group: string, maxCount: number): Question {
+function countQuery(group: string, maxCount: number): Subquery {
   return [
     { $match: { status: 'DEAD', 'death.group': { $eq: group } } },
     { $sort: { status: 1, 'death.group': 1, closed_at: -1, _id: -1 } },
@@ -65,7 +65,7 @@ function countQuery(group: string, maxCount: number): Question {
   ];
 }
 
-function earliestQuery(group: string): Question {
+function earliestQuery(group: string): Subquery {
   return [
     { $match: { status: 'DEAD', 'death.group': { $eq: group } } },
     { $sort: { status: -1, 'death.group': -1, closed_at: 1, _id: 1 } },

@@ -2,9 +2,9 @@
 import { mongo, type Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
-import { countWithin, findWithin, type Found, type Look, type Place } from './bounded_scan.store.js';
+import { countInScan, scanJobs, type ScanResult, type BoundedScan, type ScanPosition } from './bounded_scan.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
-import { conditionsOf, within, type JobConditions } from '../../jobs/store/job_filter.store.js';
+import { conditionsOf, timeRangeFilter, type JobConditions } from '../../jobs/store/job_filter.store.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 import { INTERNAL, LISTED, type ListedJob } from '../../jobs/store/projections.js';
 
@@ -30,19 +30,19 @@ const WAITING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 export async function listJobs(
   collections: JobsCollections,
   filter: JobFilter,
-  page: { before?: Place | undefined; skip: number; limit: number; scan_limit: number },
-): Promise<Found<ListedJob>> {
+  page: { before?: ScanPosition | undefined; skip: number; limit: number; scan_limit: number },
+): Promise<ScanResult<ListedJob>> {
   const { before: after, skip, limit, scan_limit } = page;
   const { others, ...lookup } = planScan(filter);
   const options = { skip, limit, projection: LISTED };
-  return findWithin<ListedJob>(collections, { ...lookup, order: -1, after, scan_limit }, conditionsOf(others), options);
+  return scanJobs<ListedJob>(collections, { ...lookup, order: -1, after, scan_limit }, conditionsOf(others), options);
 }
 
 /** Counts the matches among the newest `maxCount` jobs with the filter's status (and its target, for dead jobs). */
 export async function countJobs(collections: JobsCollections, filter: JobFilter, maxCount: number): Promise<Api.Count> {
   const { others, ...lookup } = planScan(filter);
   const scan = { ...lookup, order: -1, scan_limit: maxCount + 1 } as const;
-  const { count, scanned_to } = await countWithin(collections, scan, conditionsOf(others));
+  const { count, scanned_to } = await countInScan(collections, scan, conditionsOf(others));
   return { count: Math.min(count, maxCount), at_least: scanned_to !== undefined };
 }
 
@@ -78,14 +78,14 @@ function planScan({
   to,
   sort,
   ...conditions
-}: JobFilter): Pick<Look, 'range' | 'hint' | 'by' | 'without'> & { others: JobConditions } {
+}: JobFilter): Pick<BoundedScan, 'range' | 'hint' | 'by' | 'without'> & { others: JobConditions } {
   const { status, target, ...rest } = conditions;
   if (sortedBy({ status, sort }) === 'closed_at') {
-    const closed_at = within(from, to);
+    const closed_at = timeRangeFilter(from, to);
     const range = { ...conditionsOf({ status, target }), ...(closed_at && { closed_at }) };
     return { range, hint: target === undefined ? 'dead_by_time' : 'dead_by_target', by: 'closed_at', others: rest };
   }
-  const _id = within(from, to) && idsWithin(from, to);
+  const _id = timeRangeFilter(from, to) && idsWithin(from, to);
   const range = { ...conditionsOf({ status }), ...(_id && { _id }) };
   const without = rest.key === undefined || status === 'DEAD' ? undefined : WAITING_FAST;
   return { range, hint: status === undefined ? '_id_' : 'admin', others: { target, ...rest }, without };

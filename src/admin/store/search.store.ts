@@ -3,7 +3,7 @@ import type { mongo, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
 import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
-import { findWithin, type Found } from './bounded_scan.store.js';
+import { scanJobs, type ScanResult } from './bounded_scan.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 
@@ -12,7 +12,7 @@ export async function findById({ jobs }: JobsCollections, _id: Types.ObjectId): 
 }
 
 /** Finds only dedupe keys that the application supplied. Generated keys are not indexed. */
-export async function findGiven({ jobs }: JobsCollections, dedupe_key: string): Promise<ListedJob[]> {
+export async function findByExplicitDedupeKey({ jobs }: JobsCollections, dedupe_key: string): Promise<ListedJob[]> {
   const filter = { dedupe_key: { $eq: dedupe_key }, generated_key: null } as unknown as mongo.Filter<JobDoc>;
   return jobs.find<ListedJob>(filter, { projection: LISTED, hint: 'dedupe' }).toArray();
 }
@@ -23,7 +23,7 @@ const FINISHED_INDEXES = { key: 'ended_by_key', trace_id: 'ended_by_trace' } as 
  * Returns finished jobs, newest first. Queries one status at a time, so that the many DONE jobs of a busy key cannot
  * push a dead job out of the result.
  */
-export async function findEnded(
+export async function findFinished(
   { jobs }: JobsCollections,
   status: 'DEAD' | 'DONE',
   { by, value, limit }: { by: keyof typeof FINISHED_INDEXES; value: string; limit: number },
@@ -34,7 +34,7 @@ export async function findEnded(
 }
 
 /** Scans the newest `scan_limit` jobs of a status for those in which one of `fields` equals `text`. */
-export async function findAmong(
+export async function scanForText(
   collections: JobsCollections,
   status: JobStatus,
   {
@@ -43,8 +43,8 @@ export async function findAmong(
     scan_limit,
     limit,
   }: { fields: readonly (keyof JobDoc)[]; text: string; scan_limit: number; limit: number },
-): Promise<Found<ListedJob>> {
+): Promise<ScanResult<ListedJob>> {
   const newest = { range: { status }, hint: 'admin', order: -1, scan_limit } as const;
   const matching = { $or: fields.map((field) => ({ [field]: { $eq: text } })) } as mongo.Filter<JobDoc>;
-  return findWithin<ListedJob>(collections, newest, matching, { limit, projection: LISTED });
+  return scanJobs<ListedJob>(collections, newest, matching, { limit, projection: LISTED });
 }

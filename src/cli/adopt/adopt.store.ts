@@ -5,7 +5,7 @@
 import { mongo } from 'mongoose';
 import { createIndexes, isIndexConflict, readIndexes, type IndexSpec } from '../../common/mongo/indexes.js';
 import type { HostCollections, JobsCollections } from '../../jobs/store/collections.js';
-import type { Change, EarlierPartition, MarkedRow } from './earlier_system.js';
+import type { Change, LegacyPartition, LegacyInflightJob } from './earlier_system.js';
 
 const BATCH_SIZE = 500;
 const BATCH_BYTES = 16 * 1024 * 1024;
@@ -23,7 +23,7 @@ export async function readPartitionCount({ meta }: JobsCollections): Promise<num
 }
 
 /** Batches are limited by bytes as well as by count, because some payloads are large. */
-export async function* slicesOf<T extends { _id: unknown }>(
+export async function* readBatches<T extends { _id: unknown }>(
   collection: Documents,
   filter: mongo.Filter<mongo.Document> = {},
 ): AsyncGenerator<{ doc: T; bytes: number }[]> {
@@ -66,13 +66,13 @@ export async function applyChanges(
 }
 
 /** Matches partitions that are not adopted yet and that no legacy pod has a lease on. */
-export const unowned = (now: Date): mongo.Filter<mongo.Document> => ({
+export const unownedLegacyPartitions = (now: Date): mongo.Filter<mongo.Document> => ({
   rev: { $exists: false },
   lease_until: { $not: { $gt: now } },
 });
 
 /** Legacy pods are recognised by the missing `lanes` field, which every Sidelane pod writes. */
-export async function livePodsOfEarlier({ workers, partitions }: HostCollections, now: Date): Promise<string[]> {
+export async function findLiveLegacyPods({ workers, partitions }: HostCollections, now: Date): Promise<string[]> {
   const since = new Date(now.getTime() - HEARTBEAT_TTL_MS);
   const liveWorkers = await workers.find({ heartbeat_at: { $gt: since }, lanes: { $exists: false } }).toArray();
   const leasedPartitions = await partitions.find({ rev: { $exists: false }, lease_until: { $gt: now } }).toArray();
@@ -82,7 +82,7 @@ export async function livePodsOfEarlier({ workers, partitions }: HostCollections
 }
 
 /** Finds a job that lacks one of `fields`. Returns that field and the number of jobs without it, up to `limit`. */
-export async function findLacking(
+export async function findMissingField(
   { jobs }: HostCollections,
   fields: readonly string[],
   limit: number,
@@ -93,16 +93,16 @@ export async function findLacking(
   return { field, count: await asDocuments(jobs).countDocuments({ [field]: null }, { limit }) };
 }
 
-export async function readPartitions({ partitions }: HostCollections): Promise<EarlierPartition[]> {
+export async function readPartitions({ partitions }: HostCollections): Promise<LegacyPartition[]> {
   const docs = await partitions.find({ rev: { $exists: false } }, { sort: { _id: 1 } }).toArray();
-  return docs as unknown as EarlierPartition[];
+  return docs as unknown as LegacyPartition[];
 }
 
 /** Reads the jobs in a partition's in-flight marker that are still PENDING. The others already have an outcome. */
-export async function readMarked(
+export async function readInflightJobs(
   { jobs }: HostCollections,
-  { inflight }: Pick<EarlierPartition, 'inflight'>,
-): Promise<MarkedRow[]> {
+  { inflight }: Pick<LegacyPartition, 'inflight'>,
+): Promise<LegacyInflightJob[]> {
   const ids = (inflight ?? []).filter((id) => typeof id === 'string').map((id) => new mongo.ObjectId(id));
   if (ids.length === 0) return [];
   const projection = { target: 1, outcome_token: 1 };
@@ -110,7 +110,7 @@ export async function readMarked(
 }
 
 /** Matches legacy counters, which have a `key` field. Sidelane stores the key in `_id`. */
-export const KEY_ASIDE = {
+export const LEGACY_COUNTERS = {
   _id: { $not: { $type: 'string' } },
   key: { $type: 'string' },
 } as mongo.Filter<mongo.Document>;
@@ -130,7 +130,7 @@ export async function moveCounters(
   await asDocuments(counters).deleteMany({ _id: { $in: docs.map(({ _id }) => _id as mongo.ObjectId) } });
 }
 
-export async function removeWorkersOfEarlier({ workers }: HostCollections): Promise<void> {
+export async function removeLegacyWorkers({ workers }: HostCollections): Promise<void> {
   await workers.deleteMany({ lanes: { $exists: false } });
 }
 

@@ -7,8 +7,8 @@
  */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
-import { findStranger } from '../../common/mongo/collection_conflicts.store.js';
-import { agreeOnPartitions } from '../../jobs/store/boot.store.js';
+import { findForeignDocuments } from '../../common/mongo/collection_conflicts.store.js';
+import { ensurePartitionCount } from '../../jobs/store/boot.store.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
 import { JOB_INDEXES, PARTITION_INDEXES, WORKER_INDEXES } from '../../jobs/store/jobs.schema.js';
 import { openMigrationDatabase } from '../../migrations/format.store.js';
@@ -17,14 +17,14 @@ import { SCHEDULE_INDEXES, type ScheduleDoc } from '../../schedules/schedules.sc
 import { ownCollection, schedulesCollections } from '../../schedules/schedules.store.js';
 import * as store from './adopt.store.js';
 import {
-  changeOfJob,
-  changeOfPartition,
-  changeOfSchedule,
-  EARLIER_INDEXES,
+  convertJob,
+  convertPartition,
+  convertSchedule,
+  LEGACY_INDEXES,
   PARTITIONS,
   type Change,
-  type Earlier,
-  type EarlierJob,
+  type LegacyDoc,
+  type LegacyJob,
 } from './earlier_system.js';
 
 export interface AdoptOptions {
@@ -86,7 +86,7 @@ class Adoption {
   /** Throws `old_pods_live`, or returns the database time of the check. */
   private async refuseLivePods(): Promise<Date> {
     const now = await this.collections.databaseTime();
-    const pods = await store.livePodsOfEarlier(this.collections, now);
+    const pods = await store.findLiveLegacyPods(this.collections, now);
     if (pods.length === 0) return now;
     throw new SidelaneError(
       'old_pods_live',
@@ -97,7 +97,7 @@ class Adoption {
 
   /** Incomplete jobs predate the legacy engine, which never ran them. An operator must decide whether to keep them. */
   private async refuseIncompleteJobs(): Promise<void> {
-    const incomplete = await store.findLacking(this.collections, REQUIRED_FIELDS, MAX_INCOMPLETE_COUNT);
+    const incomplete = await store.findMissingField(this.collections, REQUIRED_FIELDS, MAX_INCOMPLETE_COUNT);
     if (!incomplete) return;
     const { field, count } = incomplete;
     const { collectionName: name } = this.collections.jobs;
@@ -111,7 +111,7 @@ class Adoption {
   /** Protects the application's own collections, and Sidelane databases that never used the legacy engine. */
   private async refuseOtherDatabase(): Promise<void> {
     const own = [...ownCollections(this.collections), ownCollection(this.schedules)];
-    const conflicts = await Promise.all(own.map(findStranger));
+    const conflicts = await Promise.all(own.map(findForeignDocuments));
     const appConflict = conflicts.find((conflict) => conflict?.of === 'host');
     const partitions = await store.readPartitionCount(this.collections);
     if (!appConflict && (partitions ?? PARTITIONS) === PARTITIONS) return;
@@ -127,9 +127,9 @@ class Adoption {
 
   private async adoptJobs(): Promise<void> {
     const jobs = store.asDocuments(this.collections.jobs);
-    for await (const batch of store.slicesOf<EarlierJob>(jobs)) {
+    for await (const batch of store.readBatches<LegacyJob>(jobs)) {
       const changes = batch.flatMap(({ doc, bytes }) => {
-        const change = changeOfJob(doc, bytes, this.now);
+        const change = convertJob(doc, bytes, this.now);
         if (change)
           this.count(...(REPORT_BY_STATUS[doc.status!] ?? [`jobs in state ${doc.status}`, 'keep their status']));
         return change ? [{ _id: doc._id, target: doc.target, change }] : [];
@@ -141,7 +141,7 @@ class Adoption {
   private async adoptCounters(): Promise<void> {
     const counters = store.asDocuments(this.collections.counters);
     type Counter = { _id: unknown; key: string; seq: number };
-    for await (const batch of store.slicesOf<Counter>(counters, store.KEY_ASIDE)) {
+    for await (const batch of store.readBatches<Counter>(counters, store.LEGACY_COUNTERS)) {
       const docs = batch.map(({ doc }) => doc);
       this.count('version counters', 'keep their value, so nextVersion(key) continues from it', docs.length);
       await this.write('counters', docs.length, () => store.moveCounters(this.collections, docs));
@@ -149,9 +149,9 @@ class Adoption {
   }
 
   private async adoptSchedules(): Promise<void> {
-    for await (const batch of store.slicesOf<Earlier<ScheduleDoc>>(this.schedules)) {
+    for await (const batch of store.readBatches<LegacyDoc<ScheduleDoc>>(this.schedules)) {
       const changes = batch.flatMap(({ doc }) => {
-        const change = changeOfSchedule(doc, this.now);
+        const change = convertSchedule(doc, this.now);
         return change ? [{ _id: doc._id, change }] : [];
       });
       this.count(
@@ -166,10 +166,10 @@ class Adoption {
   private async adoptIndexes(): Promise<void> {
     const { jobs, partitions, workers } = this.collections;
     for (const [collection, old, specs] of [
-      [store.asDocuments(jobs), EARLIER_INDEXES.jobs, JOB_INDEXES],
-      [store.asDocuments(partitions), EARLIER_INDEXES.partitions, PARTITION_INDEXES],
-      [store.asDocuments(workers), EARLIER_INDEXES.workers, WORKER_INDEXES],
-      [this.schedules, EARLIER_INDEXES.schedules, SCHEDULE_INDEXES],
+      [store.asDocuments(jobs), LEGACY_INDEXES.jobs, JOB_INDEXES],
+      [store.asDocuments(partitions), LEGACY_INDEXES.partitions, PARTITION_INDEXES],
+      [store.asDocuments(workers), LEGACY_INDEXES.workers, WORKER_INDEXES],
+      [this.schedules, LEGACY_INDEXES.schedules, SCHEDULE_INDEXES],
     ] as const) {
       const present = await store.findIndexes(collection, old);
       this.count('indexes', "are replaced by Sidelane's indexes", present.length);
@@ -182,7 +182,7 @@ class Adoption {
     if (docs.length === 0) return;
     const changes: { _id: unknown; change: Change }[] = [];
     for (const doc of docs) {
-      const change = changeOfPartition(doc, await store.readMarked(this.collections, doc), this.now);
+      const change = convertPartition(doc, await store.readInflightJobs(this.collections, doc), this.now);
       changes.push({ _id: doc._id, change });
       const inflightIds = (change.set['inflight'] as { ids: unknown[] }[]).flatMap(({ ids }) => ids);
       this.count(
@@ -194,10 +194,10 @@ class Adoption {
     this.count('partitions', 'are released for Sidelane pods to take', docs.length);
     await this.write('partitions', docs.length, async () => {
       const now = await this.refuseLivePods(); // a legacy pod may have started since the first check
-      await agreeOnPartitions(this.collections, PARTITIONS);
-      await store.removeWorkersOfEarlier(this.collections);
+      await ensurePartitionCount(this.collections, PARTITIONS);
+      await store.removeLegacyWorkers(this.collections);
       const partitions = store.asDocuments(this.collections.partitions);
-      const changed = await store.applyChanges(partitions, changes, store.unowned(now));
+      const changed = await store.applyChanges(partitions, changes, store.unownedLegacyPartitions(now));
       if (changed < changes.length) await this.refuseLivePods(); // a legacy pod took a partition meanwhile
     });
   }

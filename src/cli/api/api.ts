@@ -3,7 +3,7 @@ import { parseArgs } from 'node:util';
 import type * as Api from '../../admin/contract/index.js';
 import { errorText } from '../../common/errors.js';
 import type { Terminal } from '../terminal.js';
-import { commandOf, COMMANDS, helpOf, type Options, type Request } from './commands.js';
+import { resolveCommand, COMMANDS, formatHelp, type Options, type Request } from './commands.js';
 
 const REQUEST_TIMEOUT_MS = 60_000;
 
@@ -11,28 +11,28 @@ export const isTopic = (word: string | undefined): word is string =>
   word !== undefined && Object.hasOwn(COMMANDS, word);
 
 /** Returns the exit code: 0 on success, 1 if the API returned an error, 2 for a usage or connection error. */
-export async function askApi(topic: string, args: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
+export async function runApiCommand(topic: string, args: readonly string[], terminal: Terminal): Promise<0 | 1 | 2> {
   const { positionals, options } = parseArguments(args);
   const { json, help, ...rest } = options;
   if (help || positionals[0] === 'help') {
-    terminal.say(helpOf(topic));
+    terminal.print(formatHelp(topic));
     return 0;
   }
-  const resolved = commandOf(topic, positionals, rest);
+  const resolved = resolveCommand(topic, positionals, rest);
   const baseUrl = terminal.env['SIDELANE_URL'];
   const usageError = typeof resolved === 'string' ? resolved : baseUrl ? undefined : NO_URL;
   if (usageError !== undefined || typeof resolved === 'string') {
-    terminal.complain(`${usageError}\n\n${helpOf(topic)}`);
+    terminal.printError(`${usageError}\n\n${formatHelp(topic)}`);
     return 2;
   }
   try {
     const { status, result } = await sendRequest(baseUrl!, terminal.env['SIDELANE_TOKEN'], resolved.request);
-    if (json) terminal.say(`${JSON.stringify(result, null, 2)}\n`);
-    else if (status < 300) terminal.say(resolved.print(result));
-    else terminal.complain(`${formatError(status, result as Api.ErrorBody)}\n`);
+    if (json) terminal.print(`${JSON.stringify(result, null, 2)}\n`);
+    else if (status < 300) terminal.print(resolved.print(result));
+    else terminal.printError(`${formatError(status, result as Api.ErrorBody)}\n`);
     return status < 300 ? 0 : 1;
   } catch (error) {
-    terminal.complain(`request to ${baseUrl} failed: ${errorText(error)}\n`);
+    terminal.printError(`request to ${baseUrl} failed: ${errorText(error)}\n`);
     return 2;
   }
 }

@@ -3,7 +3,7 @@
  * running application, so roles, the audit log and `on_end` hooks all apply.
  */
 import type * as Api from '../../admin/contract/index.js';
-import { facts, jobFacts, table } from './tables.js';
+import { formatFields, formatJob, formatTable } from './tables.js';
 
 export interface Request {
   readonly method: 'GET' | 'POST';
@@ -61,59 +61,64 @@ export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
       usage: '',
       description: 'list jobs; filter with --status, --target, --code, --key, --class, --error, --from, --to, --limit',
       request: (_, options) => get('/jobs', options),
-      print: (response: Api.JobPage) => table(response, JOB_COLUMNS),
+      print: (response: Api.JobPage) => formatTable(response, JOB_COLUMNS),
     },
     {
       usage: 'find <text>',
       description: 'find jobs by id, key, dedupe key, trace id or code',
       request: (q, options) => get('/search', { ...options, q }),
-      print: (response: Api.Found) => table(response, [...JOB_COLUMNS, 'found_by']),
+      print: (response: Api.SearchResult) => formatTable(response, [...JOB_COLUMNS, 'found_by']),
     },
-    { usage: 'show <id>', description: 'show a job', request: (id) => get(resourcePath('/jobs', id)), print: jobFacts },
+    {
+      usage: 'show <id>',
+      description: 'show a job',
+      request: (id) => get(resourcePath('/jobs', id)),
+      print: formatJob,
+    },
     {
       usage: 'waiting [target]',
       description: 'count waiting jobs by the reason why they wait',
       request: (target, options) => get('/jobs/wait_reasons', { ...options, ...(target && { target }) }),
-      print: ({ reasons }: Api.WaitReasons) => facts(reasons),
+      print: ({ reasons }: Api.WaitReasons) => formatFields(reasons),
     },
     {
       usage: 'dead [target]',
       description: 'list dead jobs, grouped by error',
       request: (target, options) => get('/jobs/dead/groups', { ...options, ...(target && { target }) }),
       print: (response: Api.List<Api.DeadGroup>) =>
-        table(response, ['count', 'target', 'code', 'class', 'last', 'last_error']),
+        formatTable(response, ['count', 'target', 'code', 'class', 'last', 'last_error']),
     },
     {
       usage: 'running',
       description: 'list running jobs, longest-running first',
       request: (_, options) => get('/jobs/running', options),
       print: (response: Api.List<Api.RunningJob>) =>
-        table(response, ['_id', 'target', 'key', 'pod', 'since', 'progress']),
+        formatTable(response, ['_id', 'target', 'key', 'pod', 'since', 'progress']),
     },
     {
       usage: 'retry [id]',
       description:
         'retry a dead job, or all that match --target, --code, --key, --class, --error; preview with --dry-run',
       request: deadJobRequest('retry'),
-      print: facts,
+      print: formatFields,
     },
     {
       usage: 'skip [id]',
       description: 'skip (delete) dead jobs; takes the same filters as retry',
       request: deadJobRequest('skip'),
-      print: facts,
+      print: formatFields,
     },
     {
       usage: 'cancel <id>',
       description: 'cancel a waiting or running job',
       request: actionRequest('jobs', 'cancel'),
-      print: facts,
+      print: formatFields,
     },
     {
       usage: 'run-now <id>',
       description: 'run a waiting job now',
       request: actionRequest('jobs', 'run_now'),
-      print: facts,
+      print: formatFields,
     },
   ],
   targets: [
@@ -122,25 +127,25 @@ export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
       description: 'list targets with their backlog and pause state',
       request: () => get('/targets'),
       print: (response: Api.List<Api.Target>) =>
-        table(response, ['name', 'state', 'waiting', 'oldest_due_at', 'dead', 'reason']),
+        formatTable(response, ['name', 'state', 'waiting', 'oldest_due_at', 'dead', 'reason']),
     },
     {
       usage: 'show <name>',
       description: 'show a target',
       request: (name) => get(resourcePath('/targets', name)),
-      print: facts,
+      print: formatFields,
     },
     {
       usage: 'pause <name>',
       description: 'pause a target; requires --reason',
       request: actionRequest('targets', 'pause'),
-      print: facts,
+      print: formatFields,
     },
     {
       usage: 'resume <name>',
       description: 'resume a target; requires --reason',
       request: actionRequest('targets', 'resume'),
-      print: facts,
+      print: formatFields,
     },
   ],
   schedules: [
@@ -149,32 +154,32 @@ export const COMMANDS: Readonly<Record<string, readonly ApiCommand[]>> = {
       description: 'list declared schedules with their next slot and last result; --target lists dynamic schedules',
       request: (_, options) => get('/schedules', options),
       print: (response: Api.List<Api.Schedule>) =>
-        table(response, ['code', 'enabled', 'cron', 'next_run_at', 'last_run', 'error']),
+        formatTable(response, ['code', 'enabled', 'cron', 'next_run_at', 'last_run', 'error']),
     },
     {
       usage: 'runs <code>',
       description: 'show the results of recent slots',
       request: (code) => get(resourcePath('/schedules', code, '/runs')),
       print: (response: Api.ScheduleRuns) =>
-        table(response, ['slot', 'result', 'ms', 'attempts', 'error', 'skip_reason']),
+        formatTable(response, ['slot', 'result', 'ms', 'attempts', 'error', 'skip_reason']),
     },
     {
       usage: 'run-now <code>',
       description: 'run a schedule now, in addition to its regular slots',
       request: actionRequest('schedules', 'run_now'),
-      print: facts,
+      print: formatFields,
     },
     {
       usage: 'disable <code>',
       description: 'disable a schedule',
       request: actionRequest('schedules', 'disable'),
-      print: facts,
+      print: formatFields,
     },
     {
       usage: 'enable <code>',
       description: 'enable a schedule',
       request: actionRequest('schedules', 'enable'),
-      print: facts,
+      print: formatFields,
     },
   ],
 };
@@ -190,14 +195,14 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   schedules: ['npx sidelane schedules runs nightly_report'],
 };
 
-export function helpOf(topic: string): string {
+export function formatHelp(topic: string): string {
   const width = Math.max(...COMMANDS[topic]!.map(({ usage }) => usage.length));
   const lines = COMMANDS[topic]!.map(({ usage, description }) => `  ${topic} ${usage.padEnd(width)}  ${description}`);
   return `${lines.join('\n')}\n\n${EXAMPLES[topic]!.map((line) => `  ${line}`).join('\n')}\n`;
 }
 
 /** Returns the request for these arguments and the formatter for its response, or a usage error as a string. */
-export function commandOf(
+export function resolveCommand(
   topic: string,
   args: readonly string[],
   options: Options,

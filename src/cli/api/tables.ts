@@ -32,7 +32,7 @@ function formatCell<Item extends object>(row: Item, name: Column<Item>): string 
 }
 
 /** Omits columns that are empty in every row. */
-export function table<Item extends object>(
+export function formatTable<Item extends object>(
   { data: rows, next_cursor }: Pick<Api.List<Item>, 'data' | 'next_cursor'>,
   names: readonly Column<Item>[],
 ): string {
@@ -45,7 +45,7 @@ export function table<Item extends object>(
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n${more}`;
 }
 
-export function facts(response: object, jsonFields: readonly string[] = []): string {
+export function formatFields(response: object, jsonFields: readonly string[] = []): string {
   const width = Math.max(...Object.keys(response).map((name) => name.length));
   const lines = Object.entries(response).map(([name, value]) => {
     const text = jsonFields.includes(name) ? JSON.stringify(value) : formatValue(value);
@@ -55,4 +55,4 @@ export function facts(response: object, jsonFields: readonly string[] = []): str
 }
 
 /** Prints the fields that the application supplied as exact JSON, without abbreviating them. */
-export const jobFacts = (job: Api.JobDetail): string => facts(job, ['payload', 'headers', 'actor']);
+export const formatJob = (job: Api.JobDetail): string => formatFields(job, ['payload', 'headers', 'actor']);

@@ -2,7 +2,7 @@
 import type { Connection, mongo } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
-import type { SampledRow } from './unfindable.js';
+import type { SampledJob } from './unfindable.js';
 
 export interface Server {
   readonly version: string;
@@ -37,14 +37,14 @@ const SAMPLED_FIELDS = {
   bytes: 1,
   lease_until: 1,
   claim_token: 1,
-} as const satisfies Partial<Record<keyof SampledRow, 1>>;
+} as const satisfies Partial<Record<keyof SampledJob, 1>>;
 
 /**
  * Samples the oldest and newest PENDING and RUNNING jobs, `limit` of each. Also samples the newest jobs of any status,
  * because another program may write statuses that the engine does not know.
  */
-export async function sampleRows({ jobs }: JobsCollections, limit: number): Promise<SampledRow[]> {
-  const read = (filter: object, sort: mongo.Sort, hint: string): Promise<SampledRow[]> =>
+export async function sampleJobs({ jobs }: JobsCollections, limit: number): Promise<SampledJob[]> {
+  const read = (filter: object, sort: mongo.Sort, hint: string): Promise<SampledJob[]> =>
     jobs.find(filter, { projection: SAMPLED_FIELDS, sort, ...oneBatch(limit), hint }).toArray();
   const docs = await read({}, { _id: -1 }, '_id_');
   for (const status of ['PENDING', 'RUNNING']) {
@@ -56,5 +56,5 @@ export async function sampleRows({ jobs }: JobsCollections, limit: number): Prom
 }
 
 /** The mongosh command that an operator can run to release these partitions. */
-export const shellToFree = (prefix: string, partitions: readonly string[]): string =>
+export const releasePartitionsCommand = (prefix: string, partitions: readonly string[]): string =>
   `db.${prefix}job_partitions.updateMany({ partition: { $in: [${partitions.join(', ')}] } }, { $set: { owner: null, lease_until: null } })`;

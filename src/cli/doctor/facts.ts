@@ -1,14 +1,14 @@
 /** Collects the database state that `npx sidelane doctor` checks. All queries are read-only and bounded in size. */
 import type { Connection } from 'mongoose';
-import { findIndexFaults, type IndexSpec } from '../../common/mongo/indexes.js';
-import { findStranger, type Stranger } from '../../common/mongo/collection_conflicts.store.js';
+import { findIndexProblems, type IndexSpec } from '../../common/mongo/indexes.js';
+import { findForeignDocuments, type ForeignDocuments } from '../../common/mongo/collection_conflicts.store.js';
 import { systemTime } from '../../common/ports/clock.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { JobStatus, type JobLane } from '../../jobs/jobs.types.js';
 import { namedTargets, unknownTargets } from '../../jobs/policy/ownership.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
 import { listPartitions, listWorkers } from '../../jobs/store/engine_state.store.js';
-import { countStates, knownTargets, oldestDue, ownerlessPartitions } from '../../jobs/store/health.store.js';
+import { countStates, knownTargets, oldestDue, findUnownedWithDueJobs } from '../../jobs/store/health.store.js';
 import {
   PARTITION_INDEXES,
   RATE_LIMIT_INDEXES,
@@ -17,7 +17,7 @@ import {
   type TargetDoc,
   type WorkerDoc,
 } from '../../jobs/store/jobs.schema.js';
-import { namesOnRows } from '../../jobs/store/names.store.js';
+import { findWaitingTargetNames } from '../../jobs/store/names.store.js';
 import { jobIndexesFor } from '../../jobs/store/sharding.store.js';
 import { listTargets } from '../../jobs/store/target_pause.store.js';
 import { openMigrationDatabase } from '../../migrations/format.store.js';
@@ -29,8 +29,8 @@ import {
   schedulesCollections,
   type SchedulesCollections,
 } from '../../schedules/schedules.store.js';
-import { readServer, readTimeOfAnyMember, sampleRows, type Server } from './doctor.store.js';
-import { faultOf } from './unfindable.js';
+import { readServer, readTimeOfAnyMember, sampleJobs, type Server } from './doctor.store.js';
+import { findJobDefect } from './unfindable.js';
 
 export interface Facts {
   readonly database: string;
@@ -48,7 +48,7 @@ export interface Facts {
    * recent heartbeat.
    */
   readonly no_majority?: boolean;
-  readonly conflicts: readonly Stranger[];
+  readonly conflicts: readonly ForeignDocuments[];
   /** Absent if Sidelane has never run on this database, or if its data was not read. */
   readonly engine?: EngineFacts;
 }
@@ -81,7 +81,7 @@ export interface JobFacts {
 }
 
 /** Counting stops at this number of jobs. */
-export const MOST_ROWS = 10_000;
+export const MAX_JOB_COUNT = 10_000;
 /** How many jobs each sampling query reads when searching for malformed jobs. */
 const SAMPLE_SIZE = 2_000;
 const MAX_TARGET_NAMES = 200;
@@ -95,7 +95,7 @@ interface QueryContext {
   readonly at: Date;
 }
 
-export async function look(connection: Connection, prefix: string): Promise<Facts> {
+export async function collectFacts(connection: Connection, prefix: string): Promise<Facts> {
   const server = await readServer(connection);
   const config = { command_timeout_ms: COMMAND_TIMEOUT_MS, collection_prefix: prefix };
   const collections = await openHostCollections(connection, config);
@@ -110,7 +110,7 @@ export async function look(connection: Connection, prefix: string): Promise<Fact
   const migrator = new Migrator(await openMigrationDatabase(connection, config));
   await migrator.refuseNewerFormat();
   const own = [...ownCollections(collections), ownCollection(schedules.schedules)];
-  const conflicts = (await Promise.all(own.map(findStranger))).filter((each) => each !== undefined);
+  const conflicts = (await Promise.all(own.map(findForeignDocuments))).filter((each) => each !== undefined);
   const partitions = conflicts.length > 0 ? [] : await listPartitions(collections);
   if (partitions.length === 0) return { ...facts, conflicts };
   return {
@@ -145,22 +145,22 @@ async function collectJobFacts(
   const abandonedBefore = new Date(at.getTime() - 2 * JOBS_DEFAULTS.long_lane.sweep_ms);
   const known = await knownTargets(collections, since);
   const likely = [...(known?.keys() ?? [])].map((name) => ({ name }));
-  const names = await namesOnRows(collections, { most: MAX_TARGET_NAMES, likely, abandonedBefore });
+  const names = await findWaitingTargetNames(collections, { maxUnexpected: MAX_TARGET_NAMES, likely, abandonedBefore });
   const scheduled = await scheduledTargets(schedules, MAX_SCHEDULES);
   const servedTargets = (lane: JobLane): string[] => names[lane].filter((name) => !known || known.get(name)?.has(lane));
   const allPartitions = { partitions: Array.from({ length: partitions }, (_, partition) => partition), now: at };
   return {
-    states: await countStates(collections, Object.values(JobStatus), MOST_ROWS),
+    states: await countStates(collections, Object.values(JobStatus), MAX_JOB_COUNT),
     ...(names.complete && { waiting_targets: new Set([...names.fast, ...names.long]) }),
     oldest: await oldestDue(collections, { fast: servedTargets('fast'), long: servedTargets('long') }, allPartitions),
     unknown: known ? unknownTargets(namedTargets(names), known) : [],
     orphaned: known ? scheduled.filter((name) => !known.has(name)) : [],
-    ownerless: await ownerlessPartitions(collections, names.fast, at),
+    ownerless: await findUnownedWithDueJobs(collections, names.fast, at),
     malformed: await findMalformedJobs(collections, partitions),
   };
 }
 
-type IndexedCollection = Parameters<typeof findIndexFaults>[0] & { readonly collectionName: string };
+type IndexedCollection = Parameters<typeof findIndexProblems>[0] & { readonly collectionName: string };
 
 async function checkIndexes(collections: HostCollections, schedules: IndexedCollection): Promise<string[]> {
   const { jobs, partitions, workers, rateLimits } = collections;
@@ -173,7 +173,7 @@ async function checkIndexes(collections: HostCollections, schedules: IndexedColl
   ];
   const problems = await Promise.all(
     expected.map(async ([collection, specs]) => {
-      const found = await findIndexFaults(collection, specs);
+      const found = await findIndexProblems(collection, specs);
       return found.map((problem) => `${collection.collectionName}: ${problem}`);
     }),
   );
@@ -182,8 +182,8 @@ async function checkIndexes(collections: HostCollections, schedules: IndexedColl
 
 async function findMalformedJobs(collections: HostCollections, partitions: number): Promise<JobFacts['malformed']> {
   const found = new Map<string, { count: number; example: string }>();
-  for (const doc of await sampleRows(collections, SAMPLE_SIZE)) {
-    const defect = faultOf(doc, partitions);
+  for (const doc of await sampleJobs(collections, SAMPLE_SIZE)) {
+    const defect = findJobDefect(doc, partitions);
     if (defect) found.set(defect, { count: (found.get(defect)?.count ?? 0) + 1, example: String(doc._id) });
   }
   return found;

@@ -1,13 +1,13 @@
 /** Turns the collected facts into findings for an on-call operator: what is wrong, its effect, and how to fix it. */
-import { couldRunSince, leftAlone, needsPerson } from '../../jobs/policy/needs.js';
-import { SECTIONS, type Trouble } from '../../jobs/policy/runbook.js';
+import { couldRunSince, findUnservedPartitions, needsAttention } from '../../jobs/policy/needs.js';
+import { SECTIONS, type RunbookTopic } from '../../jobs/policy/runbook.js';
 import type { PartitionDoc } from '../../jobs/store/jobs.schema.js';
-import { shellToFree } from './doctor.store.js';
-import { MOST_ROWS, type EngineFacts, type Facts, type JobFacts } from './facts.js';
+import { releasePartitionsCommand } from './doctor.store.js';
+import { MAX_JOB_COUNT, type EngineFacts, type Facts, type JobFacts } from './facts.js';
 
 export interface Finding {
   /** A stable identifier that scripts can rely on. */
-  readonly code: Trouble;
+  readonly code: RunbookTopic;
   /** A `note` is informational and does not affect the exit code. */
   readonly level: 'problem' | 'note';
   readonly title: string;
@@ -22,7 +22,7 @@ const HOUR = 3_600_000;
 const MAX_CLOCK_SKEW_MS = 5_000;
 const MAX_LISTED = 5;
 
-const problem = (code: Trouble, title: string, means: string, todo: string): Finding => ({
+const problem = (code: RunbookTopic, title: string, means: string, todo: string): Finding => ({
   code,
   level: 'problem',
   title,
@@ -143,11 +143,11 @@ function engineFindings(
     const oldest_due_at = jobs?.oldest.get(_id);
     const times = { since, ...(oldest_due_at && { oldest_due_at }), ...(resumed_at && { resumed_at }) };
     const pause = { target: _id, reason, waiting, ...times };
-    const isProblem = needsPerson({ kind: isDown ? 'target_down' : 'target_paused', ...pause }, at);
+    const isProblem = needsAttention({ kind: isDown ? 'target_down' : 'target_paused', ...pause }, at);
     findings.push(
       (isProblem ? problem : note)(
         isDown ? 'target_down' : 'target_paused',
-        `${_id} has been ${isDown ? 'unreachable' : `paused by ${actor ?? 'an admin'}`} since ${timeOf(since)}`,
+        `${_id} has been ${isDown ? 'unreachable' : `paused by ${actor ?? 'an admin'}`} since ${formatUtcTime(since)}`,
         `${reason}. Its jobs wait without using attempts.`,
         isDown
           ? 'Check the system that this target sends to. Sidelane probes it with one job every 30 s and resumes automatically.'
@@ -160,9 +160,9 @@ function engineFindings(
     findings.push(
       problem(
         'lease_in_future',
-        `Partitions are leased until ${timeOf(stuck[0]!.lease_until!)} to pods that no longer run: ${formatList(partitionNumbers(stuck))}`,
+        `Partitions are leased until ${formatUtcTime(stuck[0]!.lease_until!)} to pods that no longer run: ${formatList(partitionNumbers(stuck))}`,
         'The database clock was ahead when the leases were written. Jobs in these partitions do not run until the leases expire.',
-        `Check the clocks of the database servers, then release the partitions: ${shellToFree(prefix, partitionNumbers(stuck))}`,
+        `Check the clocks of the database servers, then release the partitions: ${releasePartitionsCommand(prefix, partitionNumbers(stuck))}`,
       ),
     );
   }
@@ -220,7 +220,9 @@ function jobFindings(
     );
   }
   if (pods.length > 0) {
-    findings.push(...ownerlessFindings(ownerless, leftAlone(ownerless, { partitions, live: pods, now: at })));
+    findings.push(
+      ...ownerlessFindings(ownerless, findUnservedPartitions(ownerless, { partitions, live: pods, now: at })),
+    );
     findings.push(...backlogFindings(oldest, targets, at));
   }
   const dead = states.get('DEAD') ?? 0;
@@ -228,7 +230,7 @@ function jobFindings(
     findings.push(
       problem(
         'dead_jobs',
-        `${counted(dead)} DEAD ${dead === 1 ? 'job needs' : 'jobs need'} attention`,
+        `${formatJobCount(dead)} DEAD ${dead === 1 ? 'job needs' : 'jobs need'} attention`,
         "These jobs failed permanently, or may have been delivered and must not be sent twice. They block later jobs only if their target sets after_dead: 'block'.",
         'See the causes with `npx sidelane jobs dead` or GET /jobs/dead/groups. Then retry the jobs, or skip them (which deletes them).',
       ),
@@ -272,10 +274,10 @@ function backlogFindings(oldest: JobFacts['oldest'], targets: EngineFacts['targe
     if (state === 'paused') return [];
     const since = couldRunSince(oldest_due_at, actor === undefined ? resumed_at : changed);
     const waiting = { count: 1, at_least: true };
-    if (!needsPerson({ kind: 'backlog', target, since, oldest_due_at, waiting }, at)) return [];
+    if (!needsAttention({ kind: 'backlog', target, since, oldest_due_at, waiting }, at)) return [];
     return problem(
       'backlog',
-      `${target} has a backlog: its oldest job was due at ${timeOf(oldest_due_at)}`,
+      `${target} has a backlog: its oldest job was due at ${formatUtcTime(oldest_due_at)}`,
       'The target is not paused. Its handler is slow, jobs arrive faster than they finish, or one job blocks the later jobs of its key.',
       'See why the jobs are waiting with `npx sidelane jobs waiting` or GET /jobs/wait_reasons.',
     );
@@ -308,11 +310,11 @@ function settingsFindings({ weak_commits, ahead_ms }: Facts): Finding[] {
 }
 
 /** Appends "or more" if the count reached its limit. */
-export function counted(count: number): string {
-  return `${count.toLocaleString('en-US')}${count >= MOST_ROWS ? ' or more' : ''}`;
+export function formatJobCount(count: number): string {
+  return `${count.toLocaleString('en-US')}${count >= MAX_JOB_COUNT ? ' or more' : ''}`;
 }
 
-export const timeOf = (date: Date): string => `${date.toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+export const formatUtcTime = (date: Date): string => `${date.toISOString().slice(0, 19).replace('T', ' ')} UTC`;
 
 function formatList(items: readonly string[]): string {
   const more = items.length > MAX_LISTED ? ` and ${items.length - MAX_LISTED} more` : '';

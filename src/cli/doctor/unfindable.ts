@@ -13,12 +13,12 @@ type Fields =
   | 'lease_until'
   | 'claim_token';
 /** The fields are `unknown` because another program may have written the job. */
-export type SampledRow = { readonly [Field in Fields]?: unknown } & Pick<JobDoc, '_id'>;
+export type SampledJob = { readonly [Field in Fields]?: unknown } & Pick<JobDoc, '_id'>;
 
 const STATES: readonly unknown[] = ['PENDING', 'RUNNING', 'DEAD', 'DONE'];
 
 /** Returns why the engine cannot find the job, or `undefined` if the job is well-formed. */
-export function faultOf(job: SampledRow, partitions: number): string | undefined {
+export function findJobDefect(job: SampledJob, partitions: number): string | undefined {
   if (!STATES.includes(job.status)) return `unknown status ${String(job.status)}`;
   if (job.status === 'RUNNING') {
     const isClaimed = job.lease_until instanceof Date && typeof job.claim_token === 'string';

@@ -1,7 +1,7 @@
 /** `npx sidelane migrate`: runs every pending migration step, including those that a boot leaves to the operator. */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
-import { refuseTaken } from '../../common/mongo/collection_conflicts.store.js';
+import { assertNoCollectionConflicts } from '../../common/mongo/collection_conflicts.store.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { ensureIndexes, refuseStandalone } from '../../jobs/store/boot.store.js';
 import { openHostCollections, ownCollections } from '../../jobs/store/collections.js';
@@ -34,7 +34,7 @@ export async function migrate(connection: Connection, prefix: string, dry_run: b
       `Sidelane has never run in the database ${connection.name}. Name the database with --db, and the collection_prefix with --prefix.`,
     );
   }
-  await refuseTaken(connection, ownCollections(collections));
+  await assertNoCollectionConflicts(connection, ownCollections(collections));
   const { format, pending } = await migrator.status();
   const steps = await Promise.all(
     pending.map(async ({ id, description, count }) => ({ id, description, count: await count(database) })),

@@ -2,7 +2,7 @@
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
 import { createIndexes, readIndexes } from '../../common/mongo/indexes.js';
-import { refuseTaken } from '../../common/mongo/collection_conflicts.store.js';
+import { assertNoCollectionConflicts } from '../../common/mongo/collection_conflicts.store.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
 import { readLivePods } from '../../jobs/store/health.store.js';
@@ -34,7 +34,7 @@ export async function shard(connection: Connection, prefix: string): Promise<Sha
   }
   const result = { collection: collections.jobs.namespace, key: SHARD_KEY };
   if (await isJobsSharded(collections)) return { ...result, changed: false };
-  await refuseTaken(connection, ownCollections(collections));
+  await assertNoCollectionConflicts(connection, ownCollections(collections));
   await refusePendingMigrations(await openMigrationDatabase(connection, config));
   await refuseLivePods(collections, now);
   await replaceUniqueIndexes(collections);

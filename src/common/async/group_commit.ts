@@ -15,12 +15,12 @@ export interface GroupCommitOptions<Item, Result> {
   /** Returns one result per item, in the same order. If it throws, `submit` rejects for every item of the group. */
   write(items: readonly Item[]): Promise<readonly Result[]>;
   /** Maximum number of items in one write. Default: unlimited. */
-  readonly most?: number;
+  readonly maxItems?: number;
   /**
    * If a write takes longer than `ms`, the next group is sent concurrently, so a hanging write delays only its own
    * items. Default: the next group always waits.
    */
-  readonly patience?: { readonly clock: Clock; readonly ms: number };
+  readonly maxWait?: { readonly clock: Clock; readonly ms: number };
 }
 
 export class GroupCommit<Item, Result> {
@@ -40,7 +40,7 @@ export class GroupCommit<Item, Result> {
     this.isFlushing = true;
     await new Promise((resolve) => setImmediate(resolve));
     while (this.waiting.length > 0) {
-      const group = this.waiting.splice(0, this.options.most ?? this.waiting.length);
+      const group = this.waiting.splice(0, this.options.maxItems ?? this.waiting.length);
       await this.waitForWrite(this.writeGroup(group));
     }
     this.isFlushing = false;
@@ -56,7 +56,7 @@ export class GroupCommit<Item, Result> {
   }
 
   private waitForWrite(write: Promise<void>): Promise<unknown> {
-    const { patience: maxWait } = this.options;
+    const { maxWait } = this.options;
     return maxWait ? settlesWithin(maxWait.clock, maxWait.ms, write) : write;
   }
 }

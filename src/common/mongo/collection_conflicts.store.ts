@@ -16,11 +16,11 @@ export interface OwnCollection {
   /**
    * Fields that Sidelane documents have and legacy engine documents lack. Both engines use the same collection names.
    */
-  readonly ours_alone?: readonly string[];
+  readonly non_legacy_fields?: readonly string[];
 }
 
 /** Describes documents that belong to the application or to the legacy engine. `missing` is a field that they lack. */
-export interface Stranger {
+export interface ForeignDocuments {
   readonly collection: string;
   readonly of: 'host' | 'earlier_system';
   readonly missing: string;
@@ -32,14 +32,17 @@ const SAMPLE_SIZE = 10;
 /**
  * Throws `collection_taken` if the application uses one of these collections, or `not_adopted` for legacy engine data.
  */
-export async function refuseTaken(connection: Connection, own: readonly OwnCollection[]): Promise<void> {
+export async function assertNoCollectionConflicts(
+  connection: Connection,
+  own: readonly OwnCollection[],
+): Promise<void> {
   await Promise.all(own.map(assertNoForeignDocuments));
   // Check the models last. Nest registers the `forFeature` models while the queries above are pending.
-  refuseModels(connection, own);
+  assertNoModelConflicts(connection, own);
 }
 
 /** Throws if a Mongoose model on any connection to this database uses an engine collection, even an empty one. */
-export function refuseModels(connection: Connection, own: readonly OwnCollection[]): void {
+export function assertNoModelConflicts(connection: Connection, own: readonly OwnCollection[]): void {
   const connections = connection.base.connections.filter(
     ({ name, host, port }) => name === connection.name && host === connection.host && port === connection.port,
   );
@@ -51,18 +54,18 @@ export function refuseModels(connection: Connection, own: readonly OwnCollection
 }
 
 async function assertNoForeignDocuments(own: OwnCollection): Promise<void> {
-  const foreign = await findStranger(own);
+  const foreign = await findForeignDocuments(own);
   if (foreign?.of === 'earlier_system') throw notAdoptedError(foreign);
   if (foreign) throw collectionTakenError(own.collection, `it holds documents without the field ${foreign.missing}`);
 }
 
 /** Samples only the oldest and the newest documents, so it costs two reads for any collection size. */
-export async function findStranger({
+export async function findForeignDocuments({
   collection,
   fields,
   former_names = {},
-  ours_alone: non_legacy_fields = [],
-}: OwnCollection): Promise<Stranger | undefined> {
+  non_legacy_fields: non_legacy_fields = [],
+}: OwnCollection): Promise<ForeignDocuments | undefined> {
   const projection = Object.fromEntries(
     [...fields, ...Object.values(former_names), ...non_legacy_fields].map((field) => [field, 1]),
   );
@@ -80,7 +83,7 @@ export async function findStranger({
   return missingInLegacy ? { collection: name, of: 'earlier_system', missing: missingInLegacy } : undefined;
 }
 
-function notAdoptedError({ collection, missing }: Stranger): BootError {
+function notAdoptedError({ collection, missing }: ForeignDocuments): BootError {
   return new BootError(
     'not_adopted',
     `this database belongs to the legacy engine: ${collection} holds documents without the field ` +

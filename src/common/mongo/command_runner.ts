@@ -9,7 +9,7 @@
 import mongoose, { type ClientSession } from 'mongoose';
 import { markDatabaseFailure } from '../error_origin.js';
 import { NoAnswerError } from '../errors.js';
-import { answerTimers } from '../ports/clock.js';
+import { replyTimers } from '../ports/clock.js';
 import type { PrimaryWatch } from './primary_watch.js';
 import { labelTransient } from './write_errors.js';
 
@@ -50,9 +50,7 @@ export class CommandRunner {
       };
       const onReplaced = (): void => abandon(primaryReplacedError(command));
       // Use a real timer, so that a test that advances the engine's clock does not time out commands.
-      const timer = answerTimers.after(this.timeout_ms, () =>
-        abandon(new NoAnswerError(command.name, this.timeout_ms)),
-      );
+      const timer = replyTimers.after(this.timeout_ms, () => abandon(new NoAnswerError(command.name, this.timeout_ms)));
       if (!command.leaveToDriver) this.primary.onReplaced.add(onReplaced);
       reply.then((value) => {
         cleanUp();

@@ -9,7 +9,7 @@ const MAX_CONNECTIONS = 32;
 const FORWARDED_EVENTS = ['commandStarted', 'commandSucceeded', 'commandFailed'] as const;
 
 /** Creates an unconnected client with the same servers and options as the application's client. */
-export function ownClient(connection: Connection): mongo.MongoClient {
+export function createEngineClient(connection: Connection): mongo.MongoClient {
   const appClient = connection.getClient();
   // Use the application's copy of the driver. A workspace can contain several copies, which reject each other's
   // objects.

@@ -38,7 +38,7 @@ export interface EngineDatabase {
   /**
    * Sets `expireAfterSeconds: 0` on a TTL index, so documents expire at their stored date. Locks the whole collection.
    */
-  expireAtOnce(collection: { readonly collectionName: string }, index: string): Promise<unknown>;
+  setZeroTtl(collection: { readonly collectionName: string }, index: string): Promise<unknown>;
   hello(): Promise<mongo.Document>;
   /** Whether the client is connected to `mongos`. Valid after the first `hello`, which is sent at startup. */
   isBehindRouter(): boolean;
@@ -91,7 +91,7 @@ export async function engineDatabase(
     majority,
     writer,
     createCollection: (name) => runner.wait({ name: `create ${name}` }, db.createCollection(prefix + name)),
-    expireAtOnce: ({ collectionName: name }, index) => {
+    setZeroTtl: ({ collectionName: name }, index) => {
       const command = { collMod: name, index: { name: index, expireAfterSeconds: 0 } };
       return writer.write((options) =>
         runner.wait({ name: `collMod ${name}` }, db.command({ ...command, ...options })),

@@ -34,7 +34,7 @@ export async function createIndexes(collection: IndexedCollection, specs: readon
     if (!isIndexConflict(error)) throw error;
     // An index with the same name or keys has different options. The check below reports the difference.
   }
-  const problems = await findIndexFaults(collection, specs);
+  const problems = await findIndexProblems(collection, specs);
   if (problems.length === 0) return;
   throw new BootError(
     'index_conflict',
@@ -43,7 +43,7 @@ export async function createIndexes(collection: IndexedCollection, specs: readon
 }
 
 /** Describes each missing or conflicting index. Returns an empty list if the collection does not exist. */
-export async function findIndexFaults(
+export async function findIndexProblems(
   collection: Pick<IndexedCollection, 'listIndexes'>,
   specs: readonly IndexSpec[],
 ): Promise<string[]> {

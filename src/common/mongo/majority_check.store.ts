@@ -4,7 +4,7 @@
  * of a shard's members.
  */
 import mongoose, { type ClientSession, type mongo } from 'mongoose';
-import { answerTimers } from '../ports/clock.js';
+import { replyTimers } from '../ports/clock.js';
 import { TIMED_OUT, withTimeout } from '../async/timeout.js';
 import type { CommandContext } from './engine_collection.js';
 import { retryRead } from './read_retry.js';
@@ -35,7 +35,7 @@ export class MajorityCheck {
   async isAvailable(): Promise<boolean> {
     const results = await this.afterLatest(async (collection, session) => {
       const read = readNothing(collection, { session, maxTimeMS: MAJORITY_TIMEOUT_MS });
-      return (await withTimeout(answerTimers, MAJORITY_TIMEOUT_MS, read).catch(() => TIMED_OUT)) !== TIMED_OUT;
+      return (await withTimeout(replyTimers, MAJORITY_TIMEOUT_MS, read).catch(() => TIMED_OUT)) !== TIMED_OUT;
     });
     return results.every(Boolean);
   }

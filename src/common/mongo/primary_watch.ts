@@ -1,6 +1,6 @@
 /** Detects when a client's primary changes. No guarantee depends on this, because `mongos` hides elections. */
 import type { mongo } from 'mongoose';
-import { answerTimers } from '../ports/clock.js';
+import { replyTimers } from '../ports/clock.js';
 
 /** A primary that steps down gracefully replies to its pending commands within this time. */
 const STEP_DOWN_MS = 500;
@@ -42,7 +42,7 @@ export class PrimaryWatch {
   }
 
   private abandon(pending: readonly (() => void)[], after_ms: number): void {
-    answerTimers.after(after_ms, () => {
+    replyTimers.after(after_ms, () => {
       for (const callback of pending) if (this.onReplaced.has(callback)) callback();
     });
   }

@@ -53,23 +53,23 @@ const CLOSED_NAMES = new Set([
 const MAX_CAUSES = 10;
 
 /** Whether the command failed because the database is unreachable or is electing a new primary. */
-export function isDatabaseAway(error: unknown): boolean {
+export function isDatabaseUnavailable(error: unknown): boolean {
   const code = fieldOf(error, 'code');
   if (UNAVAILABLE_NAMES.has(fieldOf(error, 'name') as string) || UNAVAILABLE_CODES.has(code as number)) return true;
   return SOCKET_SYSCALLS.has(fieldOf(error, 'syscall') as string) && SOCKET_ERROR_CODES.has(code as string);
 }
 
 /** Like `isDatabaseUnavailable`, but also checks the error's causes and matches a client that this pod has closed. */
-export function comesOfDatabaseAway(error: unknown): boolean {
+export function isCausedByUnavailableDatabase(error: unknown): boolean {
   let current = error;
   for (let depth = 0; depth < MAX_CAUSES && typeof current === 'object' && current !== null; depth++) {
-    if (isDatabaseAway(current) || CLOSED_NAMES.has(fieldOf(current, 'name') as string)) return true;
+    if (isDatabaseUnavailable(current) || CLOSED_NAMES.has(fieldOf(current, 'name') as string)) return true;
     current = fieldOf(current, 'cause');
   }
   return false;
 }
 
-export interface Patience {
+export interface UnavailableRetryOptions {
   readonly clock: Pick<Clock, 'monotonic'>;
   /** No attempt starts after this many ms. */
   readonly timeoutMs: number;
@@ -82,9 +82,9 @@ export interface Patience {
  * Retries `work` while the database is unavailable. `work` must be idempotent, because a failed attempt may have been
  * applied. Throws the last error after `timeoutMs`, and any other kind of error immediately.
  */
-export async function untilThere<T>(
+export async function retryWhileUnavailable<T>(
   work: () => Promise<T>,
-  { clock, timeoutMs, intervalMs, onUnavailable }: Patience,
+  { clock, timeoutMs, intervalMs, onUnavailable }: UnavailableRetryOptions,
 ): Promise<T> {
   const deadline = clock.monotonic() + timeoutMs;
   for (;;) {
@@ -92,7 +92,7 @@ export async function untilThere<T>(
       return await work();
     } catch (error) {
       const remainingMs = deadline - clock.monotonic() - intervalMs;
-      if (!isDatabaseAway(error) || remainingMs < 0) throw error;
+      if (!isDatabaseUnavailable(error) || remainingMs < 0) throw error;
       onUnavailable(error, remainingMs);
       await sleep(intervalMs); // `Clock` timers do not keep the process alive, and during startup nothing else does.
     }

@@ -4,7 +4,7 @@
  */
 import type { mongo } from 'mongoose';
 import { fieldOf } from '../errors.js';
-import { isDatabaseAway } from './unavailable.js';
+import { isDatabaseUnavailable } from './unavailable.js';
 
 interface Members {
   readonly hosts?: readonly string[];
@@ -39,7 +39,7 @@ async function readDefault(admin: mongo.Db): Promise<unknown> {
     const reply = await admin.command({ getDefaultRWConcern: 1 }, ANY_MEMBER);
     return reply['defaultWriteConcernSource'] === 'implicit' ? undefined : fieldOf(reply['defaultWriteConcern'], 'w');
   } catch (error) {
-    if (isDatabaseAway(error)) throw error;
+    if (isDatabaseUnavailable(error)) throw error;
     return undefined;
   }
 }

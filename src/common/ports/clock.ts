@@ -41,14 +41,14 @@ export class DatabaseTooSlow extends Error {
   }
 }
 
-export type AskDatabaseTime = () => Promise<Date>;
+export type ReadDatabaseTime = () => Promise<Date>;
 
 export class DatabaseClock implements Clock {
   /** Database time minus monotonic time, in ms. Undefined until the first `sync`. */
   private offset: number | undefined;
 
   constructor(
-    private readonly readDatabaseTime: AskDatabaseTime,
+    private readonly readDatabaseTime: ReadDatabaseTime,
     private readonly source: { wall(): number; monotonic(): number } = systemTime,
     /** Replies that take longer than this are discarded. */
     private readonly maxRoundTripMs = MAX_ROUND_TRIP_MS,
@@ -117,7 +117,7 @@ export const machineTimers: Pick<Clock, 'after' | 'monotonic'> = {
  *
  * Do not use them for work that can still send to another service. Such work must be aborted before it can resume.
  */
-export const answerTimers: Pick<Clock, 'after'> = {
+export const replyTimers: Pick<Clock, 'after'> = {
   after(ms, callback) {
     let immediate: NodeJS.Immediate | undefined;
     const timer = machineTimers.after(ms, () => (immediate = setImmediate(callback)));

@@ -25,7 +25,7 @@ export class EventLoopWatch {
     return Math.max(this.previousMaxMs, this.currentMaxMs());
   }
 
-  turn(): void {
+  startWindow(): void {
     this.previousMaxMs = this.currentMaxMs();
     this.histogram?.reset();
   }

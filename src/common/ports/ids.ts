@@ -8,7 +8,7 @@ export interface IdSource {
   /** Returns an id that sorts by time, so that inserts append to the index. Within a process, ids always increase. */
   sortable(): string;
   /** Returns the `_id` for a job that is enqueued at the time `at`. */
-  row(at: Date): Types.ObjectId;
+  jobId(at: Date): Types.ObjectId;
 }
 
 export const ID_SOURCE = Symbol('sidelane.ids');
@@ -51,7 +51,7 @@ const LAST_COUNT = 2 ** 24 - 1;
  *
  * Layout: seconds (32 bits), milliseconds (10), random generator id (30), counter with a random start (24).
  */
-export function rowIds(count = randomInt(LAST_COUNT)): (at: Date) => Types.ObjectId {
+export function jobIdGenerator(count = randomInt(LAST_COUNT)): (at: Date) => Types.ObjectId {
   const source = randomInt(2 ** 30);
   let ms = 0;
   return (at) => {
@@ -68,4 +68,4 @@ export function rowIds(count = randomInt(LAST_COUNT)): (at: Date) => Types.Objec
   };
 }
 
-export const systemIds: IdSource = { token: () => randomUUID(), sortable: sortableIds(), row: rowIds() };
+export const systemIds: IdSource = { token: () => randomUUID(), sortable: sortableIds(), jobId: jobIdGenerator() };

@@ -7,7 +7,7 @@ import type * as ioredis from 'ioredis';
 import type { Redis, RedisOptions } from 'ioredis';
 import { loadPackage } from '../setup/optional_peers.js';
 
-export type LinkState = 'up' | 'down';
+export type RedisConnectionState = 'up' | 'down';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 /** The connection is dropped if a command gets no reply for this long. */
@@ -18,7 +18,7 @@ const DISCONNECT_TIMEOUT_MS = 100;
 const MAX_RETRY_MS = 2_000;
 
 /** Options for every Redis connection, including those that Bull opens. */
-export const SAFE_REDIS: RedisOptions = {
+export const BASE_REDIS_OPTIONS: RedisOptions = {
   connectTimeout: CONNECT_TIMEOUT_MS,
   disconnectTimeout: DISCONNECT_TIMEOUT_MS,
   keepAlive: KEEP_ALIVE_MS,
@@ -28,25 +28,25 @@ export const SAFE_REDIS: RedisOptions = {
   retryStrategy: (times) => Math.min(50 * 2 ** Math.min(times, 10), MAX_RETRY_MS),
 };
 
-export class RedisLink {
+export class RedisConnection {
   readonly client: Redis;
   /** Resolves when the first attempt to connect has succeeded or failed. */
-  readonly tried: Promise<void>;
+  readonly firstAttempt: Promise<void>;
   /** Undefined until the first connection attempt has finished. */
-  state: LinkState | undefined;
+  state: RedisConnectionState | undefined;
   lastError: Error | undefined;
   private closed = false;
   private resolveFirstAttempt = (): void => undefined;
 
   constructor(
     url: string,
-    private readonly onState: (state: LinkState, error?: unknown) => void,
+    private readonly onState: (state: RedisConnectionState, error?: unknown) => void,
     options: RedisOptions = {},
   ) {
-    this.tried = new Promise((resolve) => void (this.resolveFirstAttempt = resolve));
+    this.firstAttempt = new Promise((resolve) => void (this.resolveFirstAttempt = resolve));
     const { Redis } = loadPackage<typeof ioredis>('ioredis', 'the option redis.url');
     this.client = new Redis(url, {
-      ...SAFE_REDIS,
+      ...BASE_REDIS_OPTIONS,
       enableOfflineQueue: false,
       maxRetriesPerRequest: 0,
       autoResendUnfulfilledCommands: false,
@@ -54,7 +54,7 @@ export class RedisLink {
       socketTimeout: SOCKET_TIMEOUT_MS,
       ...options,
     });
-    forgetSilenceAtClose(this.client);
+    clearSocketTimeoutOnClose(this.client);
     this.client.on('error', (error) => void (this.lastError = withoutCommand(error)));
     this.client.on('ready', () => this.setState('up'));
     this.client.on('close', () => this.setState('down'));
@@ -72,7 +72,7 @@ export class RedisLink {
     this.resolveFirstAttempt();
   }
 
-  private setState(state: LinkState): void {
+  private setState(state: RedisConnectionState): void {
     if (this.closed) return;
     const previous = this.state;
     this.state = state;
@@ -87,7 +87,7 @@ export class RedisLink {
  * Works around an ioredis bug: the socket timeout timer is not cleared when a connection breaks. The stale timer would
  * close the next connection even if it is healthy, and until then that connection would have no timeout of its own.
  */
-export function forgetSilenceAtClose(client: Redis): void {
+export function clearSocketTimeoutOnClose(client: Redis): void {
   const timed = client as unknown as { socketTimeoutTimer: NodeJS.Timeout | undefined };
   client.on('close', () => {
     clearTimeout(timed.socketTimeoutTimer);

@@ -48,10 +48,10 @@ export function declareMethods<T, Handler extends Method>(
 /**
  * Stores metadata by class and method name, not on the function, because another decorator may replace the function.
  */
-export const leaveOn = (prototype: object, method: string | symbol, key: symbol, metadata: unknown): void =>
+export const setMethodMetadata = (prototype: object, method: string | symbol, key: symbol, metadata: unknown): void =>
   Reflect.defineMetadata(key, metadata, prototype, method);
 
-export const leftOn = <T>(prototype: object, method: string | symbol, key: symbol): T | undefined =>
+export const getMethodMetadata = <T>(prototype: object, method: string | symbol, key: symbol): T | undefined =>
   Reflect.getOwnMetadata(key, prototype, method) as T | undefined;
 
 /** An instance that is registered under two tokens is scanned once. Two instances of one class are both scanned. */
@@ -64,7 +64,7 @@ export function decoratedMethods<T>(discovery: DiscoveryService, key: symbol): D
     if (!prototype || seen.has(identity)) return [];
     seen.add(identity);
     return scanner.getAllMethodNames(prototype).flatMap((method) => {
-      const metadata = leftOn<T>(ownerOf(prototype, method), method, key);
+      const metadata = getMethodMetadata<T>(ownerOf(prototype, method), method, key);
       return metadata ? [{ provider, method, name: `${prototype.constructor.name}.${method}`, metadata }] : [];
     });
   });

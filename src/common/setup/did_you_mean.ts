@@ -1,14 +1,14 @@
 /** Suggests similar names in error messages about a misspelled name. */
 
 /** Sorts `known` by similarity to `name`, most similar first. */
-export function byLikeness(name: string, known: readonly string[]): string[] {
+export function sortBySimilarity(name: string, known: readonly string[]): string[] {
   const distances = new Map(known.map((other) => [other, editDistance(name, other)]));
   return [...known].sort((a, b) => distances.get(a)! - distances.get(b)!);
 }
 
 /** Returns a message suffix such as `, did you mean timeout_ms?`, or an empty string if no name is similar. */
 export function didYouMean(name: string, known: readonly string[]): string {
-  const [closest] = byLikeness(name, known);
+  const [closest] = sortBySimilarity(name, known);
   return closest !== undefined && editDistance(name, closest) <= 3 ? `, did you mean ${closest}?` : '';
 }
 
@@ -16,9 +16,9 @@ const MAX_NAMES = 5;
 const MAX_CHARS = 200;
 
 /** Returns a message suffix with the most similar names: `; available: orders:announce, orders:archive and 12 more`. */
-export function knownNames(name: string, known: readonly string[]): string {
+export function formatKnownNames(name: string, known: readonly string[]): string {
   if (known.length === 0) return '; available: none';
-  const shown = byLikeness(name, known).slice(0, MAX_NAMES).join(', ');
+  const shown = sortBySimilarity(name, known).slice(0, MAX_NAMES).join(', ');
   return `; available: ${shown}${known.length > MAX_NAMES ? ` and ${known.length - MAX_NAMES} more` : ''}`;
 }
 

@@ -20,7 +20,7 @@ interface ModuleRequirement {
 const requirements: ModuleRequirement[] = [];
 
 /** Records that a decorator requires a module. Call it in the file that defines the decorator. */
-export const needsModule = (requirement: ModuleRequirement): void => void requirements.push(requirement);
+export const registerRequiredModule = (requirement: ModuleRequirement): void => void requirements.push(requirement);
 
 @Injectable()
 export class MissingModules implements OnModuleInit {

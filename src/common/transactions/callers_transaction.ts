@@ -1,6 +1,6 @@
 /** Finds the transaction that an API call such as `enqueue` joins, and runs the engine's writes in it. */
 import { errorText, fieldOf, InvalidInputError, TransactionEndedError } from '../errors.js';
-import { joinedTransaction, namedTransaction } from './host_transactions.js';
+import { resolveImplicitTransaction, resolveExplicitTransaction } from './host_transactions.js';
 import { queueInTransaction, Tx, type ForeignTx } from './transaction.js';
 
 /**
@@ -12,11 +12,11 @@ import { queueInTransaction, Tx, type ForeignTx } from './transaction.js';
 export type TxArgument = Tx | ForeignTx | null | undefined;
 
 /** Returns the transaction that a call joins, if any. Throws `transaction_ended` if that transaction has ended. */
-export function openTransaction(tx: TxArgument): Tx | ForeignTx | undefined {
+export function resolveTransaction(tx: TxArgument): Tx | ForeignTx | undefined {
   if (tx === null) return undefined;
   if (tx && !('session' in tx)) throw new InvalidInputError('invalid_options', 'tx: expected { session }', 'tx');
   // An empty `session` counts as no argument. It can come from an optional parameter or from `doc.$session()`.
-  const chosen = tx?.session ? namedTransaction(tx) : joinedTransaction();
+  const chosen = tx?.session ? resolveExplicitTransaction(tx) : resolveImplicitTransaction();
   if (chosen instanceof Tx) chosen.assertOpen();
   else if (chosen && !chosen.session.inTransaction()) throw new TransactionEndedError();
   return chosen;

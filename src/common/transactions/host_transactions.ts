@@ -6,9 +6,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ClientSession, mongo } from 'mongoose';
 import { stackOf, TransactionEndedError } from '../errors.js';
-import { say } from '../host_log.js';
+import { safeLog } from '../host_log.js';
 import { systemTime } from '../ports/clock.js';
-import { abandon, ambient, emptied, Tx, type ForeignTx } from './transaction.js';
+import { abandon, transactionContext, drainSessionQueue, Tx, type ForeignTx } from './transaction.js';
 
 /**
  * For this long after a transaction's last attempt, calls from code that an aborted attempt left running are rejected.
@@ -28,10 +28,10 @@ class ApplicationAttempt implements ForeignTx {
   /** Runs `work`. Engine writes that it did not await are included in the commit, or rejected if `work` fails. */
   async run<T>(work: () => Promise<T>): Promise<T> {
     try {
-      const value = await ambient.run(this, work);
-      await emptied(this.session, () => this.end());
+      const value = await transactionContext.run(this, work);
+      await drainSessionQueue(this.session, () => this.end());
       // A failed nested transaction is incomplete, so abort even if the application caught its error.
-      for (const { doomedBy: failure } of this.nested) if (failure) throw failure.error;
+      for (const { failure } of this.nested) if (failure) throw failure.error;
       return value;
     } catch (error) {
       this.end();
@@ -67,8 +67,8 @@ class ApplicationAttempt implements ForeignTx {
 }
 
 /** Returns the transaction for a call without a `tx`: the innermost transaction that the calling code runs in. */
-export function joinedTransaction(): Tx | ForeignTx | undefined {
-  const current = ambient.getStore();
+export function resolveImplicitTransaction(): Tx | ForeignTx | undefined {
+  const current = transactionContext.getStore();
   if (!current) warnIfOutsideManualTransaction();
   return current instanceof ApplicationAttempt ? current.joined() : current;
 }
@@ -77,8 +77,8 @@ export function joinedTransaction(): Tx | ForeignTx | undefined {
  * Returns the transaction for a call with an explicit `tx`. Prefers the attempt in the async context if it has the same
  * session. The session alone cannot show that the caller's attempt has ended and a retry has started.
  */
-export function namedTransaction(tx: Tx | ForeignTx): Tx | ForeignTx {
-  const current = ambient.getStore();
+export function resolveExplicitTransaction(tx: Tx | ForeignTx): Tx | ForeignTx {
+  const current = transactionContext.getStore();
   if (tx instanceof Tx || current?.session !== tx.session) return tx;
   return current instanceof ApplicationAttempt ? (current.joined() ?? tx) : current;
 }
@@ -138,5 +138,5 @@ let hasWarned = false;
 function warnIfOutsideManualTransaction(): void {
   if (hasWarned || !manualSession.getStore()?.inTransaction()) return;
   hasWarned = true;
-  say('warn', OUTSIDE_TRANSACTION_WARNING, stackOf(new Error(OUTSIDE_TRANSACTION_WARNING)));
+  safeLog('warn', OUTSIDE_TRANSACTION_WARNING, stackOf(new Error(OUTSIDE_TRANSACTION_WARNING)));
 }

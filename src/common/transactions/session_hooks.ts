@@ -12,7 +12,7 @@ export type CommitHook = () => void | Promise<void>;
 
 const observed = new WeakMap<ClientSession, { hooks: CommitHook[] }>();
 
-export function afterCommitOf(
+export function addSessionHook(
   session: ClientSession,
   hook: CommitHook,
   run: (hooks: CommitHook[]) => Promise<void>,
@@ -26,7 +26,7 @@ export function afterCommitOf(
   state.hooks.push(hook);
 }
 
-export function hookIsPendingOf(session: ClientSession, hook: CommitHook): boolean {
+export function isSessionHookPending(session: ClientSession, hook: CommitHook): boolean {
   return observed.get(session)?.hooks.includes(hook) ?? false;
 }
 

@@ -8,12 +8,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import mongoose, { type ClientSession, type Connection, type mongo } from 'mongoose';
 import { errorText, InvalidInputError, stackOf, TransactionEndedError } from '../errors.js';
-import { say } from '../host_log.js';
+import { safeLog } from '../host_log.js';
 import { systemTime } from '../ports/clock.js';
 import { crashPoint } from '../ports/crash_points.js';
-import { afterCommitOf, attemptOf, hookIsPendingOf, type CommitHook } from './session_hooks.js';
-import { ENDS_WITHIN_MS, TransactionEnd } from './transaction_end.js';
-import { limitMet } from './transaction_limits.js';
+import { addSessionHook, attemptOf, isSessionHookPending, type CommitHook } from './session_hooks.js';
+import { COMMIT_TIMEOUT_MS, CommitTimeout } from './transaction_end.js';
+import { translateLimitError } from './transaction_limits.js';
 import { isTransient } from '../mongo/write_errors.js';
 
 /**
@@ -38,7 +38,7 @@ export interface InTransactionOptions extends mongo.TransactionOptions {
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** The innermost transaction of the running code, whether Sidelane or the application started it. */
-export const ambient = new AsyncLocalStorage<Tx | ForeignTx | undefined>();
+export const transactionContext = new AsyncLocalStorage<Tx | ForeignTx | undefined>();
 
 /** One attempt of a transaction, as passed to the callback of `inTransaction`. Pass `session` to your own queries. */
 export class Tx implements ForeignTx {
@@ -46,7 +46,7 @@ export class Tx implements ForeignTx {
   private ended = false;
   private firstFailure: { error: unknown } | undefined;
   /** @internal Whether the callback aborted or committed the session itself. */
-  endedByHand = false;
+  endedManually = false;
   private readonly startedAt = systemTime.monotonic();
   /**
    * Whether an enqueue must check for existing dedupe keys before it inserts. True on every attempt after the first,
@@ -105,7 +105,7 @@ export class Tx implements ForeignTx {
   }
 
   /** @internal The first error passed to `failWith`. */
-  get doomedBy(): { error: unknown } | undefined {
+  get failure(): { error: unknown } | undefined {
     return this.firstFailure;
   }
 
@@ -119,9 +119,9 @@ export class Tx implements ForeignTx {
 
   /** @internal Waits for operations the caller forgot to await, then closes the attempt to further work. */
   async finish(): Promise<void> {
-    await emptied(this.session, () => (this.ended = true));
+    await drainSessionQueue(this.session, () => (this.ended = true));
     if (this.firstFailure) throw this.firstFailure.error;
-    this.endedByHand = !this.session.inTransaction();
+    this.endedManually = !this.session.inTransaction();
   }
 
   /** @internal Called when the attempt has committed or aborted. */
@@ -167,9 +167,9 @@ interface ApplicationTx extends ForeignTx {
 export async function inTransaction<T>(
   connection: Connection,
   work: (tx: Tx) => Promise<T>,
-  { endsWithinMs = ENDS_WITHIN_MS, ...options }: InTransactionOptions = {},
+  { endsWithinMs = COMMIT_TIMEOUT_MS, ...options }: InTransactionOptions = {},
 ): Promise<T> {
-  const current = ambient.getStore() as Tx | ApplicationTx | undefined;
+  const current = transactionContext.getStore() as Tx | ApplicationTx | undefined;
   // Compare clients, not connections. Each `useDb()` call creates a connection, but a session works on all databases of
   // its client.
   if (current && clientOf(current) === connection.getClient()) {
@@ -181,7 +181,7 @@ export async function inTransaction<T>(
     if (applicationTx) return joinTransaction(connection, applicationTx, work);
   }
 
-  const end = new TransactionEnd(validateTimeout(endsWithinMs));
+  const end = new CommitTimeout(validateTimeout(endsWithinMs));
   let attempt: Tx | undefined;
   let result: T;
   try {
@@ -196,15 +196,15 @@ export async function inTransaction<T>(
         { readConcern: { level: 'snapshot' }, writeConcern: { w: 'majority' }, readPreference: 'primary', ...options },
       ),
     );
-    result = (await end.of(call)) as T;
+    result = (await end.wait(call)) as T;
   } catch (error) {
-    throw attempt ? limitMet(error, attempt.ageMs) : error;
+    throw attempt ? translateLimitError(error, attempt.ageMs) : error;
   } finally {
     attempt?.end();
   }
   crashPoint('after_commit');
   // The driver reports success even if the callback aborted the transaction itself, so do not run the hooks.
-  if (attempt?.endedByHand)
+  if (attempt?.endedManually)
     throw new TransactionEndedError(
       'The callback committed or aborted its transaction itself: leave that to inTransaction().',
     );
@@ -213,10 +213,10 @@ export async function inTransaction<T>(
 }
 
 /** Runs one attempt. The driver commits if this resolves, and aborts if it rejects. */
-async function runAttempt<T>(tx: Tx, work: (tx: Tx) => Promise<T>, end: TransactionEnd): Promise<T> {
+async function runAttempt<T>(tx: Tx, work: (tx: Tx) => Promise<T>, end: CommitTimeout): Promise<T> {
   let value: T;
   try {
-    value = await ambient.run(tx, () => work(tx));
+    value = await transactionContext.run(tx, () => work(tx));
   } catch (error) {
     // Start the timeout first, because `abandon` may wait forever for a lost command.
     end.workFailed(tx.causeOf(error));
@@ -269,8 +269,8 @@ export async function joinTransaction<T>(
       await runHooks(tx.takeHooks());
     });
   }
-  const result = await ambient.run(tx, () => join(tx, work));
-  if (tx.doomedBy) throw tx.doomedBy.error;
+  const result = await transactionContext.run(tx, () => join(tx, work));
+  if (tx.failure) throw tx.failure.error;
   return result;
 }
 
@@ -278,7 +278,7 @@ const clientOf = ({ session }: ForeignTx): unknown => (session as { client?: mon
 
 /** Returns the `Tx` that the calling code runs in, even if it has already ended. */
 export function ambientTx(): Tx | undefined {
-  const current = ambient.getStore();
+  const current = transactionContext.getStore();
   return current instanceof Tx ? current : undefined;
 }
 
@@ -290,10 +290,10 @@ export function ambientTx(): Tx | undefined {
 export function outsideTransaction<T>(work: () => T): T {
   // Mongoose has its own async context if its `transactionAsyncLocalStorage` option is on.
   const { transactionAsyncLocalStorage: mongooseContext } = mongoose as {
-    transactionAsyncLocalStorage?: typeof ambient;
+    transactionAsyncLocalStorage?: typeof transactionContext;
   };
   // Avoid `exit()`. Before Node 24 it disables and re-enables the whole storage, which slows down every promise.
-  return ambient.run(undefined, mongooseContext ? () => mongooseContext.run(undefined, work) : work);
+  return transactionContext.run(undefined, mongooseContext ? () => mongooseContext.run(undefined, work) : work);
 }
 
 /**
@@ -302,12 +302,12 @@ export function outsideTransaction<T>(work: () => T): T {
  */
 export function afterCommit(tx: Tx | ForeignTx, hook: CommitHook): void {
   if (tx instanceof Tx) tx.afterCommit(hook);
-  else afterCommitOf(tx.session, hook, runHooks);
+  else addSessionHook(tx.session, hook, runHooks);
 }
 
 /** Returns false after the hook has run or its attempt was aborted. */
-export function hookIsPending(tx: Tx | ForeignTx, hook: CommitHook): boolean {
-  return tx instanceof Tx ? tx.hasHook(hook) : hookIsPendingOf(tx.session, hook);
+export function isHookPending(tx: Tx | ForeignTx, hook: CommitHook): boolean {
+  return tx instanceof Tx ? tx.hasHook(hook) : isSessionHookPending(tx.session, hook);
 }
 
 async function runHooks(hooks: CommitHook[]): Promise<void> {
@@ -318,7 +318,7 @@ async function runHooks(hooks: CommitHook[]): Promise<void> {
       crashPoint('after_hook');
     } catch (error) {
       // The transaction has already committed. Rethrowing would make the caller think that it failed.
-      say('error', `after-commit hook failed: ${errorText(error)}`, stackOf(error));
+      safeLog('error', `after-commit hook failed: ${errorText(error)}`, stackOf(error));
     }
   }
 }
@@ -342,7 +342,7 @@ export async function abandon(session: ClientSession): Promise<void> {
  * Waits until the session's queue is empty, then calls `close` in the same tick. An operation queued between these two
  * steps would race with the commit.
  */
-export async function emptied(session: ClientSession, close: () => void): Promise<void> {
+export async function drainSessionQueue(session: ClientSession, close: () => void): Promise<void> {
   let last: Promise<unknown> | undefined;
   while (last !== queues.get(session)) await (last = queues.get(session));
   close();

@@ -8,17 +8,17 @@
  */
 import { markDatabaseFailure } from '../error_origin.js';
 import { CommitUnknownError, TransactionEndedError } from '../errors.js';
-import { answerTimers, type Timer } from '../ports/clock.js';
-import { isDatabaseAway } from '../mongo/unavailable.js';
+import { replyTimers, type Timer } from '../ports/clock.js';
+import { isDatabaseUnavailable } from '../mongo/unavailable.js';
 import { isCommitUnknown } from '../mongo/write_errors.js';
 
 /** The driver retries a commit for two minutes, and may then spend 30 more seconds on server selection. */
-export const ENDS_WITHIN_MS = 150_000;
+export const COMMIT_TIMEOUT_MS = 150_000;
 
 const COMMITTING = 'committing';
 type Phase = 'working' | typeof COMMITTING | { failed: unknown };
 
-export class TransactionEnd {
+export class CommitTimeout {
   private phase: Phase = 'working';
   private isSettled = false;
   private timer: Timer | undefined;
@@ -51,7 +51,7 @@ export class TransactionEnd {
    * Settles like the driver's `call`. After the timeout it rejects with `CommitUnknownError` if the callback had
    * succeeded, or else with the callback's error. A later result of `call` is ignored.
    */
-  async of<T>(call: Promise<T>): Promise<T> {
+  async wait<T>(call: Promise<T>): Promise<T> {
     try {
       return await Promise.race([call, this.timeout]);
     } catch (error) {
@@ -68,7 +68,7 @@ export class TransactionEnd {
 
   private arm(): void {
     if (this.isSettled) return;
-    this.timer = answerTimers.after(this.timeoutMs, () => this.rejectTimeout(this.timeoutError()));
+    this.timer = replyTimers.after(this.timeoutMs, () => this.rejectTimeout(this.timeoutError()));
   }
 
   private disarm(): void {
@@ -88,7 +88,7 @@ export class TransactionEnd {
  * also throws it when it cannot retry a commit whose reply was lost.
  */
 function mayHaveCommitted(error: unknown): boolean {
-  return !isDriverError(error) || isDatabaseAway(error) || isCommitUnknown(error);
+  return !isDriverError(error) || isDatabaseUnavailable(error) || isCommitUnknown(error);
 }
 
 /** Avoids `instanceof`, because the application may use another copy of the driver. */

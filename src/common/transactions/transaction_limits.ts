@@ -12,7 +12,7 @@ const NO_SUCH_TRANSACTION = 251;
 /**
  * Returns a `TransactionLimitError` if a limit caused `error`, else `error`. `ageMs` is the age of the last attempt.
  */
-export function limitMet(error: unknown, ageMs: number): unknown {
+export function translateLimitError(error: unknown, ageMs: number): unknown {
   if (String(fieldOf(error, 'codeName')).startsWith('TransactionTooLarge')) {
     const message = 'the transaction is too large for MongoDB: split its work into several transactions';
     return new TransactionLimitError('transaction_too_large', message, undefined, { cause: error });

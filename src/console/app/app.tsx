@@ -1,12 +1,12 @@
 /** Root component: the header, the view for the current route, and the open dialog. */
 import { Suspense, useDeferredValue, type ReactNode } from 'react';
-import { useLost, useSession } from './api/session.js';
-import { Questions } from './dialogs/questions.js';
+import { useConnectionError, useSession } from './api/session.js';
+import { ActiveDialog } from './dialogs/questions.js';
 import { Banner, Header } from './frame.js';
-import { Guarded } from './components/guarded.js';
-import { Loading, Nothing } from './components/small.js';
-import { WatchBar } from './components/watch_bar.js';
-import { Shown, useArrival, useGoal } from './state/address.js';
+import { ErrorBoundary } from './components/guarded.js';
+import { Loading, EmptyState } from './components/small.js';
+import { ActionProgressBar } from './components/watch_bar.js';
+import { VisibleRouteContext, useRouteTransition, useRequestedRoute } from './state/address.js';
 import { Audit } from './views/audit.js';
 import { Forbidden, SignIn } from './views/gate.js';
 import { JobView } from './views/job/job.js';
@@ -31,20 +31,20 @@ function viewOf([name, id]: readonly string[]): ReactNode {
       return <Audit />;
     default:
       return (
-        <Nothing title="Page not found.">
+        <EmptyState title="Page not found.">
           <a href="#/">Overview</a>
-        </Nothing>
+        </EmptyState>
       );
   }
 }
 
 export function App(): ReactNode {
   const session = useSession();
-  const disconnected = useLost() !== undefined;
+  const disconnected = useConnectionError() !== undefined;
   // Deferred to avoid the Suspense fallback, which React would keep visible for at least 300 ms.
   const state = useDeferredValue(session.state, 'unknown');
-  const route = useArrival();
-  const leaving = useGoal() !== route;
+  const route = useRouteTransition();
+  const leaving = useRequestedRoute() !== route;
   const viewsByState = {
     unknown: () => <Loading />,
     signed_in: () => viewOf(route.path),
@@ -56,14 +56,14 @@ export function App(): ReactNode {
       <Header />
       <Banner />
       <main tabIndex={-1} className={leaving ? 'leaving' : undefined} aria-busy={leaving}>
-        <Shown value={route}>
+        <VisibleRouteContext value={route}>
           <Suspense fallback={<Loading />}>
-            <Guarded view={route}>{viewsByState[state]()}</Guarded>
+            <ErrorBoundary view={route}>{viewsByState[state]()}</ErrorBoundary>
           </Suspense>
-        </Shown>
+        </VisibleRouteContext>
       </main>
-      <WatchBar />
-      <Questions />
+      <ActionProgressBar />
+      <ActiveDialog />
     </div>
   );
 }

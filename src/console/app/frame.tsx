@@ -1,14 +1,14 @@
 /** The header and status banner shown on every view: navigation, search, display settings and connection errors. */
 import type { ReactNode } from 'react';
-import { useAnswer, useStale } from './api/answers.js';
+import { useQuery, useStale } from './api/answers.js';
 import type { Overview } from '../../admin/contract/index.js';
-import { askAgain, useLost, useMay, useSession } from './api/session.js';
+import { reconnect, useConnectionError, useHasRole, useSession } from './api/session.js';
 import { Icon, type IconName } from './components/icon.js';
 import { settings } from './settings.js';
-import { useGoal } from './state/address.js';
+import { useRequestedRoute } from './state/address.js';
 import { useTimes } from './state/times.js';
 import { switchLive, switchTheme, switchZone, useLive } from './state/preferences.js';
-import { ask } from './state/question.js';
+import { openDialog } from './state/question.js';
 import { countText, sumOf } from './messages/numbers.js';
 import { zoneText } from './messages/times.js';
 
@@ -25,7 +25,7 @@ const focusContent = (): void => document.querySelector('main')?.focus();
 export function Header(): ReactNode {
   const {
     path: [currentPath = ''],
-  } = useGoal();
+  } = useRequestedRoute();
   const { state } = useSession();
   const badges = useBadges(state === 'signed_in');
   return (
@@ -54,7 +54,7 @@ export function Header(): ReactNode {
           type="button"
           className="find-button"
           aria-label="Search by key or ID"
-          onClick={() => ask({ kind: 'search' })}
+          onClick={() => openDialog({ kind: 'search' })}
         >
           <Icon name="find" />
           <span>Search by key or ID</span>
@@ -67,7 +67,7 @@ export function Header(): ReactNode {
 }
 
 function useBadges(signedIn: boolean): Record<string, ReactNode> {
-  const { data } = useAnswer<Overview>(signedIn ? 'overview' : undefined, {
+  const { data } = useQuery<Overview>(signedIn ? 'overview' : undefined, {
     topics: ['jobs', 'dead', 'changes'],
     every_ms: 10_000,
   });
@@ -92,7 +92,7 @@ function useBadges(signedIn: boolean): Record<string, ReactNode> {
 
 function Tools(): ReactNode {
   const live = useLive();
-  const connectionError = useLost();
+  const connectionError = useConnectionError();
   const times = useTimes();
   const label = connectionError ? 'Offline' : live ? 'Live' : 'Not live';
   return (
@@ -117,11 +117,11 @@ function Tools(): ReactNode {
 }
 
 export function Banner(): ReactNode {
-  const connectionError = useLost();
+  const connectionError = useConnectionError();
   const stale = useStale();
   const times = useTimes();
   const { state, me } = useSession();
-  const mayChange = useMay('operate');
+  const mayChange = useHasRole('operate');
   return (
     <div className="banner" role="status">
       {connectionError && (
@@ -134,7 +134,7 @@ export function Banner(): ReactNode {
             </>
           )}{' '}
           {stale && `Showing data from ${times.clock(stale.at, true)}. `}
-          <button type="button" className="quiet" onClick={askAgain}>
+          <button type="button" className="quiet" onClick={reconnect}>
             Reconnect
           </button>
         </p>

@@ -1,5 +1,5 @@
 /** Entry point. Starts the first API requests while the rest of the JavaScript is still loading. */
-import { readAhead } from './api/answers.js';
+import { prefetch } from './api/answers.js';
 import { signIn } from './api/session.js';
 import './styles/tokens.css';
 import './styles/frame.css';
@@ -11,5 +11,5 @@ import './styles/dialogs.css';
 import './styles/narrow.css';
 
 void signIn();
-readAhead('overview');
-void import('./page.js').then(({ showPage }) => showPage());
+prefetch('overview');
+void import('./page.js').then(({ renderApp: showPage }) => showPage());

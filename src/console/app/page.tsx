@@ -2,7 +2,7 @@ import { createRoot } from 'react-dom/client';
 import { App } from './app.js';
 import { listenToKeys } from './state/keys.js';
 
-export function showPage(): void {
+export function renderApp(): void {
   listenToKeys();
   createRoot(document.getElementById('root')!).render(<App />);
 }

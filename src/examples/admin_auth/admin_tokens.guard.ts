@@ -16,14 +16,14 @@ interface Account {
 }
 
 /** A request that `AdminTokensGuard` or `OperatorGuard` has authenticated. */
-export interface WithUser {
+export interface AuthenticatedRequest {
   readonly user: { readonly name: string; readonly role: AdminRole };
 }
 
 const ROLES: readonly string[] = ['view', 'operate', 'admin'] satisfies AdminRole[];
 
 /** Pass this function as the `role` option of `JobsAdminModule`. */
-export const roleOfToken = ({ user }: WithUser): AdminRole => user.role;
+export const roleOfToken = ({ user }: AuthenticatedRequest): AdminRole => user.role;
 
 /** Shorter tokens could be guessed. */
 const MIN_TOKEN_CHARS = 16;
@@ -55,7 +55,9 @@ export class AdminTokensGuard implements CanActivate {
 @Injectable()
 export class OperatorGuard extends AdminTokensGuard {
   override canActivate(context: ExecutionContext): boolean {
-    return super.canActivate(context) && roleOfToken(context.switchToHttp().getRequest<WithUser>()) !== 'view';
+    return (
+      super.canActivate(context) && roleOfToken(context.switchToHttp().getRequest<AuthenticatedRequest>()) !== 'view'
+    );
   }
 }
 

@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { CLOCK, inTransaction, SideEffectService, type Clock, type Tx } from '../../index.js';
 import type { CreateDeliveryOrderDto } from './delivery_order.dto.js';
 import { changedEvent, type DeliveryOrderChange } from './delivery_order.events.js';
-import { DeliveryStatus, mayBecome } from './delivery_order.policy.js';
+import { DeliveryStatus, canTransition } from './delivery_order.policy.js';
 import { DeliveryActivityLog, DeliveryOrder } from './delivery_order.schema.js';
 
 const DUPLICATE_KEY = 11000;
@@ -44,7 +44,7 @@ export class DeliveryOrderService implements OnModuleInit {
       const order = await this.orders.findOne({ delivery_no }).session(tx.session);
       if (!order) throw unknownOrder(delivery_no);
       const previous = order.status;
-      if (!mayBecome(previous, status)) {
+      if (!canTransition(previous, status)) {
         throw new ConflictException(`delivery order ${delivery_no} is ${previous}: it cannot become ${status}`);
       }
       order.status = status;

@@ -15,8 +15,14 @@ import {
   TargetUnreachable,
 } from '../../index.js';
 import type { Clock, ForeignTx, Job, JobContext, JobEnd, Tx } from '../../index.js';
-import { placeOf } from './error_place.js';
-import { CHANNELS, STATUS_AFTER, URGENCY, type Channel, type Stored } from './notification.policy.js';
+import { toLoggableError } from './error_place.js';
+import {
+  CHANNELS,
+  STATUS_AFTER,
+  JOB_PRIORITY_BY_NAME,
+  type Channel,
+  type StoredStatus,
+} from './notification.policy.js';
 import type { Notification } from './notifications.schema.js';
 import { NotificationsStore } from './notifications.store.js';
 import { ProviderError, PROVIDERS, type Provider, type Providers } from './providers.js';
@@ -32,7 +38,7 @@ interface Delivery {
 
 /** Each channel has its own target, so a provider outage delays only that channel. */
 export const targetOf = (channel: Channel): string => `notify:${channel.toLowerCase()}`;
-export const DELIVERIES = CHANNELS.map(targetOf);
+export const DELIVERY_TARGETS = CHANNELS.map(targetOf);
 
 const log = new Logger('notifications');
 const DAY_MS = 86_400_000;
@@ -84,13 +90,13 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /** Enqueues the delivery job. Call it in the transaction that writes the notification. */
-  async plan(notification: Notification, tx: ForeignTx): Promise<void> {
+  async enqueue(notification: Notification, tx: ForeignTx): Promise<void> {
     const { _id: id, channel, recipient, priority, due_at: run_at, expires_at: start_before } = notification;
     if (!this.providers[channel]) {
       throw new InvalidInputError('no_provider', `channel: no provider is configured for ${channel}`, 'channel');
     }
     const recipient_hash = createHmac('sha256', this.settings.RECIPIENT_SECRET).update(recipient).digest('hex');
-    const options = { dedupe_key: id, priority: URGENCY[priority], run_at, start_before };
+    const options = { dedupe_key: id, priority: JOB_PRIORITY_BY_NAME[priority], run_at, start_before };
     await this.jobs.enqueue(targetOf(channel), { id, recipient_hash } satisfies Delivery, options, tx);
   }
 
@@ -98,16 +104,16 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
    * Retries the dead job of a failed notification. Enqueues a new job if the old one no longer exists, because the
    * notification expired or an admin skipped (deleted) the job.
    */
-  async again(id: string, channel: Channel, tx: ForeignTx): Promise<void> {
+  async retry(id: string, channel: Channel, tx: ForeignTx): Promise<void> {
     // If the job still exists, `onJobEnd` updates the notification.
     if ((await this.control.retry(targetOf(channel), id, tx)) !== 'gone') return;
-    const notification = await this.notifications.move(id, 'PENDING', { at: this.clock.now() }, tx);
-    if (notification) await this.plan(notification, tx);
+    const notification = await this.notifications.transition(id, 'PENDING', { at: this.clock.now() }, tx);
+    if (notification) await this.enqueue(notification, tx);
   }
 
   private async deliver({ payload: { id }, crashes }: Job<Delivery>, ctx: JobContext): Promise<void> {
     const notification = await this.notifications.find(id).catch((error: unknown) => {
-      log.warn(JSON.stringify({ msg: 'notification cannot be read', id, ...placeOf(error) }));
+      log.warn(JSON.stringify({ msg: 'notification cannot be read', id, ...toLoggableError(error) }));
       throw new JobPostponed({ delay_ms: 1_000 }); // Nothing was sent, so no attempt is counted.
     });
     if (notification?.status !== 'PENDING') return;
@@ -146,11 +152,11 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
 
   private async changeStatus(
     id: string,
-    status: Stored,
+    status: StoredStatus,
     details: { attempts: number; error?: string },
     tx: Tx,
   ): Promise<void> {
-    const notification = await this.notifications.move(id, status, { at: this.clock.now(), ...details }, tx);
+    const notification = await this.notifications.transition(id, status, { at: this.clock.now(), ...details }, tx);
     if (notification) await this.webhooks.announce(notification, tx);
   }
 
@@ -175,7 +181,7 @@ function rejectOnAbort(signal: AbortSignal): Promise<never> {
  */
 function asJobError(error: unknown): Error {
   if (!(error instanceof ProviderError)) {
-    log.error(JSON.stringify({ msg: 'provider failed', ...placeOf(error) }));
+    log.error(JSON.stringify({ msg: 'provider failed', ...toLoggableError(error) }));
     return new Error('provider_failed');
   }
   const { kind, code, retry_after_ms } = error;

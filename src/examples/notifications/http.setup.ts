@@ -7,7 +7,7 @@ import helmet from 'helmet';
 import { randomUUID } from 'node:crypto';
 import { ADMIN_SECURITY } from '../../entries/admin.js';
 import { InvalidInputError } from '../../index.js';
-import { placeOf } from './error_place.js';
+import { toLoggableError } from './error_place.js';
 import { SETTINGS_TOKEN, type Settings } from './settings.js';
 
 /** `setUpHttp` installs its own size-limited body parser. Webhook signature checks need the raw body. */
@@ -71,7 +71,7 @@ class UniformErrorFilter implements ExceptionFilter {
     const requestId = String(response.locals['requestId']);
     const { statusCode, message, field } = toErrorResponse(error);
     if (statusCode >= 500 && !(error instanceof HttpException)) {
-      log.error(JSON.stringify({ msg: 'request failed', request_id: requestId, ...placeOf(error) }));
+      log.error(JSON.stringify({ msg: 'request failed', request_id: requestId, ...toLoggableError(error) }));
     }
     response.status(statusCode).json({ statusCode, message, ...(field && { field }), requestId });
   }

@@ -5,16 +5,16 @@ import { InvalidInputError, type JobPriority, type WhyEnded } from '../../index.
 export const CHANNELS = ['EMAIL', 'SMS', 'PUSH'] as const;
 export type Channel = (typeof CHANNELS)[number];
 
-export const URGENCY = { HIGH: 3, NORMAL: 2, LOW: 1 } as const satisfies Record<string, JobPriority>;
-export type Priority = keyof typeof URGENCY;
+export const JOB_PRIORITY_BY_NAME = { HIGH: 3, NORMAL: 2, LOW: 1 } as const satisfies Record<string, JobPriority>;
+export type Priority = keyof typeof JOB_PRIORITY_BY_NAME;
 
 /** `PROCESSING` is never stored. It is reported for a pending notification whose job is running. */
 export const STATUSES = ['PENDING', 'PROCESSING', 'SENT', 'FAILED', 'DEAD_LETTERED', 'CANCELLED'] as const;
 export type Status = (typeof STATUSES)[number];
-export type Stored = Exclude<Status, 'PROCESSING'>;
+export type StoredStatus = Exclude<Status, 'PROCESSING'>;
 
 /** For each status, the statuses that may precede it. Only an operator moves a notification back to `PENDING`. */
-export const REACHED_FROM: Readonly<Record<Stored, readonly Stored[]>> = {
+export const REACHED_FROM: Readonly<Record<StoredStatus, readonly StoredStatus[]>> = {
   SENT: ['PENDING'],
   FAILED: ['PENDING'],
   DEAD_LETTERED: ['PENDING'],
@@ -23,7 +23,7 @@ export const REACHED_FROM: Readonly<Record<Stored, readonly Stored[]>> = {
 };
 
 /** The notification status for each reason that `on_end` reports. Other reasons leave the status unchanged. */
-export const STATUS_AFTER: Readonly<Partial<Record<WhyEnded, Stored>>> = {
+export const STATUS_AFTER: Readonly<Partial<Record<WhyEnded, StoredStatus>>> = {
   rejected: 'FAILED', // The provider rejected the message.
   too_late: 'FAILED', // The notification expired before it could be sent.
   attempts_used_up: 'DEAD_LETTERED',
@@ -35,14 +35,17 @@ export const STATUS_AFTER: Readonly<Partial<Record<WhyEnded, Stored>>> = {
 
 const MAX_DELAY_MS = 365 * 86_400_000;
 
-export interface Times {
+export interface SendTimes {
   sendAt?: string;
   delaySeconds?: number;
   expiresAt?: string;
 }
 
 /** Computes when a notification is due and when it expires. A `sendAt` in the past means now. */
-export function timesOf({ sendAt, delaySeconds, expiresAt }: Times, now: Date): { due: Date; expires?: Date } {
+export function resolveSendTimes(
+  { sendAt, delaySeconds, expiresAt }: SendTimes,
+  now: Date,
+): { due: Date; expires?: Date } {
   if (sendAt !== undefined && delaySeconds !== undefined)
     throw invalidTime('delaySeconds', 'cannot be combined with sendAt');
   const requested =
@@ -66,7 +69,7 @@ const invalidTime = (field: string, reason: string): InvalidInputError =>
   new InvalidInputError('invalid_time', `${field}: ${reason}`, field);
 
 /** Hashes a request. Field order and the time zones of its timestamps do not affect the hash. */
-export function fingerprintOf({ sendAt, expiresAt, ...request }: Times & object): string {
+export function fingerprintOf({ sendAt, expiresAt, ...request }: SendTimes & object): string {
   const times = Object.entries({ sendAt, expiresAt }).map(([name, time]) => [name, time && parseTime(name, time)]);
   const text = JSON.stringify({ ...request, ...Object.fromEntries(times) }, sortKeys);
   return createHash('sha256').update(text).digest('hex');

@@ -5,7 +5,7 @@ import { ApiBadRequestResponse, ApiBearerAuth, ApiBody, ApiConflictResponse } fr
 import { ApiCreatedResponse, ApiExtraModels, ApiNotFoundResponse, ApiOkResponse, ApiTags } from '@nestjs/swagger';
 import type { Response } from 'express';
 import { ADMIN_SECURITY } from '../../entries/admin.js';
-import { OperatorGuard, type WithUser } from '../admin_auth/admin_tokens.guard.js';
+import { OperatorGuard, type AuthenticatedRequest } from '../admin_auth/admin_tokens.guard.js';
 import { BulkRedriveDto, BulkRedriveResultDto, ListDto, NotificationDto, PageDto } from './notifications.dto.js';
 import { RedriveDto, ScheduleDto } from './notifications.dto.js';
 import { NotificationsService } from './notifications.service.js';
@@ -56,7 +56,7 @@ export class NotificationsController {
   @ApiBearerAuth(ADMIN_SECURITY)
   @ApiBody({ type: BulkRedriveDto })
   @ApiOkResponse({ type: BulkRedriveResultDto })
-  redriveMany(@Body() body: BulkRedriveDto, @Req() { user }: WithUser): Promise<BulkRedriveResultDto> {
+  redriveMany(@Body() body: BulkRedriveDto, @Req() { user }: AuthenticatedRequest): Promise<BulkRedriveResultDto> {
     return this.service.redriveMany(body, user.name);
   }
 
@@ -70,7 +70,7 @@ export class NotificationsController {
   redrive(
     @Param('id', ParseUUIDPipe) id: string,
     @Body() { reason }: RedriveDto,
-    @Req() { user }: WithUser,
+    @Req() { user }: AuthenticatedRequest,
   ): Promise<NotificationDto> {
     return this.service.redrive(id, user.name, reason);
   }

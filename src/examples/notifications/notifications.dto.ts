@@ -2,9 +2,16 @@
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { Type } from 'class-transformer';
 import { IsIn, IsInt, IsISO8601, IsObject, IsString, Length, Matches, Max, Min, ValidateIf } from 'class-validator';
-import { CHANNELS, STATUSES, URGENCY, type Channel, type Priority, type Status } from './notification.policy.js';
+import {
+  CHANNELS,
+  STATUSES,
+  JOB_PRIORITY_BY_NAME,
+  type Channel,
+  type Priority,
+  type Status,
+} from './notification.policy.js';
 
-const PRIORITIES = Object.keys(URGENCY);
+const PRIORITIES = Object.keys(JOB_PRIORITY_BY_NAME);
 const WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/;
 const ZONE_REQUIRED = { message: '$property must include a time zone, for example 2026-02-01T09:30:00+01:00' };
 /** Allows a field to be omitted. Unlike `@IsOptional()`, it still rejects null. */

@@ -1,6 +1,13 @@
 /** The `notifications` collection: document type, validator and indexes. */
 import type { Connection, mongo } from 'mongoose';
-import { CHANNELS, STATUSES, URGENCY, type Channel, type Priority, type Stored } from './notification.policy.js';
+import {
+  CHANNELS,
+  STATUSES,
+  JOB_PRIORITY_BY_NAME,
+  type Channel,
+  type Priority,
+  type StoredStatus,
+} from './notification.policy.js';
 
 export interface Notification {
   /** Also the delivery key, which providers use to detect duplicates. */
@@ -13,7 +20,7 @@ export interface Notification {
   /** Stored as a JSON string, so that MongoDB's rules for field names do not apply to client data. */
   payload: string;
   priority: Priority;
-  status: Stored;
+  status: StoredStatus;
   due_at: Date;
   /** No delivery attempt starts at or after this time. */
   expires_at?: Date;
@@ -26,13 +33,13 @@ export interface Notification {
   /** The number of manual retries. Part of the webhook event id, so that each retry gets its own webhook. */
   redrives: number;
   webhook?: 'PENDING' | 'DELIVERED' | 'GIVEN_UP';
-  timeline: Entry[];
+  timeline: TimelineEntry[];
   created_at: Date;
 }
 
-export interface Entry {
+export interface TimelineEntry {
   at: Date;
-  event: Stored | 'REDRIVE' | 'WEBHOOK_DELIVERED' | 'WEBHOOK_GIVEN_UP';
+  event: StoredStatus | 'REDRIVE' | 'WEBHOOK_DELIVERED' | 'WEBHOOK_GIVEN_UP';
   error?: string;
   by?: string;
   reason?: string;
@@ -46,7 +53,7 @@ const VALIDATOR = {
         required: ['idempotency_key', 'fingerprint', 'recipient', 'payload', 'due_at', 'created_at', 'timeline'],
         properties: {
           channel: { enum: CHANNELS },
-          priority: { enum: Object.keys(URGENCY) },
+          priority: { enum: Object.keys(JOB_PRIORITY_BY_NAME) },
           status: { enum: STATUSES.filter((status) => status !== 'PROCESSING') },
           attempts: { bsonType: 'int', minimum: 0 },
           redrives: { bsonType: 'int', minimum: 0 },

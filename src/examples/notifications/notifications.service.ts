@@ -4,11 +4,11 @@ import { InjectConnection } from '@nestjs/mongoose';
 import type { Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { CLOCK, inTransaction, InvalidInputError, JobControl, type Clock, type FoundJob } from '../../index.js';
-import { DELIVERIES, DeliveriesService, targetOf } from './deliveries.service.js';
-import { fingerprintOf, REACHED_FROM, timesOf } from './notification.policy.js';
+import { DELIVERY_TARGETS, DeliveriesService, targetOf } from './deliveries.service.js';
+import { fingerprintOf, REACHED_FROM, resolveSendTimes } from './notification.policy.js';
 import type { BulkRedriveDto, ListDto, NotificationDto, ScheduleDto } from './notifications.dto.js';
 import type { Notification } from './notifications.schema.js';
-import { NotificationsStore, type ListFilter, type Place } from './notifications.store.js';
+import { NotificationsStore, type ListFilter, type PagePosition } from './notifications.store.js';
 
 /** How many notifications a bulk retry updates concurrently. */
 const REDRIVE_CONCURRENCY = 10;
@@ -41,7 +41,7 @@ export class NotificationsService {
   /** Writes the notification and its job in one transaction. */
   private async create(request: ScheduleDto, fingerprint: string): Promise<Notification> {
     const now = this.clock.now();
-    const { due, expires } = timesOf(request, now);
+    const { due, expires } = resolveSendTimes(request, now);
     const notification: Notification = {
       _id: randomUUID(),
       idempotency_key: request.idempotencyKey,
@@ -60,7 +60,7 @@ export class NotificationsService {
     };
     await inTransaction(this.connection, async (tx) => {
       await this.notifications.insert(notification, tx);
-      await this.deliveries.plan(notification, tx);
+      await this.deliveries.enqueue(notification, tx);
     });
     return notification;
   }
@@ -106,8 +106,8 @@ export class NotificationsService {
       const now = this.clock.now();
       if (!REACHED_FROM.PENDING.includes(status)) throw new ConflictException(`this notification is ${status}`);
       if (expires_at && expires_at <= now) throw new ConflictException('this notification has expired');
-      await this.notifications.tell(id, { at: now, event: 'REDRIVE', by, reason }, tx);
-      await this.deliveries.again(id, channel, tx);
+      await this.notifications.appendToTimeline(id, { at: now, event: 'REDRIVE', by, reason }, tx);
+      await this.deliveries.retry(id, channel, tx);
       // If the notification would expire during the delay, it is not rescheduled and is sent immediately.
       if (delay_ms > 0) await this.control.reschedule(targetOf(channel), id, { delay_ms }, tx);
       return toDto(orNotFound(await this.notifications.find(id, tx)));
@@ -131,7 +131,7 @@ export class NotificationsService {
 
   private async findRunningIds(): Promise<string[]> {
     const pages = await Promise.all(
-      DELIVERIES.map((target) => this.control.list(target, { state: 'running', limit: 1_000 })),
+      DELIVERY_TARGETS.map((target) => this.control.list(target, { state: 'running', limit: 1_000 })),
     );
     return pages.flatMap(({ jobs }) => jobs.map((job) => job.dedupe_key));
   }
@@ -143,7 +143,7 @@ export class NotificationsService {
   /** Converts to DTOs. For pending notifications, reads from the job whether it is running and when it runs next. */
   private async loadDtos(notifications: readonly Notification[]): Promise<NotificationDto[]> {
     const pending = notifications.filter(({ status }) => status === 'PENDING');
-    const jobs = await this.control.find(DELIVERIES, pending.map(({ _id }) => _id)); // prettier-ignore
+    const jobs = await this.control.find(DELIVERY_TARGETS, pending.map(({ _id }) => _id)); // prettier-ignore
     return notifications.map((notification) => toDto(notification, jobs.get(notification._id)));
   }
 }
@@ -178,10 +178,10 @@ function toDto(notification: Notification, job?: FoundJob): NotificationDto {
   };
 }
 
-const writeCursor = ({ created_at, _id }: Place): string =>
+const writeCursor = ({ created_at, _id }: PagePosition): string =>
   Buffer.from(`${created_at.getTime()} ${_id}`).toString('base64url');
 
-function readCursor(cursor: string): Place {
+function readCursor(cursor: string): PagePosition {
   const [, time, _id] = /^(\d{1,15}) ([\w-]+)$/.exec(Buffer.from(cursor, 'base64url').toString()) ?? [];
   if (!_id)
     throw new InvalidInputError('invalid_cursor', 'cursor: expected the nextCursor of an earlier page', 'cursor');

@@ -3,12 +3,12 @@ import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { InjectConnection } from '@nestjs/mongoose';
 import type { Connection, mongo } from 'mongoose';
 import type { ForeignTx } from '../../index.js';
-import { REACHED_FROM, type Stored } from './notification.policy.js';
-import { prepareNotifications, type Entry, type Notification } from './notifications.schema.js';
+import { REACHED_FROM, type StoredStatus } from './notification.policy.js';
+import { prepareNotifications, type TimelineEntry, type Notification } from './notifications.schema.js';
 import { SETTINGS_TOKEN, type Settings } from './settings.js';
 
 export interface ListFilter {
-  status?: Stored | undefined;
+  status?: StoredStatus | undefined;
   recipient?: string | undefined;
   ids?: readonly string[];
   webhook?: Notification['webhook'];
@@ -17,7 +17,7 @@ export interface ListFilter {
 }
 
 /** The last notification of a page. */
-export type Place = Pick<Notification, 'created_at' | '_id'>;
+export type PagePosition = Pick<Notification, 'created_at' | '_id'>;
 
 /** Caps each count, so that a metrics scrape never scans the whole collection. */
 const MAX_COUNT = 10_000;
@@ -25,7 +25,7 @@ const DAY_MS = 86_400_000;
 /** Older timeline entries are dropped, so that repeated retries cannot grow a document without limit. */
 const MAX_TIMELINE_ENTRIES = 100;
 
-const withEntry = (entry: Entry) => ({ timeline: { $each: [entry], $slice: -MAX_TIMELINE_ENTRIES } });
+const withEntry = (entry: TimelineEntry) => ({ timeline: { $each: [entry], $slice: -MAX_TIMELINE_ENTRIES } });
 
 @Injectable()
 export class NotificationsStore implements OnModuleInit {
@@ -53,9 +53,9 @@ export class NotificationsStore implements OnModuleInit {
   }
 
   /** Changes the status and returns the updated notification. Returns null if the transition is not allowed. */
-  move(
+  transition(
     _id: string,
-    status: Stored,
+    status: StoredStatus,
     { at, attempts, error }: { at: Date; attempts?: number; error?: string | undefined },
     { session }: ForeignTx,
   ): Promise<Notification | null> {
@@ -75,7 +75,7 @@ export class NotificationsStore implements OnModuleInit {
     );
   }
 
-  async tell(_id: string, entry: Entry, tx?: ForeignTx): Promise<void> {
+  async appendToTimeline(_id: string, entry: TimelineEntry, tx?: ForeignTx): Promise<void> {
     await this.collection.updateOne({ _id }, { $push: withEntry(entry) }, { session: tx?.session });
   }
 
@@ -83,7 +83,7 @@ export class NotificationsStore implements OnModuleInit {
   async setWebhook(
     { _id, redrives }: Pick<Notification, '_id' | 'redrives'>,
     webhook: Notification['webhook'],
-    entry: Entry | undefined,
+    entry: TimelineEntry | undefined,
     { session }: ForeignTx,
   ): Promise<void> {
     await this.collection.updateOne(
@@ -94,7 +94,7 @@ export class NotificationsStore implements OnModuleInit {
   }
 
   /** Lists notifications newest first, continuing from the cursor position `after`. */
-  list(filter: ListFilter, limit: number, after?: Place): Promise<Notification[]> {
+  list(filter: ListFilter, limit: number, after?: PagePosition): Promise<Notification[]> {
     const afterCursor = after && {
       created_at: { $lte: after.created_at }, // Bounds the index scan.
       $or: [{ created_at: { $lt: after.created_at } }, { _id: { $lt: after._id } }],

@@ -5,7 +5,7 @@ import { HealthCheck, HealthCheckService, MongooseHealthIndicator, type HealthCh
 import type { Request, Response } from 'express';
 import { Gauge, Registry } from 'prom-client';
 import { JobControl, JobsHealthIndicator } from '../../index.js';
-import { DELIVERIES } from './deliveries.service.js';
+import { DELIVERY_TARGETS } from './deliveries.service.js';
 import { NotificationsStore } from './notifications.store.js';
 
 const PING_TIMEOUT_MS = 1_500;
@@ -31,8 +31,8 @@ export class NotificationMetrics {
 
   async read() {
     const [waiting, running, stored] = await Promise.all([
-      this.control.count(DELIVERIES, 'waiting'),
-      this.control.count(DELIVERIES, 'running'),
+      this.control.count(DELIVERY_TARGETS, 'waiting'),
+      this.control.count(DELIVERY_TARGETS, 'running'),
       this.notifications.countAll(),
     ]);
     return {

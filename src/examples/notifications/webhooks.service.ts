@@ -17,7 +17,7 @@ interface Webhook {
   round: number;
 }
 
-export const WEBHOOKS = 'notify:webhook';
+export const WEBHOOK_TARGET = 'notify:webhook';
 const TIMEOUT_MS = 5_000;
 const ANNOUNCED = new Set<Notification['status']>(['SENT', 'FAILED', 'DEAD_LETTERED']);
 
@@ -37,7 +37,7 @@ export class WebhooksService implements OnModuleInit {
 
   onModuleInit(): void {
     this.targets.register<Webhook>({
-      name: WEBHOOKS,
+      name: WEBHOOK_TARGET,
       delivery_mode: 'at_least_once',
       max_in_flight: 10,
       timeout_ms: 2 * TIMEOUT_MS,
@@ -59,7 +59,7 @@ export class WebhooksService implements OnModuleInit {
     const event = { eventId, jobId: _id, status, attemptCount: attempts, timestamp: ended_at.toISOString() };
     const webhook: Webhook = { ...event, round: redrives };
     await this.recordState(webhook, 'PENDING', tx);
-    await this.jobs.enqueue(WEBHOOKS, webhook, { dedupe_key: eventId, key: _id, version: redrives }, tx);
+    await this.jobs.enqueue(WEBHOOK_TARGET, webhook, { dedupe_key: eventId, key: _id, version: redrives }, tx);
   }
 
   private async send({ payload }: Job<Webhook>, ctx: JobContext): Promise<void> {

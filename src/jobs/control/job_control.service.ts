@@ -2,15 +2,15 @@ import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { inSession, openTransaction, type TxArgument } from '../../common/transactions/callers_transaction.js';
+import { inSession, resolveTransaction, type TxArgument } from '../../common/transactions/callers_transaction.js';
 import { afterCommit, outsideTransaction, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
 import { checkEnqueueOptions, type EnqueueOptions } from '../enqueue/enqueue_row.js';
-import { RowChanges } from '../gates/row_changes.js';
-import { JobsEvents, rowRef } from '../jobs.events.js';
+import { JobChangeCoordinator } from '../gates/row_changes.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JobStatus } from '../jobs.types.js';
 import { CANCELLED, RETRIED } from '../policy/job_end.js';
-import { EndedRows, type Hearing } from '../runs/ended_rows.js';
-import { removeIn, reviveDead } from '../store/job_change.store.js';
+import { JobFinalizer, type OnEndCaller } from '../runs/ended_rows.js';
+import { deleteJobInStatus, retryDeadJob } from '../store/job_change.store.js';
 import { auditedJob, insertAudit } from '../store/audit.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
@@ -19,12 +19,12 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { JobTargetRef } from '../targets/target_ref.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
-import { findMeant } from './meant_jobs.js';
-import { JobLists, toFound, type FoundJob, type JobCount, type JobPage } from './job_lists.service.js';
+import { findByDedupeKey } from './meant_jobs.js';
+import { JobLists, toFoundJob, type FoundJob, type JobCount, type JobPage } from './job_lists.service.js';
 
 type Target = string | JobTargetRef;
 type Targets = Target | readonly Target[];
-type CallHooks = Hearing['tell'];
+type CallHooks = OnEndCaller['callHooks'];
 
 const MAX_KEYS = 1_000;
 
@@ -43,8 +43,8 @@ export class JobControl {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
-    @Inject(RowChanges) private readonly changes: RowChanges,
-    @Inject(EndedRows) private readonly ended: EndedRows,
+    @Inject(JobChangeCoordinator) private readonly changes: JobChangeCoordinator,
+    @Inject(JobFinalizer) private readonly ended: JobFinalizer,
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
     @Inject(JobLists) private readonly lists: JobLists,
@@ -60,11 +60,11 @@ export class JobControl {
       throw new InvalidInputError('invalid_keys', `find: expected a list of up to ${MAX_KEYS} keys`, 'keys');
     }
     if (keys.length === 0) return new Map();
-    const open = openTransaction(tx);
-    const read = () => findMeant(this.collections, registered, keys, open?.session);
+    const open = resolveTransaction(tx);
+    const read = () => findByDedupeKey(this.collections, registered, keys, open?.session);
     const matches = open ? await inSession(open, read) : await read();
-    const inFlight = await this.changes.beingSent([...matches.values()].flat());
-    return new Map([...matches].map(([key, [job]]) => [key, toFound(job!, inFlight.has(job!))]));
+    const inFlight = await this.changes.findInflight([...matches.values()].flat());
+    return new Map([...matches].map(([key, [job]]) => [key, toFoundJob(job!, inFlight.has(job!))]));
   }
 
   /**
@@ -96,10 +96,10 @@ export class JobControl {
     return this.change(target, dedupe_key, tx, async (open, job, callHooks) => {
       const state = await this.lockIfWaiting(open, job);
       if (state !== 'taken') return state;
-      await inSession(open, () => removeIn(open.session, this.collections, job, JobStatus.pending));
+      await inSession(open, () => deleteJobInStatus(open.session, this.collections, job, JobStatus.pending));
       if (job.retried_at) await this.auditCancel(open, job);
       await callHooks([job], CANCELLED);
-      afterCommit(open, () => this.events.emit({ type: 'cancelled', row: rowRef(job), actor }));
+      afterCommit(open, () => this.events.emit({ type: 'cancelled', row: toJobRef(job), actor }));
       this.hint(open, job);
       return 'cancelled';
     });
@@ -126,7 +126,7 @@ export class JobControl {
       if (job.status === JobStatus.pending && job.start_before && job.start_before <= run_at) return 'too_late';
       const state = await this.lockIfWaiting(open, job);
       if (state !== 'taken') return state;
-      await inSession(open, () => store.moveWaiting(open.session, this.collections, job, { run_at, now }));
+      await inSession(open, () => store.rescheduleWaiting(open.session, this.collections, job, { run_at, now }));
       this.hint(open, job);
       return 'rescheduled';
     });
@@ -145,17 +145,17 @@ export class JobControl {
   ): Promise<'retried' | 'waiting' | 'running' | 'too_late' | 'gone'> {
     return this.change(target, dedupe_key, tx, async (open, job, callHooks) => {
       if (job.status !== JobStatus.dead) {
-        const { state } = toFound(job, (await this.changes.beingSent([job])).has(job));
+        const { state } = toFoundJob(job, (await this.changes.findInflight([job])).has(job));
         return state === 'running' ? state : 'waiting';
       }
       const now = this.clock.now();
       if (job.start_before && job.start_before <= now) return 'too_late';
       await inSession(open, async () => {
-        await reviveDead(open.session, this.collections, job, now);
+        await retryDeadJob(open.session, this.collections, job, now);
         await this.changes.announce(open, [job]);
       });
       await callHooks([job], RETRIED);
-      afterCommit(open, () => this.events.emit({ type: 'retried', rows: [rowRef(job, 0)], actor }));
+      afterCommit(open, () => this.events.emit({ type: 'retried', rows: [toJobRef(job, 0)], actor }));
       this.hint(open, job);
       return 'retried';
     });
@@ -197,17 +197,17 @@ export class JobControl {
     if (!isKey(dedupe_key))
       throw new InvalidInputError('invalid_key', 'dedupe_key: expected a non-empty string', 'dedupe_key');
     const findAndChange = async (tx: Tx | ForeignTx, callHooks: CallHooks): Promise<Result | 'gone'> => {
-      const matches = await inSession(tx, () => findMeant(this.collections, [registered], [dedupe_key], tx.session));
+      const matches = await inSession(tx, () =>
+        findByDedupeKey(this.collections, [registered], [dedupe_key], tx.session),
+      );
       let result: Result | 'gone' = 'gone';
       for (const job of matches.get(dedupe_key) ?? [])
         if (job.status !== JobStatus.done) result = await work(tx, job, callHooks);
       return result;
     };
-    const open = openTransaction(callerTx);
-    if (open) return findAndChange(open, (jobs, ended) => this.ended.tellWithin(open, jobs, ended));
-    return outsideTransaction(() =>
-      this.ended.inTransaction((tx, { tell: callHooks }) => findAndChange(tx, callHooks)),
-    );
+    const open = resolveTransaction(callerTx);
+    if (open) return findAndChange(open, (jobs, ended) => this.ended.callHooksIn(open, jobs, ended));
+    return outsideTransaction(() => this.ended.inTransaction((tx, { callHooks }) => findAndChange(tx, callHooks)));
   }
 
   private requireTargets(targets: Targets): RegisteredTarget[] {

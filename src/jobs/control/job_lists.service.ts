@@ -8,7 +8,7 @@ import { JobLane, type JobStatus } from '../jobs.types.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { oldestDue } from '../store/health.store.js';
 import * as store from '../store/job_control.store.js';
-import { readPlace, writePlace } from '../store/lane_place.js';
+import { parseLanePosition, formatLanePosition } from '../store/lane_place.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
 /**
@@ -81,9 +81,9 @@ export class JobLists {
     const inFlight = lane === JobLane.fast ? await this.findInFlight(target) : [];
     if (state === 'running') {
       const jobs = lane === JobLane.fast ? inFlight : await store.listClaimed(this.collections, target, limit);
-      return { jobs: jobs.slice(0, limit).map((job) => toFound(job, true)) };
+      return { jobs: jobs.slice(0, limit).map((job) => toFoundJob(job, true)) };
     }
-    const cursor = after === undefined ? undefined : readPlace(after, lane);
+    const cursor = after === undefined ? undefined : parseLanePosition(after, lane);
     if (after !== undefined && !cursor) {
       throw new InvalidInputError('invalid_cursor', 'list: expected the `next` of an earlier page', 'after');
     }
@@ -91,7 +91,7 @@ export class JobLists {
     const { rows: jobs, next } = await store.listWaiting(this.collections, { target, lane }, page);
     const running = new Set(inFlight.map(({ _id }) => _id.toHexString()));
     const waiting = jobs.filter(({ _id }) => !running.has(_id.toHexString()));
-    return { jobs: waiting.map((job) => toFound(job, false)), ...(next && { next: writePlace(next) }) };
+    return { jobs: waiting.map((job) => toFoundJob(job, false)), ...(next && { next: formatLanePosition(next) }) };
   }
 
   async count({ name: target, lane }: ListedTarget, state: 'waiting' | 'running'): Promise<JobCount> {
@@ -115,15 +115,15 @@ export class JobLists {
   }
 
   /** Finds the running jobs of a fast-lane target. They stay PENDING, so only the in-flight markers identify them. */
-  private async findInFlight(target: string): Promise<store.ShownJob[]> {
-    const markers = await store.findMarksOf(this.collections, target);
+  private async findInFlight(target: string): Promise<store.JobSummaryDoc[]> {
+    const markers = await store.findMarkersOfTarget(this.collections, target);
     const ids = markers.flatMap((marker) => marker.ids);
-    const jobs = ids.length === 0 ? [] : await store.findShown(this.collections, ids);
+    const jobs = ids.length === 0 ? [] : await store.findWaitingByIds(this.collections, ids);
     return jobs.filter((job) => isUnsettled(job, markers));
   }
 }
 
-export function toFound(job: store.ShownJob, inFlight: boolean): FoundJob {
+export function toFoundJob(job: store.JobSummaryDoc, inFlight: boolean): FoundJob {
   return {
     id: job._id.toHexString(),
     target: job.target,

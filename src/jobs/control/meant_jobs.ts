@@ -12,7 +12,7 @@ import * as store from '../store/job_control.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
 /** Keys that match no job are missing from the result. */
-export async function findMeant(
+export async function findByDedupeKey(
   collections: HostCollections,
   targets: readonly Pick<RegisteredTarget, 'name' | 'lane'>[],
   keys: readonly string[],

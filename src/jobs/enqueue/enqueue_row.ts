@@ -59,7 +59,7 @@ export interface EnqueueOptions {
 }
 
 /** Values shared by all jobs of one enqueue call. */
-export interface CallFacts {
+export interface EnqueueCallContext {
   readonly now: Date;
   readonly partitions: number;
   readonly max_payload_bytes: number;
@@ -67,7 +67,7 @@ export interface CallFacts {
   readonly traceparent?: string | undefined;
   readonly actor?: Record<string, unknown> | undefined;
   /** Generates a job's `_id`. Jobs with the same key and version run in `_id` order. */
-  rowId(at: Date): Types.ObjectId;
+  jobId(at: Date): Types.ObjectId;
   /** Generates the `dedupe_key` if the caller passed none. */
   sortable(): string;
 }
@@ -76,10 +76,10 @@ export interface CallFacts {
  * `field` is the item's path for error messages, such as `items[2]`. The input is copied, because the caller may change
  * its objects before the job is written or sent to Redis.
  */
-export function toRow(
+export function buildJob(
   target: RegisteredTarget,
   item: EnqueueOptions & { readonly payload: unknown },
-  call: CallFacts,
+  call: EnqueueCallContext,
   field: string,
 ): JobDoc {
   checkEnqueueOptions(item, field, call.now);
@@ -92,7 +92,7 @@ export function toRow(
   const order_key = item.key ?? dedupe_key;
   const run_at = new Date(item.run_at ?? now.getTime() + (item.delay_ms ?? 0));
   const job: JobDoc = {
-    _id: call.rowId(now),
+    _id: call.jobId(now),
     code: item.code ?? target.name,
     target: target.name,
     lane: target.lane,

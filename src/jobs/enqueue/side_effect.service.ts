@@ -4,19 +4,25 @@ import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import { inSession, openTransaction, type TxArgument } from '../../common/transactions/callers_transaction.js';
+import { inSession, resolveTransaction, type TxArgument } from '../../common/transactions/callers_transaction.js';
 import { afterCommit, outsideTransaction, Tx, type ForeignTx } from '../../common/transactions/transaction.js';
 import type { EnqueueOptions } from './enqueue_row.js';
-import { toRow, type CallFacts } from './enqueue_row.js';
+import { buildJob, type EnqueueCallContext } from './enqueue_row.js';
 import { cellOf, JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { inEnqueueSpan, type TraceIds } from '../runs/job_traces.js';
-import { LossyCommits } from '../lossy/lossy_commits.js';
+import { LossyTransactionBuffer } from '../lossy/lossy_commits.js';
 import { toLossyJob } from '../lossy/lossy_job.js';
 import { LossyLane } from '../lossy/lossy_lane.js';
-import { KnownKeys } from '../policy/known_keys.js';
+import { DedupePrecheck } from '../policy/known_keys.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
-import { bumpCounter, insertAlone, insertInTransaction, insertOrTakeOver, placeOfKey } from '../store/enqueue.store.js';
+import {
+  bumpCounter,
+  insertWithoutTransaction,
+  insertInTransaction,
+  upsertDebounced,
+  scopedDedupeKey,
+} from '../store/enqueue.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
@@ -52,7 +58,7 @@ export interface EnqueueResult {
 /** Enqueues jobs. A job that is enqueued in a transaction exists only if that transaction commits. */
 @Injectable()
 export class SideEffectService {
-  private readonly knownKeys = new KnownKeys();
+  private readonly knownKeys = new DedupePrecheck();
 
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
@@ -63,7 +69,7 @@ export class SideEffectService {
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
     @Inject(LossyLane) private readonly lossyLane: LossyLane,
-    @Inject(LossyCommits) private readonly lossyCommits: LossyCommits,
+    @Inject(LossyTransactionBuffer) private readonly lossyCommits: LossyTransactionBuffer,
   ) {}
 
   /**
@@ -110,7 +116,7 @@ export class SideEffectService {
     tx: TxArgument,
   ): Promise<EnqueueResult[]> {
     const prepared = this.prepareJobs(items, trace);
-    const transaction = openTransaction(tx);
+    const transaction = resolveTransaction(tx);
     const lossy = firstOfEachKey(prepared.filter(isLossy)).map(({ job, item }) => toLossyJob(job, item));
     // Register the hook before the first `await`. If the caller does not await this enqueue, the transaction may end in
     // the meantime and accept no more hooks.
@@ -131,19 +137,19 @@ export class SideEffectService {
 
   private prepareJobs(items: readonly EnqueueItem[], trace: TraceIds & { trace_id: string }): PreparedJob[] {
     const { partitions, max_payload_bytes, context } = this.config;
-    const call: CallFacts = {
+    const call: EnqueueCallContext = {
       now: this.clock.now(),
       partitions,
       max_payload_bytes,
       trace_id: trace.trace_id,
       traceparent: trace.traceparent,
       actor: context.current()?.actor,
-      rowId: (at) => this.ids.row(at),
+      jobId: (at) => this.ids.jobId(at),
       sortable: () => this.ids.sortable(),
     };
     return items.map((item, index) => {
       const target = this.targets.require(nameOf(item.target), `items[${index}].target`);
-      return { item, target, job: toRow(target, item, call, `items[${index}]`) };
+      return { item, target, job: buildJob(target, item, call, `items[${index}]`) };
     });
   }
 
@@ -152,7 +158,7 @@ export class SideEffectService {
    * `transaction_required` outside of a transaction.
    */
   async nextVersion(key: string, tx?: Tx | ForeignTx): Promise<number> {
-    const transaction = openTransaction(tx);
+    const transaction = resolveTransaction(tx);
     if (!transaction) throw new InvalidInputError('transaction_required', 'nextVersion: expected a transaction', 'tx');
     if (typeof key !== 'string' || key === '')
       throw new InvalidInputError('invalid_key', 'nextVersion: expected a key', 'key');
@@ -169,7 +175,7 @@ export class SideEffectService {
     const written = plain.filter((_, index) => inserted[index]);
     for (const { job, item } of debounced) {
       const write = ({ session }: Tx | ForeignTx): Promise<boolean> =>
-        insertOrTakeOver(this.collections, job, item.dedupe?.max_wait_ms, session);
+        upsertDebounced(this.collections, job, item.dedupe?.max_wait_ms, session);
       const writeInOwnTransaction = (): Promise<boolean> =>
         outsideTransaction(() => this.collections.inTransaction(write));
       if (await (tx ? inSession(tx, () => write(tx)) : writeInOwnTransaction())) written.push(job);
@@ -179,7 +185,9 @@ export class SideEffectService {
 
   private async write(jobs: JobDoc[], tx: Tx | ForeignTx | undefined): Promise<boolean[]> {
     crashPoint('before_insert');
-    const inserted = tx ? await this.writeInTransaction(tx, jobs) : await insertAlone(this.collections, jobs);
+    const inserted = tx
+      ? await this.writeInTransaction(tx, jobs)
+      : await insertWithoutTransaction(this.collections, jobs);
     crashPoint('after_insert');
     return inserted;
   }
@@ -190,12 +198,12 @@ export class SideEffectService {
     const targets = new Set(withExplicitKey.map((job) => job.target));
     // Inserting an existing dedupe key aborts the transaction attempt. Always check the keys first if the engine cannot
     // retry the transaction, or is already retrying it. Otherwise check only if these targets had duplicates recently.
-    const shouldPrecheck = !(tx instanceof Tx) || tx.careful || this.knownKeys.expected(targets);
+    const shouldPrecheck = !(tx instanceof Tx) || tx.careful || this.knownKeys.isNeeded(targets);
     const inserted = await inSession(tx, () =>
       insertInTransaction(this.collections, jobs, keys, tx.session, shouldPrecheck),
     );
-    if (inserted.includes(false)) this.knownKeys.met(targets);
-    else if (jobs.length > 1) this.knownKeys.metNone(targets);
+    if (inserted.includes(false)) this.knownKeys.recordDuplicate(targets);
+    else if (jobs.length > 1) this.knownKeys.recordNoDuplicate(targets);
     return inserted;
   }
 
@@ -222,6 +230,6 @@ function nameOf(target: string | JobTargetRef): string {
 function firstOfEachKey(prepared: readonly PreparedJob[]): readonly PreparedJob[] {
   if (prepared.length < 2) return prepared;
   const seen = new Map<string, PreparedJob>();
-  for (const entry of prepared) if (!seen.has(placeOfKey(entry.job))) seen.set(placeOfKey(entry.job), entry);
+  for (const entry of prepared) if (!seen.has(scopedDedupeKey(entry.job))) seen.set(scopedDedupeKey(entry.job), entry);
   return [...seen.values()];
 }

@@ -1,16 +1,16 @@
 /** In-memory state of the partitions that this pod owns and of their cells. A cell is one target in one partition. */
 import type { LockWait } from '../../common/mongo/store_writer.js';
-import type { InflightMark, JobDoc, RowChange } from '../store/jobs.schema.js';
-import type { Term } from '../store/partition_lease.store.js';
+import type { InflightMarker, JobDoc, PendingJobChange } from '../store/jobs.schema.js';
+import type { LeaseTerm } from '../store/partition_lease.store.js';
 import type { PreparedOutcome } from '../runs/outcome.service.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
 /** A job whose outcome cannot be written yet, because another transaction has locked its document. */
-export interface LockedRow {
+export interface LockedJob {
   readonly target: string;
   readonly order_key: string;
   /** The in-flight marker of the job's batch, reduced to this job. Undefined if no marker lists the job. */
-  readonly mark: InflightMark | undefined;
+  readonly marker: InflightMarker | undefined;
   /** Writes the job's outcome. Safe to retry after an error. */
   write(wait: LockWait): Promise<void>;
 }
@@ -26,73 +26,79 @@ export class OwnedPartition {
   /** Number of cells that are running. */
   running = 0;
   /** Number of batch outcomes that are not written yet. */
-  kept = 0;
+  unwrittenOutcomes = 0;
   /** Jobs whose outcome write is blocked by another transaction. Jobs with the same key must wait. */
-  readonly locked = new Set<LockedRow>();
+  readonly locked = new Set<LockedJob>();
   /** Jobs that an open transaction is changing. Jobs with the same key must wait. */
-  readonly changes = new Set<RowChange>();
+  readonly changes = new Set<PendingJobChange>();
   /** Tokens of in-flight markers for targets that this pod does not register. A later owner recovers their jobs. */
-  foreign: readonly string[] = [];
+  unknownTargetTokens: readonly string[] = [];
   /**
    * Per target, the tokens of this term's in-flight markers that may be in the database: the last confirmed marker, and
    * later ones whose write may still be applied. The list stays short: if the database confirms no markers, it also
    * renews no leases, and no marker is sent without a lease.
    */
-  readonly marks = new Map<string, readonly string[]>();
+  readonly markerTokens = new Map<string, readonly string[]>();
   /** The tokens in `markerTokens` that a previous owner of the partition wrote. */
   private readonly inheritedTokens = new Set<string>();
 
   constructor(
-    readonly term: Term,
+    readonly term: LeaseTerm,
     /** Monotonic time until which this pod trusts its lease. Measured from before the lease write was sent. */
     public deadline: number,
     /** The lease expiry as stored in the database, by the database's clock. */
     public until: Date,
     /** In-flight markers of the previous owner. Their jobs must be recovered before any job of this partition runs. */
-    public unjudged: InflightMark[],
+    public unrecovered: InflightMarker[],
     /**
      * The partition's revision as last read. A job change by an admin increments it, and the next marker write fails.
      */
     public rev: number,
     /** This pod's previous term on the partition. Kept until recovery ends, to recognize the markers that it wrote. */
-    public earlier?: OwnedPartition,
+    public previousTerm?: OwnedPartition,
   ) {}
 
   get partition(): number {
     return this.term.partition;
   }
 
-  get judged(): boolean {
-    return this.unjudged.length === 0;
+  get isRecovered(): boolean {
+    return this.unrecovered.length === 0;
   }
 
   /** True if no cell is running and all outcomes are written, including those of previous terms. */
-  get dry(): boolean {
-    return this.running === 0 && this.kept === 0 && this.locked.size === 0 && (this.earlier?.dry ?? true);
+  get isIdle(): boolean {
+    return (
+      this.running === 0 &&
+      this.unwrittenOutcomes === 0 &&
+      this.locked.size === 0 &&
+      (this.previousTerm?.isIdle ?? true)
+    );
   }
 
   /**
    * Tracks a previous term's marker that must stay because some of its jobs are locked. The next marker replaces it.
    */
-  leaveMark(marker: InflightMark): void {
-    if (!this.wrote(marker)) this.inheritedTokens.add(marker.token);
-    this.marks.set(marker.target, [...(this.marks.get(marker.target) ?? []), marker.token]);
+  inheritMarker(marker: InflightMarker): void {
+    if (!this.wroteMarker(marker)) this.inheritedTokens.add(marker.token);
+    this.markerTokens.set(marker.target, [...(this.markerTokens.get(marker.target) ?? []), marker.token]);
   }
 
   /** Whether this pod wrote the in-flight marker, in this lease term or a previous one. */
-  wrote(marker: InflightMark): boolean {
-    const inThisTerm = this.marks.get(marker.target)?.includes(marker.token) && !this.inheritedTokens.has(marker.token);
-    return (inThisTerm || this.earlier?.wrote(marker)) ?? false;
+  wroteMarker(marker: InflightMarker): boolean {
+    const inThisTerm =
+      this.markerTokens.get(marker.target)?.includes(marker.token) && !this.inheritedTokens.has(marker.token);
+    return (inThisTerm || this.previousTerm?.wroteMarker(marker)) ?? false;
   }
 }
 
 /** Backoff after a lock prevented postponing the jobs of a key. Each try blocks the cell until the lock timeout. */
 const DEFER_BACKOFF_MS = 10_000;
 
-export interface KeptOutcome {
+export interface UnwrittenOutcome {
   readonly outcome: PreparedOutcome;
   /** Splits the batch outcome into one write per job. */
-  apart(): LockedRow[];
+  splitByJob(): LockedJob[];
 }
 
 /** The state of one target in one partition. A cell runs one batch at a time and lives until the lease term ends. */
@@ -101,24 +107,24 @@ export class Cell {
   hot = false;
   running = false;
   /** The last key that the current backlog scan has read (see cell_reader.ts). Undefined if no scan is active. */
-  walk: string | undefined;
+  scanCursor: string | undefined;
   /** Cursor into the key ranges that backlog scans skip. Each scan checks one page from here for due jobs. */
-  far = '';
+  skippedCursor = '';
   /** Whether the current scan has already read its page at `skippedCursor`. */
-  lookedFar = false;
+  hasCheckedSkipped = false;
   /** Due time of the cell's next delayed job, if the last query found one that is due soon. */
-  next: Date | undefined;
+  nextDueAt: Date | undefined;
   /** Whether the current scan has run or postponed any job. */
-  walkProgress = false;
+  scanMadeProgress = false;
   /** True if the last page had a suspected poison job that must wait, because another cell is running one. */
-  holdsSuspect = false;
+  hasWaitingSuspect = false;
   /** Ids of jobs whose batch failed as a whole. Each runs alone next time, so that only the bad job uses an attempt. */
   private readonly isolated = new Set<string>();
   private readonly deferBackoffUntil = new Map<string, number>();
   /** The cell must write this outcome before it runs any other job. */
-  kept: KeptOutcome | undefined;
+  unwritten: UnwrittenOutcome | undefined;
   /** The last in-flight marker that the database confirmed. */
-  mark: InflightMark | undefined;
+  marker: InflightMarker | undefined;
   /** Number of jobs per read. Shrinks when the jobs are large. */
   pageSize: number;
 
@@ -138,8 +144,8 @@ export class Cell {
    * Call before an in-flight marker is sent. Returns the tokens of the markers that it may replace. Their batches have
    * finished, because a cell writes the outcome of a batch before it marks the next one.
    */
-  willMark(token: string): readonly string[] {
-    const { marks: markerTokens } = this.owned;
+  beginMarker(token: string): readonly string[] {
+    const { markerTokens } = this.owned;
     const replaces = markerTokens.get(this.target.name) ?? [];
     markerTokens.set(this.target.name, [...replaces, token]);
     return replaces;
@@ -149,17 +155,17 @@ export class Cell {
    * Call after the database confirmed the marker. Earlier tokens are dropped: a delayed write of an earlier marker can
    * no longer match. `retained` holds the tokens of locked jobs' markers, which remain stored.
    */
-  hasMarked(token: string, retained: readonly string[] = []): void {
-    this.owned.marks.set(this.target.name, [token, ...retained]);
+  confirmMarker(token: string, retained: readonly string[] = []): void {
+    this.owned.markerTokens.set(this.target.name, [token, ...retained]);
   }
 
   /** The in-flight markers of locked jobs. The next marker write must preserve them. */
-  lockedMarks(): InflightMark[] {
-    return this.lockedJobs().flatMap(({ mark: marker }) => marker ?? []);
+  lockedMarkers(): InflightMarker[] {
+    return this.lockedJobs().flatMap(({ marker }) => marker ?? []);
   }
 
   /** True while an open transaction is moving jobs of this target to the long lane. */
-  get leaves(): boolean {
+  get isLeavingLane(): boolean {
     return [...this.owned.changes].some(({ target, leaves }) => leaves && target === this.target.name);
   }
 
@@ -169,12 +175,12 @@ export class Cell {
     return new Set([...this.lockedJobs(), ...changing].map(({ order_key }) => order_key));
   }
 
-  private lockedJobs(): LockedRow[] {
+  private lockedJobs(): LockedJob[] {
     return [...this.owned.locked].filter(({ target }) => target === this.target.name);
   }
 
   /** Records that the key's jobs could not be postponed, because another transaction has locked one of them. */
-  cannotDefer(order_key: string, now: Date): void {
+  backOffDeferral(order_key: string, now: Date): void {
     this.deferBackoffUntil.set(order_key, now.getTime() + DEFER_BACKOFF_MS);
   }
 
@@ -188,7 +194,7 @@ export class Cell {
     this.isolated.add(job._id.toHexString());
   }
 
-  reunite(job: JobDoc): void {
+  endIsolation(job: JobDoc): void {
     if (this.isolated.size > 0) this.isolated.delete(job._id.toHexString());
   }
 

@@ -8,7 +8,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { nextLook, planPage, withHolders, type HeldKey } from '../policy/ordering.js';
+import { nextBlockedKeyCheck, planPage, insertBlockers, type HeldKey } from '../policy/ordering.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { findDeadHeads, findDueKeys, readOrdered, type ReadRange } from '../store/fast_lane.store.js';
 import { deferBehind } from '../store/followers.store.js';
@@ -20,10 +20,10 @@ export interface Page {
   readonly sequences: readonly (readonly JobDoc[])[];
   /** True if blocked jobs were postponed, so the next read will find other keys. */
   readonly deferred: boolean;
-  readonly walked: boolean;
+  readonly fromScan: boolean;
 }
 
-const EMPTY_PAGE: Page = { sequences: [], deferred: false, walked: false };
+const EMPTY_PAGE: Page = { sequences: [], deferred: false, fromScan: false };
 
 interface RawPage {
   readonly jobs: JobDoc[];
@@ -48,7 +48,7 @@ const ASSUME_TRUNCATED_BYTES = 8 * 1024 * 1024;
 const JOB_OVERHEAD_BYTES = 64 * 1024;
 
 @Injectable()
-export class CellReader {
+export class PageReader {
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
@@ -56,29 +56,29 @@ export class CellReader {
 
   /** Returns undefined if the cell has no due jobs, or if its jobs are moving to the long lane. */
   async next(cell: Cell, now: Date): Promise<Page | undefined> {
-    if (cell.leaves) {
-      cell.next = undefined; // schedule no wake-up
+    if (cell.isLeavingLane) {
+      cell.nextDueAt = undefined; // schedule no wake-up
       return undefined;
     }
     // Get the locked keys before the read: a job whose outcome is written during the read may still be on the page.
     const locked = cell.lockedKeys();
     // Blocked keys must not fill the page and crowd out other keys.
     const isFree = (key: string): boolean => !locked.has(key) && cell.mayDefer(key, now);
-    if (cell.walk === undefined) {
+    if (cell.scanCursor === undefined) {
       const { batch_size, idle_poll_ms } = this.config.fast_lane;
       const { keys, next } = await findDueKeys(this.collections, cell.id, now, batch_size, idle_poll_ms.at(-1));
-      cell.next = next;
+      cell.nextDueAt = next;
       if (keys.length === 0) return undefined;
       if (keys.length < batch_size) {
         const free = [...new Set(keys)].filter(isFree);
         if (free.length === 0) return EMPTY_PAGE;
         return this.plan(cell, await this.read(cell, { keys: free }), now, { locked, fromScan: false });
       }
-      cell.walk = '';
-      cell.walkProgress = false;
-      cell.lookedFar = false;
+      cell.scanCursor = '';
+      cell.scanMadeProgress = false;
+      cell.hasCheckedSkipped = false;
     }
-    const read = await this.continueScan(cell, cell.walk, now, isFree);
+    const read = await this.continueScan(cell, cell.scanCursor, now, isFree);
     return this.plan(cell, read, now, { locked, fromScan: true });
   }
 
@@ -90,7 +90,7 @@ export class CellReader {
   private async continueScan(cell: Cell, after: string, now: Date, isFree: (key: string) => boolean): Promise<RawPage> {
     const hasDue = ({ jobs }: RawPage): boolean => jobs.some(({ next_run_at }) => next_run_at <= now);
     const read = await this.readAfter(cell, after);
-    const last = (cell.walk = nextCursorOf(read));
+    const last = (cell.scanCursor = nextCursorOf(read));
     if (last === undefined || hasDue(read)) return read;
     const { batch_size } = this.config.fast_lane;
     const { keys } = await findDueKeys(this.collections, cell.id, now, batch_size);
@@ -99,17 +99,17 @@ export class CellReader {
     const keysAhead = free.filter((key) => sortsAfter(key, last));
     if (keysAhead.length === 0) {
       // If the oldest due jobs are blocked, keep scanning page by page.
-      if (!cell.walkProgress || (mayBeMore && free.length === 0)) return read;
-      cell.walk = undefined; // the scan has passed all due keys, so start a new scan
+      if (!cell.scanMadeProgress || (mayBeMore && free.length === 0)) return read;
+      cell.scanCursor = undefined; // the scan has passed all due keys, so start a new scan
     }
-    if (mayBeMore && !cell.lookedFar) {
-      cell.lookedFar = true;
-      const skippedPage = await this.readAfter(cell, cell.far);
+    if (mayBeMore && !cell.hasCheckedSkipped) {
+      cell.hasCheckedSkipped = true;
+      const skippedPage = await this.readAfter(cell, cell.skippedCursor);
       if (hasDue(skippedPage)) return skippedPage;
     }
     if (keysAhead.length === 0) return { jobs: [], full: false };
     const jumped = await this.read(cell, { keys: keysAhead });
-    cell.walk = nextCursorOf(jumped);
+    cell.scanCursor = nextCursorOf(jumped);
     return jumped;
   }
 
@@ -117,8 +117,9 @@ export class CellReader {
   private async readAfter(cell: Cell, after: string): Promise<RawPage> {
     const read = await this.read(cell, { after });
     const end = nextCursorOf(read);
-    const coversCursor = !sortsAfter(after, cell.far) && (end === undefined || sortsAfter(end, cell.far));
-    if (coversCursor) cell.far = end ?? '';
+    const coversCursor =
+      !sortsAfter(after, cell.skippedCursor) && (end === undefined || sortsAfter(end, cell.skippedCursor));
+    if (coversCursor) cell.skippedCursor = end ?? '';
     return read;
   }
 
@@ -141,7 +142,7 @@ export class CellReader {
     const { sequences, held } = planPage(await this.withDeadHeads(cell, jobs, now), now, full);
     const free = sequences.filter(([head]) => !locked.has(head!.order_key));
     const movable = held.filter(({ head }) => !locked.has(head.order_key));
-    return { sequences: free, walked: fromScan, deferred: await this.defer(cell, movable, now) };
+    return { sequences: free, fromScan, deferred: await this.defer(cell, movable, now) };
   }
 
   /**
@@ -151,7 +152,7 @@ export class CellReader {
     if (cell.target.after_dead !== 'block' || jobs.length === 0) return jobs;
     const keys = [...new Set(jobs.map(({ order_key }) => order_key))];
     const heads = await findDeadHeads(this.collections, cell.id, keys);
-    return withHolders(jobs, heads.map((head) => ({ ...head, next_run_at: nextLook(head, now) }))); // prettier-ignore
+    return insertBlockers(jobs, heads.map((head) => ({ ...head, next_run_at: nextBlockedKeyCheck(head, now) }))); // prettier-ignore
   }
 
   private async defer(cell: Cell, held: readonly HeldKey<JobDoc>[], now: Date): Promise<boolean> {
@@ -160,7 +161,7 @@ export class CellReader {
       .map(({ head }) => head);
     if (heads.length === 0) return false;
     const { matched, locked } = await deferBehind(this.collections, heads, now);
-    for (const head of locked) cell.cannotDefer(head.order_key, now);
+    for (const head of locked) cell.backOffDeferral(head.order_key, now);
     return matched > 0;
   }
 

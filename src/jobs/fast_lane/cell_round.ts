@@ -14,7 +14,13 @@ import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
-import { RateLimiter, unstarted, type Admission, type Cut, type RateKeys } from '../gates/rate_limiter.js';
+import {
+  RateLimiter,
+  notStartedResults,
+  type Admission,
+  type BatchSplit,
+  type RateKeys,
+} from '../gates/rate_limiter.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
@@ -23,15 +29,15 @@ import { cutAtRefused } from '../policy/rate_limit.js';
 import { SUSPECT_CRASHES } from '../policy/crashes.js';
 import { JobRunner, type RunResults } from '../runs/job_runner.js';
 import { JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';
-import { LockedRows } from './locked_rows.js';
+import { LockedJobs } from './locked_rows.js';
 import type { JobDoc } from '../store/jobs.schema.js';
-import type { Cell, LockedRow } from './cell.js';
-import { CellReader, type Page } from './cell_reader.js';
-import { InflightMarks } from './inflight_marks.js';
+import type { Cell, LockedJob } from './cell.js';
+import { PageReader, type Page } from './cell_reader.js';
+import { InflightMarkers } from './inflight_marks.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
 /** `again`: more jobs may be due. `empty`: no job is due. `stopped`: no more jobs may start now. */
-export type RoundEnd = 'again' | 'empty' | 'stopped';
+export type RoundResult = 'again' | 'empty' | 'stopped';
 
 interface Round {
   /** Set if the target's circuit breaker is open and this round sends the probe. */
@@ -46,12 +52,12 @@ interface Round {
    * The in-flight marker written before computing rate-limit keys, and its jobs that have no outcome yet. Cleared when
    * another marker replaces it.
    */
-  asked?: { readonly token: string; readonly open: Set<JobDoc> } | undefined;
+  rateKeyMarker?: { readonly token: string; readonly open: Set<JobDoc> } | undefined;
   stopping(): boolean;
 }
 
 /** Either ends the round, or lists the keys whose remaining jobs on this page must not start. */
-type BatchRunResult = { readonly end: RoundEnd } | { readonly blocked: ReadonlySet<string> };
+type BatchRunResult = { readonly end: RoundResult } | { readonly blocked: ReadonlySet<string> };
 
 /** Returns the batch's suspected poison job, if any. `takeBatch` puts each such job in its own batch. */
 const findSuspect = (batch: readonly (readonly JobDoc[])[]): JobDoc | undefined =>
@@ -61,7 +67,7 @@ const findSuspect = (batch: readonly (readonly JobDoc[])[]): JobDoc | undefined 
 const runsAlone = (cell: Cell, job: JobDoc): boolean => job.crashes > 0 || cell.isIsolated(job);
 
 @Injectable()
-export class CellRound {
+export class BatchRunner {
   /** The cell that is running a suspected poison job. A pod runs at most one such job at a time. */
   private cellRunningSuspect: Cell | undefined;
 
@@ -70,9 +76,9 @@ export class CellRound {
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(ID_SOURCE) private readonly ids: IdSource,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(CellReader) private readonly reader: CellReader,
-    @Inject(InflightMarks) private readonly markers: InflightMarks,
-    @Inject(LockedRows) private readonly locked: LockedRows,
+    @Inject(PageReader) private readonly reader: PageReader,
+    @Inject(InflightMarkers) private readonly markers: InflightMarkers,
+    @Inject(LockedJobs) private readonly locked: LockedJobs,
     @Inject(JobRunner) private readonly runner: JobRunner,
     @Inject(JobOutcome) private readonly outcome: JobOutcome,
     @Inject(PartitionLeaseService) private readonly leases: PartitionLeaseService,
@@ -80,7 +86,7 @@ export class CellRound {
     @Inject(RateLimiter) private readonly limiter: RateLimiter,
   ) {}
 
-  async run(cell: Cell, { probe, stopping }: Pick<Round, 'probe' | 'stopping'>): Promise<RoundEnd> {
+  async run(cell: Cell, { probe, stopping }: Pick<Round, 'probe' | 'stopping'>): Promise<RoundResult> {
     if (stopping() || cell.owned.releasing || !this.mayStart(cell)) return 'stopped';
     const now = this.clock.now();
     // Capture `rev` before the read. Another cell may refresh it during the read, and the marker write would then
@@ -98,23 +104,23 @@ export class CellRound {
     await this.closeRateKeyMarker(cell, round);
     if (end !== 'again') return end;
     if (page.deferred || page.sequences.length > 0) {
-      cell.walkProgress = true;
+      cell.scanMadeProgress = true;
       return 'again';
     }
-    if (cell.walk !== undefined) return 'again';
+    if (cell.scanCursor !== undefined) return 'again';
     // This page had nothing to run. If it ends a scan that made progress on earlier pages, read again at once.
     // Otherwise wait for the next poll.
-    return page.walked && cell.walkProgress ? 'again' : 'empty';
+    return page.fromScan && cell.scanMadeProgress ? 'again' : 'empty';
   }
 
   /** Aborts the running handlers. Called when the shutdown grace period has expired. */
-  callOff(message: string): void {
-    this.runner.callOffShort(message);
+  abortHandlers(message: string): void {
+    this.runner.abortFastLane(message);
   }
 
   /** Whether the cell must wait until another cell finishes its suspected poison job. */
   mustWait(cell: Cell): boolean {
-    return cell.holdsSuspect && this.cellRunningSuspect !== undefined;
+    return cell.hasWaitingSuspect && this.cellRunningSuspect !== undefined;
   }
 
   /**
@@ -122,17 +128,17 @@ export class CellRound {
    * overrides the next owner's recovery only for jobs whose outcome was recorded as unknown. Jobs that another
    * transaction has locked are handed to `LockedJobs`.
    */
-  async writeKept(cell: Cell): Promise<void> {
-    const { kept: unwritten, owned } = cell;
+  async flushOutcome(cell: Cell): Promise<void> {
+    const { unwritten, owned } = cell;
     if (!unwritten) return;
     try {
       await this.writeBatchOutcome(unwritten.outcome);
     } catch (error) {
       if (!isLocked(error)) throw error;
-      await this.locked.part(owned, unwritten.apart());
+      await this.locked.writeIndividually(owned, unwritten.splitByJob());
     }
-    cell.kept = undefined;
-    owned.kept--;
+    cell.unwritten = undefined;
+    owned.unwrittenOutcomes--;
   }
 
   private async writeBatchOutcome(outcome: PreparedOutcome): Promise<void> {
@@ -151,18 +157,18 @@ export class CellRound {
 
   /** The target can be paused in the middle of a page. After that, only a probe may start. */
   private mayRun(cell: Cell, probe: Probe | undefined): boolean {
-    return this.mayStart(cell) && (probe !== undefined || this.pause.look(cell.target.name) === 'open');
+    return this.mayStart(cell) && (probe !== undefined || this.pause.peek(cell.target.name) === 'open');
   }
 
-  private async runPage(cell: Cell, page: Page, round: Round): Promise<RoundEnd> {
+  private async runPage(cell: Cell, page: Page, round: Round): Promise<RoundResult> {
     const { target } = cell;
     let rest = round.probe
       ? this.pause.inProbeOrder(target.name, page.sequences, ([head]) => head!._id)
       : page.sequences;
-    cell.holdsSuspect = false;
+    cell.hasWaitingSuspect = false;
     while (rest.length > 0) {
       if (round.stopping() || cell.owned.releasing || !this.mayRun(cell, round.probe)) return 'stopped';
-      const max_rows = round.probe ? 1 : this.pause.rowsAtOnce(target);
+      const max_rows = round.probe ? 1 : this.pause.maxBatchSize(target);
       // Jobs of one key run sequentially. Only the first starts at once, so only it may take a rate-limit ticket.
       const max_per_key = target.rate_limit && target.handler ? 1 : Infinity;
       const taken = takeBatch(rest, { max_rows, max_bytes: target.batch_bytes, max_per_key }, (job) =>
@@ -170,7 +176,7 @@ export class CellRound {
       );
       const suspect = findSuspect(taken.batch);
       if (suspect && this.cellRunningSuspect) {
-        cell.holdsSuspect = true;
+        cell.hasWaitingSuspect = true;
         rest = taken.rest.filter((sequence) => sequence[0]!.order_key !== suspect.order_key);
         continue;
       }
@@ -186,10 +192,14 @@ export class CellRound {
       // Reread a stale page: an earlier version may have been enqueued, or an admin may have changed a job.
       if (this.clock.monotonic() - round.readAt > this.config.fast_lane.page_max_age_ms) return 'again';
     }
-    return cell.holdsSuspect ? 'stopped' : 'again';
+    return cell.hasWaitingSuspect ? 'stopped' : 'again';
   }
 
-  private async admitAndRun(cell: Cell, taken: Cut, round: Round): Promise<{ next: Admission; batch: BatchRunResult }> {
+  private async admitAndRun(
+    cell: Cell,
+    taken: BatchSplit,
+    round: Round,
+  ): Promise<{ next: Admission; batch: BatchRunResult }> {
     const unlimited = { ...taken, refused: new Map(), start_by: Infinity };
     if (!cell.target.rate_limit) return { next: unlimited, batch: await this.runBatch(cell, unlimited, round) };
     const keyed = await this.computeRateKeys(cell, taken, round);
@@ -205,7 +215,11 @@ export class CellRound {
    * owner counts the crash for these jobs. Nothing is sent yet, so the marker is at-least-once and recovery does not
    * treat the jobs as possibly delivered. A job without a valid key fails at once and uses an attempt.
    */
-  private async computeRateKeys(cell: Cell, { batch, rest }: Cut, round: Round): Promise<Cut | { end: RoundEnd }> {
+  private async computeRateKeys(
+    cell: Cell,
+    { batch, rest }: BatchSplit,
+    round: Round,
+  ): Promise<BatchSplit | { end: RoundResult }> {
     const { target } = cell;
     const running = new Set(batch.map(([head]) => head!.order_key));
     // Compute an isolated job's key alone. If that crashes the pod, the crash is not counted for other jobs.
@@ -216,15 +230,15 @@ export class CellRound {
     const marker = await this.markers.set(cell, jobs, round.rev, DeliveryMode.atLeastOnce);
     if (marker === 'lost') return { end: 'stopped' };
     if (marker === 'outdated') return { end: 'again' };
-    round.asked = { token: marker.token, open: new Set(jobs) };
-    const failures = this.limiter.askKeys(target, jobs, round.keys);
+    round.rateKeyMarker = { token: marker.token, open: new Set(jobs) };
+    const failures = this.limiter.computeKeys(target, jobs, round.keys);
     if (failures.size === 0) return { batch, rest };
     const cut = cutAtRefused(batch, (job) => failures.has(job));
     const failedJobs = [...cut.heads, ...upcoming.filter((job) => failures.has(job))];
     for (const job of failedJobs) {
       const result = new Map([[job, failures.get(job)!]]);
       await this.recordOutcome(cell, result, { token: marker.token, ms: 0 });
-      round.asked.open.delete(job);
+      round.rateKeyMarker.open.delete(job);
     }
     const blockedKeys = new Set(failedJobs.map((job) => job.order_key));
     return { batch: cut.start, rest: rest.filter(([head]) => !blockedKeys.has(head!.order_key)) };
@@ -236,16 +250,16 @@ export class CellRound {
     const marker = await this.markAdmitted(cell, batch.flat(), round.rev);
     if (marker === 'lost') return { end: 'stopped' };
     if (marker === 'outdated') return { end: 'again' }; // an admin changed jobs, so reread the page
-    round.asked = undefined; // the batch's marker has replaced it
+    round.rateKeyMarker = undefined; // the batch's marker has replaced it
     const started = this.clock.monotonic();
     const gatePass = round.probe ?? this.clock.now();
     const mayStart = (): boolean =>
       !round.stopping() && this.clock.monotonic() <= start_by && this.mayRun(cell, round.probe);
     const results = await this.runner.run(target, batch, mayStart);
     const ms = this.clock.monotonic() - started;
-    const ticketsReleased = target.rate_limit && this.limiter.free(results);
+    const ticketsReleased = target.rate_limit && this.limiter.releaseUnused(results);
     try {
-      const { down, alone } = this.pause.learn(target, results, gatePass);
+      const { down, alone } = this.pause.recordResults(target, results, gatePass);
       for (const job of alone) cell.isolate(job);
       const blocked = this.isolateAndBlock(cell, results);
       return down ? { end: 'stopped' } : { blocked };
@@ -256,12 +270,12 @@ export class CellRound {
     }
   }
 
-  private async markAdmitted(cell: Cell, jobs: readonly JobDoc[], rev: number): ReturnType<InflightMarks['set']> {
-    let marker: Awaited<ReturnType<InflightMarks['set']>> | undefined;
+  private async markAdmitted(cell: Cell, jobs: readonly JobDoc[], rev: number): ReturnType<InflightMarkers['set']> {
+    let marker: Awaited<ReturnType<InflightMarkers['set']>> | undefined;
     try {
       return (marker = await this.markers.set(cell, jobs, rev));
     } finally {
-      if (typeof marker !== 'object') await this.limiter.free(unstarted(jobs));
+      if (typeof marker !== 'object') await this.limiter.releaseUnused(notStartedResults(jobs));
     }
   }
 
@@ -270,14 +284,14 @@ export class CellRound {
     const blocked = new Set<string>();
     for (const [job, result] of results) {
       if (result.kind === 'answered' && result.speaks_for_many) cell.isolate(job);
-      else if (result.kind === 'success' || result.kind === 'answered') cell.reunite(job);
+      else if (result.kind === 'success' || result.kind === 'answered') cell.endIsolation(job);
       if (result.kind !== 'success') blocked.add(job.order_key);
     }
     return blocked;
   }
 
   /** Stores the new due times of the jobs that the rate limiter refused. */
-  private async recordRateLimited(cell: Cell, refused: RunResults, { asked: rateKeyMarker }: Round): Promise<void> {
+  private async recordRateLimited(cell: Cell, refused: RunResults, { rateKeyMarker }: Round): Promise<void> {
     if (refused.size === 0) return;
     const marker = rateKeyMarker && { token: rateKeyMarker.token };
     await this.recordOutcome(cell, refused, { ...marker, ms: 0 });
@@ -285,9 +299,9 @@ export class CellRound {
   }
 
   /** Records the jobs that remain in the rate-key marker as not sent. Otherwise they would appear to be in flight. */
-  private async closeRateKeyMarker(cell: Cell, { asked: rateKeyMarker }: Round): Promise<void> {
+  private async closeRateKeyMarker(cell: Cell, { rateKeyMarker }: Round): Promise<void> {
     if (!rateKeyMarker || rateKeyMarker.open.size === 0) return;
-    await this.recordOutcome(cell, unstarted([...rateKeyMarker.open]), { token: rateKeyMarker.token, ms: 0 });
+    await this.recordOutcome(cell, notStartedResults([...rateKeyMarker.open]), { token: rateKeyMarker.token, ms: 0 });
   }
 
   /** If the write fails, the cell keeps the outcome and runs nothing else until it is written. */
@@ -295,21 +309,21 @@ export class CellRound {
     const now = this.clock.now();
     const prepare = (subset: RunResults): PreparedOutcome =>
       this.outcome.prepare(cell.id, cell.target, subset, { ...run, now });
-    const marker = cell.mark?.token === run.token ? cell.mark : undefined;
-    const splitByJob = (): LockedRow[] =>
+    const marker = cell.marker?.token === run.token ? cell.marker : undefined;
+    const splitByJob = (): LockedJob[] =>
       [...results].map(([job, result]) => {
         const outcome = { ...prepare(new Map([[job, result]])), repeated: true };
         return {
           target: cell.target.name,
           order_key: job.order_key,
-          mark: marker && { ...marker, ids: [job._id] },
+          marker: marker && { ...marker, ids: [job._id] },
           write: (wait) => this.outcome.write(outcome, wait),
         };
       });
-    cell.kept = { outcome: prepare(results), apart: splitByJob };
-    cell.owned.kept++;
+    cell.unwritten = { outcome: prepare(results), splitByJob };
+    cell.owned.unwrittenOutcomes++;
     try {
-      await this.writeKept(cell);
+      await this.flushOutcome(cell);
     } catch (error) {
       this.events.emit({ type: 'outcome_kept', ...cell.id, error });
       throw error;

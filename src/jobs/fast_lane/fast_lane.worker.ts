@@ -20,12 +20,12 @@ import { findCellsWithWork } from '../store/fast_lane.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { Cell, type OwnedPartition } from './cell.js';
-import { CellRound, type RoundEnd } from './cell_round.js';
-import { LockedRows } from './locked_rows.js';
-import { OpenChanges } from './open_changes.js';
+import { BatchRunner, type RoundResult } from './cell_round.js';
+import { LockedJobs } from './locked_rows.js';
+import { PendingJobChanges } from './open_changes.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { GIVE_UP_MS } from '../pod/shutdown.js';
+import { ABORT_TIMEOUT_MS } from '../pod/shutdown.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
@@ -41,7 +41,7 @@ export class FastLaneWorker {
   /** All cells in round-robin order. The cell that has waited longest comes first. */
   private readonly queue = new Set<Cell>();
   /** Rounds in progress. A graceful shutdown waits for them. */
-  private readonly active = new Set<Promise<RoundEnd>>();
+  private readonly active = new Set<Promise<RoundResult>>();
   private readonly runningByTarget = new Map<string, number>();
   readonly loop: RunLoop;
   private readonly subscriptions: readonly (() => void)[];
@@ -61,19 +61,19 @@ export class FastLaneWorker {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(PartitionLeaseService) private readonly leases: PartitionLeaseService,
     @Inject(TargetPause) private readonly pause: TargetPause,
-    @Inject(CellRound) private readonly rounds: CellRound,
-    @Inject(LockedRows) private readonly locked: LockedRows,
-    @Inject(OpenChanges) private readonly changes: OpenChanges,
+    @Inject(BatchRunner) private readonly rounds: BatchRunner,
+    @Inject(LockedJobs) private readonly locked: LockedJobs,
+    @Inject(PendingJobChanges) private readonly changes: PendingJobChanges,
     @Inject(WakeUp) wakeUp: WakeUp,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
     this.loop = loops.open('fast_lane', config.fast_lane.error_poll_ms, () => this.poll());
     this.subscriptions = [
       wakeUp.hinted.fast.on((cells) => this.onHint(cells)),
-      locked.freed.on(({ target, partition }) => this.hint(target, partition)),
+      locked.unlocked.on(({ target, partition }) => this.hint(target, partition)),
       leases.taken.on(() => this.loop.wake()),
       pause.resumed.on(() => this.loop.wake()),
-      pause.widened.on(() => void (this.background && this.startRounds())),
+      pause.rampedUp.on(() => void (this.background && this.startRounds())),
     ];
   }
 
@@ -92,8 +92,8 @@ export class FastLaneWorker {
     for (const unsubscribe of this.subscriptions) unsubscribe();
     const drained = this.drain();
     if (await settlesWithin(this.clock, graceMs, drained)) return true;
-    this.rounds.callOff('the pod is shutting down');
-    await settlesWithin(this.clock, GIVE_UP_MS, drained);
+    this.rounds.abortHandlers('the pod is shutting down');
+    await settlesWithin(this.clock, ABORT_TIMEOUT_MS, drained);
     this.shutdownTimedOut = true;
     return false;
   }
@@ -108,14 +108,14 @@ export class FastLaneWorker {
     this.background = false;
     let worked = 0;
     for (const cell of this.hotCells()) {
-      if (!cell.kept && this.pause.look(cell.target.name) === 'closed') continue;
+      if (!cell.unwritten && this.pause.peek(cell.target.name) === 'closed') continue;
       if ((await this.runRound(cell)) === 'again') worked++;
       this.moveToEndOfQueue(cell);
     }
     this.background = before;
-    await this.pause.written(); // no probe can start until the pause is stored
+    await this.pause.flush(); // no probe can start until the pause is stored
     const changing = this.leases.readable().filter(({ changes }) => changes.size > 0);
-    return changing.length === 0 ? worked : worked + (await this.changes.ended(changing));
+    return changing.length === 0 ? worked : worked + (await this.changes.countCompleted(changing));
   }
 
   private onHint(cells: readonly HintedCell[] | 'all'): void {
@@ -143,7 +143,7 @@ export class FastLaneWorker {
       const before = running; // a round that finishes during this pass may leave another unwritten outcome
       const wait = new Promise<void>((resolve) => void this.clock.after(this.config.fast_lane.error_poll_ms, resolve));
       await Promise.race([this.flushAllOutcomes(), wait]);
-      const written = this.locked.rows.size === 0 && ![...this.queue].some((cell) => cell.kept);
+      const written = this.locked.jobs.size === 0 && ![...this.queue].some((cell) => cell.unwritten);
       if (written && !before) return;
       if (running) await Promise.race([ended, wait]);
       else if (!written) await wait;
@@ -161,15 +161,15 @@ export class FastLaneWorker {
     this.startRounds();
     const { idle_poll_ms, error_poll_ms } = this.config.fast_lane;
     const idle = idleDelayMs(Math.max(0, this.emptyPolls - 1), idle_poll_ms);
-    if (this.locked.rows.size > 0) return Math.min(idle, error_poll_ms);
+    if (this.locked.jobs.size > 0) return Math.min(idle, error_poll_ms);
     return Math.min(idle, this.pause.nextProbeMs(JobLane.fast) ?? idle);
   }
 
   /** Polls the idle cells and flags those with due jobs as `hot`. Skips paused targets unless their probe is due. */
   private async coldCheck(): Promise<boolean> {
-    if (this.locked.rows.size > 0) void this.locked.again();
+    if (this.locked.jobs.size > 0) void this.locked.retryAll();
     await this.dropLostCells();
-    const open = this.targets.inLane(JobLane.fast).filter((target) => this.pause.look(target.name) !== 'closed');
+    const open = this.targets.inLane(JobLane.fast).filter((target) => this.pause.peek(target.name) !== 'closed');
     let foundAny = false;
     // A cell with a large backlog can fill the query result and hide other cells. The next query excludes the cells
     // already found, so repeat until the result is not full. If jobs that are not due yet fill the result, repeat
@@ -236,8 +236,9 @@ export class FastLaneWorker {
     for (const cell of this.hotCells()) {
       if (this.stopping) return;
       const { name, concurrency } = cell.target;
-      if (cell.running || (!cell.kept && (this.pause.look(name) === 'closed' || this.rounds.mustWait(cell)))) continue;
-      if (!cell.kept && (this.runningByTarget.get(name) ?? 0) >= Math.min(concurrency, this.pause.allowance(name)))
+      if (cell.running || (!cell.unwritten && (this.pause.peek(name) === 'closed' || this.rounds.mustWait(cell))))
+        continue;
+      if (!cell.unwritten && (this.runningByTarget.get(name) ?? 0) >= Math.min(concurrency, this.pause.allowance(name)))
         continue;
       void this.inOwnContext(() => this.runRound(cell)).then((result) => {
         this.moveToEndOfQueue(cell);
@@ -250,11 +251,11 @@ export class FastLaneWorker {
     if (this.queue.delete(cell)) this.queue.add(cell);
   }
 
-  private runRound(cell: Cell): Promise<RoundEnd> {
+  private runRound(cell: Cell): Promise<RoundResult> {
     const run = this.tryRound(cell).then(async (result) => {
       // The concurrency slot is already free, so other cells do not wait for this write. A graceful shutdown does,
       // because the round is still in `active`.
-      await this.pause.written(cell.target.name);
+      await this.pause.flush(cell.target.name);
       if (cell.owned.releasing) await this.releaseIdlePartitions();
       return result;
     });
@@ -265,21 +266,21 @@ export class FastLaneWorker {
   /** Releases idle partitions at once, because other pods are waiting for them. The next heartbeat retries on error. */
   private releaseIdlePartitions(): Promise<void> {
     return this.leases
-      .releaseDry()
+      .releaseFlagged()
       .catch((error: unknown) => this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }));
   }
 
   /** Runs one round and never throws. After an error, the next poll retries the cell. */
-  private async tryRound(cell: Cell): Promise<RoundEnd> {
+  private async tryRound(cell: Cell): Promise<RoundResult> {
     const { name } = cell.target;
     if (cell.owned.lost || cell.running) return 'stopped';
-    if (cell.kept) return this.flushOutcome(cell);
+    if (cell.unwritten) return this.flushOutcome(cell);
     // Set before the `await` below, which may query the database, so that the cell cannot be started twice.
     cell.running = true;
     cell.owned.running++;
     this.runningByTarget.set(name, (this.runningByTarget.get(name) ?? 0) + 1);
     let probe: Probe | undefined;
-    let result: RoundEnd = 'stopped';
+    let result: RoundResult = 'stopped';
     try {
       const gate = await this.pause.pass(name);
       if (gate === 'closed') return 'stopped';
@@ -288,12 +289,12 @@ export class FastLaneWorker {
       cell.hot = false;
       result = await this.rounds.run(cell, { probe, stopping: () => this.stopping });
       if (result !== 'empty') cell.hot = true;
-      else if (cell.next) this.pollAgainAt(cell.next);
+      else if (cell.nextDueAt) this.pollAgainAt(cell.nextDueAt);
     } catch (error) {
       cell.hot = true;
       this.events.emit({ type: 'round_failed', ...cell.id, error });
     } finally {
-      if (probe) this.pause.unused(name, probe);
+      if (probe) this.pause.releaseProbe(name, probe);
       cell.running = false;
       cell.owned.running--;
       this.runningByTarget.set(name, this.runningByTarget.get(name)! - 1);
@@ -305,11 +306,11 @@ export class FastLaneWorker {
    * Retries a failed outcome write, even if the target is paused. A pause can last for days, and a crash during it
    * would leave the outcome unknown to the next owner. Uses no concurrency slot, because nothing is sent.
    */
-  private async flushOutcome(cell: Cell): Promise<RoundEnd> {
+  private async flushOutcome(cell: Cell): Promise<RoundResult> {
     cell.running = true;
     cell.owned.running++;
     try {
-      await this.rounds.writeKept(cell);
+      await this.rounds.flushOutcome(cell);
       return 'again';
     } catch (error) {
       this.events.emit({ type: 'round_failed', ...cell.id, error });
@@ -337,23 +338,23 @@ export class FastLaneWorker {
     const ended = [...this.cells].filter(([owned]) => owned.lost && owned.running === 0);
     for (const [owned, cells] of ended) {
       for (const cell of cells.values()) await this.flushOutcomeIfIdle(cell);
-      if (owned.kept > 0) continue;
+      if (owned.unwrittenOutcomes > 0) continue;
       for (const cell of cells.values()) this.queue.delete(cell);
       this.cells.delete(owned);
     }
-    if (ended.length > 0) await this.leases.judgeTaken();
+    if (ended.length > 0) await this.leases.recoverAcquired();
   }
 
   /** Retries all failed outcome writes concurrently. */
   private async flushAllOutcomes(): Promise<void> {
     await Promise.all([
       mapLimit([...this.queue], (cell) => this.flushOutcomeIfIdle(cell), WRITE_CONCURRENCY),
-      this.locked.again(),
+      this.locked.retryAll(),
     ]);
   }
 
   /** Skips a running cell, which writes its own outcome. */
   private async flushOutcomeIfIdle(cell: Cell): Promise<void> {
-    if (cell.kept && !cell.running) await this.flushOutcome(cell);
+    if (cell.unwritten && !cell.running) await this.flushOutcome(cell);
   }
 }

@@ -7,8 +7,8 @@ import { TargetPause } from '../gates/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { LAST_WORD_MS } from '../pod/shutdown.js';
-import { HeldLeases } from './held_leases.js';
+import { FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown.js';
+import { OrphanedLeases } from './held_leases.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
 const ERROR_DELAY_MS = 1_000;
@@ -28,7 +28,7 @@ export class Heartbeat {
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(PartitionLeaseService) private readonly leases: PartitionLeaseService,
     @Inject(TargetPause) private readonly pause: TargetPause,
-    @Inject(HeldLeases) private readonly orphanedLeases: HeldLeases,
+    @Inject(OrphanedLeases) private readonly orphanedLeases: OrphanedLeases,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
     this.loop = loops.open('heartbeat', Math.min(ERROR_DELAY_MS, config.lease.heartbeat_ms), () => this.beat());
@@ -49,7 +49,7 @@ export class Heartbeat {
       throw error;
     }
     // Errors are ignored here, because other loops report database failures.
-    if (this.isFirstBeat) void this.orphanedLeases.tell().catch(() => undefined);
+    if (this.isFirstBeat) void this.orphanedLeases.warnIfAny().catch(() => undefined);
     this.isFirstBeat = false;
     // Read the pauses after the renewal and with a timeout, so that a slow query cannot delay the next renewal.
     const { heartbeat_ms } = this.config.lease;
@@ -69,11 +69,11 @@ export class Heartbeat {
     // Release idle partitions now, so that other pods do not wait for our slowest handler.
     const idleReleased = this.leave({ sending: true });
     await drained;
-    await settlesWithin(this.clock, LAST_WORD_MS, this.loop.stop());
+    await settlesWithin(this.clock, FINAL_COMMAND_TIMEOUT_MS, this.loop.stop());
     const allReleased = idleReleased.then(() => this.leave());
     const remainingGraceMs = started + this.config.shutdown_grace_ms - this.clock.monotonic();
-    const timeoutMs = LAST_WORD_MS + Math.max(0, Math.min(EXTRA_RELEASE_MS, remainingGraceMs));
-    await settlesWithin(this.clock, timeoutMs, Promise.all([allReleased, this.pause.written()]));
+    const timeoutMs = FINAL_COMMAND_TIMEOUT_MS + Math.max(0, Math.min(EXTRA_RELEASE_MS, remainingGraceMs));
+    await settlesWithin(this.clock, timeoutMs, Promise.all([allReleased, this.pause.flush()]));
   }
 
   /** Emits errors instead of throwing them, so that an unavailable database does not fail the shutdown. */

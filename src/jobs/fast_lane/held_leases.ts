@@ -6,12 +6,12 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { hasEnded, POD, type Pod } from '../pod/pod.js';
+import { hasPodExited, POD, type Pod } from '../pod/pod.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { listPartitions } from '../store/engine_state.store.js';
 
 @Injectable()
-export class HeldLeases {
+export class OrphanedLeases {
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
@@ -20,10 +20,10 @@ export class HeldLeases {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  async tell(): Promise<void> {
+  async warnIfAny(): Promise<void> {
     const now = this.clock.now().getTime();
     const orphaned = (await listPartitions(this.collections)).flatMap(({ owner, lease_until }) =>
-      owner !== null && lease_until !== null && lease_until.getTime() > now && hasEnded(owner, this.pod)
+      owner !== null && lease_until !== null && lease_until.getTime() > now && hasPodExited(owner, this.pod)
         ? [{ owner, until: lease_until.getTime() }]
         : [],
     );

@@ -11,10 +11,10 @@ import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { RowLockedError } from '../../common/errors.js';
 import { GroupCommit } from '../../common/async/group_commit.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { markInflight, type Marked, type MarkRequest } from '../store/fast_lane.store.js';
+import { markInflight, type MarkerWriteResult, type MarkerRequest } from '../store/fast_lane.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell } from './cell.js';
-import { OpenChanges } from './open_changes.js';
+import { PendingJobChanges } from './open_changes.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
 const MAX_MARKERS_PER_WRITE = 64;
@@ -24,22 +24,22 @@ const MAX_WAIT_MS = 50;
  * On success, the token of the new marker. `lost`: the lease has ended. `outdated`: an admin changed jobs of the
  * partition after they were read.
  */
-export type Mark = { readonly token: string } | 'lost' | 'outdated';
+export type SetMarkerResult = { readonly token: string } | 'lost' | 'outdated';
 
 @Injectable()
-export class InflightMarks {
-  private readonly group: GroupCommit<MarkRequest, Marked>;
+export class InflightMarkers {
+  private readonly group: GroupCommit<MarkerRequest, MarkerWriteResult>;
 
   constructor(
     @Inject(JOBS_COLLECTIONS) collections: JobsCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(ID_SOURCE) private readonly ids: IdSource,
     @Inject(PartitionLeaseService) private readonly leases: PartitionLeaseService,
-    @Inject(OpenChanges) private readonly changes: OpenChanges,
+    @Inject(PendingJobChanges) private readonly changes: PendingJobChanges,
   ) {
     this.group = new GroupCommit({
-      most: MAX_MARKERS_PER_WRITE,
-      patience: { clock, ms: MAX_WAIT_MS },
+      maxItems: MAX_MARKERS_PER_WRITE,
+      maxWait: { clock, ms: MAX_WAIT_MS },
       write: (requests) => markInflight(collections, requests, clock.now()),
     });
   }
@@ -48,29 +48,34 @@ export class InflightMarks {
    * Marks the jobs as in flight. `rev` is the partition's revision from before the jobs were read. `mode` decides how a
    * takeover recovers them. If this throws, the batch must not start.
    */
-  async set(cell: Cell, jobs: readonly JobDoc[], rev: number, mode = cell.target.delivery_mode): Promise<Mark> {
+  async set(
+    cell: Cell,
+    jobs: readonly JobDoc[],
+    rev: number,
+    mode = cell.target.delivery_mode,
+  ): Promise<SetMarkerResult> {
     const { target, owned } = cell;
     const token = this.ids.token();
     const ids = jobs.map((job) => job._id);
     const marker = { target: target.name, mode, token, ids, at: this.clock.now() };
-    const replaces = cell.willMark(token);
+    const replaces = cell.beginMarker(token);
     crashPoint('before_mark');
-    const locked = cell.lockedMarks();
-    const marked = await this.write({ term: owned.term, rev, mark: marker, replaces, locked });
+    const locked = cell.lockedMarkers();
+    const marked = await this.write({ term: owned.term, rev, marker, replaces, locked });
     crashPoint('after_mark');
     switch (marked.result) {
       case 'locked':
         throw new RowLockedError(`partition ${owned.partition}`);
       case 'marked':
-        cell.mark = marker;
-        cell.hasMarked(token, [...new Set(locked.map((each) => each.token))]);
+        cell.marker = marker;
+        cell.confirmMarker(token, [...new Set(locked.map((each) => each.token))]);
         return { token };
       case 'lost':
         this.leases.lose(owned);
         return 'lost';
       case 'changed':
         // Block the changed keys first. With the new `rev`, the database would accept a marker for their jobs.
-        this.changes.learn(owned, marked.changes);
+        this.changes.track(owned, marked.changes);
         owned.rev = Math.max(owned.rev, marked.rev);
         return 'outdated';
       case 'occupied':
@@ -85,7 +90,7 @@ export class InflightMarks {
   }
 
   /** Queues the marker for the next batched write. */
-  write(request: MarkRequest): Promise<Marked> {
+  write(request: MarkerRequest): Promise<MarkerWriteResult> {
     return this.group.submit(request);
   }
 }

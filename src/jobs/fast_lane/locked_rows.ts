@@ -12,50 +12,52 @@ import { Signal } from '../../common/async/signal.js';
 import type { LockWait } from '../../common/mongo/store_writer.js';
 import { JobsEvents } from '../jobs.events.js';
 import type { CellId } from '../store/fast_lane.store.js';
-import type { LockedRow, OwnedPartition } from './cell.js';
+import type { LockedJob, OwnedPartition } from './cell.js';
 
 @Injectable()
-export class LockedRows {
+export class LockedJobs {
   /** Fires when a locked job's outcome has been written, so that its key can continue. */
-  readonly freed = new Signal<CellId>((error) => this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }));
-  readonly rows = new Map<LockedRow, OwnedPartition>();
-  private readonly writing = new Map<LockedRow, Promise<void>>();
+  readonly unlocked = new Signal<CellId>((error) =>
+    this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }),
+  );
+  readonly jobs = new Map<LockedJob, OwnedPartition>();
+  private readonly writing = new Map<LockedJob, Promise<void>>();
 
   constructor(@Inject(JobsEvents) private readonly events: JobsEvents) {}
 
   /** Writes each job's outcome separately. Returns the jobs whose write failed, and keeps them for `retryAll`. */
-  async part(owned: OwnedPartition, jobs: readonly LockedRow[]): Promise<readonly LockedRow[]> {
+  async writeIndividually(owned: OwnedPartition, jobs: readonly LockedJob[]): Promise<readonly LockedJob[]> {
     for (const job of jobs) {
-      this.rows.set(job, owned);
+      this.jobs.set(job, owned);
       owned.locked.add(job);
     }
     await mapLimit(jobs, (job) => this.write(job, 'fail_fast'), WRITE_CONCURRENCY);
-    return jobs.filter((job) => this.rows.has(job));
+    return jobs.filter((job) => this.jobs.has(job));
   }
 
   /**
    * Retries the blocked outcome writes without holding up the lane. Awaits a retry that is already in progress instead
    * of starting another. Never rejects.
    */
-  async again(): Promise<void> {
-    await mapLimit([...this.rows.keys()], (job) => this.write(job, 'background'), WRITE_CONCURRENCY);
+  async retryAll(): Promise<void> {
+    await mapLimit([...this.jobs.keys()], (job) => this.write(job, 'background'), WRITE_CONCURRENCY);
   }
 
-  private write(job: LockedRow, wait: LockWait): Promise<void> {
+  private write(job: LockedJob, wait: LockWait): Promise<void> {
     const writing = this.writing.get(job) ?? this.tryWrite(job, wait).finally(() => this.writing.delete(job));
     this.writing.set(job, writing);
     return writing;
   }
 
-  private async tryWrite(job: LockedRow, wait: LockWait): Promise<void> {
-    const owned = this.rows.get(job);
+  private async tryWrite(job: LockedJob, wait: LockWait): Promise<void> {
+    const owned = this.jobs.get(job);
     if (!owned) return;
     const cell = { target: job.target, partition: owned.partition };
     try {
       await job.write(wait);
-      this.rows.delete(job);
+      this.jobs.delete(job);
       owned.locked.delete(job);
-      this.freed.send(cell);
+      this.unlocked.send(cell);
     } catch (error) {
       if (wait === 'fail_fast') this.events.emit({ type: 'outcome_kept', ...cell, error });
       else if (!isLocked(error)) this.events.emit({ type: 'round_failed', ...cell, error });

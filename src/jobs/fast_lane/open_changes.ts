@@ -7,27 +7,27 @@ import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { mapLimit, WRITE_CONCURRENCY } from '../../common/async/map_limit.js';
 import { JobsEvents } from '../jobs.events.js';
-import { RowChanges } from '../gates/row_changes.js';
-import type { RowChange } from '../store/jobs.schema.js';
+import { JobChangeCoordinator } from '../gates/row_changes.js';
+import type { PendingJobChange } from '../store/jobs.schema.js';
 import type { OwnedPartition } from './cell.js';
-import { LockedRows } from './locked_rows.js';
+import { LockedJobs } from './locked_rows.js';
 
 /** Limits how many transactions are awaited concurrently. Each wait uses a connection. */
 const MAX_CONCURRENT_WAITS = 4;
 
 @Injectable()
-export class OpenChanges {
-  private readonly queue = new Map<RowChange, OwnedPartition>();
+export class PendingJobChanges {
+  private readonly queue = new Map<PendingJobChange, OwnedPartition>();
   private waiting = 0;
 
   constructor(
-    @Inject(RowChanges) private readonly changes: RowChanges,
-    @Inject(LockedRows) private readonly locked: LockedRows,
+    @Inject(JobChangeCoordinator) private readonly changes: JobChangeCoordinator,
+    @Inject(LockedJobs) private readonly locked: LockedJobs,
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
   /** Starts waiting for any new entries in `changes`, the current list from the partition document. */
-  learn(owned: OwnedPartition, changes: readonly RowChange[] = []): void {
+  track(owned: OwnedPartition, changes: readonly PendingJobChange[] = []): void {
     for (const change of changes) {
       if ([...owned.changes].some(({ token }) => token === change.token)) continue;
       owned.changes.add(change);
@@ -37,7 +37,7 @@ export class OpenChanges {
   }
 
   /** For tests: waits up to a second for each pending change, and returns how many have completed. */
-  async ended(partitions: readonly OwnedPartition[]): Promise<number> {
+  async countCompleted(partitions: readonly OwnedPartition[]): Promise<number> {
     const all = partitions.flatMap((owned) => [...owned.changes].map((change) => ({ change, owned })));
     await mapLimit(all, ({ change, owned }) => this.settle(change, owned), WRITE_CONCURRENCY);
     return all.filter(({ change, owned }) => !owned.changes.has(change)).length;
@@ -55,13 +55,13 @@ export class OpenChanges {
     }
   }
 
-  private dequeue(): [RowChange, OwnedPartition] | undefined {
+  private dequeue(): [PendingJobChange, OwnedPartition] | undefined {
     const [next] = this.queue;
     if (next) this.queue.delete(next[0]);
     return next;
   }
 
-  private async settle(change: RowChange, owned: OwnedPartition): Promise<void> {
+  private async settle(change: PendingJobChange, owned: OwnedPartition): Promise<void> {
     if (owned.lost) return;
     const { partition } = owned;
     try {
@@ -72,6 +72,6 @@ export class OpenChanges {
       throw error;
     }
     owned.changes.delete(change);
-    this.locked.freed.send({ target: change.target, partition });
+    this.locked.unlocked.send({ target: change.target, partition });
   }
 }

@@ -15,7 +15,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
-import { isDatabaseAway } from '../../common/mongo/unavailable.js';
+import { isDatabaseUnavailable } from '../../common/mongo/unavailable.js';
 import { Signal } from '../../common/async/signal.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents } from '../jobs.events.js';
@@ -28,11 +28,11 @@ import * as store from '../store/partition_lease.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { LivePods } from '../pod/live_pods.js';
 import { OwnedPartition } from './cell.js';
-import { OpenChanges } from './open_changes.js';
+import { PendingJobChanges } from './open_changes.js';
 import { OutageGrace } from '../pod/outage_grace.js';
 import { POD, type Pod } from '../pod/pod.js';
 import { Presence } from '../pod/presence.js';
-import { TakeoverJudge } from './takeover_judge.js';
+import { TakeoverRecovery } from './takeover_judge.js';
 
 const BEATS_PER_SYNC = 3;
 
@@ -70,8 +70,8 @@ export class PartitionLeaseService {
     @Inject(RANDOM) private readonly random: Random,
     @Inject(POD) private readonly pod: Pod,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(TakeoverJudge) private readonly recovery: TakeoverJudge,
-    @Inject(OpenChanges) private readonly changes: OpenChanges,
+    @Inject(TakeoverRecovery) private readonly recovery: TakeoverRecovery,
+    @Inject(PendingJobChanges) private readonly changes: PendingJobChanges,
     @Inject(LivePods) private readonly livePods: LivePods,
     @Inject(Presence) private readonly presence: Presence,
     @Inject(OutageGrace) private readonly outage: OutageGrace,
@@ -80,7 +80,7 @@ export class PartitionLeaseService {
 
   /** Returns the partitions whose jobs may be read: recovery has finished and no release is planned. */
   readable(): OwnedPartition[] {
-    return [...this.held.values()].filter((owned) => !owned.lost && owned.judged && !owned.releasing);
+    return [...this.held.values()].filter((owned) => !owned.lost && owned.isRecovered && !owned.releasing);
   }
 
   get(partition: number): OwnedPartition | undefined {
@@ -92,7 +92,7 @@ export class PartitionLeaseService {
    * clock, because after a failover the new primary's clock may be ahead of the old one.
    */
   mayStart(owned: OwnedPartition, ms: number): boolean {
-    if (owned.lost || !owned.judged) return false;
+    if (owned.lost || !owned.isRecovered) return false;
     const remainingMs = Math.min(
       owned.deadline - this.clock.monotonic(),
       owned.until.getTime() - this.clock.now().getTime(),
@@ -129,7 +129,7 @@ export class PartitionLeaseService {
       timedOut = !(await settlesWithin(this.clock, ms, this.beat(beat)));
       if (timedOut) throw new Error(`lease heartbeat timed out after ${ms} ms without a response from MongoDB`);
     } catch (error) {
-      if (timedOut || isDatabaseAway(error)) this.outage.failed('heartbeat', started);
+      if (timedOut || isDatabaseUnavailable(error)) this.outage.failed('heartbeat', started);
       this.beatsUntilSync = 0; // sync again: after a failover, the new primary has a different clock
       throw error;
     }
@@ -157,11 +157,11 @@ export class PartitionLeaseService {
     if (beat < this.lastAppliedBeat) return;
     this.lastAppliedBeat = beat;
     this.unconfirmed = await this.reconcile(terms, owned, { deadline: sentAt + ttl_ms, until });
-    this.livePods.quiet = await this.presence.tell(this.targets.all(), now);
+    this.livePods.quiet = await this.presence.announce(this.targets.all(), now);
     this.outage.succeeded('heartbeat');
     const since = new Date(now.getTime() - worker_ttl_ms);
     const pods = await store.livePods(this.collections, JobLane.fast, since);
-    this.livePods.tell(pods, this.pod.id);
+    this.livePods.update(pods, this.pod.id);
     await this.releaseAndRecover();
     // Sync the clock after the renewal, so that a failed sync does not lose the leases. Sync before rebalancing, so
     // that the pod never takes over a lease based on a wrong clock.
@@ -172,9 +172,9 @@ export class PartitionLeaseService {
   }
 
   private async releaseAndRecover(): Promise<void> {
-    await this.releaseDry();
+    await this.releaseFlagged();
     this.announce();
-    await this.judgeTaken();
+    await this.recoverAcquired();
   }
 
   private announce(): void {
@@ -190,16 +190,16 @@ export class PartitionLeaseService {
    * Their in-flight markers stay, so the next owner can recover the jobs without waiting for the lease to expire.
    * Recovery is idempotent, so this is safe even if this pod's recovery is still running.
    */
-  async releaseDry(): Promise<void> {
-    const mayRelease = (owned: OwnedPartition): boolean => owned.judged || this.leaving;
-    const ready = [...this.held.values()].filter((owned) => owned.releasing && owned.dry && mayRelease(owned));
+  async releaseFlagged(): Promise<void> {
+    const mayRelease = (owned: OwnedPartition): boolean => owned.isRecovered || this.leaving;
+    const ready = [...this.held.values()].filter((owned) => owned.releasing && owned.isIdle && mayRelease(owned));
     for (const owned of ready) {
       this.endTerm(owned); // end the term first, so that no job starts during the release
       this.unreleased.add(owned);
     }
     const released: number[] = [];
     const release = async (owned: OwnedPartition): Promise<void> => {
-      const markerTokens = [...owned.foreign, ...owned.unjudged.map(({ token }) => token)];
+      const markerTokens = [...owned.unknownTargetTokens, ...owned.unrecovered.map(({ token }) => token)];
       if (await store.releasePartition(this.collections, owned.term, markerTokens)) released.push(owned.partition);
       this.unreleased.delete(owned);
     };
@@ -210,7 +210,7 @@ export class PartitionLeaseService {
 
   private async releaseAllIdle(): Promise<void> {
     for (const owned of this.held.values()) owned.releasing = true;
-    await this.releaseDry();
+    await this.releaseFlagged();
   }
 
   /**
@@ -226,13 +226,13 @@ export class PartitionLeaseService {
     try {
       await this.recoverAndReleaseAll();
     } finally {
-      await (sending ? this.presence.stepBack() : this.presence.leave(this.clock.now()));
+      await (sending ? this.presence.announceShutdown() : this.presence.leave(this.clock.now()));
     }
   }
 
   private async recoverAndReleaseAll(): Promise<void> {
     try {
-      await this.judgeTaken();
+      await this.recoverAcquired();
     } finally {
       await this.releaseAllIdle();
     }
@@ -243,8 +243,8 @@ export class PartitionLeaseService {
    * is recovered. The next heartbeat retries on error. If this pod was also the previous owner, recovery waits until
    * its handlers have finished and their outcomes are written. Otherwise it would record known outcomes as unknown.
    */
-  async judgeTaken(): Promise<void> {
-    if ([...this.held.values()].every((owned) => owned.judged)) return;
+  async recoverAcquired(): Promise<void> {
+    if ([...this.held.values()].every((owned) => owned.isRecovered)) return;
     this.recovering ??= this.recoverEach().finally(() => (this.recovering = undefined));
     await settlesWithin(this.clock, RECOVERY_WAIT_MS, this.recovering);
   }
@@ -252,9 +252,9 @@ export class PartitionLeaseService {
   private async recoverEach(): Promise<void> {
     const failures: unknown[] = [];
     for (const owned of this.held.values()) {
-      if (owned.judged || owned.earlier?.dry === false) continue;
+      if (owned.isRecovered || owned.previousTerm?.isIdle === false) continue;
       try {
-        if ((await this.recovery.judge(owned)) === 'lost') this.lose(owned);
+        if ((await this.recovery.recover(owned)) === 'lost') this.lose(owned);
       } catch (error) {
         failures.push(error);
       }
@@ -278,7 +278,7 @@ export class PartitionLeaseService {
       const doc = byPartition.get(owned.partition);
       if (doc?.lease_token !== owned.term.lease_token) this.lose(owned);
       else if (isRenewed(doc)) Object.assign(owned, { deadline, until });
-      if (!owned.lost) this.changes.learn(owned, doc?.changes);
+      if (!owned.lost) this.changes.track(owned, doc?.changes);
     }
     if (this.leaving) return []; // a partition that is being released may still show this pod as its owner
     // If the database lists a partition that this pod does not track, the acquisition succeeded but its response was
@@ -333,7 +333,7 @@ export class PartitionLeaseService {
       const term = { partition, owner: this.pod.id, lease_token: lease_token! };
       const previousTerm = inflight.length > 0 ? this.ended.get(partition) : undefined;
       const owned = new OwnedPartition(term, deadline, lease_until!, inflight, rev, previousTerm);
-      this.changes.learn(owned, changes);
+      this.changes.track(owned, changes);
       this.held.set(partition, owned);
     }
   }

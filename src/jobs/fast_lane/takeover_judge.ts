@@ -16,57 +16,57 @@ import type { Types } from 'mongoose';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
-import { JobsEvents, rowRef } from '../jobs.events.js';
-import { judgeTakeover } from '../policy/crashes.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
+import { decideAfterTakeover } from '../policy/crashes.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { findUnsettled, pullMarks } from '../store/fast_lane.store.js';
+import { findUnsettled, removeMarkers } from '../store/fast_lane.store.js';
 import { releaseFollowers } from '../store/followers.store.js';
-import type { InflightMark, JobDoc } from '../store/jobs.schema.js';
+import type { InflightMarker, JobDoc } from '../store/jobs.schema.js';
 import { writeOutcomes } from '../store/outcome.store.js';
-import { stampOperations, takeoverOperation } from '../store/outcome_update.js';
+import { requeueOperations, takeoverOperation } from '../store/outcome_update.js';
 import { readTerm } from '../store/partition_lease.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import type { OwnedPartition } from './cell.js';
-import { LockedRows } from './locked_rows.js';
-import { deathsToTell, type Death } from '../runs/end_events.js';
-import { EndedRows } from '../runs/ended_rows.js';
+import { LockedJobs } from './locked_rows.js';
+import { confirmDeadEvents, type PendingDeath } from '../runs/end_events.js';
+import { JobFinalizer } from '../runs/ended_rows.js';
 import { JobOutcome } from '../runs/outcome.service.js';
 
 @Injectable()
-export class TakeoverJudge {
+export class TakeoverRecovery {
   constructor(
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(JobOutcome) private readonly outcome: JobOutcome,
-    @Inject(EndedRows) private readonly finalizer: EndedRows,
-    @Inject(LockedRows) private readonly locked: LockedRows,
+    @Inject(JobFinalizer) private readonly finalizer: JobFinalizer,
+    @Inject(LockedJobs) private readonly locked: LockedJobs,
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
   /** Returns `lost` if another pod has taken the partition in the meantime. That pod finishes the recovery. */
-  async judge(owned: OwnedPartition): Promise<'recovered' | 'lost'> {
+  async recover(owned: OwnedPartition): Promise<'recovered' | 'lost'> {
     const recovered = new Set<string>();
     const lockedTokens = new Set<string>();
     const unknownTargetTokens: string[] = [];
-    for (const marker of owned.unjudged) {
+    for (const marker of owned.unrecovered) {
       const target = this.targets.get(marker.target);
       const result = target ? await this.recoverMarker(owned, marker, target) : 'unknown_target';
       if (result === 'lost') return 'lost';
       if (result === 'unknown_target') unknownTargetTokens.push(marker.token);
       if (result === 'recovered') recovered.add(marker.token);
       if (result === 'locked') {
-        owned.leaveMark(marker);
+        owned.inheritMarker(marker);
         lockedTokens.add(marker.token);
       }
     }
     // Locked jobs of one batch have separate markers that share a token. Remove it only when all are recovered.
     const done = [...recovered].filter((token) => !lockedTokens.has(token));
-    if (done.length > 0 && (await pullMarks(this.collections, owned.term, done)) === 'lost') return 'lost';
-    owned.foreign = unknownTargetTokens;
-    owned.unjudged = [];
-    owned.earlier = undefined;
+    if (done.length > 0 && (await removeMarkers(this.collections, owned.term, done)) === 'lost') return 'lost';
+    owned.unknownTargetTokens = unknownTargetTokens;
+    owned.unrecovered = [];
+    owned.previousTerm = undefined;
     return 'recovered';
   }
 
@@ -76,16 +76,16 @@ export class TakeoverJudge {
    */
   private async recoverMarker(
     owned: OwnedPartition,
-    marker: InflightMark,
+    marker: InflightMarker,
     target: RegisteredTarget,
   ): Promise<'recovered' | 'locked' | 'lost'> {
     const jobs = await this.readUnsettled(owned, marker.ids, marker.token);
     if (jobs === 'lost') return 'lost';
     if (jobs.length === 0) return 'recovered';
-    const isOwnMarker = owned.earlier?.wrote(marker);
+    const isOwnMarker = owned.previousTerm?.wroteMarker(marker);
     const now = this.clock.now(); // reused by retries, to recognize the jobs that the first try made DEAD
     const write = async (subset: JobDoc[]): Promise<void> => {
-      if (isOwnMarker) await writeOutcomes(this.collections, stampOperations(subset, marker.token));
+      if (isOwnMarker) await writeOutcomes(this.collections, requeueOperations(subset, marker.token));
       else await this.recoverJobs(owned, { marker, target, now }, subset);
     };
     try {
@@ -97,7 +97,7 @@ export class TakeoverJudge {
     const perJob = jobs.map((job) => ({
       target: marker.target,
       order_key: job.order_key,
-      mark: { ...marker, ids: [job._id] },
+      marker: { ...marker, ids: [job._id] },
       // Reread the job, because the first try may have recorded an `on_end` call. If the first try completed the write,
       // run again with the old copy, because its events have not been emitted yet.
       write: async () => {
@@ -105,7 +105,7 @@ export class TakeoverJudge {
         if (found !== 'lost') await write(found.length > 0 ? found : [job]);
       },
     }));
-    return (await this.locked.part(owned, perJob)).length === 0 ? 'recovered' : 'locked';
+    return (await this.locked.writeIndividually(owned, perJob)).length === 0 ? 'recovered' : 'locked';
   }
 
   /**
@@ -125,24 +125,24 @@ export class TakeoverJudge {
 
   private async recoverJobs(
     owned: OwnedPartition,
-    { marker, target, now }: { marker: InflightMark; target: RegisteredTarget; now: Date },
+    { marker, target, now }: { marker: InflightMarker; target: RegisteredTarget; now: Date },
     jobs: JobDoc[],
   ): Promise<void> {
     const run = this.outcome.runRecord(target, { token: marker.token, now, ms: 0, class: 'taken_over' });
     const recovered = jobs.map((job) => {
-      const verdict = judgeTakeover(marker.mode ?? target.delivery_mode, job.crashes, target.max_crashes);
-      return { row: job, verdict, operation: (found: JobDoc) => takeoverOperation(found, verdict, run) };
+      const verdict = decideAfterTakeover(marker.mode ?? target.delivery_mode, job.crashes, target.max_crashes);
+      return { job, verdict, operation: (found: JobDoc) => takeoverOperation(found, verdict, run) };
     });
     crashPoint('before_judge');
-    const matched = await this.finalizer.writeJudged(recovered);
+    const matched = await this.finalizer.writeVerdicts(recovered);
     crashPoint('after_judge');
-    const deaths: Death[] = [];
-    for (const { row: job, verdict } of recovered) {
+    const deaths: PendingDeath[] = [];
+    for (const { job, verdict } of recovered) {
       if (verdict.do !== 'dead') continue;
-      deaths.push({ row: job, at: now, event: { type: 'dead', row: rowRef(job), reason: verdict.reason } });
+      deaths.push({ job, at: now, event: { type: 'dead', row: toJobRef(job), reason: verdict.reason } });
     }
-    if (deaths.length > 0) await releaseFollowers(this.collections, deaths.map(({ row: job }) => job), now); // prettier-ignore
-    const deadEvents = await deathsToTell(this.collections, deaths, matched === recovered.length);
+    if (deaths.length > 0) await releaseFollowers(this.collections, deaths.map(({ job }) => job), now); // prettier-ignore
+    const deadEvents = await confirmDeadEvents(this.collections, deaths, matched === recovered.length);
     for (const event of deadEvents) this.events.emit(event);
     const counts = { dead: deadEvents.length, counted: recovered.length - deaths.length };
     if (counts.dead + counts.counted === 0) return;

@@ -7,16 +7,16 @@
 const MAX_TRACKED_JOBS = 1000;
 
 /** `batch`: some job of the batch caused the failure, but it is not known which. */
-export type AtFault = 'target' | 'job' | 'batch';
+export type DeliveryFailureCause = 'target' | 'job' | 'batch';
 
 interface Failure {
   /** The target's response count at the time of the failure. */
   readonly responses: number;
-  readonly cause: AtFault;
+  readonly cause: DeliveryFailureCause;
 }
 
 /** Tracks the delivery failures of one target. */
-export class Blame {
+export class FailureAttribution {
   private responses = 0;
   /** The most recent delivery failure, by job id. */
   private readonly failures = new Map<string, Failure>();
@@ -25,7 +25,7 @@ export class Blame {
   /** The response count when a connection was last dropped during a call. */
   private responsesAtLastDisconnect = -1;
 
-  answered(): void {
+  recordResponse(): void {
     this.responses++;
   }
 
@@ -34,7 +34,7 @@ export class Blame {
    * responded to other jobs since. If that applies to two jobs in a row, the target is down. `usesAttempt` means that
    * the job would lose an attempt, so an earlier attribution is not reused.
    */
-  of(jobId: string, { alone, usesAttempt }: { alone: boolean; usesAttempt: boolean }): AtFault {
+  attribute(jobId: string, { alone, usesAttempt }: { alone: boolean; usesAttempt: boolean }): DeliveryFailureCause {
     const { responses } = this;
     const previous = this.failures.get(jobId);
     const wasAtFault = this.isAtFault(jobId) && !usesAttempt;
@@ -47,7 +47,7 @@ export class Blame {
   }
 
   /** Records a dropped connection. Returns true if the target has not responded since the previous one. */
-  brokenOffAgain(): boolean {
+  recordDisconnect(): boolean {
     const again = this.responsesAtLastDisconnect === this.responses;
     this.responsesAtLastDisconnect = this.responses;
     return again;

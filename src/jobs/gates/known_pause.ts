@@ -2,10 +2,10 @@
  * This pod's cache of one target's pause state. Local changes are queued and written to `job_targets` in order. A
  * failed write is retried.
  */
-import type { Ramp, Rest } from '../policy/pause_rules.js';
+import type { Ramp, ProbeTimes } from '../policy/pause_rules.js';
 import type { TargetDoc } from '../store/jobs.schema.js';
 
-export interface KnownPause extends Rest {
+export interface CachedPause extends ProbeTimes {
   readonly by: TargetDoc['by'];
   /** Start of the pause, in epoch milliseconds. */
   readonly since: number;
@@ -23,17 +23,17 @@ export interface Probe {
 
 type Write = () => Promise<void>;
 
-export class PauseCopy {
-  pause: KnownPause | undefined;
+export class PauseCache {
+  pause: CachedPause | undefined;
   /** This pod's latest probe permit. Cleared when a newer failure is recorded or the pause ends. */
-  held: Probe | undefined;
+  permit: Probe | undefined;
   ramp: Ramp | undefined;
   /** When the last pause ended, in epoch milliseconds. 0 if this pod knows of no pause. */
   openSince = 0;
   /** True while a request for the probe permit is in progress, to prevent concurrent requests. */
-  asking = false;
+  isRequestingPermit = false;
   /** Incremented on every change. The result of a query that was sent before the last change is stale. */
-  changes = 0;
+  revision = 0;
   private readonly unwritten: Write[] = [];
   private writing: Promise<void> | undefined;
 
@@ -42,10 +42,10 @@ export class PauseCopy {
     private readonly onError: (error: unknown) => void,
   ) {}
 
-  set(pause: KnownPause | undefined): void {
-    this.changes++;
+  set(pause: CachedPause | undefined): void {
+    this.revision++;
     this.pause = pause;
-    if (pause?.token === undefined || pause.token !== this.held?.token) this.held = undefined;
+    if (pause?.token === undefined || pause.token !== this.permit?.token) this.permit = undefined;
   }
 
   /** Queues a write and sends it in the background. */
@@ -55,24 +55,24 @@ export class PauseCopy {
   }
 
   /** True if no write is queued. */
-  get written(): boolean {
+  get isFlushed(): boolean {
     return this.unwritten.length === 0;
   }
 
   /** True if the running write is the only one queued, so its result reflects all local changes. */
-  get lastWrite(): boolean {
+  get isLastWrite(): boolean {
     return this.unwritten.length === 1;
   }
 
   /** Resolves when everything is written or a write failed. Never rejects. */
   async flush(): Promise<void> {
-    if (this.written) return;
+    if (this.isFlushed) return;
     await (this.writing ??= this.send());
   }
 
   private async send(): Promise<void> {
     try {
-      while (!this.written) {
+      while (!this.isFlushed) {
         await this.unwritten[0]!();
         this.unwritten.shift();
       }
@@ -84,7 +84,7 @@ export class PauseCopy {
   }
 }
 
-export function fromRow(doc: TargetDoc | undefined): KnownPause | undefined {
+export function pauseFromDoc(doc: TargetDoc | undefined): CachedPause | undefined {
   if (doc?.state !== 'paused') return undefined;
   const { by, reason } = doc;
   const since = doc.since.getTime();
@@ -100,7 +100,7 @@ export function fromRow(doc: TargetDoc | undefined): KnownPause | undefined {
   };
 }
 
-export function samePause(a: KnownPause | undefined, b: KnownPause | undefined): boolean {
+export function isSamePause(a: CachedPause | undefined, b: CachedPause | undefined): boolean {
   const keys = ['by', 'since', 'reason', 'token', 'probe_at', 'probe_until'] as const;
   return a === b || (a !== undefined && b !== undefined && keys.every((key) => a[key] === b[key]));
 }

@@ -27,9 +27,9 @@ import {
 import { knownTargets } from '../store/health.store.js';
 import type { CellId } from '../store/fast_lane.store.js';
 import * as store from '../store/lane_change.store.js';
-import { readMarks } from '../store/row_change.store.js';
+import { readMarkers } from '../store/row_change.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import { RowChanges } from './row_changes.js';
+import { JobChangeCoordinator } from './row_changes.js';
 import { TargetPause } from './target_pause.js';
 
 /** Only a fallback. The health check detects jobs in the wrong lane every minute and calls `wake`. */
@@ -65,18 +65,18 @@ export class LaneChange {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(TargetPause) private readonly pause: TargetPause,
     @Inject(Presence) private readonly presence: Presence,
-    @Inject(RowChanges) private readonly changes: RowChanges,
+    @Inject(JobChangeCoordinator) private readonly changes: JobChangeCoordinator,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
     this.loop = loops.open('lane_change', ERROR_DELAY_MS, async () => {
-      await this.follow();
+      await this.moveMisplacedJobs();
       return POLL_INTERVAL_MS;
     });
   }
 
   /** Must be called before the lane workers start. */
   async atBoot(): Promise<void> {
-    const first = this.follow().catch((error: unknown) =>
+    const first = this.moveMisplacedJobs().catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'lane_change', error }),
     );
     await settlesWithin(this.clock, BOOT_WAIT_MS, first);
@@ -87,7 +87,7 @@ export class LaneChange {
   }
 
   /** Triggers a check. Called when jobs were found in a lane that their target no longer uses. */
-  look(): void {
+  wake(): void {
     this.loop.wake();
   }
 
@@ -97,7 +97,7 @@ export class LaneChange {
   }
 
   /** Finds the jobs that are in the wrong lane and moves them. Costs two queries if there are none. */
-  follow(): Promise<void> {
+  moveMisplacedJobs(): Promise<void> {
     this.moving ??= this.moveAll().finally(() => (this.moving = undefined));
     return this.moving;
   }
@@ -105,7 +105,7 @@ export class LaneChange {
   private async moveAll(): Promise<void> {
     const moves = await this.findMoves();
     // Block all affected targets before the first move, so that none starts early while another's backlog is moving.
-    this.pause.closeHere(moves.map(({ target }) => target));
+    this.pause.blockLocally(moves.map(({ target }) => target));
     let locked: unknown;
     for (const move of moves) {
       try {
@@ -116,7 +116,7 @@ export class LaneChange {
         continue;
       }
       if (this.stopping) return;
-      this.pause.openHere(move.target);
+      this.pause.unblockLocally(move.target);
     }
     if (locked) throw locked;
   }
@@ -125,7 +125,7 @@ export class LaneChange {
     const misplaced = [...(await this.findMisplacedIn(JobLane.fast)), ...(await this.findMisplacedIn(JobLane.long))];
     if (misplaced.length === 0) return [];
     const now = this.clock.now();
-    await this.presence.tell(this.targets.all(), now);
+    await this.presence.announce(this.targets.all(), now);
     const known = await knownTargets(this.collections, new Date(now.getTime() - this.config.lease.worker_ttl_ms));
     return known ? misplaced.filter(({ target, lane }) => !known.get(target)?.has(lane)) : [];
   }
@@ -148,13 +148,14 @@ export class LaneChange {
     let found = SLICE_SIZE;
     const lockedIds: Types.ObjectId[] = [];
     while (found === SLICE_SIZE && !this.stopping) {
-      const slice = await store.toFastLane(this.collections, target, { limit: SLICE_SIZE, except: lockedIds });
+      const slice = await store.moveSliceToFastLane(this.collections, target, { limit: SLICE_SIZE, except: lockedIds });
       found = slice.found;
       count += found - slice.locked.length;
       lockedIds.push(...slice.locked);
       if (lockedIds.length > MAX_LOCKED_JOBS) throw new RowLockedError(`${lockedIds.length} jobs of ${target}`);
     }
-    if (lockedIds.length > 0) await this.changes.announceComing(await store.readPlaces(this.collections, lockedIds));
+    if (lockedIds.length > 0)
+      await this.changes.announceIncoming(await store.readOrderingFields(this.collections, lockedIds));
     return count;
   }
 
@@ -188,20 +189,20 @@ export class LaneChange {
    */
   private moveSlice(slice: store.Slice): Promise<{ found: number; moved: number }> {
     return this.host.inTransaction(async (tx) => {
-      const jobs = await store.toLongLane(tx.session, this.host, slice);
+      const jobs = await store.moveSliceToLongLane(tx.session, this.host, slice);
       if (jobs.length === 0) return { found: 0, moved: 0 };
       await this.changes.announceLeaving(tx, { partition: slice.partition, ...jobs[0]! });
       // Move back any job that was marked in flight since the first read. After the announcement, no more can be
       // marked.
       const marked = await this.readInflightIds(slice);
       const late = jobs.filter(({ _id }) => marked.some((id) => id.equals(_id)));
-      if (late.length > 0) await store.backToFastLane(tx.session, this.host, late);
+      if (late.length > 0) await store.revertToFastLane(tx.session, this.host, late);
       return { found: jobs.length, moved: jobs.length - late.length };
     }, CONFLICT_RETRY);
   }
 
   private async readInflightIds({ target, partition }: CellId): Promise<Types.ObjectId[]> {
-    const markers = await readMarks(this.collections, [partition]);
+    const markers = await readMarkers(this.collections, [partition]);
     return markers.filter((marker) => marker.target === target).flatMap(({ ids }) => ids);
   }
 }

@@ -8,7 +8,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JobsEvents } from '../jobs.events.js';
 import { byUrgency } from '../policy/claim_plan.js';
-import { cutAtRefused, hasTicket, rateKeyOf, startBy, ticketsOf, ticketTimes } from '../policy/rate_limit.js';
+import { cutAtRefused, hasTicket, rateKeyOf, startBy, ticketScopeOf, ticketTimes } from '../policy/rate_limit.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { freeRateTickets, takeRateTickets } from '../store/rate_limit.store.js';
@@ -29,14 +29,14 @@ export interface Admission {
 }
 
 /** The next batch and the remaining jobs of the page, both grouped by ordering key. */
-export interface Cut {
+export interface BatchSplit {
   readonly batch: JobDoc[][];
   readonly rest: (readonly JobDoc[])[];
 }
 
 /** A claimed long-lane job that needs a rate-limit ticket. */
-export interface Claimed {
-  readonly row: JobDoc;
+export interface TicketCandidate {
+  readonly doc: JobDoc;
   readonly target: RegisteredTarget;
   /** If set, the job is released with this result instead of being run. */
   refusal: RunResult | undefined;
@@ -64,7 +64,7 @@ export class RateLimiter {
    * in flight, because application code may crash the process. Returns a failure for each job without a valid key. That
    * failure uses an attempt; otherwise the job would be retried forever.
    */
-  askKeys(target: RegisteredTarget, jobs: readonly JobDoc[], keys: RateKeys): RunResults {
+  computeKeys(target: RegisteredTarget, jobs: readonly JobDoc[], keys: RateKeys): RunResults {
     const failures: RunResults = new Map();
     for (const job of jobs) {
       try {
@@ -81,14 +81,14 @@ export class RateLimiter {
    * Fast lane: reduces a batch to the jobs that may start. If a rate key has no tickets left, its jobs at the front of
    * `rest` are also refused, so a page with a single rate key needs only one request.
    */
-  async admit(target: RegisteredTarget, split: Cut, keys: RateKeys): Promise<Admission> {
+  async admit(target: RegisteredTarget, split: BatchSplit, keys: RateKeys): Promise<Admission> {
     const running = new Set(split.batch.map(([head]) => head!.order_key));
     const waiting = split.rest.flatMap(([head]) => (running.has(head!.order_key) ? [] : [head!]));
     const { results, start_by } = await this.takeTickets(target, split.batch.flat(), waiting, keys);
     const { start, heads } = cutAtRefused(split.batch, (job) => results.has(job));
     const starting = new Set(start.flat());
     // Release the tickets of jobs that must wait for an earlier, refused job of their key.
-    void this.free(unstarted(split.batch.flat().filter((job) => !starting.has(job))));
+    void this.releaseUnused(notStartedResults(split.batch.flat().filter((job) => !starting.has(job))));
     const refused = [...heads, ...waiting.filter((job) => results.has(job))];
     const blockedKeys = new Set(refused.map((job) => job.order_key));
     return {
@@ -103,33 +103,33 @@ export class RateLimiter {
    * Whether the target's last claim included rate-limited jobs. If so, one rate key may fill the front of the backlog.
    * The lane then claims extra jobs, to postpone that key's jobs quickly and reach the others.
    */
-  isCrowded(target: string): boolean {
+  isThrottled(target: string): boolean {
     return this.throttled.has(target);
   }
 
   /** Long lane: takes tickets, and sets `refusal` on the jobs that got none. */
-  async judgeClaimed(jobs: readonly Claimed[]): Promise<void> {
-    const byTarget = new Map<RegisteredTarget, Claimed[]>();
+  async admitClaimed(jobs: readonly TicketCandidate[]): Promise<void> {
+    const byTarget = new Map<RegisteredTarget, TicketCandidate[]>();
     for (const running of jobs) byTarget.set(running.target, [...(byTarget.get(running.target) ?? []), running]);
     await awaitAll(
       [...byTarget].map(async ([target, unsorted]) => {
-        const claimed = unsorted.sort((a, b) => byUrgency(a.row, b.row));
+        const claimed = unsorted.sort((a, b) => byUrgency(a.doc, b.doc));
         // An extra job may be a poison job. Release all and claim fewer next time, so that a crash counts for fewer
         // jobs.
-        if (claimed.some(({ row: job, beyond }) => beyond && job.crashes > 0)) {
+        if (claimed.some(({ doc: job, beyond }) => beyond && job.crashes > 0)) {
           this.throttled.delete(target.name);
           for (const running of claimed) running.refusal = { kind: 'not_started' };
           return;
         }
         const selectJobs = (beyond: boolean): JobDoc[] =>
-          claimed.flatMap((candidate) => (candidate.beyond === beyond ? [candidate.row] : []));
+          claimed.flatMap((candidate) => (candidate.beyond === beyond ? [candidate.doc] : []));
         const keys: RateKeys = new Map();
-        const failures = this.askKeys(target, [...selectJobs(false), ...selectJobs(true)], keys);
+        const failures = this.computeKeys(target, [...selectJobs(false), ...selectJobs(true)], keys);
         const { results, start_by } = await this.takeTickets(target, selectJobs(false), selectJobs(true), keys);
         if (results.size > 0) this.throttled.add(target.name);
         else this.throttled.delete(target.name);
         for (const running of claimed) {
-          const { row: job, beyond } = running;
+          const { doc: job, beyond } = running;
           running.refusal = failures.get(job) ?? results.get(job) ?? (beyond ? { kind: 'not_started' } : undefined);
           running.startBy = start_by;
         }
@@ -142,7 +142,7 @@ export class RateLimiter {
    * or an admin's change. Otherwise a job limited to one run per day would be a day late. Call this before another pod
    * can start the jobs.
    */
-  async free(results: RunResults): Promise<void> {
+  async releaseUnused(results: RunResults): Promise<void> {
     const unused = new Map<Ticket, number>();
     for (const [job, result] of results) {
       const ticket = wasCalled(result) ? undefined : this.tickets.get(job);
@@ -174,7 +174,7 @@ export class RateLimiter {
     const sentAt = this.clock.monotonic();
     const refusals = [...startingByKey].map(async ([key, wanted]) => {
       const window = target.rate_limit!;
-      const tickets = { target: ticketsOf(target), key, window, now, want: wanted.length };
+      const tickets = { target: ticketScopeOf(target), key, window, now, want: wanted.length };
       const { granted, taken } = await takeRateTickets(this.collections, tickets);
       const ticket = { target: tickets.target, key, at: taken.at(-1)?.at ?? now };
       for (const job of wanted.slice(0, granted)) {
@@ -188,7 +188,7 @@ export class RateLimiter {
       return refused.length;
     });
     const counts = await awaitAll(refusals).catch(async (error: unknown) => {
-      await this.free(unstarted(jobs)); // the requests for other rate keys may have succeeded
+      await this.releaseUnused(notStartedResults(jobs)); // the requests for other rate keys may have succeeded
       throw error;
     });
     const count = counts.reduce((sum, refused) => sum + refused, 0);
@@ -210,7 +210,7 @@ async function awaitAll<T>(work: readonly Promise<T>[]): Promise<T[]> {
   return Promise.all(work);
 }
 
-export const unstarted = (jobs: readonly JobDoc[]): RunResults =>
+export const notStartedResults = (jobs: readonly JobDoc[]): RunResults =>
   new Map(jobs.map((job) => [job, { kind: 'not_started' }]));
 
 /** Omits jobs that need no ticket, or whose rate key has not been computed yet. */

@@ -23,10 +23,10 @@ import {
   type HostCollections,
   type JobsCollections,
 } from '../store/collections.js';
-import { nextLook } from '../policy/ordering.js';
+import { nextBlockedKeyCheck } from '../policy/ordering.js';
 import { knownTargets } from '../store/health.store.js';
-import type { InflightMark, JobDoc } from '../store/jobs.schema.js';
-import { bringToFastLane } from '../store/lane_change.store.js';
+import type { InflightMarker, JobDoc } from '../store/jobs.schema.js';
+import { moveJobsToFastLane } from '../store/lane_change.store.js';
 import * as store from '../store/row_change.store.js';
 
 type ChangedJob = Pick<JobDoc, '_id' | 'lane' | 'status' | 'target' | 'partition' | 'order_key' | 'version'> &
@@ -34,7 +34,7 @@ type ChangedJob = Pick<JobDoc, '_id' | 'lane' | 'status' | 'target' | 'partition
 type WaitingJob = ChangedJob & Pick<JobDoc, 'next_run_at'> & Partial<Pick<JobDoc, 'outcome_token'>>;
 
 @Injectable()
-export class RowChanges {
+export class JobChangeCoordinator {
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
     // Uses the engine's client: transactions that are waiting for this class may fill the application's connection
@@ -52,10 +52,10 @@ export class RowChanges {
   async take(tx: Tx | ForeignTx, job: WaitingJob): Promise<'taken' | 'running' | 'lost'> {
     if (job.lane !== JobLane.fast) return 'taken'; // in the long lane, the document lock alone blocks a claim
     // Check before locking: the lock would block the outcome write of a job that is in flight.
-    if ((await this.beingSent([job])).size > 0) return 'running';
+    if ((await this.findInflight([job])).size > 0) return 'running';
     if (!(await store.lockWaiting(tx.session, this.host, job))) return 'lost';
     await this.announce(tx, [job]);
-    return (await this.beingSent([job])).size > 0 ? 'running' : 'taken';
+    return (await this.findInflight([job])).size > 0 ? 'running' : 'taken';
   }
 
   /**
@@ -74,7 +74,7 @@ export class RowChanges {
   }
 
   /** Announces that the transaction moves a target's jobs to the long lane. `job` is any job that it has written. */
-  async announceLeaving(tx: Tx, job: Omit<store.PlacedChange, 'token'>): Promise<void> {
+  async announceLeaving(tx: Tx, job: Omit<store.PartitionedJobChange, 'token'>): Promise<void> {
     await this.publish(tx, [{ ...job, token: this.ids.token(), leaves: true }]);
   }
 
@@ -82,30 +82,30 @@ export class RowChanges {
    * Blocks the keys of jobs that cannot move to the fast lane yet, because another transaction has locked them. The
    * partition's owner moves them when that transaction ends.
    */
-  async announceComing(jobs: readonly Omit<store.PlacedChange, 'token'>[]): Promise<void> {
+  async announceIncoming(jobs: readonly Omit<store.PartitionedJobChange, 'token'>[]): Promise<void> {
     const changes = jobs.map((job) => ({ ...job, token: this.ids.token(), comes: true as const }));
     if (changes.length > 0) await store.announceChanges(this.collections, changes);
   }
 
-  private async publish(tx: Tx | ForeignTx, changes: readonly store.PlacedChange[]): Promise<void> {
+  private async publish(tx: Tx | ForeignTx, changes: readonly store.PartitionedJobChange[]): Promise<void> {
     afterCommit(tx, () => this.settleNow(changes));
     await store.announceChanges(this.collections, changes);
   }
 
   /** Completes changes whose transaction has ended. Throws a lock error if one is still open. Idempotent. */
-  async settle(changes: readonly store.PlacedChange[]): Promise<void> {
-    await store.waitForRows(this.collections, changes);
+  async settle(changes: readonly store.PartitionedJobChange[]): Promise<void> {
+    await store.waitUntilUnlocked(this.collections, changes);
     const incoming = changes.filter(({ comes }) => comes);
-    if (incoming.length > 0) await bringToFastLane(this.collections, incoming);
+    if (incoming.length > 0) await moveJobsToFastLane(this.collections, incoming);
     for (const { next_run_at, ...change } of changes) {
       if (next_run_at) {
         await store.releaseBehind(this.collections, { ...change, next_run_at }, this.clock.now());
       }
     }
-    await store.forgetChanges(this.collections, changes);
+    await store.removeChanges(this.collections, changes);
   }
 
-  private async settleNow(changes: readonly store.PlacedChange[]): Promise<void> {
+  private async settleNow(changes: readonly store.PartitionedJobChange[]): Promise<void> {
     try {
       await this.settle(changes);
     } catch (error) {
@@ -114,11 +114,11 @@ export class RowChanges {
   }
 
   /** Returns the jobs that the fast lane is sending or is about to send. */
-  async beingSent<Doc extends WaitingJob>(jobs: readonly Doc[]): Promise<ReadonlySet<Doc>> {
+  async findInflight<Doc extends WaitingJob>(jobs: readonly Doc[]): Promise<ReadonlySet<Doc>> {
     const waiting = jobs.filter(({ lane, status }) => lane === JobLane.fast && status === JobStatus.pending);
     if (waiting.length === 0) return new Set();
     const partitions = [...new Set(waiting.map(({ partition }) => partition))];
-    const markers = await store.readMarks(this.collections, partitions);
+    const markers = await store.readMarkers(this.collections, partitions);
     const marked = waiting.filter((job) => isUnsettled(job, markers));
     if (marked.length === 0) return new Set();
     // Ignore the marker if no live pod registers the target. No pod would send or recover the job, so it would appear
@@ -141,13 +141,13 @@ type BlockingJob = Pick<ChangedJob, '_id' | 'status' | 'next_run_at' | 'holds_ke
 
 function followersDueAt({ _id, status, next_run_at, holds_key }: BlockingJob, now: Date): Date | undefined {
   if (status === JobStatus.pending) return next_run_at;
-  return holds_key ? nextLook({ _id }, now) : undefined;
+  return holds_key ? nextBlockedKeyCheck({ _id }, now) : undefined;
 }
 
 /** Whether an in-flight marker lists the job and no result is recorded for that marker. If so, it may be running. */
 export function isUnsettled(
   job: Pick<WaitingJob, '_id' | 'outcome_token'>,
-  markers: readonly Pick<InflightMark, 'token' | 'ids'>[],
+  markers: readonly Pick<InflightMarker, 'token' | 'ids'>[],
 ): boolean {
   return markers.some(({ token, ids }) => job.outcome_token !== token && ids.some((marked) => marked.equals(job._id)));
 }

@@ -31,25 +31,25 @@ import type { JobDoc, TargetDoc } from '../store/jobs.schema.js';
 import * as store from '../store/target_pause.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { Blame } from './blame.js';
-import { fromRow, PauseCopy, samePause, type Probe } from './known_pause.js';
+import { FailureAttribution } from './blame.js';
+import { pauseFromDoc, PauseCache, isSamePause, type Probe } from './known_pause.js';
 import { POD, type Pod } from '../pod/pod.js';
 
 export type Gate = rules.Gate;
 export type { Probe } from './known_pause.js';
 
 /** Why a run was allowed to start: its probe permit, or the time at which the target was seen unpaused. */
-export type Passed = Probe | Date;
+export type GatePass = Probe | Date;
 
 @Injectable()
 export class TargetPause implements OnModuleInit {
   /** Fires when a target resumes, so that the lanes poll for its jobs. */
   readonly resumed = new Signal<string>((error) => this.report(error));
   /** Fires when the ramp-up after a pause raises a target's concurrency. */
-  readonly widened = new Signal<string>((error) => this.report(error));
-  private readonly caches = new Map<string, PauseCopy>();
+  readonly rampedUp = new Signal<string>((error) => this.report(error));
+  private readonly caches = new Map<string, PauseCache>();
   /** Keyed by target. An entry is created on the target's first delivery failure. */
-  private readonly attributions = new Map<string, Blame>();
+  private readonly attributions = new Map<string, FailureAttribution>();
   /** Targets that are blocked on this pod only, regardless of the stored pause state. */
   private readonly blockedLocally = new Set<string>();
   /** True after the pause state has been read once. No job may run before that. */
@@ -74,13 +74,14 @@ export class TargetPause implements OnModuleInit {
   async refresh(): Promise<void> {
     // Not awaited: a document locked by a transaction must not delay the heartbeat's lease renewals.
     for (const cache of this.caches.values()) void cache.flush();
-    const revisionsBefore = new Map([...this.caches].map(([target, { changes: revision }]) => [target, revision]));
+    const revisionsBefore = new Map([...this.caches].map(([target, { revision }]) => [target, revision]));
     const docs = new Map((await store.listTargets(this.collections)).map((doc) => [doc._id, doc]));
     this.isLoaded = true;
     for (const target of new Set([...docs.keys(), ...this.caches.keys()])) {
       const cache = this.cacheOf(target);
       // Skip a cache that changed after the query was sent, or is about to change. It is newer than the result.
-      if (cache.asking || !cache.written || cache.changes !== (revisionsBefore.get(target) ?? 0)) continue;
+      if (cache.isRequestingPermit || !cache.isFlushed || cache.revision !== (revisionsBefore.get(target) ?? 0))
+        continue;
       this.applyStored(cache, docs.get(target));
     }
   }
@@ -93,40 +94,40 @@ export class TargetPause implements OnModuleInit {
   async pass(target: string): Promise<Gate> {
     if (!this.isLoaded) await this.refresh().catch(this.report);
     if (!this.isLoaded) return 'closed';
-    const gate = this.look(target);
+    const gate = this.peek(target);
     if (gate !== 'probe') return gate;
     const cache = this.cacheOf(target);
-    cache.asking = true;
+    cache.isRequestingPermit = true;
     try {
       return await this.requestPermit(cache);
     } catch (error) {
       this.report(error);
       return 'closed';
     } finally {
-      cache.asking = false;
+      cache.isRequestingPermit = false;
     }
   }
 
   /** Like `pass`, but reads only the cache and takes no probe permit. */
-  look(target: string): Gate {
+  peek(target: string): Gate {
     const cache = this.caches.get(target);
-    if (cache?.asking || this.blockedLocally.has(target)) return 'closed';
+    if (cache?.isRequestingPermit || this.blockedLocally.has(target)) return 'closed';
     return cache?.pause ? rules.gateOf(cache.pause, this.nowMs()) : 'open';
   }
 
   /** Replaces the set of targets that are blocked on this pod only. */
-  closeHere(targets: readonly string[]): void {
-    for (const target of this.blockedLocally) if (!targets.includes(target)) this.openHere(target);
+  blockLocally(targets: readonly string[]): void {
+    for (const target of this.blockedLocally) if (!targets.includes(target)) this.unblockLocally(target);
     for (const target of targets) this.blockedLocally.add(target);
   }
 
-  openHere(target: string): void {
+  unblockLocally(target: string): void {
     if (this.blockedLocally.delete(target)) this.resumed.send(target);
   }
 
   /** Returns this pod's latest probe permit. Call it right after `pass` has returned `probe`. */
   heldProbe(target: string): Probe | undefined {
-    return this.caches.get(target)?.held;
+    return this.caches.get(target)?.permit;
   }
 
   /** Orders the candidates for a probe. Jobs that may have caused the failure themselves come last. */
@@ -150,15 +151,15 @@ export class TargetPause implements OnModuleInit {
    * Returns how many jobs of an unpaused target may start in addition to `running`. Runs that began before the last
    * pause ended do not count: they add no new load and may last for hours.
    */
-  allowanceBeside(target: string, running: readonly Passed[]): number {
+  remainingAllowance(target: string, running: readonly GatePass[]): number {
     const cache = this.caches.get(target);
     return this.allowance(target) - running.filter((gatePass) => !cache || beganInCurrentState(cache, gatePass)).length;
   }
 
   /** Returns a fast-lane batch size that keeps the target within its allowed concurrency across all partitions. */
-  rowsAtOnce(target: RegisteredTarget): number {
+  maxBatchSize(target: RegisteredTarget): number {
     const places = this.allowance(target.name);
-    return places === Infinity ? target.max_in_flight : rules.rowsAtOnce(places, target);
+    return places === Infinity ? target.max_in_flight : rules.rampBatchSize(places, target);
   }
 
   /**
@@ -167,7 +168,7 @@ export class TargetPause implements OnModuleInit {
    * A failure caused by the job itself (see `FailureAttribution`) must not keep pausing the target. If any job of a
    * batch could be the cause, the jobs are returned in `alone` and run individually next time.
    */
-  learn(target: RegisteredTarget, results: RunResults, gatePass: Passed): { down: boolean; alone: JobDoc[] } {
+  recordResults(target: RegisteredTarget, results: RunResults, gatePass: GatePass): { down: boolean; alone: JobDoc[] } {
     const { name, delivery_mode } = target;
     const alone: JobDoc[] = [];
     let down = false;
@@ -180,7 +181,7 @@ export class TargetPause implements OnModuleInit {
       // An at-most-once job with an unknown outcome is never retried.
       const isFinal = result.kind === 'unknown' && delivery_mode === DeliveryMode.atMostOnce;
       if (verdict === 'down' && !isFinal) {
-        const cause = this.attributionOf(name).of(id, {
+        const cause = this.attributionOf(name).attribute(id, {
           alone: results.size === 1,
           usesAttempt: result.kind === 'unknown',
         });
@@ -191,15 +192,15 @@ export class TargetPause implements OnModuleInit {
       if (isTolerated && isDisconnect(result)) continue;
       if (verdict === 'up' && !down) {
         up = true;
-        this.up(name, gatePass);
+        this.reportUp(name, gatePass);
       }
       if (verdict === 'down' && !down) {
         down = true;
-        this.down(name, id, 'error' in result ? result.error : undefined, gatePass);
+        this.reportDown(name, id, 'error' in result ? result.error : undefined, gatePass);
       }
       if (result.kind === 'success') this.attributions.get(name)?.forget(id);
     }
-    if (!up && !down && !(gatePass instanceof Date)) this.unused(name, gatePass);
+    if (!up && !down && !(gatePass instanceof Date)) this.releaseProbe(name, gatePass);
     return { down, alone };
   }
 
@@ -213,7 +214,7 @@ export class TargetPause implements OnModuleInit {
     if (!runResults.some(isDisconnect)) return false;
     return (
       runResults.some((result) => targetVerdict(result, delivery_mode) === 'up') ||
-      !this.attributionOf(name).brokenOffAgain()
+      !this.attributionOf(name).recordDisconnect()
     );
   }
 
@@ -225,7 +226,7 @@ export class TargetPause implements OnModuleInit {
   private toJobFailure(result: RunResult): RunResult {
     if (result.kind === 'unknown') return { kind: 'answered', error: result.error };
     if (result.kind !== 'unreachable') return result;
-    const pause_ms = rules.restMs(this.config.pause.probe_ms, fieldOf(result.error, 'retry_after_ms'));
+    const pause_ms = rules.pauseDurationMs(this.config.pause.probe_ms, fieldOf(result.error, 'retry_after_ms'));
     return { ...result, until: new Date(this.nowMs() + pause_ms) };
   }
 
@@ -248,15 +249,15 @@ export class TargetPause implements OnModuleInit {
   }
 
   /** Pauses an unreachable target or extends its pause. `gatePass` defaults to this pod's probe permit, if any. */
-  down(
+  reportDown(
     target: string,
     jobId: string,
     error: unknown,
-    gatePass: Passed = this.heldProbe(target) ?? this.clock.now(),
+    gatePass: GatePass = this.heldProbe(target) ?? this.clock.now(),
   ): void {
     const cache = this.cacheOf(target);
     if (!beganInCurrentState(cache, gatePass)) return;
-    const ms = rules.restMs(this.config.pause.probe_ms, fieldOf(error, 'retry_after_ms'));
+    const ms = rules.pauseDurationMs(this.config.pause.probe_ms, fieldOf(error, 'retry_after_ms'));
     const now = this.clock.now();
     const reason = historyErrorText(error);
     const probe_at = new Date(now.getTime() + ms);
@@ -273,8 +274,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /** Records that the target responded. Writes to the database only if the run was a probe. */
-  up(target: string, gatePass: Passed = this.heldProbe(target) ?? this.clock.now()): void {
-    this.attributions.get(target)?.answered();
+  reportUp(target: string, gatePass: GatePass = this.heldProbe(target) ?? this.clock.now()): void {
+    this.attributions.get(target)?.recordResponse();
     const cache = this.caches.get(target);
     if (!cache || !beganInCurrentState(cache, gatePass)) return;
     if (gatePass instanceof Date) return this.rampUp(cache);
@@ -284,22 +285,22 @@ export class TargetPause implements OnModuleInit {
   }
 
   /** Releases an unused permit, so that another worker may probe. Does nothing after `reportUp` or `reportDown`. */
-  unused(target: string, probe: Probe | undefined = this.heldProbe(target)): void {
+  releaseProbe(target: string, probe: Probe | undefined = this.heldProbe(target)): void {
     const cache = this.caches.get(target);
-    if (!probe || !cache?.pause || cache.held !== probe) return;
-    cache.held = undefined;
+    if (!probe || !cache?.pause || cache.permit !== probe) return;
+    cache.permit = undefined;
     cache.set({ ...cache.pause, probe_until: 0 });
-    this.write(cache, () => store.giveBackProbe(this.collections, target, { ...probe, pod: this.pod.id }));
+    this.write(cache, () => store.releaseProbePermit(this.collections, target, { ...probe, pod: this.pod.id }));
   }
 
   /** Resolves when this pod's queued pause changes are written, or a write has failed. Never rejects. */
-  async written(target?: string): Promise<void> {
+  async flush(target?: string): Promise<void> {
     if (target !== undefined) await this.caches.get(target)?.flush();
     else await Promise.all([...this.caches.values()].map((cache) => cache.flush()));
   }
 
-  private async requestPermit(cache: PauseCopy): Promise<Gate> {
-    if (!cache.written) {
+  private async requestPermit(cache: PauseCache): Promise<Gate> {
+    if (!cache.isFlushed) {
       void cache.flush();
       return 'closed'; // the pause must be stored before a permit can be taken
     }
@@ -309,8 +310,8 @@ export class TargetPause implements OnModuleInit {
     const until = new Date(now.getTime() + rules.permitMs({ probe_ms, send_ms }));
     const doc = await store.takeProbe(this.collections, cache.target, { pod: this.pod.id, now, until });
     if (doc) {
-      cache.set(fromRow(doc));
-      cache.held = { token: doc.token!, until };
+      cache.set(pauseFromDoc(doc));
+      cache.permit = { token: doc.token!, until };
       this.events.emit({ type: 'target_probed', target: cache.target });
       return 'probe';
     }
@@ -319,21 +320,21 @@ export class TargetPause implements OnModuleInit {
   }
 
   /** Writes a pause change in the background. If another writer was first, the cache adopts the stored state. */
-  private write(cache: PauseCopy, send: () => Promise<store.Change>): void {
+  private write(cache: PauseCache, send: () => Promise<store.PauseWriteResult>): void {
     cache.write(async () => {
       if ((await send()) === 'changed') return;
       const doc = await store.readTarget(this.collections, cache.target);
-      if (cache.lastWrite) this.applyStored(cache, doc);
+      if (cache.isLastWrite) this.applyStored(cache, doc);
     });
   }
 
-  private applyStored(cache: PauseCopy, doc: TargetDoc | undefined): void {
+  private applyStored(cache: PauseCache, doc: TargetDoc | undefined): void {
     const { target, pause: before } = cache;
-    const after = fromRow(doc);
+    const after = pauseFromDoc(doc);
     if (doc?.state === 'open') cache.openSince = doc.since.getTime();
-    if (samePause(before, after)) return;
+    if (isSamePause(before, after)) return;
     if (!after) {
-      if (doc?.by === 'engine') this.attributions.get(target)?.answered(); // another pod's probe succeeded
+      if (doc?.by === 'engine') this.attributions.get(target)?.recordResponse(); // another pod's probe succeeded
       return this.open(cache, doc?.since ?? this.clock.now());
     }
     cache.set(after);
@@ -348,7 +349,7 @@ export class TargetPause implements OnModuleInit {
     });
   }
 
-  private open(cache: PauseCopy, since: Date): void {
+  private open(cache: PauseCache, since: Date): void {
     cache.set(undefined);
     cache.openSince = since.getTime();
     this.setRamp(cache, rules.startRamp(this.nowMs()));
@@ -357,22 +358,22 @@ export class TargetPause implements OnModuleInit {
   }
 
   /** Advances the ramp-up after a response, and notifies the lanes if the allowed concurrency grew. */
-  private rampUp(cache: PauseCopy): void {
+  private rampUp(cache: PauseCache): void {
     if (!cache.ramp) return;
-    const before = cache.ramp.places;
-    this.setRamp(cache, rules.rampAfterAnswer(cache.ramp, this.nowMs()));
+    const before = cache.ramp.slots;
+    this.setRamp(cache, rules.rampAfterResponse(cache.ramp, this.nowMs()));
     const places = this.slotsOf(cache);
     if (places <= before) return;
     this.events.emit({ type: 'target_ramping', target: cache.target, places });
-    this.widened.send(cache.target);
+    this.rampedUp.send(cache.target);
   }
 
-  private setRamp(cache: PauseCopy, ramp: rules.Ramp): void {
-    cache.ramp = ramp.places >= this.fullConcurrency(cache.target) ? undefined : ramp;
+  private setRamp(cache: PauseCache, ramp: rules.Ramp): void {
+    cache.ramp = ramp.slots >= this.fullConcurrency(cache.target) ? undefined : ramp;
   }
 
-  private slotsOf(cache: PauseCopy): number {
-    return cache.ramp?.places ?? Infinity;
+  private slotsOf(cache: PauseCache): number {
+    return cache.ramp?.slots ?? Infinity;
   }
 
   /** Returns the target's normal concurrency on this pod, counted in jobs. */
@@ -382,14 +383,14 @@ export class TargetPause implements OnModuleInit {
     return target.lane === JobLane.fast ? target.concurrency * target.max_in_flight : target.concurrency;
   }
 
-  private cacheOf(target: string): PauseCopy {
-    const cache = this.caches.get(target) ?? new PauseCopy(target, this.report);
+  private cacheOf(target: string): PauseCache {
+    const cache = this.caches.get(target) ?? new PauseCache(target, this.report);
     this.caches.set(target, cache);
     return cache;
   }
 
-  private attributionOf(target: string): Blame {
-    const attribution = this.attributions.get(target) ?? new Blame();
+  private attributionOf(target: string): FailureAttribution {
+    const attribution = this.attributions.get(target) ?? new FailureAttribution();
     this.attributions.set(target, attribution);
     return attribution;
   }
@@ -405,7 +406,7 @@ export class TargetPause implements OnModuleInit {
 const isDisconnect = (result: RunResult): boolean => result.kind === 'unknown' && result.broken_off === true;
 
 /** Whether the target's pause state is unchanged since the run began. */
-function beganInCurrentState({ pause, openSince }: PauseCopy, gatePass: Passed): boolean {
+function beganInCurrentState({ pause, openSince }: PauseCache, gatePass: GatePass): boolean {
   if (gatePass instanceof Date) return !pause && gatePass.getTime() >= openSince;
   return pause !== undefined && gatePass.token === pause.token;
 }

@@ -13,12 +13,12 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
 import { settlesWithin } from '../../common/async/timeout.js';
-import { JobsEvents, rowRef } from '../jobs.events.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { EngineLoops } from '../pod/engine_loops.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { claimId, findCancelRequests, findOwned, renewClaims, writeProgress } from '../store/long_lane.store.js';
-import type { RunningRow } from './long_run.js';
+import type { RunningJob } from './long_run.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
 /** Minimum timeout of a command, even if a claim expires sooner. */
@@ -27,7 +27,7 @@ const MIN_TIMEOUT_MS = 1_000;
 @Injectable()
 export class ClaimRenewal {
   readonly loop: RunLoop;
-  private readonly running = new Map<string, RunningRow>();
+  private readonly running = new Map<string, RunningJob>();
   private renewAt = 0;
 
   constructor(
@@ -38,12 +38,12 @@ export class ClaimRenewal {
     @Inject(WakeUp) wakeUp: WakeUp,
     @Inject(EngineLoops) loops: EngineLoops,
   ) {
-    this.loop = loops.open('claims', config.long_lane.error_poll_ms, () => this.look());
-    wakeUp.cancelRequested.on((id) => this.running.get(id)?.callOff('cancelled', CANCELLED));
+    this.loop = loops.open('claims', config.long_lane.error_poll_ms, () => this.poll());
+    wakeUp.cancelRequested.on((id) => this.running.get(id)?.abortRun('cancelled', CANCELLED));
   }
 
   /** All claimed jobs: waiting for a rate-limit ticket, running, or waiting for their outcome to be written. */
-  rows(): RunningRow[] {
+  claimedJobs(): RunningJob[] {
     return [...this.running.values()];
   }
 
@@ -51,12 +51,12 @@ export class ClaimRenewal {
     return this.running.has(id);
   }
 
-  add(job: RunningRow): void {
+  add(job: RunningJob): void {
     if (this.running.size === 0) this.renewAt = this.clock.monotonic() + this.config.long_lane.renew_ms;
     this.running.set(job.id, job);
   }
 
-  remove(job: RunningRow): void {
+  remove(job: RunningJob): void {
     if (this.running.get(job.id) === job) this.running.delete(job.id);
   }
 
@@ -64,7 +64,7 @@ export class ClaimRenewal {
    * Renews the claims if a renewal is due, checks for cancel requests and stores progress. Sends no command if no job
    * is running. Returns the delay until the next poll, in ms. Throws if a command fails or times out.
    */
-  async look(): Promise<number> {
+  async poll(): Promise<number> {
     const { renew_ms, cancel_check_ms } = this.config.long_lane;
     try {
       if (this.running.size > 0) {
@@ -84,8 +84,8 @@ export class ClaimRenewal {
    */
   private async awaitWithTimeout(operation: string, work: Promise<void>): Promise<void> {
     const now = this.clock.monotonic();
-    const deadlines = this.rows().flatMap((job) =>
-      job.ended || job.calledOff === 'claim_lost' ? [] : [this.overdueAt(job)],
+    const deadlines = this.claimedJobs().flatMap((job) =>
+      job.ended || job.abortReason === 'claim_lost' ? [] : [this.overdueAt(job)],
     );
     const soonest = Math.ceil(Math.min(...deadlines) - now);
     const ms = Math.max(MIN_TIMEOUT_MS, Math.min(this.config.long_lane.renew_ms / 3, soonest));
@@ -94,34 +94,34 @@ export class ClaimRenewal {
 
   private async renew(): Promise<void> {
     const { lease_ms, renew_ms } = this.config.long_lane;
-    const jobs = this.rows();
+    const jobs = this.claimedJobs();
     const sentAt = this.clock.monotonic();
     const until = new Date(this.clock.now().getTime() + lease_ms);
-    const docs = jobs.map((job) => job.row);
+    const docs = jobs.map((job) => job.doc);
     const { matched, locked } = await renewClaims(this.collections, docs, until);
     const owned = matched === jobs.length ? undefined : await findOwned(this.collections, docs);
     // Schedule the next renewal only after a full success. After an error or a locked job, the next poll tries again.
     if (locked.length === 0) this.renewAt = sentAt + renew_ms;
     for (const job of jobs) {
-      if (locked.includes(job.row)) continue;
-      if (!owned || owned.has(claimId(job.row))) job.deadline = Math.max(job.deadline, sentAt + lease_ms);
+      if (locked.includes(job.doc)) continue;
+      if (!owned || owned.has(claimId(job.doc))) job.deadline = Math.max(job.deadline, sentAt + lease_ms);
       else if (!job.completing && this.has(job.id)) this.handleLostClaim(job);
     }
   }
 
   private async abortCancelled(): Promise<void> {
-    const active = this.rows().filter((job) => !job.ended && job.calledOff === undefined);
+    const active = this.claimedJobs().filter((job) => !job.ended && job.abortReason === undefined);
     if (active.length === 0) return;
-    const docs = active.map((job) => job.row);
+    const docs = active.map((job) => job.doc);
     const cancelled = await findCancelRequests(this.collections, docs);
-    for (const job of active) if (cancelled.has(claimId(job.row))) job.callOff('cancelled', CANCELLED);
+    for (const job of active) if (cancelled.has(claimId(job.doc))) job.abortRun('cancelled', CANCELLED);
   }
 
   private async flushProgress(): Promise<void> {
     const at = this.clock.now();
-    const reports = this.rows().flatMap((running) => {
-      const report = running.takeReport();
-      return report ? [{ row: running.row, progress: { ...report, at } }] : [];
+    const reports = this.claimedJobs().flatMap((running) => {
+      const report = running.takeProgress();
+      return report ? [{ row: running.doc, progress: { ...report, at } }] : [];
     });
     if (reports.length === 0) return;
     await writeProgress(this.collections, reports);
@@ -130,19 +130,19 @@ export class ClaimRenewal {
   /** Aborts jobs whose claim was not renewed in time, because another pod may have reclaimed them. */
   private abortOverdue(): void {
     const now = this.clock.monotonic();
-    for (const job of this.rows()) if (this.overdueAt(job) <= now) this.handleLostClaim(job);
+    for (const job of this.claimedJobs()) if (this.overdueAt(job) <= now) this.handleLostClaim(job);
   }
 
-  private overdueAt(job: RunningRow): number {
+  private overdueAt(job: RunningJob): number {
     return job.deadline - this.config.lease.margin_ms;
   }
 
-  private handleLostClaim(job: RunningRow): void {
+  private handleLostClaim(job: RunningJob): void {
     // If the handler has already ended, the conditional write of its outcome detects the lost claim.
-    if (job.ended || job.calledOff === 'claim_lost') return;
-    job.callOff('claim_lost', 'this pod lost its claim on the job; another pod may run it');
-    const { target } = job.row;
-    this.events.emit({ type: 'claim_lost', target, count: 1, where: 'renewal', rows: [rowRef(job.row)] });
+    if (job.ended || job.abortReason === 'claim_lost') return;
+    job.abortRun('claim_lost', 'this pod lost its claim on the job; another pod may run it');
+    const { target } = job.doc;
+    this.events.emit({ type: 'claim_lost', target, count: 1, where: 'renewal', rows: [toJobRef(job.doc)] });
   }
 }
 

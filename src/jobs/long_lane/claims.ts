@@ -9,18 +9,18 @@ import { settlesWithin } from '../../common/async/timeout.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { byUrgency, freePlaces, groupOf, groupOfPlace, planClaims } from '../policy/claim_plan.js';
+import { byUrgency, listFreeSlots, groupOf, groupOfSlot, planClaims } from '../policy/claim_plan.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import * as store from '../store/long_lane.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { POD, type Pod } from '../pod/pod.js';
-import { DueRows, type OpenTarget } from './due_rows.js';
-import { RunningRow } from './long_run.js';
+import { DueJobs, type OpenTarget } from './due_rows.js';
+import { RunningJob } from './long_run.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
-import { SharedCodes } from './shared_codes.js';
-import { LOOK_MS, UnansweredClaims, type OpenClaim } from './unanswered_claims.js';
+import { ShardedConcurrencyGuard } from './shared_codes.js';
+import { CLAIM_CHECK_MS, UnconfirmedClaims, type OpenClaim } from './unanswered_claims.js';
 
 /** Maximum number of jobs claimed without a free concurrency slot, only to check their rate limits. */
 const MAX_LOOKAHEAD_JOBS = 100;
@@ -36,8 +36,10 @@ export class Claims {
    */
   progressed = false;
   /** Fires when a background claim finishes, so that the worker calls `adopt` to pick up its jobs. */
-  readonly answered = new Signal((error) => this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }));
-  private readonly unconfirmed = new UnansweredClaims();
+  readonly backgroundClaimSettled = new Signal((error) =>
+    this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }),
+  );
+  private readonly unconfirmed = new UnconfirmedClaims();
   /** Claims that were blocked by a lock and are being retried in the background. */
   private readonly background = new Set<Promise<void>>();
 
@@ -50,39 +52,39 @@ export class Claims {
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(TargetPause) private readonly pause: TargetPause,
-    @Inject(DueRows) private readonly due: DueRows,
+    @Inject(DueJobs) private readonly due: DueJobs,
     @Inject(RateLimiter) private readonly limiter: RateLimiter,
-    @Inject(SharedCodes) private readonly shardedGuard: SharedCodes,
+    @Inject(ShardedConcurrencyGuard) private readonly shardedGuard: ShardedConcurrencyGuard,
   ) {}
 
-  begin(): void {
+  beginRound(): void {
     this.progressed = false;
   }
 
   /** Delay until `adopt` should be called again. Undefined if there are no unconfirmed claims. */
-  get nextLookMs(): number | undefined {
-    return this.unconfirmed.isEmpty ? undefined : LOOK_MS;
+  get nextCheckMs(): number | undefined {
+    return this.unconfirmed.isEmpty ? undefined : CLAIM_CHECK_MS;
   }
 
   /**
    * Finds jobs that this pod claimed but did not start, because a response was lost, a round failed or a lock delayed
    * the claim. Sends one query, or none if there are no unconfirmed claims.
    */
-  adopt(): Promise<RunningRow[]> {
+  adopt(): Promise<RunningJob[]> {
     return this.adoptFrom(this.unconfirmed.due(this.clock.monotonic()));
   }
 
   /** Called on shutdown, after the last round. Waits for background claims, then checks all unconfirmed claims. */
-  async adoptLast(): Promise<RunningRow[]> {
+  async adoptRemaining(): Promise<RunningJob[]> {
     await Promise.all(this.background);
     return this.adoptFrom(this.unconfirmed.due(Infinity));
   }
 
-  private async adoptFrom(due: readonly OpenClaim[]): Promise<RunningRow[]> {
+  private async adoptFrom(due: readonly OpenClaim[]): Promise<RunningJob[]> {
     if (due.length === 0) return [];
     const now = this.clock.monotonic();
     // A claim that the primary has applied stays invisible for as long as the majority is unavailable.
-    if (due.some(({ lookUntil: checkUntil }) => checkUntil <= now)) await this.collections.majority.wait();
+    if (due.some(({ checkUntil }) => checkUntil <= now)) await this.collections.majority.wait();
     const ids = due.flatMap((claim) => claim.ids);
     const found = await store.readClaimed(this.collections, ids, ...due.map(({ token }) => token));
     // Two claims can list the same job. Match on both id and token, so that a job that has started is not adopted
@@ -92,24 +94,24 @@ export class Claims {
     const claims = new Map(due.map((claim) => [claim.token, claim]));
     const adopted = jobs.flatMap((job) => this.toRunning([job], claims.get(job.claim_token!)!));
     await this.shardedGuard.refuseConflicts(adopted);
-    this.unconfirmed.looked(due, now);
+    this.unconfirmed.markChecked(due, now);
     this.unconfirmed.handOver(jobs);
     return adopted;
   }
 
   /** Claims the most urgent jobs of these targets. Calls `markHot` for each target that may have more due jobs. */
-  async claim(open: readonly OpenTarget[], slots: number, markHot: (target: string) => void): Promise<RunningRow[]> {
+  async claim(open: readonly OpenTarget[], slots: number, markHot: (target: string) => void): Promise<RunningJob[]> {
     const permitted = await this.takePermits(open);
     const probes = new Map(permitted.flatMap(({ target, probe }) => (probe ? [[target.name, probe]] : [])));
-    let claimed: RunningRow[] = [];
+    let claimed: RunningJob[] = [];
     try {
       const limited = permitted.some(({ target }) => target.max_running !== undefined);
-      const takenSlots = limited ? await store.findTakenPlaces(this.collections) : [];
+      const takenSlots = limited ? await store.findUsedSlots(this.collections) : [];
       const running = countByGroup(takenSlots);
       const { jobs, readAhead } = await this.due.read(permitted, slots, running, markHot);
       const chosen = planClaims(jobs, {
-        places: slots,
-        perTarget: new Map(permitted.map(({ target, places: slots }) => [target.name, slots])),
+        slots,
+        perTarget: new Map(permitted.map(({ target, slots }) => [target.name, slots])),
         maxRunning: new Map(
           permitted.flatMap(({ target }) => (target.max_running ? [[target.name, target.max_running]] : [])),
         ),
@@ -122,7 +124,7 @@ export class Claims {
       // Release unused probe permits, even after an error. Otherwise no pod can probe the target until the permit
       // expires.
       for (const [name, probe] of probes) {
-        if (!claimed.some((job) => job.target.name === name)) this.pause.unused(name, probe);
+        if (!claimed.some((job) => job.target.name === name)) this.pause.releaseProbe(name, probe);
       }
     }
     return claimed;
@@ -136,15 +138,15 @@ export class Claims {
     for (const each of open) {
       const gate = await this.pause.pass(each.target.name);
       const probe = gate === 'probe' ? this.pause.heldProbe(each.target.name) : undefined;
-      if (gate !== 'closed') permitted.push(probe ? { ...each, places: 1, probe } : this.withLookahead(each));
+      if (gate !== 'closed') permitted.push(probe ? { ...each, slots: 1, probe } : this.withLookahead(each));
     }
     return permitted;
   }
 
   private withLookahead(open: OpenTarget): OpenTarget {
     const { target } = open;
-    const crowded = target.rate_limit && target.running_per !== 'key' && this.limiter.isCrowded(target.name);
-    return crowded ? { ...open, beyond: MAX_LOOKAHEAD_JOBS } : open;
+    const crowded = target.rate_limit && target.running_per !== 'key' && this.limiter.isThrottled(target.name);
+    return crowded ? { ...open, lookahead: MAX_LOOKAHEAD_JOBS } : open;
   }
 
   /**
@@ -152,21 +154,21 @@ export class Claims {
    */
   private selectLookahead(
     open: readonly OpenTarget[],
-    jobs: readonly store.DueRow[],
-    chosen: ReadonlySet<store.DueRow>,
-  ): store.DueRow[] {
-    const crowded = open.filter(({ beyond: lookahead }) => lookahead).map(({ target }) => target.name);
+    jobs: readonly store.DueJob[],
+    chosen: ReadonlySet<store.DueJob>,
+  ): store.DueJob[] {
+    const crowded = open.filter(({ lookahead }) => lookahead).map(({ target }) => target.name);
     if (crowded.length === 0) return [];
     return jobs.filter((job) => crowded.includes(job.target) && !chosen.has(job)).slice(0, MAX_LOOKAHEAD_JOBS);
   }
 
   private async claimChosen(
-    chosen: readonly store.DueRow[],
-    lookahead: readonly store.DueRow[],
+    chosen: readonly store.DueJob[],
+    lookahead: readonly store.DueJob[],
     taken: Set<string>,
     probes: ReadonlyMap<string, Probe>,
-  ): Promise<RunningRow[]> {
-    const isLimited = (job: store.DueRow): boolean => this.targets.get(job.target)?.max_running !== undefined;
+  ): Promise<RunningJob[]> {
+    const isLimited = (job: store.DueJob): boolean => this.targets.get(job.target)?.max_running !== undefined;
     const claimed = await this.claimBatch(
       chosen.filter((job) => !isLimited(job)),
       probes,
@@ -182,7 +184,7 @@ export class Claims {
     await this.shardedGuard.refuseConflicts(claimed);
     // Do this only after all claims succeeded. If one throws, this round starts nothing, and the next round must still
     // find the jobs that the other claims acquired.
-    this.unconfirmed.handOver(claimed.map((job) => job.row));
+    this.unconfirmed.handOver(claimed.map((job) => job.doc));
     const conflicts = chosen.length - won;
     this.progressed = won > 0 || conflicts > busy;
     if (chosen.length > 0) this.events.emit({ type: 'claimed', rows: won, conflicts });
@@ -190,10 +192,10 @@ export class Claims {
   }
 
   private async claimBatch(
-    jobs: readonly store.DueRow[],
+    jobs: readonly store.DueJob[],
     probes: ReadonlyMap<string, Probe>,
     lookahead = false,
-  ): Promise<RunningRow[]> {
+  ): Promise<RunningJob[]> {
     if (jobs.length === 0) return [];
     const { claim, open } = this.newClaim(jobs, lookahead);
     const retry = async (): Promise<Types.ObjectId[]> =>
@@ -201,13 +203,13 @@ export class Claims {
     crashPoint('before_claim');
     const matched = await this.claimOrRetryInBackground(
       open,
-      store.claimRows(this.collections, jobs, claim, this.due.lockWait),
+      store.claimJobs(this.collections, jobs, claim, this.due.lockWait),
       retry,
     );
     crashPoint('after_claim');
     const won = await store.readClaimed(this.collections, open.ids, open.token);
     // If some claimed jobs are not visible yet, the claim stays unconfirmed and `adopt` queries it again.
-    open.answered = matched !== 'late' && won.length >= matched;
+    open.confirmed = matched !== 'late' && won.length >= matched;
     return this.toRunning(won.sort(byUrgency), open, probes);
   }
 
@@ -227,30 +229,30 @@ export class Claims {
       if (!isLocked(error)) throw error;
     }
     const { ids } = open;
-    this.due.leaveOut(ids);
+    this.due.skipLocked(ids);
     const background = retry().then(
-      (locked) => this.due.leaveOut(locked, ids),
+      (locked) => this.due.skipLocked(locked, ids),
       // An error other than a lock timeout is treated like a lost response: `adopt` checks the claim later.
-      (error: unknown) => this.due.leaveOut(isLocked(error) ? ids : [], ids),
+      (error: unknown) => this.due.skipLocked(isLocked(error) ? ids : [], ids),
     );
     this.background.add(background);
     void background.then(() => this.background.delete(background));
     if (!(await settlesWithin(this.clock, BACKGROUND_WAIT_MS, background))) {
       void background.then(() => {
-        open.lookAt = 0;
-        this.answered.send();
+        open.checkAt = 0;
+        this.backgroundClaimSettled.send();
       });
     }
     return 'late';
   }
 
   private async claimLimited(
-    job: store.DueRow,
+    job: store.DueJob,
     taken: Set<string>,
     probes: ReadonlyMap<string, Probe>,
-  ): Promise<RunningRow[] | 'busy'> {
+  ): Promise<RunningJob[] | 'busy'> {
     const maxRunning = this.targets.get(job.target)?.max_running ?? 1;
-    for (const slot of freePlaces(groupOf(job), maxRunning, taken)) {
+    for (const slot of listFreeSlots(groupOf(job), maxRunning, taken)) {
       const { claim, open } = this.newClaim([job]);
       crashPoint('before_claim');
       const write = store.claimExclusive.bind(undefined, this.collections, job, slot, claim);
@@ -259,7 +261,7 @@ export class Claims {
       );
       crashPoint('after_claim');
       if (won === 'late') return [];
-      open.answered = true;
+      open.confirmed = true;
       if (won === 'taken') return [];
       taken.add(slot);
       if (won !== 'busy') return this.toRunning([won], open, probes);
@@ -267,7 +269,7 @@ export class Claims {
     return 'busy';
   }
 
-  private newClaim(jobs: readonly store.DueRow[], lookahead = false): { claim: store.Claim; open: OpenClaim } {
+  private newClaim(jobs: readonly store.DueJob[], lookahead = false): { claim: store.Claim; open: OpenClaim } {
     const { lease_ms } = this.config.long_lane;
     const deadline = this.clock.monotonic() + lease_ms;
     const now = this.clock.now();
@@ -281,15 +283,15 @@ export class Claims {
    * Stores `started_at` on jobs that got a rate-limit ticket. If the pod crashes after this write, recovery assumes
    * that they may have run. A job that the write did not update must not start.
    */
-  async start(running: readonly RunningRow[]): Promise<void> {
+  async start(running: readonly RunningJob[]): Promise<void> {
     if (running.length === 0) return;
-    const jobs = running.map((job) => job.row);
+    const jobs = running.map((job) => job.doc);
     const now = this.clock.now();
     const { matched, locked } = await store.startClaimed(this.collections, jobs, now);
     if (matched === jobs.length) return;
     const owned = await store.findStarted(this.collections, jobs);
     for (const claimed of running) {
-      if (locked.includes(claimed.row) || !owned.has(store.claimId(claimed.row)))
+      if (locked.includes(claimed.doc) || !owned.has(store.claimId(claimed.doc)))
         claimed.refusal = { kind: 'not_started' };
     }
   }
@@ -298,16 +300,16 @@ export class Claims {
     jobs: readonly JobDoc[],
     { deadline, beyond: lookahead }: Pick<OpenClaim, 'deadline' | 'beyond'>,
     probes: ReadonlyMap<string, Probe> = new Map(),
-  ): RunningRow[] {
+  ): RunningJob[] {
     const now = this.clock.now();
     return jobs.map((job) => {
-      return new RunningRow(job, this.targets.get(job.target)!, deadline, probes.get(job.target) ?? now, lookahead);
+      return new RunningJob(job, this.targets.get(job.target)!, deadline, probes.get(job.target) ?? now, lookahead);
     });
   }
 }
 
 function countByGroup(slots: readonly string[]): Map<string, number> {
   const counts = new Map<string, number>();
-  for (const group of slots.map(groupOfPlace)) counts.set(group, (counts.get(group) ?? 0) + 1);
+  for (const group of slots.map(groupOfSlot)) counts.set(group, (counts.get(group) ?? 0) + 1);
   return counts;
 }

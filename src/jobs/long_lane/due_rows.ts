@@ -7,20 +7,20 @@ import type { Types } from 'mongoose';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { LockWait } from '../../common/mongo/store_writer.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
-import { groupIn, groupOf, inTurn, keysOf, ownShare } from '../policy/claim_plan.js';
+import { concurrencyGroupOf, groupOf, orderFairly, keysOf, selectOwnShare } from '../policy/claim_plan.js';
 import { LivePods } from '../pod/live_pods.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { findTargetsWithWork, readDue, readOtherKeys, type DueRow } from '../store/long_lane.store.js';
+import { findTargetsWithWork, readDue, readOtherKeys, type DueJob } from '../store/long_lane.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
 export interface OpenTarget {
   readonly target: RegisteredTarget;
   /** How many more jobs of the target may start on this pod. */
-  readonly places: number;
+  readonly slots: number;
   /** Set when the target is paused and this pod may probe it. */
   readonly probe?: Probe;
   /** How many extra jobs to claim, only to check their rate limits. */
-  readonly beyond?: number;
+  readonly lookahead?: number;
 }
 
 /** A target that may have more due jobs than were read. */
@@ -47,7 +47,7 @@ const PROBE_CANDIDATES = 100;
 const MAX_CANDIDATES = 1_000;
 
 @Injectable()
-export class DueRows {
+export class DueJobs {
   private readonly ahead: ReadAhead;
   /** Maps the id of a locked job to the monotonic time until which it is skipped. */
   private readonly locked = new Map<string, number>();
@@ -65,7 +65,7 @@ export class DueRows {
   }
 
   /** Skips these locked jobs for `LOCKED_MS`. `tried` lists jobs that were skipped so far and have now been retried. */
-  leaveOut(ids: readonly Types.ObjectId[], tried: readonly Types.ObjectId[] = []): void {
+  skipLocked(ids: readonly Types.ObjectId[], tried: readonly Types.ObjectId[] = []): void {
     for (const id of tried) this.locked.delete(id.toHexString());
     if (ids.length === 0) return;
     const now = this.clock.monotonic();
@@ -113,7 +113,7 @@ export class DueRows {
     slots: number,
     running: ReadonlyMap<string, number>,
     markHot: (target: string) => void,
-  ): Promise<{ jobs: readonly DueRow[]; readAhead(): void }> {
+  ): Promise<{ jobs: readonly DueJob[]; readAhead(): void }> {
     const backlogs: Backlog[] = [];
     const reads = open.map((each) => this.readTarget(each, slots, running, markHot, backlogs));
     const jobs = (await Promise.all(reads)).flat();
@@ -124,12 +124,12 @@ export class DueRows {
   }
 
   private async readTarget(
-    { target, places: slots, probe, beyond: lookahead = 0 }: OpenTarget,
+    { target, slots, probe, lookahead: lookahead = 0 }: OpenTarget,
     free: number,
     running: ReadonlyMap<string, number>,
     markHot: (target: string) => void,
     backlogs: Backlog[],
-  ): Promise<readonly DueRow[]> {
+  ): Promise<readonly DueJob[]> {
     const maxRunning = target.max_running;
     if (probe) return this.readProbe(target, running, markHot);
     const wanted = Math.min(free, slots);
@@ -142,7 +142,7 @@ export class DueRows {
     const ahead = isUnlimited ? await this.ahead.take(target.name, limit) : undefined;
     const jobs = ahead ?? (await this.readDue(target.name, busy, limit));
     if (isUnlimited && jobs.length >= limit) backlogs.push({ target: target.name, limit });
-    const own = isUnlimited ? ownShare(jobs, wanted, this.pods.share) : jobs;
+    const own = isUnlimited ? selectOwnShare(jobs, wanted, this.pods.share) : jobs;
     // If rate-limit tickets are scarce, the most urgent jobs should get them, even those in another pod's share.
     const mine = lookahead > 0 ? [...new Set([...jobs.slice(0, wanted), ...own])] : own;
     // A read-ahead result may miss newer jobs, whose wake-up hints are not repeated. So only a fresh read can show that
@@ -156,12 +156,12 @@ export class DueRows {
     target: RegisteredTarget,
     running: ReadonlyMap<string, number>,
     markHot: (target: string) => void,
-  ): Promise<readonly DueRow[]> {
+  ): Promise<readonly DueJob[]> {
     const { name, max_running: maxRunning = Infinity } = target;
     const full = [...running].filter(([, count]) => count >= maxRunning).map(([group]) => group);
     const due = await this.readDue(name, full, PROBE_CANDIDATES, true);
     if (due.length > 1) markHot(name);
-    const jobs = due.map((job) => ({ ...job, group: groupIn(target, job) }));
+    const jobs = due.map((job) => ({ ...job, group: concurrencyGroupOf(target, job) }));
     const free = jobs.filter(({ group }) => !full.includes(group));
     return this.pause.inProbeOrder(target.name, free, ({ _id }) => _id).slice(0, 1);
   }
@@ -176,13 +176,14 @@ export class DueRows {
     { wanted, limit }: { wanted: number; limit: number },
     running: ReadonlyMap<string, number>,
     markHot: (target: string) => void,
-  ): Promise<readonly DueRow[]> {
+  ): Promise<readonly DueJob[]> {
     const { name } = target;
-    const grouped = (jobs: readonly DueRow[]): DueRow[] => jobs.map((job) => ({ ...job, group: groupIn(target, job) }));
+    const grouped = (jobs: readonly DueJob[]): DueJob[] =>
+      jobs.map((job) => ({ ...job, group: concurrencyGroupOf(target, job) }));
     const front = grouped(await this.readDue(name, [], limit, true));
     const keys = new Set(front.map(({ key }) => key ?? ''));
     if (front.length >= limit || front.length > wanted) markHot(name);
-    const chosen = inTurn(front, running, maxRunning);
+    const chosen = orderFairly(front, running, maxRunning);
     if (front.length < limit || new Set(chosen.map(groupOf)).size >= wanted) return chosen.slice(0, wanted);
     const busy = [...running].filter(([, count]) => count >= maxRunning).map(([group]) => group);
     const range = { target: name, without: [...keys, ...keysOf(name, busy)], now: this.clock.now(), limit: wanted };
@@ -192,14 +193,14 @@ export class DueRows {
     const last = others.at(-1);
     if (last) this.keyCursors.set(name, last.key ?? '');
     else this.keyCursors.delete(name);
-    return inTurn([...front, ...grouped(this.withoutLocked(others))], running, maxRunning).slice(0, wanted);
+    return orderFairly([...front, ...grouped(this.withoutLocked(others))], running, maxRunning).slice(0, wanted);
   }
 
-  private withoutLocked(jobs: readonly DueRow[]): DueRow[] {
+  private withoutLocked(jobs: readonly DueJob[]): DueJob[] {
     return jobs.filter(({ _id }) => !this.locked.has(_id.toHexString()));
   }
 
-  private async readDue(target: string, busy: readonly string[], limit: number, keys = false): Promise<DueRow[]> {
+  private async readDue(target: string, busy: readonly string[], limit: number, keys = false): Promise<DueJob[]> {
     for (const [id, until] of this.locked) if (until <= this.clock.monotonic()) this.locked.delete(id);
     const more = this.locked.size;
     const jobs = await readDue(this.collections, { target, busy, now: this.clock.now(), limit: limit + more, keys });
@@ -220,7 +221,7 @@ const FRESH_MS = 200;
 interface Prefetch {
   readonly limit: number;
   readonly at: number;
-  readonly jobs: Promise<DueRow[] | undefined>;
+  readonly jobs: Promise<DueJob[] | undefined>;
 }
 
 /** Prefetches a busy target's next jobs while the claimed ones run, so that short jobs do not wait for each query. */
@@ -233,7 +234,7 @@ export class ReadAhead {
   /**
    * Returns the prefetched jobs. Undefined if there are none, they are stale, or they were read with a smaller limit.
    */
-  async take(target: string, limit: number): Promise<DueRow[] | undefined> {
+  async take(target: string, limit: number): Promise<DueJob[] | undefined> {
     const ahead = this.reads.get(target);
     this.reads.delete(target);
     if (!ahead || ahead.limit < limit || this.clock.monotonic() - ahead.at > FRESH_MS) return undefined;
@@ -241,7 +242,7 @@ export class ReadAhead {
   }
 
   /** Call after a claim that left due jobs unclaimed. Prefetches them if the target's previous claim was recent. */
-  begin(target: string, limit: number, read: () => Promise<DueRow[]>): void {
+  begin(target: string, limit: number, read: () => Promise<DueJob[]>): void {
     const at = this.clock.monotonic();
     const before = this.claimedAt.get(target);
     this.claimedAt.set(target, at);

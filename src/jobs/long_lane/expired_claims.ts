@@ -14,25 +14,25 @@ import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { comesOfDatabaseAway } from '../../common/mongo/unavailable.js';
-import { JobsEvents, rowRef } from '../jobs.events.js';
+import { isCausedByUnavailableDatabase } from '../../common/mongo/unavailable.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
-import { judgeExpired, judgeStopped } from '../policy/crashes.js';
+import { decideAfterExpiry, decideAfterShutdown } from '../policy/crashes.js';
 import { CANCELLED } from '../policy/job_end.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
-import { findExpired, freePlace } from '../store/long_lane.store.js';
+import { findExpired, releaseExpiredSlot } from '../store/long_lane.store.js';
 import {
-  abandonedRemoval,
-  cancelledRemoval,
+  deleteAbandonedOperation,
+  deleteCancelledOperation,
   reclaimOperation,
   type DeleteOne,
   type UpdateOne,
 } from '../store/outcome_update.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { ClaimRenewal } from './claim_renewal.js';
-import { EndedRows } from '../runs/ended_rows.js';
+import { JobFinalizer } from '../runs/ended_rows.js';
 import { EngineLoops } from '../pod/engine_loops.js';
 import { OutageGrace } from '../pod/outage_grace.js';
 import { JobOutcome } from '../runs/outcome.service.js';
@@ -51,7 +51,7 @@ export class ExpiredClaims {
     @Inject(ID_SOURCE) private readonly ids: IdSource,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(JobOutcome) private readonly outcome: JobOutcome,
-    @Inject(EndedRows) private readonly finalizer: EndedRows,
+    @Inject(JobFinalizer) private readonly finalizer: JobFinalizer,
     @Inject(ClaimRenewal) private readonly renewal: ClaimRenewal,
     @Inject(JobsEvents) private readonly events: JobsEvents,
     @Inject(OutageGrace) private readonly outage: OutageGrace,
@@ -95,7 +95,7 @@ export class ExpiredClaims {
       const cutoff = this.outage.takeoverCutoff();
       return found.filter(({ lease_until }) => lease_until! <= cutoff);
     } catch (error) {
-      if (comesOfDatabaseAway(error)) this.outage.failed('sweep', started);
+      if (isCausedByUnavailableDatabase(error)) this.outage.failed('sweep', started);
       throw error;
     }
   }
@@ -103,9 +103,9 @@ export class ExpiredClaims {
   private async releaseSlots(jobs: readonly JobDoc[], now: Date): Promise<number> {
     let freed = 0;
     await this.forEachJob(jobs, async (job) => {
-      if (!(await freePlace(this.collections, job, { token: this.ids.token(), now }))) return;
+      if (!(await releaseExpiredSlot(this.collections, job, { token: this.ids.token(), now }))) return;
       freed++;
-      this.events.emit({ type: 'left_behind', row: rowRef(job) });
+      this.events.emit({ type: 'left_behind', row: toJobRef(job) });
     });
     return freed;
   }
@@ -115,11 +115,11 @@ export class ExpiredClaims {
     await this.forEachJob(jobs, async (job) => {
       // To call `on_end`, this pod first claims the job. The delete must then match the new claim, not the expired one.
       const operation = (found: JobDoc): DeleteOne =>
-        found === job ? abandonedRemoval(job, now) : cancelledRemoval(found);
+        found === job ? deleteAbandonedOperation(job, now) : deleteCancelledOperation(found);
       const { crashes } = job;
-      if (!(await this.finalizer.endLeft({ row: job, crashes, operation, ended: CANCELLED }))) return;
+      if (!(await this.finalizer.finalizeAbandoned({ job, crashes, operation, ended: CANCELLED }))) return;
       removed++;
-      this.events.emit({ type: 'cancelled', row: rowRef(job) });
+      this.events.emit({ type: 'cancelled', row: toJobRef(job) });
     });
     return removed;
   }
@@ -130,15 +130,15 @@ export class ExpiredClaims {
       const target = this.targets.get(job.target)!;
       // A job that never started can safely run, whatever its delivery mode.
       const mode = job.started_at ? target.delivery_mode : DeliveryMode.atLeastOnce;
-      const stopped = mode === DeliveryMode.atLeastOnce ? judgeStopped(job) : undefined;
-      const verdict = stopped ?? judgeExpired(mode, job.crashes, target.max_crashes);
+      const stopped = mode === DeliveryMode.atLeastOnce ? decideAfterShutdown(job) : undefined;
+      const verdict = stopped ?? decideAfterExpiry(mode, job.crashes, target.max_crashes);
       const run = this.outcome.runRecord(target, { token: '', now, ms: 0, class: 'lease_expired' });
       const dead = verdict.do === 'dead';
       const operation = (found: JobDoc): UpdateOne => reclaimOperation(found, verdict, run);
       // another pod changed the job first
-      if ((await this.finalizer.writeJudged([{ row: job, verdict, operation }])) === 0) return;
+      if ((await this.finalizer.writeVerdicts([{ job, verdict, operation }])) === 0) return;
       counts[dead ? 'dead' : 'again']++;
-      if (dead) this.events.emit({ type: 'dead', row: rowRef(job), reason: verdict.reason });
+      if (dead) this.events.emit({ type: 'dead', row: toJobRef(job), reason: verdict.reason });
     });
     return counts;
   }
@@ -151,13 +151,13 @@ export class ExpiredClaims {
   private async forEachJob(jobs: readonly JobDoc[], work: (job: JobDoc) => Promise<void>): Promise<void> {
     let isAppPoolBusy = false;
     for (const job of jobs) {
-      if (isAppPoolBusy && this.finalizer.isHeard(job)) continue;
+      if (isAppPoolBusy && this.finalizer.hasOnEndHook(job)) continue;
       try {
         await work(job);
       } catch (error) {
         if (isLocked(error)) continue; // the next sweep retries this job
-        if (comesOfDatabaseAway(error)) {
-          if (!this.finalizer.isHeard(job)) throw error;
+        if (isCausedByUnavailableDatabase(error)) {
+          if (!this.finalizer.hasOnEndHook(job)) throw error;
           isAppPoolBusy = true;
         }
         this.events.emit({ type: 'loop_failed', loop: 'sweep', error });

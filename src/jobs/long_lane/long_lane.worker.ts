@@ -22,15 +22,15 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { ClaimRenewal } from './claim_renewal.js';
 import { ExpiredClaims } from './expired_claims.js';
-import { DueRows, type OpenTarget } from './due_rows.js';
+import { DueJobs, type OpenTarget } from './due_rows.js';
 import { Claims } from './claims.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
-import { LongRuns, type RunningRow } from './long_run.js';
+import { LongJobRunner, type RunningJob } from './long_run.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 import { EngineLoops } from '../pod/engine_loops.js';
 import { LivePods } from '../pod/live_pods.js';
-import { GIVE_UP_MS, LAST_WORD_MS } from '../pod/shutdown.js';
-import { TargetPause, type Passed } from '../gates/target_pause.js';
+import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown.js';
+import { TargetPause, type GatePass } from '../gates/target_pause.js';
 
 /** How long a suspected poison job is delayed if another one is running on this pod. */
 const SUSPECT_WAIT_MS = 10_000;
@@ -45,7 +45,7 @@ export class LongLaneWorker {
   /** Targets that are known to have due jobs. */
   private readonly hot = new Set<string>();
   /** Runs in progress. A run stays here until its outcome is written. */
-  private readonly active = new Map<RunningRow, Promise<void>>();
+  private readonly active = new Map<RunningJob, Promise<void>>();
   readonly loop: RunLoop;
   private readonly subscriptions: readonly (() => void)[];
   private emptyChecks = 0;
@@ -59,9 +59,9 @@ export class LongLaneWorker {
     @Inject(TargetPause) private readonly pause: TargetPause,
     @Inject(ClaimRenewal) private readonly renewal: ClaimRenewal,
     @Inject(ExpiredClaims) private readonly sweeper: ExpiredClaims,
-    @Inject(DueRows) private readonly due: DueRows,
+    @Inject(DueJobs) private readonly due: DueJobs,
     @Inject(Claims) private readonly claims: Claims,
-    @Inject(LongRuns) private readonly runs: LongRuns,
+    @Inject(LongJobRunner) private readonly runs: LongJobRunner,
     @Inject(RateLimiter) private readonly limiter: RateLimiter,
     @Inject(LivePods) private readonly livePods: LivePods,
     @Inject(WakeUp) wakeUp: WakeUp,
@@ -70,9 +70,9 @@ export class LongLaneWorker {
     this.loop = loops.open('long_lane', config.long_lane.error_poll_ms, () => this.check());
     this.subscriptions = [
       wakeUp.hinted.long.on((cells) => this.onHints(cells)),
-      claims.answered.on(() => this.loop.wake()),
+      claims.backgroundClaimSettled.on(() => this.loop.wake()),
       pause.resumed.on((target) => this.hint(target)),
-      pause.widened.on((target) => this.hint(target)),
+      pause.rampedUp.on((target) => this.hint(target)),
     ];
   }
 
@@ -93,7 +93,7 @@ export class LongLaneWorker {
     const ended = await settlesWithin(this.clock, graceMs, drained);
     if (!ended) await this.abortRemaining(drained);
     // Stop renewals last, because running handlers need their claims until they finish.
-    await settlesWithin(this.clock, LAST_WORD_MS, this.renewal.loop.stop());
+    await settlesWithin(this.clock, FINAL_COMMAND_TIMEOUT_MS, this.renewal.loop.stop());
     return ended;
   }
 
@@ -106,20 +106,20 @@ export class LongLaneWorker {
   }
 
   private async abortRemaining(drained: Promise<void>): Promise<void> {
-    for (const job of this.active.keys()) job.callOff('shutdown', 'the pod is shutting down');
-    if (!(await settlesWithin(this.clock, GIVE_UP_MS, drained))) {
+    for (const job of this.active.keys()) job.abortRun('shutdown', 'the pod is shutting down');
+    if (!(await settlesWithin(this.clock, ABORT_TIMEOUT_MS, drained))) {
       const jobs = [...this.active.keys()];
       // Stop renewing these claims. A renewal would only delay recovery by other pods.
       for (const job of jobs) this.renewal.remove(job);
-      await settlesWithin(this.clock, GIVE_UP_MS, this.runs.giveBack(jobs));
+      await settlesWithin(this.clock, ABORT_TIMEOUT_MS, this.runs.release(jobs));
     }
-    this.runs.giveUp();
+    this.runs.stopRetryingWrites();
   }
 
   /** On shutdown, releases the jobs of claims whose response was lost or late. */
   private async releaseUnstarted(): Promise<void> {
     // An unavailable database must not fail the shutdown. The claims will expire anyway.
-    const jobs = await this.claims.adoptLast().catch(() => []);
+    const jobs = await this.claims.adoptRemaining().catch(() => []);
     this.startJobs(jobs, false);
   }
 
@@ -130,8 +130,8 @@ export class LongLaneWorker {
     const started = await this.claimAndStart();
     const ended = Promise.all(started.flatMap((job) => this.active.get(job) ?? []));
     // A failed write is retried on a timer, which may never fire with a fake clock. So trigger the retries here.
-    while (!(await settlesWithin(machineTimers, TEST_RETRY_MS, ended))) this.runs.hurry();
-    await this.pause.written();
+    while (!(await settlesWithin(machineTimers, TEST_RETRY_MS, ended))) this.runs.retryWritesNow();
+    await this.pause.flush();
     return started.length;
   }
 
@@ -165,15 +165,15 @@ export class LongLaneWorker {
     else this.emptyChecks++;
     if (this.claims.progressed && this.hot.size > 0 && this.countFreeSlots() > 0) return 0;
     const idle = idleDelayMs(Math.max(0, this.emptyChecks - 1), this.config.long_lane.idle_poll_ms);
-    return Math.min(idle, this.pause.nextProbeMs(JobLane.long) ?? idle, this.claims.nextLookMs ?? idle);
+    return Math.min(idle, this.pause.nextProbeMs(JobLane.long) ?? idle, this.claims.nextCheckMs ?? idle);
   }
 
-  private async claimAndStart(): Promise<RunningRow[]> {
+  private async claimAndStart(): Promise<RunningJob[]> {
     const adopted = await this.claims.adopt();
     await this.startClaimed(this.fitIntoSlots(adopted));
     const free = this.countFreeSlots();
     const open = this.openTargets();
-    this.claims.begin();
+    this.claims.beginRound();
     if (this.stopping || this.livePods.quiet || free <= 0 || open.length === 0) return adopted;
     await this.coldCheck(open.map(({ target }) => target));
     const hot = open.filter(({ target }) => this.hot.has(target.name));
@@ -185,9 +185,9 @@ export class LongLaneWorker {
   }
 
   /** Returns the jobs of late claims that still fit into the free concurrency slots, and releases the rest. */
-  private fitIntoSlots(adopted: readonly RunningRow[]): RunningRow[] {
+  private fitIntoSlots(adopted: readonly RunningJob[]): RunningJob[] {
     if (adopted.length === 0) return [];
-    const slots = new Map(this.openTargets().map(({ target, places: slots }) => [target.name, slots]));
+    const slots = new Map(this.openTargets().map(({ target, slots }) => [target.name, slots]));
     let free = this.countFreeSlots();
     const fitting = adopted.filter(({ target: { name } }) => {
       const left = slots.get(name) ?? 0;
@@ -225,22 +225,22 @@ export class LongLaneWorker {
    * Returns the targets with a free concurrency slot on this pod. Includes a paused target only if its probe is due.
    */
   private openTargets(): OpenTarget[] {
-    const running = new Map<string, Passed[]>();
+    const running = new Map<string, GatePass[]>();
     for (const { ended, target, passed } of this.active.keys()) {
       if (!ended) running.set(target.name, [...(running.get(target.name) ?? []), passed]);
     }
     return this.targets
       .inLane(JobLane.long)
-      .map((target): OpenTarget => ({ target, places: this.countTargetSlots(running.get(target.name) ?? [], target) }))
-      .filter(({ target, places: slots }) => slots > 0 && this.pause.look(target.name) !== 'closed');
+      .map((target): OpenTarget => ({ target, slots: this.countTargetSlots(running.get(target.name) ?? [], target) }))
+      .filter(({ target, slots }) => slots > 0 && this.pause.peek(target.name) !== 'closed');
   }
 
   /**
    * A target that has just resumed ramps up from a few slots. A paused target is limited by its probe permit instead.
    */
-  private countTargetSlots(running: readonly Passed[], { name, concurrency }: RegisteredTarget): number {
+  private countTargetSlots(running: readonly GatePass[], { name, concurrency }: RegisteredTarget): number {
     const free = concurrency - running.length;
-    return this.pause.look(name) === 'open' ? Math.min(free, this.pause.allowanceBeside(name, running)) : free;
+    return this.pause.peek(name) === 'open' ? Math.min(free, this.pause.remainingAllowance(name, running)) : free;
   }
 
   /**
@@ -254,8 +254,8 @@ export class LongLaneWorker {
   }
 
   /** Lets only one suspected poison job run at a time, so that a crash is not also counted against the others. */
-  private delayExtraSuspects(jobs: readonly RunningRow[]): void {
-    const isSuspect = ({ row: doc, ended }: RunningRow): boolean => doc.crashes >= SUSPECT_CRASHES && !ended;
+  private delayExtraSuspects(jobs: readonly RunningJob[]): void {
+    const isSuspect = ({ doc, ended }: RunningJob): boolean => doc.crashes >= SUSPECT_CRASHES && !ended;
     let busy = [...this.active.keys()].some(isSuspect);
     for (const job of jobs.filter(isSuspect)) {
       if (busy) job.refusal = { kind: 'not_started', until: new Date(this.clock.now().getTime() + SUSPECT_WAIT_MS) };
@@ -270,9 +270,9 @@ export class LongLaneWorker {
    *
    * If the rate limiter fails, the jobs are released without running. Otherwise they would stay claimed.
    */
-  private async startClaimed(jobs: readonly RunningRow[]): Promise<void> {
+  private async startClaimed(jobs: readonly RunningJob[]): Promise<void> {
     this.delayExtraSuspects(jobs);
-    const needsTicket = ({ target, refusal }: RunningRow): boolean => target.rate_limit !== undefined && !refusal;
+    const needsTicket = ({ target, refusal }: RunningJob): boolean => target.rate_limit !== undefined && !refusal;
     const rateLimited = jobs.filter(needsTicket);
     const others = jobs.filter((job) => !needsTicket(job));
     // Start renewing these claims now, because getting rate-limit tickets can take a long time.
@@ -283,7 +283,7 @@ export class LongLaneWorker {
     try {
       const releases = others.flatMap((job) => (job.refusal && this.active.get(job)) ?? []);
       if (releases.length > 0) await settlesWithin(this.clock, RELEASE_TIMEOUT_MS, Promise.all(releases));
-      await this.limiter.judgeClaimed(rateLimited);
+      await this.limiter.admitClaimed(rateLimited);
       await this.claims.start(rateLimited.filter(({ refusal }) => !refusal));
       isAdmitted = true;
     } finally {
@@ -291,7 +291,7 @@ export class LongLaneWorker {
     }
   }
 
-  private startJobs(jobs: readonly RunningRow[], isAdmitted: boolean): void {
+  private startJobs(jobs: readonly RunningJob[], isAdmitted: boolean): void {
     for (const job of jobs) {
       this.renewal.add(job);
       const mayStart = isAdmitted && !this.stopping;

@@ -4,7 +4,7 @@ import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
-import { TargetPause, type Passed } from '../gates/target_pause.js';
+import { TargetPause, type GatePass } from '../gates/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
@@ -15,7 +15,7 @@ import { JobRunner, type RunResults } from '../runs/job_runner.js';
 import { JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import type { JobDoc, JobProgress } from '../store/jobs.schema.js';
-import { letClaimsEnd } from '../store/long_lane.store.js';
+import { expireClaimsAt } from '../store/long_lane.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { OutcomeBatch } from './outcome_batch.js';
 
@@ -24,7 +24,7 @@ const MAX_NOTE_CHARS = 500;
 const TICKET_RETURN_TIMEOUT_MS = 500;
 
 /** The in-memory state of a long-lane job, from its claim until its outcome is written. */
-export class RunningRow {
+export class RunningJob {
   readonly abort = new LazyAbort();
   /** True once the handler has been called. */
   began = false;
@@ -32,7 +32,7 @@ export class RunningRow {
   ended = false;
   /** True while `ctx.complete` is in progress. The job may already be deleted before the commit is acknowledged. */
   completing = false;
-  calledOff: RunCalledOff['why'] | undefined;
+  abortReason: RunCalledOff['why'] | undefined;
   /**
    * If set, the job does not run and this is its result. For example, the rate limiter refused it, or another suspected
    * poison job is running.
@@ -43,23 +43,23 @@ export class RunningRow {
   private report: Omit<JobProgress, 'at'> | undefined;
 
   constructor(
-    readonly row: JobDoc,
+    readonly doc: JobDoc,
     readonly target: RegisteredTarget,
     /** Monotonic time until which this pod trusts the claim, measured from before the claim or renewal was sent. */
     public deadline: number,
     /** How the job passed the circuit breaker: as the probe of a paused target, or at a time when it was not paused. */
-    readonly passed: Passed,
+    readonly passed: GatePass,
     /** True if the job has no concurrency slot and was claimed only to check its rate limit. */
     readonly beyond = false,
   ) {}
 
   get id(): string {
-    return this.row._id.toHexString();
+    return this.doc._id.toHexString();
   }
 
-  callOff(why: RunCalledOff['why'], message: string): void {
-    if (this.ended || this.calledOff === 'claim_lost') return;
-    this.calledOff = why;
+  abortRun(why: RunCalledOff['why'], message: string): void {
+    if (this.ended || this.abortReason === 'claim_lost') return;
+    this.abortReason = why;
     this.abort.abort(new RunCalledOff(why, message));
   }
 
@@ -77,7 +77,7 @@ export class RunningRow {
   }
 
   /** Returns and clears the progress reported since the last call. */
-  takeReport(): Omit<JobProgress, 'at'> | undefined {
+  takeProgress(): Omit<JobProgress, 'at'> | undefined {
     const { report } = this;
     this.report = undefined;
     return report;
@@ -93,7 +93,7 @@ interface RunOptions {
 }
 
 @Injectable()
-export class LongRuns {
+export class LongJobRunner {
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
@@ -107,11 +107,11 @@ export class LongRuns {
   ) {}
 
   /** Resolves once the outcome is written. Never rejects. */
-  async run(running: RunningRow, { mayStart, onCompleted, onEnded }: RunOptions): Promise<void> {
-    const { row: doc, target } = running;
+  async run(running: RunningJob, { mayStart, onCompleted, onEnded }: RunOptions): Promise<void> {
+    const { doc, target } = running;
     const started = this.clock.monotonic();
     let result: RunResult = { kind: 'not_started' };
-    if (mayStart && this.canStartSafely(running) && !running.refusal && !running.calledOff) {
+    if (mayStart && this.canStartSafely(running) && !running.refusal && !running.abortReason) {
       running.began = true;
       result = await this.runner.runLong(target, doc, {
         abort: running.abort,
@@ -125,7 +125,7 @@ export class LongRuns {
     }
     try {
       const ended: RunResults = new Map([[doc, result]]);
-      this.pause.learn(target, ended, running.passed);
+      this.pause.recordResults(target, ended, running.passed);
       result = ended.get(doc)!; // The circuit breaker may have changed an unknown outcome into a failed attempt.
     } catch (error) {
       // Still write the outcome, or this pod would renew the claim forever. Rethrowing would crash this process, and
@@ -136,7 +136,7 @@ export class LongRuns {
     running.ended = true;
     onEnded();
     if (target.rate_limit)
-      await settlesWithin(this.clock, TICKET_RETURN_TIMEOUT_MS, this.limiter.free(new Map([[doc, result]])));
+      await settlesWithin(this.clock, TICKET_RETURN_TIMEOUT_MS, this.limiter.releaseUnused(new Map([[doc, result]])));
     await this.outcomes.submit(this.prepare(running, result, this.clock.monotonic() - started));
   }
 
@@ -144,7 +144,7 @@ export class LongRuns {
    * Checks, right before the start, that the claim and the rate-limit ticket are still fresh. If the claim could expire
    * before its first renewal, another pod could run the job concurrently.
    */
-  private canStartSafely({ deadline, startBy }: RunningRow): boolean {
+  private canStartSafely({ deadline, startBy }: RunningJob): boolean {
     const { lease, long_lane } = this.config;
     const now = this.clock.monotonic();
     return deadline - lease.margin_ms - long_lane.renew_ms > now && startBy >= now;
@@ -154,13 +154,13 @@ export class LongRuns {
    * On shutdown, releases at-least-once jobs whose handlers ignore the abort signal. This does not count as an attempt.
    * A job under `max_running` keeps its slot until this process has exited, because its handler is still running.
    */
-  async giveBack(jobs: readonly RunningRow[]): Promise<void> {
+  async release(jobs: readonly RunningJob[]): Promise<void> {
     // An at-most-once job may already have had its effect. It keeps its claim and becomes DEAD when the claim expires.
     const retryable = jobs.filter(({ ended, target }) => !ended && target.delivery_mode === DeliveryMode.atLeastOnce);
     const limited = retryable.filter(({ target }) => target.max_running !== undefined);
     const others = retryable.filter((job) => !limited.includes(job));
     await Promise.all([
-      this.expireClaimsAfterExit(limited.map(({ row: doc }) => doc)),
+      this.expireClaimsAfterExit(limited.map(({ doc }) => doc)),
       ...others.map((job) => this.outcomes.submit(this.prepare(job, { kind: 'not_started' }, 0))),
     ]);
   }
@@ -170,26 +170,22 @@ export class LongRuns {
     const interrupted_at = this.clock.now();
     const lease_until = new Date(interrupted_at.getTime() + SHUTDOWN_MARGIN_MS);
     // If this write fails, the claims expire at their normal time and count as a crash.
-    await letClaimsEnd(this.collections, jobs, { lease_until, interrupted_at }).catch((error: unknown) =>
+    await expireClaimsAt(this.collections, jobs, { lease_until, interrupted_at }).catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }),
     );
   }
 
   /** Retries failed outcome writes now, without waiting for the retry delay. */
-  hurry(): void {
-    this.outcomes.hurry();
+  retryWritesNow(): void {
+    this.outcomes.retryNow();
   }
 
   /** Call before the connections close. Jobs whose outcome cannot be written now are reclaimed later. */
-  giveUp(): void {
-    this.outcomes.giveUp();
+  stopRetryingWrites(): void {
+    this.outcomes.stopRetrying();
   }
 
-  private prepare(
-    { row: doc, target, calledOff: abortReason, began }: RunningRow,
-    result: RunResult,
-    ms: number,
-  ): PreparedOutcome {
+  private prepare({ doc, target, abortReason, began }: RunningJob, result: RunResult, ms: number): PreparedOutcome {
     const scope = { target: target.name };
     const succeeded = result.kind === 'success' || result.kind === 'completed';
     if (abortReason === 'cancelled' && !succeeded) {

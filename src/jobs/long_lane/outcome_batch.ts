@@ -35,8 +35,8 @@ export class OutcomeBatch {
       const result = await this.writeUntilDone(merge(batch));
       return batch.map(() => result);
     };
-    this.group = new GroupCommit({ write, patience: { clock, ms: WRITE_MAX_WAIT_MS } });
-    this.hookGroup = new GroupCommit({ write, most: 1, patience: { clock, ms: HOOK_MAX_WAIT_MS } });
+    this.group = new GroupCommit({ write, maxWait: { clock, ms: WRITE_MAX_WAIT_MS } });
+    this.hookGroup = new GroupCommit({ write, maxItems: 1, maxWait: { clock, ms: HOOK_MAX_WAIT_MS } });
   }
 
   /** Resolves when the outcome is written, or when retries stop on shutdown. Never rejects. */
@@ -51,14 +51,14 @@ export class OutcomeBatch {
   }
 
   /** Retries failed writes now, without waiting for the retry delay. */
-  hurry(): void {
+  retryNow(): void {
     for (const wake of this.waits) wake();
   }
 
   /** Call on shutdown. If a write still fails, it is not retried, and its job is later reclaimed as after a crash. */
-  giveUp(): void {
+  stopRetrying(): void {
     this.isStopped = true;
-    this.hurry();
+    this.retryNow();
   }
 
   private async writeUntilDone(merged: PreparedOutcome): Promise<'written' | 'locked'> {
@@ -94,7 +94,7 @@ function merge(all: readonly PreparedOutcome[]): PreparedOutcome {
     merged.completed.push(...each.completed);
     merged.delivered.push(...each.delivered);
     merged.operations.push(...each.operations);
-    merged.rows.push(...each.rows);
+    merged.jobs.push(...each.jobs);
     merged.deaths.push(...each.deaths);
     merged.dead.push(...each.dead);
     merged.removed.push(...each.removed);

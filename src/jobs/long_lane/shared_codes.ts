@@ -10,13 +10,13 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { findPlaceHolders } from '../store/long_lane.store.js';
-import type { RunningRow } from './long_run.js';
+import { findSlotHolders } from '../store/long_lane.store.js';
+import type { RunningJob } from './long_run.js';
 
 const MAX_BACKOFF_MS = 500;
 
 @Injectable()
-export class SharedCodes {
+export class ShardedConcurrencyGuard {
   constructor(
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
     @Inject(CLOCK) private readonly clock: Clock,
@@ -24,12 +24,12 @@ export class SharedCodes {
   ) {}
 
   /** Sets `refusal` on each claimed job that must not start. Does nothing unless the cluster is sharded. */
-  async refuseConflicts(claimed: readonly RunningRow[]): Promise<void> {
-    const slots = claimed.flatMap(({ row: doc }) => doc.running_code ?? []);
+  async refuseConflicts(claimed: readonly RunningJob[]): Promise<void> {
+    const slots = claimed.flatMap(({ doc }) => doc.running_code ?? []);
     if (slots.length === 0 || !this.collections.isBehindRouter()) return;
-    const holders = await findPlaceHolders(this.collections, slots);
+    const holders = await findSlotHolders(this.collections, slots);
     for (const running of claimed) {
-      const { running_code, target } = running.row;
+      const { running_code, target } = running.doc;
       if (!holders.some((other) => other.running_code === running_code && other.target !== target)) continue;
       const until = new Date(this.clock.now().getTime() + this.random() * MAX_BACKOFF_MS);
       running.refusal = { kind: 'not_started', until };

@@ -11,29 +11,29 @@ export interface OpenClaim {
   /** True if the jobs have no concurrency slot and were claimed only to check their rate limits. */
   readonly beyond?: boolean;
   /** True once the claim's result is final, so that no more jobs can appear with its token. */
-  answered: boolean;
+  confirmed: boolean;
   /** Monotonic time of the next query for the claim's jobs. */
-  lookAt: number;
+  checkAt: number;
   /** Monotonic time of the final query. It is set by the first query. */
-  lookUntil: number;
+  checkUntil: number;
 }
 
 /** How long after the first check the database may still apply a delayed claim. */
 const MAX_APPLY_DELAY_MS = 30_000;
 
 /** Interval between checks of a claim. Without it, a busy lane would check many times a second. */
-export const LOOK_MS = 1_000;
+export const CLAIM_CHECK_MS = 1_000;
 
 /**
  * Tracks claims that may have acquired jobs which this pod has not started, because the response was lost or the round
  * failed. `Claims` queries those jobs by claim token. It does so repeatedly, because the database may apply a claim
  * after the first query. This class sends no commands.
  */
-export class UnansweredClaims {
+export class UnconfirmedClaims {
   private claims: OpenClaim[] = [];
 
   add(claim: Pick<OpenClaim, 'ids' | 'token' | 'deadline' | 'beyond'>): OpenClaim {
-    const open: OpenClaim = { ...claim, answered: false, lookAt: 0, lookUntil: Infinity };
+    const open: OpenClaim = { ...claim, confirmed: false, checkAt: 0, checkUntil: Infinity };
     this.claims.push(open);
     return open;
   }
@@ -44,15 +44,15 @@ export class UnansweredClaims {
 
   /** Returns the claims that should be checked now. */
   due(now: number): OpenClaim[] {
-    return this.claims.filter(({ lookAt: checkAt }) => checkAt <= now);
+    return this.claims.filter(({ checkAt }) => checkAt <= now);
   }
 
   /** Records that these claims were checked. A check at or after `checkUntil` is the final one. */
-  looked(claims: readonly OpenClaim[], now: number): void {
+  markChecked(claims: readonly OpenClaim[], now: number): void {
     for (const claim of claims) {
-      claim.lookAt = now + LOOK_MS;
-      claim.lookUntil = Math.min(claim.lookUntil, now + MAX_APPLY_DELAY_MS);
-      if (now >= claim.lookUntil) claim.answered = true;
+      claim.checkAt = now + CLAIM_CHECK_MS;
+      claim.checkUntil = Math.min(claim.checkUntil, now + MAX_APPLY_DELAY_MS);
+      if (now >= claim.checkUntil) claim.confirmed = true;
     }
   }
 
@@ -61,7 +61,7 @@ export class UnansweredClaims {
     const handed = new Set(jobs.map(claimId));
     this.claims = this.claims.filter((claim) => {
       claim.ids = claim.ids.filter((_id) => !handed.has(claimId({ _id, claim_token: claim.token })));
-      return claim.ids.length > 0 && !claim.answered;
+      return claim.ids.length > 0 && !claim.confirmed;
     });
   }
 }

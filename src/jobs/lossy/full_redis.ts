@@ -13,15 +13,15 @@ import { JobsEvents } from '../jobs.events.js';
 const FETCH_JOB_SCRIPT = `redis.call('DEL', KEYS[3]) return redis.call('RPOPLPUSH', KEYS[1], KEYS[2])`;
 
 /** Redis counts as recovered after this long without an out-of-memory error. */
-export const QUIET_MS = 60_000;
+export const OOM_RECOVERY_MS = 60_000;
 
 /** `moveToActive` exists in Bull but is missing from its type declarations. */
 type BullQueue = Queue<unknown> & { moveToActive(id: string): Promise<Job<unknown> | undefined> };
 
-export const isFull = (error: unknown): boolean => /^OOM\b|\bOOM command/.test(errorText(error));
+export const isOutOfMemory = (error: unknown): boolean => /^OOM\b|\bOOM command/.test(errorText(error));
 
 @Injectable()
-export class FullRedis {
+export class RedisOomHandler {
   /** Monotonic time of the last out-of-memory error. Undefined while Redis has free memory. */
   private lastOomAt: number | undefined;
 
@@ -34,28 +34,28 @@ export class FullRedis {
    * Records whether a command failed for lack of memory. One success does not mean recovery: at the memory limit, each
    * finished job frees room for just one more.
    */
-  seen(outOfMemory: boolean): void {
+  recordResult(outOfMemory: boolean): void {
     if (!outOfMemory && this.lastOomAt === undefined) return;
     const now = this.clock.monotonic();
     if (outOfMemory) {
       if (this.lastOomAt === undefined) this.events.emit({ type: 'redis_full', state: 'began' });
       this.lastOomAt = now;
-    } else if (now - this.lastOomAt! >= QUIET_MS) {
+    } else if (now - this.lastOomAt! >= OOM_RECOVERY_MS) {
       this.lastOomAt = undefined;
       this.events.emit({ type: 'redis_full', state: 'ended' });
     }
   }
 
-  drain(queue: Queue<unknown>): void {
+  installFetchFallback(queue: Queue<unknown>): void {
     const next = queue.getNextJob.bind(queue);
     queue.getNextJob = async () => {
       try {
         const job = await next();
-        this.seen(false);
+        this.recordResult(false);
         return job;
       } catch (error) {
-        if (!isFull(error)) throw error;
-        this.seen(true);
+        if (!isOutOfMemory(error)) throw error;
+        this.recordResult(true);
         const keys = ['wait', 'active', 'no such key'].map((name) => queue.toKey(name));
         const id: unknown = await queue.client.eval(FETCH_JOB_SCRIPT, keys.length, ...keys);
         if (typeof id !== 'string') throw error; // The queue is empty. Bull polls again in a few seconds.

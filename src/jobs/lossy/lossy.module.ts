@@ -1,7 +1,7 @@
 /** Sets up the Bull queue for lossy (best-effort) jobs. */
 import { BullModule, type BullModuleOptions } from '@nestjs/bull';
 import { Inject, Module } from '@nestjs/common';
-import { FullRedis } from './full_redis.js';
+import { RedisOomHandler } from './full_redis.js';
 import { LossyConnections } from './lossy_connections.js';
 import { LossyDrops } from './lossy_drops.js';
 import { LossyLane } from './lossy_lane.js';
@@ -43,7 +43,7 @@ class LossyConnectionsModule {}
       useFactory: bullOptions,
     }),
   ],
-  providers: [FullRedis, LossyDrops, LossyQueue, LossyProcessor],
+  providers: [RedisOomHandler, LossyDrops, LossyQueue, LossyProcessor],
 })
 export class LossyModule {
   constructor(
@@ -51,6 +51,6 @@ export class LossyModule {
     @Inject(LossyQueue) queue: LossyQueue,
     @Inject(LossyProcessor) processor: LossyProcessor,
   ) {
-    lane.open({ queue, processor });
+    lane.attach({ queue, processor });
   }
 }

@@ -8,17 +8,17 @@ import type { Job as BullJob, Queue } from 'bull';
 import { errorText, SidelaneError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { settlesWithin } from '../../common/async/timeout.js';
-import { JobsEvents, rowRef } from '../jobs.events.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobRunner } from '../runs/job_runner.js';
 import { LazyAbort, RunCalledOff } from '../runs/job_runner.js';
-import { GIVE_UP_MS } from '../pod/shutdown.js';
+import { ABORT_TIMEOUT_MS } from '../pod/shutdown.js';
 import type { RunResult } from '../policy/outcome.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { FullRedis } from './full_redis.js';
-import { LOSSY_QUEUE, targetOf, toRow } from './lossy_job.js';
+import { RedisOomHandler } from './full_redis.js';
+import { LOSSY_QUEUE, targetOf, fromLossyData } from './lossy_job.js';
 import { LossyConnections } from './lossy_connections.js';
 import { LossyDrops } from './lossy_drops.js';
 
@@ -37,7 +37,7 @@ export class LossyProcessor {
     @Inject(JobRunner) private readonly runner: JobRunner,
     @Inject(LossyConnections) private readonly connections: LossyConnections,
     @Inject(LossyDrops) private readonly drops: LossyDrops,
-    @Inject(FullRedis) private readonly oomHandler: FullRedis,
+    @Inject(RedisOomHandler) private readonly oomHandler: RedisOomHandler,
   ) {}
 
   /** Starts processing once Redis is connected. Opens no connection if no target is lossy. */
@@ -51,10 +51,10 @@ export class LossyProcessor {
     if (!this.started) return true;
     // Not awaited: `close` stops Bull's loops immediately, but then waits for Redis, which may be unavailable.
     void this.queue.close(true).catch(() => undefined);
-    this.connections.stopTaking();
+    this.connections.stopFetching();
     if (await settlesWithin(this.clock, graceMs, Promise.all(this.running.keys()))) return true;
     for (const abort of this.running.values()) abort.abort(new RunCalledOff('shutdown', 'the pod is shutting down'));
-    return settlesWithin(this.clock, GIVE_UP_MS, Promise.all(this.running.keys()));
+    return settlesWithin(this.clock, ABORT_TIMEOUT_MS, Promise.all(this.running.keys()));
   }
 
   private startProcessing(): void {
@@ -66,7 +66,7 @@ export class LossyProcessor {
     this.queue.on('failed', (job: BullJob<unknown> | null, error: Error) => {
       if (error.message.startsWith('job stalled')) this.drops.add(targetOf(job?.data) ?? 'unknown', 'stalled');
     });
-    this.oomHandler.drain(this.queue);
+    this.oomHandler.installFetchFallback(this.queue);
     const processing = this.queue.process(this.config.lossy.concurrency, (job) => this.track(job)) as unknown;
     Promise.resolve(processing).catch((error: unknown) => {
       // Emit only the message. The error object may contain the Redis command, including the payload.
@@ -91,7 +91,7 @@ export class LossyProcessor {
     const name = targetOf(job.data);
     const target = name === undefined ? undefined : this.targets.get(name);
     if (!target?.lossy) return this.drop(name ?? 'unknown', name === undefined ? 'malformed' : 'unknown_target');
-    const doc = toRow(target, String(job.id), new Date(job.timestamp), job.data);
+    const doc = fromLossyData(target, String(job.id), new Date(job.timestamp), job.data);
     if (!doc) return this.drop(target.name, 'malformed');
     const startedAt = this.clock.monotonic();
     const result = await this.runner.runLong(withoutCompletion(target), doc, {
@@ -101,7 +101,7 @@ export class LossyProcessor {
     const ms = this.clock.monotonic() - startedAt;
     this.events.emit({
       type: 'run_ended',
-      row: rowRef(doc, 0),
+      row: toJobRef(doc, 0),
       result: result.kind === 'success' ? 'success' : 'dropped',
       ms,
       ...('error' in result && { error: result.error }),

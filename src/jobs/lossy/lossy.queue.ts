@@ -10,12 +10,12 @@ import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShut
 import type { Queue } from 'bull';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { errorText } from '../../common/errors.js';
-import type { RedisLink } from '../../common/redis/redis_link.js';
+import type { RedisConnection } from '../../common/redis/redis_link.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import type { LossyDropReason } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import { FullRedis, isFull } from './full_redis.js';
+import { RedisOomHandler, isOutOfMemory } from './full_redis.js';
 import { LOSSY_QUEUE, type LossyJob } from './lossy_job.js';
 import { LossyConnections } from './lossy_connections.js';
 import { LossyDrops } from './lossy_drops.js';
@@ -39,7 +39,7 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
     @Inject(LossyConnections) private readonly connections: LossyConnections,
     @Inject(LossyDrops) private readonly drops: LossyDrops,
-    @Inject(FullRedis) private readonly oomHandler: FullRedis,
+    @Inject(RedisOomHandler) private readonly oomHandler: RedisOomHandler,
   ) {
     // Errors are already reported through the connection state and each job's result.
     queue.on('error', () => undefined);
@@ -69,7 +69,7 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
     await this.connections.close((reply) => this.settlesInTime(reply));
   }
 
-  private connect(): RedisLink {
+  private connect(): RedisConnection {
     const { main } = this.connections;
     if (!this.hasReadyListener) main.client.on('ready', () => void (this.isUnresponsive = false));
     this.hasReadyListener = true;
@@ -100,17 +100,17 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
   private async send(job: LossyJob, pending: Set<LossyJob>): Promise<void> {
     try {
       const main = this.connect();
-      await main.tried;
+      await main.firstAttempt;
       if (!pending.has(job)) return; // The job already counts as dropped, so it must not be sent.
       if (!main.up) throw main.lastError;
       await this.queue.add(job.data, { attempts: 1, removeOnComplete: true, removeOnFail: true, jobId: job.id });
       this.isUnresponsive = false;
-      this.oomHandler.seen(false);
+      this.oomHandler.recordResult(false);
       pending.delete(job);
     } catch (error) {
       const reason = toDropReason(error);
       if (reason !== 'unreachable') this.isUnresponsive = false; // An error reply shows that Redis responds.
-      if (reason === 'full') this.oomHandler.seen(true);
+      if (reason === 'full') this.oomHandler.recordResult(true);
       if (pending.delete(job)) this.drops.add(job.data.target, reason);
     } finally {
       this.inFlight--;
@@ -124,7 +124,7 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
 }
 
 function toDropReason(error: unknown): LossyDropReason {
-  if (isFull(error)) return 'full';
+  if (isOutOfMemory(error)) return 'full';
   if (/NOAUTH|WRONGPASS|NOPERM|invalid password/i.test(errorText(error))) return 'login';
   return (error as { name?: unknown } | undefined)?.name === 'ReplyError' ? 'refused' : 'unreachable';
 }

@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { ClientSession } from 'mongoose';
-import { afterCommit, hookIsPending, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
+import { afterCommit, isHookPending, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
 import type { LossyJob } from './lossy_job.js';
 import { LossyLane } from './lossy_lane.js';
 
@@ -14,7 +14,7 @@ interface Commit {
 }
 
 @Injectable()
-export class LossyCommits {
+export class LossyTransactionBuffer {
   private readonly commits = new WeakMap<ClientSession, Commit>();
 
   constructor(@Inject(LossyLane) private readonly lane: LossyLane) {}
@@ -23,7 +23,7 @@ export class LossyCommits {
     const existing = this.commits.get(tx.session);
     // The session's buffer may belong to an aborted attempt, whose jobs must never be sent. In that case its commit
     // hook is no longer pending, so start a new buffer.
-    if (existing && hookIsPending(tx, existing.hook)) existing.jobs.push(...jobs);
+    if (existing && isHookPending(tx, existing.hook)) existing.jobs.push(...jobs);
     else this.begin(tx, [...jobs]);
   }
 

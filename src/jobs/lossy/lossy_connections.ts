@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { Redis } from 'ioredis';
-import { forgetSilenceAtClose, RedisLink, SAFE_REDIS } from '../../common/redis/redis_link.js';
+import { clearSocketTimeoutOnClose, RedisConnection, BASE_REDIS_OPTIONS } from '../../common/redis/redis_link.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 
@@ -17,7 +17,7 @@ const NO_EVICTION = 'noeviction';
 
 @Injectable()
 export class LossyConnections {
-  private link: RedisLink | undefined;
+  private link: RedisConnection | undefined;
   private readonly others = new Map<BullConnection, Redis>();
   private readonly waiting: (() => void)[] = [];
   private closed = false;
@@ -29,8 +29,8 @@ export class LossyConnections {
   ) {}
 
   /** The connection used to add jobs. Opened on first use. */
-  get main(): RedisLink {
-    this.link ??= new RedisLink(
+  get main(): RedisConnection {
+    this.link ??= new RedisConnection(
       this.config.redis.url,
       (state, error) => {
         this.events.emit({ type: 'redis_state', use: 'lossy', state, error });
@@ -71,12 +71,12 @@ export class LossyConnections {
     // Bull requires unlimited retries and no ready check on these two connections. The retries cannot send a dropped
     // job late, because jobs are added only through the main connection.
     const client = new Redis(this.config.redis.url, {
-      ...SAFE_REDIS,
+      ...BASE_REDIS_OPTIONS,
       enableReadyCheck: false,
       maxRetriesPerRequest: null,
       ...(type === 'bclient' && { socketTimeout: BLOCKING_SOCKET_TIMEOUT_MS }),
     });
-    forgetSilenceAtClose(client);
+    clearSocketTimeoutOnClose(client);
     client.on('error', () => undefined); // the main connection reports errors
     const connect = client.connect.bind(client);
     client.connect = () => (this.closed || !this.others.has(type) ? Promise.reject(new Error('closed')) : connect());
@@ -85,7 +85,7 @@ export class LossyConnections {
   }
 
   /** Closes the blocking connection, so that no more jobs are fetched. The other connections stay open. */
-  stopTaking(): void {
+  stopFetching(): void {
     this.waiting.length = 0;
     const blocking = this.others.get('bclient');
     this.others.delete('bclient');

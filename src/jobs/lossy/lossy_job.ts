@@ -57,7 +57,7 @@ export function targetOf(data: unknown): string | undefined {
 }
 
 /** Returns undefined if the Redis entry is not a valid Sidelane job. */
-export function toRow(target: RegisteredTarget, id: string, at: Date, raw: unknown): JobDoc | undefined {
+export function fromLossyData(target: RegisteredTarget, id: string, at: Date, raw: unknown): JobDoc | undefined {
   if (!/^[0-9a-f]{24}$/.test(id) || !isLossyData(raw)) return undefined;
   const dedupe_key = raw.dedupe_key ?? id;
   return {

@@ -19,7 +19,7 @@ export class LossyLane implements OnApplicationBootstrap {
   constructor(@Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry) {}
 
   /** Called by `LossyModule` before any target is registered. */
-  open(backend: LossyBackend): void {
+  attach(backend: LossyBackend): void {
     this.backend = backend;
   }
 

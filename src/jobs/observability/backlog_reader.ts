@@ -11,7 +11,7 @@ import { JobLane, JobStatus } from '../jobs.types.js';
 import { PartitionLeaseService } from '../fast_lane/partition_lease.service.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import * as store from '../store/health.store.js';
-import { namesOnRows } from '../store/names.store.js';
+import { findWaitingTargetNames } from '../store/names.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 
 export interface Backlog {
@@ -58,7 +58,10 @@ export class BacklogReader {
 
   private async read(): Promise<void> {
     const now = this.clock.now();
-    const names = await namesOnRows(this.collections, { most: MAX_TARGET_NAMES, likely: this.targets.all() });
+    const names = await findWaitingTargetNames(this.collections, {
+      maxUnexpected: MAX_TARGET_NAMES,
+      likely: this.targets.all(),
+    });
     const states = await store.countStates(this.collections, Object.values(JobStatus), this.config.admin.count_limit);
     const oldestMs = await this.readOldestAges(names, now);
     this.last = { states, oldestMs, readAt: this.clock.monotonic() };

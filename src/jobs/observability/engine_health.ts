@@ -125,7 +125,7 @@ export class EngineHealth {
     this.checkLoops();
     if (now >= this.nextWindowAt) {
       this.nextWindowAt = now + WINDOW_MS;
-      this.eventLoop.turn();
+      this.eventLoop.startWindow();
     }
     const due = now >= this.nextDatabaseCheckAt;
     if (this.shouldCheckMajority(due)) await this.checkMajority();
@@ -151,7 +151,7 @@ export class EngineHealth {
     try {
       // Workers sync their clock with the database on each heartbeat. An enqueue-only pod has none, so sync here.
       if (this.config.workers === 'off') await this.withQueryTimeout(this.clock.sync());
-      const { ownerless, unknown, hasUnconfirmed } = await this.withQueryTimeout(this.ownership.look());
+      const { ownerless, unknown, hasUnconfirmed } = await this.withQueryTimeout(this.ownership.check());
       this.nextDatabaseCheckAt = this.clock.monotonic() + (hasUnconfirmed ? Math.min(RECHECK_MS, check_ms) : check_ms);
       this.updateProblem('database_unreachable', undefined);
       if (this.problems.has('no_majority')) return; // Without a majority, reads return stale heartbeats and leases.

@@ -7,9 +7,9 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
 import { JobsEvents, type JobsEvent } from '../jobs.events.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { add, bucketOf, nothing, type Happened } from '../policy/history.js';
+import { addHistoryCounts, bucketOf, emptyHistoryCounts, type HistoryCounts } from '../policy/history.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { addToHistory, type Minute } from '../store/history.store.js';
+import { addToHistory, type TargetMinuteStats } from '../store/history.store.js';
 
 const MINUTE_MS = 60_000;
 /** The first write comes early, so that the first jobs of a new pod show up quickly. */
@@ -22,7 +22,7 @@ const INTENTIONAL_RESULTS = new Set(['postponed', 'skipped', 'cancelled']);
 export class History {
   readonly loop: RunLoop;
   /** Counters that are not written yet, by minute and then by target. */
-  private minutes = new Map<number, Map<string, Happened>>();
+  private minutes = new Map<number, Map<string, HistoryCounts>>();
   private started = false;
 
   constructor(
@@ -48,9 +48,9 @@ export class History {
   async write(): Promise<void> {
     const minutes = this.minutes;
     this.minutes = new Map();
-    const entries = [...minutes].flatMap(([at, targets]): Minute[] => {
+    const entries = [...minutes].flatMap(([at, targets]): TargetMinuteStats[] => {
       const perTarget = [...targets].map(([target, happened]) => ({ target, at: new Date(at), happened }));
-      const total = perTarget.reduce((sum, { happened }) => add(sum, happened), nothing());
+      const total = perTarget.reduce((sum, { happened }) => addHistoryCounts(sum, happened), emptyHistoryCounts());
       return [...perTarget, { target: '', at: new Date(at), happened: total }];
     });
     if (entries.length > 0) await addToHistory(this.collections, entries);
@@ -86,13 +86,13 @@ export class History {
     }
   }
 
-  private countersFor(target: string): Happened {
+  private countersFor(target: string): HistoryCounts {
     const now = this.clock.now().getTime();
     const minute = now - (now % MINUTE_MS);
     let targets = this.minutes.get(minute);
     if (!targets) this.minutes.set(minute, (targets = new Map()));
     let happened = targets.get(target);
-    if (!happened) targets.set(target, (happened = nothing()));
+    if (!happened) targets.set(target, (happened = emptyHistoryCounts()));
     return happened;
   }
 }

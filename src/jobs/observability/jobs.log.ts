@@ -5,7 +5,7 @@
  */
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { stackOf } from '../../common/errors.js';
-import { say } from '../../common/host_log.js';
+import { safeLog } from '../../common/host_log.js';
 import { JobsEvents, type JobsEvent, type RowRef } from '../jobs.events.js';
 import { logText } from '../policy/log_text.js';
 
@@ -20,13 +20,13 @@ export class JobsLog {
     events.on((event) => {
       // This event fires for every job, so skip the formatting if the line would not be logged.
       if (event.type === 'run_ended' && !('error' in event) && !Logger.isLevelEnabled('log')) return;
-      for (const { level, line } of linesOf(event)) say(level, JSON.stringify(line));
+      for (const { level, line } of toLogLines(event)) safeLog(level, JSON.stringify(line));
     });
   }
 }
 
 /** Returns the log lines for an event. `run_ended` is the only routine per-job event that is logged. */
-export function linesOf(event: JobsEvent): LogLine[] {
+export function toLogLines(event: JobsEvent): LogLine[] {
   switch (event.type) {
     case 'run_ended':
       return runEndedLines(event);

@@ -10,12 +10,12 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { namedTargets, unknownTargets, type NamedTarget } from '../policy/ownership.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import * as store from '../store/health.store.js';
-import { namesOnRows } from '../store/names.store.js';
+import { findWaitingTargetNames } from '../store/names.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { POD, type Pod } from '../pod/pod.js';
 
 /** Returns the names of targets that will get jobs later, such as the targets of enabled schedules. */
-export type NameSource = () => Promise<readonly string[]>;
+export type TargetNameSource = () => Promise<readonly string[]>;
 
 export interface Ownership {
   /** Partitions with due jobs and no live owner. */
@@ -33,7 +33,7 @@ const CONFIRM_MS = 15_000;
 
 @Injectable()
 export class OwnershipCheck {
-  private readonly sources: NameSource[] = [];
+  private readonly sources: TargetNameSource[] = [];
   private readonly ownerless = new FindingTracker<number>();
   private readonly unknown = new FindingTracker<string>();
 
@@ -46,18 +46,22 @@ export class OwnershipCheck {
     @Inject(LaneChange) private readonly laneChange: LaneChange,
   ) {}
 
-  addSource(source: NameSource): void {
+  addSource(source: TargetNameSource): void {
     this.sources.push(source);
   }
 
-  async look(): Promise<Ownership> {
+  async check(): Promise<Ownership> {
     const now = this.clock.now();
     const abandonedBefore = new Date(now.getTime() - 2 * this.config.long_lane.sweep_ms);
     const likely = this.targets.all();
-    const names = await namesOnRows(this.collections, { most: MAX_TARGET_NAMES, likely, abandonedBefore });
+    const names = await findWaitingTargetNames(this.collections, {
+      maxUnexpected: MAX_TARGET_NAMES,
+      likely,
+      abandonedBefore,
+    });
     const upcoming = (await Promise.all(this.sources.map((source) => source()))).flat();
     const unknown = await this.findUnknownTargets([...namedTargets(names), ...upcoming.map((name) => ({ name }))], now);
-    const ownerless = await store.ownerlessPartitions(this.collections, names.fast, now);
+    const ownerless = await store.findUnownedWithDueJobs(this.collections, names.fast, now);
     const at = this.clock.monotonic();
     const confirmed = { ownerless: this.ownerless.confirm(ownerless, at), unknown: this.unknown.confirm(unknown, at) };
     const hasUnconfirmed = confirmed.ownerless.length < ownerless.length || confirmed.unknown.length < unknown.length;
@@ -77,7 +81,7 @@ export class OwnershipCheck {
   }
 
   /** Returns the targets in `names` that this pod or another live pod has registered. */
-  async known(names: readonly string[]): Promise<Set<string>> {
+  async filterRegistered(names: readonly string[]): Promise<Set<string>> {
     if (names.every((name) => this.targets.get(name))) return new Set(names);
     const live = await store.knownTargets(this.collections, this.heartbeatCutoff(this.clock.now()));
     // `live` is undefined if some pod has too many targets to list. Then assume that every target is registered.
@@ -95,7 +99,7 @@ export class OwnershipCheck {
       return target !== undefined && (lane ?? target.lane) === target.lane;
     };
     const notRunHere = named.filter((each) => !runsHere(each));
-    if (notRunHere.some(({ name }) => this.targets.get(name))) this.laneChange.look();
+    if (notRunHere.some(({ name }) => this.targets.get(name))) this.laneChange.wake();
     if (notRunHere.length === 0) return [];
     const known = await store.knownTargets(this.collections, this.heartbeatCutoff(now));
     return known ? unknownTargets(notRunHere, known) : [];

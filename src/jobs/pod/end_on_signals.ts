@@ -11,7 +11,7 @@
  */
 import type { INestApplicationContext } from '@nestjs/common';
 import type { Server, ServerResponse } from 'node:http';
-import { say } from '../../common/host_log.js';
+import { safeLog } from '../../common/host_log.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { SHUTDOWN_MARGIN_MS } from './shutdown.js';
 
@@ -30,9 +30,9 @@ export function endOnSignals(app: INestApplicationContext): void {
     if (isShuttingDown) return;
     isShuttingDown = true;
     const server = findHttpServer(app);
-    if (server) closeWithAnswers(server);
+    if (server) disableKeepAlive(server);
     setTimeout(() => {
-      say('error', `graceful shutdown timed out after ${timeoutMs} ms; exiting now`);
+      safeLog('error', `graceful shutdown timed out after ${timeoutMs} ms; exiting now`);
       process.exit(1);
     }, timeoutMs).unref();
   };
@@ -41,7 +41,7 @@ export function endOnSignals(app: INestApplicationContext): void {
 }
 
 /** Closes each connection after its next response, so that connections that are never idle also close. */
-export function closeWithAnswers(server: Server): void {
+export function disableKeepAlive(server: Server): void {
   server.prependListener('request', (_, response: ServerResponse) => {
     response.setHeader('Connection', 'close');
   });

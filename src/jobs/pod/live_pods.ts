@@ -9,7 +9,7 @@ export class LivePods {
   /** True if an admin is draining this pod: running jobs continue, but no new ones start. */
   quiet = false;
 
-  tell(pods: readonly string[], self: string): void {
+  update(pods: readonly string[], self: string): void {
     const sorted = [...new Set([...pods, self])].sort();
     this.share = { rank: sorted.indexOf(self), count: sorted.length };
   }

@@ -15,7 +15,7 @@ export const POD = Symbol('sidelane.pod');
 /** The pod ids created in this process, which may run several applications. */
 const localPodIds = new Set<string>();
 
-export function thisPod(ids: IdSource): Pod {
+export function createPodIdentity(ids: IdSource): Pod {
   const host = hostname();
   const id = `${host}:${process.pid}:${ids.token().slice(0, 8)}`;
   localPodIds.add(id);
@@ -27,7 +27,7 @@ export function thisPod(ids: IdSource): Pod {
  * from an earlier process, because containers reuse pids. Use this only for messages: two machines can share a
  * hostname.
  */
-export function hasEnded(id: string, { host }: Pod): boolean {
+export function hasPodExited(id: string, { host }: Pod): boolean {
   const pid = Number(/:(\d+):\w+$/.exec(id)?.[1]);
   if (localPodIds.has(id) || !id.startsWith(`${host}:${pid}:`)) return false;
   if (pid === process.pid) return true;

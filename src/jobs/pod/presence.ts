@@ -7,7 +7,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { JobLane } from '../jobs.types.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { DATA_FORMAT } from '../store/jobs.schema.js';
-import { beatHeart, removeWorker, takeNoWork } from '../store/partition_lease.store.js';
+import { writeHeartbeat, removeWorker, clearPodLanes } from '../store/partition_lease.store.js';
 import { POD, type Pod } from './pod.js';
 
 /** A pod with more targets than this stores no target names, because a truncated list would look complete. */
@@ -28,7 +28,7 @@ export class Presence {
   ) {}
 
   /** Writes this pod's record. Returns true if an admin has asked to drain the pod. */
-  async tell(targets: readonly { readonly name: string; readonly lane: JobLane }[], now: Date): Promise<boolean> {
+  async announce(targets: readonly { readonly name: string; readonly lane: JobLane }[], now: Date): Promise<boolean> {
     if (this.hasLeft) return false;
     this.startedAt ??= now;
     const { id: pod_id, host } = this.pod;
@@ -45,7 +45,7 @@ export class Presence {
     };
     // An admin's transaction, possibly from a crashed pod, may have locked the record to change `quiet`. Keep the last
     // known value in that case, because lease renewal must not wait.
-    this.quiet = (await beatHeart(this.collections, record, now)) ?? this.quiet;
+    this.quiet = (await writeHeartbeat(this.collections, record, now)) ?? this.quiet;
     return this.quiet;
   }
 
@@ -53,9 +53,9 @@ export class Presence {
    * Announces at the start of a shutdown that this pod takes no new work. The record stays, because code that cancels a
    * job must know that this pod may still be running it.
    */
-  async stepBack(): Promise<void> {
+  async announceShutdown(): Promise<void> {
     this.lanes = [];
-    await takeNoWork(this.collections, this.pod.id);
+    await clearPodLanes(this.collections, this.pod.id);
   }
 
   /** Deletes this pod's record, and the records of pods that have not been seen for a day. */

@@ -14,10 +14,10 @@ import { deleteExpired, findExpired, trimDead } from '../store/retention.store.j
 import { EngineLoops } from './engine_loops.js';
 
 /** Maximum number of jobs per delete command. */
-export const RETENTION_SLICE = 500;
+export const RETENTION_BATCH_SIZE = 500;
 const PASS_MS = 60_000;
 /** How many dead jobs to keep per schedule. A broken schedule that runs every minute would leave 1,440 a day. */
-export const DEAD_SLOTS = 10;
+export const MAX_DEAD_SLOTS = 10;
 
 @Injectable()
 export class RetentionWorker {
@@ -50,16 +50,16 @@ export class RetentionWorker {
     let deleted = 0;
     while (!this.stopping) {
       const now = this.clock.now();
-      const expired = await findExpired(this.collections, now, RETENTION_SLICE);
+      const expired = await findExpired(this.collections, now, RETENTION_BATCH_SIZE);
       if (expired.length > 0) deleted += await this.delete(expired, now);
-      if (expired.length < RETENTION_SLICE) break;
+      if (expired.length < RETENTION_BATCH_SIZE) break;
     }
     return deleted;
   }
 
   /** Deletes all but the newest `MAX_DEAD_SLOTS` dead jobs of a schedule. */
   async trimSlots(target: string): Promise<void> {
-    const count = await trimDead(this.collections, target, DEAD_SLOTS);
+    const count = await trimDead(this.collections, target, MAX_DEAD_SLOTS);
     if (count > 0) this.events.emit({ type: 'expired', rows: count });
   }
 

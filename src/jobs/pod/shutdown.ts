@@ -6,7 +6,7 @@
 export const SHUTDOWN_MARGIN_MS = 4_000;
 
 /** How long to wait for aborted handlers to stop, and then again for their outcomes to be written. */
-export const GIVE_UP_MS = 1_000;
+export const ABORT_TIMEOUT_MS = 1_000;
 
 /** Timeout of each final database command. A hanging database must not delay the exit; the leases expire anyway. */
-export const LAST_WORD_MS = 500;
+export const FINAL_COMMAND_TIMEOUT_MS = 500;

@@ -10,11 +10,11 @@ import { Inject, Injectable } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { errorText } from '../../common/errors.js';
-import { say } from '../../common/host_log.js';
+import { safeLog } from '../../common/host_log.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { closeWithAnswers } from './end_on_signals.js';
+import { disableKeepAlive } from './end_on_signals.js';
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 
@@ -58,13 +58,16 @@ export class StopOnSignals {
   }
 
   /** Removes the signal listeners after the engine has stopped. */
-  forget(): void {
+  removeListeners(): void {
     for (const signal of SIGNALS) process.off(signal, this.listener);
   }
 
   private onSignal(signal: NodeJS.Signals): void {
     if (this.exitsOnNextSignal) {
-      say('warn', `${signal} received again; exiting now. The next process must wait for this pod's leases to expire`);
+      safeLog(
+        'warn',
+        `${signal} received again; exiting now. The next process must wait for this pod's leases to expire`,
+      );
       process.exit(1);
     }
     if (!this.stopping) void this.shutDown(signal, findAppListeners(signal));
@@ -76,11 +79,11 @@ export class StopOnSignals {
     const requests = ownsExit ? this.closeServer() : undefined;
     const timer = ownsExit ? setTimeout(() => this.enableForcedExit(signal), DUPLICATE_SIGNAL_MS) : undefined;
     await this.stop().catch((error: unknown) =>
-      say('error', `graceful shutdown of the engine failed: ${errorText(error)}`),
+      safeLog('error', `graceful shutdown of the engine failed: ${errorText(error)}`),
     );
     if (requests) await settlesWithin(this.clock, REQUEST_DRAIN_MS, requests);
     clearTimeout(timer);
-    this.forget();
+    this.removeListeners();
     const listening = process.rawListeners(signal);
     // Exit only if no other listener will. Nest removes its listener after closing the application, then raises the
     // signal again.
@@ -91,14 +94,17 @@ export class StopOnSignals {
   private enableForcedExit(signal: NodeJS.Signals): void {
     this.exitsOnNextSignal = true;
     const grace_s = this.config.shutdown_grace_ms / 1_000;
-    say('log', `${signal}: waiting up to ${grace_s} s for running jobs to finish. Send the signal again to exit now`);
+    safeLog(
+      'log',
+      `${signal}: waiting up to ${grace_s} s for running jobs to finish. Send the signal again to exit now`,
+    );
   }
 
   /** Frees the HTTP port immediately, because a file watcher may start the next process before this one exits. */
   private closeServer(): Promise<void> | undefined {
     const server = this.http.httpAdapter?.getHttpServer() as Server | undefined;
     if (!server?.listening) return undefined;
-    closeWithAnswers(server);
+    disableKeepAlive(server);
     server.keepAliveTimeout = 1; // close busy connections as soon as their current request ends
     return new Promise((resolve) => server.close(() => resolve()));
   }

@@ -7,20 +7,20 @@ import type { RunResult } from './outcome.js';
  * becomes due again. An at-most-once job may already have had its effect, so it must not run again. Other results
  * (success, unreachable target, rejected job) are unchanged.
  */
-export function afterCallOff(result: RunResult, mode: DeliveryMode): RunResult {
+export function resultAfterAbort(result: RunResult, mode: DeliveryMode): RunResult {
   if (result.kind !== 'answered' && result.kind !== 'timed_out' && result.kind !== 'unknown') return result;
   if (mode === DeliveryMode.atLeastOnce) return { kind: 'not_started', called: true };
   return result.kind === 'answered' ? { kind: 'unknown', error: result.error, target_up: true } : result;
 }
 
 /** A request that was interrupted by our own abort signal must not count as an outage of the target. */
-export const byOurselves = (result: RunResult): RunResult =>
+export const withoutTargetBlame = (result: RunResult): RunResult =>
   result.kind === 'unknown' && result.broken_off ? { ...result, target_up: true } : result;
 
 /**
  * Returns the result of a handler that finished after its timeout. Success, skip and rejection are kept. Any other
  * result may have been caused by the abort signal, so it counts as a timeout.
  */
-export function afterTimeout(result: RunResult, timedOut: RunResult): RunResult {
+export function resultAfterTimeout(result: RunResult, timedOut: RunResult): RunResult {
   return ['success', 'skipped', 'rejected'].includes(result.kind) ? result : timedOut;
 }

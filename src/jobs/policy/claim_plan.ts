@@ -12,7 +12,7 @@ export interface Candidate {
 
 export interface ClaimLimits {
   /** Free concurrency slots on this pod. */
-  readonly places: number;
+  readonly slots: number;
   /** Free concurrency slots per target on this pod. */
   readonly perTarget: ReadonlyMap<string, number>;
   /** `max_running` of the targets that have one. */
@@ -34,7 +34,7 @@ export interface Share {
  *
  * `jobs` must be sorted with the most urgent first.
  */
-export function ownShare<T extends Candidate>(jobs: readonly T[], slots: number, share: Share): readonly T[] {
+export function selectOwnShare<T extends Candidate>(jobs: readonly T[], slots: number, share: Share): readonly T[] {
   if (share.count === 1) return jobs;
   const isOwn = (job: T): boolean => Number.parseInt(job._id.toHexString().slice(-4), 16) % share.count === share.rank;
   const own = jobs.filter(isOwn);
@@ -49,7 +49,7 @@ export function planClaims<T extends Candidate>(candidates: readonly T[], limits
   const running = new Map(limits.running);
   const chosen: T[] = [];
   for (const job of [...candidates].sort(byUrgency)) {
-    if (chosen.length >= limits.places) break;
+    if (chosen.length >= limits.slots) break;
     const slots = left.get(job.target) ?? 0;
     if (slots <= 0) continue;
     const maxRunning = limits.maxRunning.get(job.target);
@@ -68,7 +68,7 @@ export function planClaims<T extends Candidate>(candidates: readonly T[], limits
  * Returns the jobs that fit under `maxRunning`, in fair order: the group with the fewest running jobs comes first, even
  * if another group has more urgent jobs.
  */
-export function inTurn<T extends Candidate>(
+export function orderFairly<T extends Candidate>(
   candidates: readonly T[],
   running: ReadonlyMap<string, number>,
   maxRunning: number,
@@ -106,7 +106,7 @@ const OF_TARGET = `${SEPARATOR}key of `;
 export const groupOfKey = (target: string, key: string): string => `${key}${OF_TARGET}${target}`;
 
 /** Returns a job's concurrency group: its key if the target has `running_per: 'key'`, otherwise its code. */
-export const groupIn = (
+export const concurrencyGroupOf = (
   target: { readonly name: string; readonly running_per?: 'code' | 'key' | undefined } | undefined,
   { code, key = '' }: { readonly code: string; readonly key?: string | undefined },
 ): string => (target?.running_per === 'key' ? groupOfKey(target.name, key) : code);
@@ -118,15 +118,18 @@ export function keysOf(target: string, groups: Iterable<string>): string[] {
 }
 
 /** Returns the concurrency group of a slot name, by removing the slot number. */
-export const groupOfPlace = (slot: string): string => {
+export const groupOfSlot = (slot: string): string => {
   const end = slot.lastIndexOf(SEPARATOR);
   return end >= 0 && /^\d+$/.test(slot.slice(end + 1)) ? slot.slice(0, end) : slot;
 };
 
 /** Names a concurrency slot: `<code>` for the first slot and `<code>\0<n>` for slot n. */
-export const placeOf = (code: string, slot: number): string => (slot === 1 ? code : `${code}${SEPARATOR}${slot}`);
+export const concurrencySlotName = (code: string, slot: number): string =>
+  slot === 1 ? code : `${code}${SEPARATOR}${slot}`;
 
 /** Returns the names of a code's free concurrency slots, lowest first. */
-export function freePlaces(code: string, maxRunning: number, taken: ReadonlySet<string>): string[] {
-  return Array.from({ length: maxRunning }, (_, index) => placeOf(code, index + 1)).filter((slot) => !taken.has(slot));
+export function listFreeSlots(code: string, maxRunning: number, taken: ReadonlySet<string>): string[] {
+  return Array.from({ length: maxRunning }, (_, index) => concurrencySlotName(code, index + 1)).filter(
+    (slot) => !taken.has(slot),
+  );
 }

@@ -12,12 +12,12 @@ export type TakeoverVerdict =
 export const SUSPECT_CRASHES = 2;
 
 /** After this many pods crashed in a job's `on_end` hook, the job is finalized without calling the hook. */
-export const MOST_ON_END_TRIES = 3;
+export const MAX_ON_END_TRIES = 3;
 
 export const TAKEN_OVER = 'in flight when its partition was taken over';
 
 /** Fast lane: decides on a job that a takeover found in an in-flight marker of the partition's previous owner. */
-export function judgeTakeover(mode: DeliveryMode, crashes: number, maxCrashes: number): TakeoverVerdict {
+export function decideAfterTakeover(mode: DeliveryMode, crashes: number, maxCrashes: number): TakeoverVerdict {
   const counted = crashes + 1;
   // The job may have been sent before the crash, so an at-most-once job must not be sent again.
   if (mode === DeliveryMode.atMostOnce) return { do: 'dead', crashes: counted, reason: TAKEN_OVER };
@@ -42,14 +42,14 @@ interface LastRun {
 }
 
 /** Returns a verdict if the claim expired because its pod shut down during this run. That does not count as a crash. */
-export function judgeStopped({ crashes, started_at, interrupted_at }: LastRun): ReclaimVerdict | undefined {
+export function decideAfterShutdown({ crashes, started_at, interrupted_at }: LastRun): ReclaimVerdict | undefined {
   // An `interrupted_at` before `started_at` belongs to an earlier run.
   if (!started_at || !interrupted_at || interrupted_at <= started_at) return undefined;
   return { do: 'count', crashes, reason: 'its pod stopped while it ran' };
 }
 
 /** Long lane: decides on a job whose claim expired. */
-export function judgeExpired(mode: DeliveryMode, crashes: number, maxCrashes: number): ReclaimVerdict {
+export function decideAfterExpiry(mode: DeliveryMode, crashes: number, maxCrashes: number): ReclaimVerdict {
   const counted = crashes + 1;
   // The handler may have done its work before the crash, so an at-most-once job must not run again.
   if (mode === DeliveryMode.atMostOnce) return { do: 'dead', crashes: counted, reason: LEASE_EXPIRED };

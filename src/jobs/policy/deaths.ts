@@ -1,15 +1,15 @@
 /** Classifies why a job became DEAD, and groups dead jobs that have the same cause. */
 import { hash } from 'node:crypto';
-import { cutText, errorText } from '../../common/errors.js';
+import { truncateText, errorText } from '../../common/errors.js';
 
 /** The target or the handler refused the job. It had no effect, so a retry cannot cause a duplicate. */
 export const REFUSED = ['answered', 'rejected'] as const;
 
 /** Crash recovery marked the job DEAD, because the pod that ran it stopped renewing its lease. */
-export const JUDGED = ['taken_over', 'lease_expired'] as const;
+export const CRASH_CLASSES = ['taken_over', 'lease_expired'] as const;
 
 /** The outcome of the last run is unknown, so a retry may repeat its effect, such as a payment. */
-export const MAY_HAVE_ARRIVED = ['unknown', 'timed_out', ...JUDGED] as const;
+export const MAY_HAVE_ARRIVED = ['unknown', 'timed_out', ...CRASH_CLASSES] as const;
 
 export const DEATH_CLASSES = [...REFUSED, ...MAY_HAVE_ARRIVED] as const;
 export type DeathClass = (typeof DEATH_CLASSES)[number];
@@ -28,16 +28,16 @@ export function deathOf(
   deathClass: string,
   error: unknown,
 ): Death {
-  const kind = errorKind(error);
+  const kind = normalizeErrorText(error);
   return {
     class: deathClass as DeathClass,
     error: kind,
-    group: `${groupsOf(target)}${digest(JSON.stringify([code, deathClass, kind]))}`,
+    group: `${deathGroupPrefix(target)}${digest(JSON.stringify([code, deathClass, kind]))}`,
   };
 }
 
 /** The prefix of all group ids of a target, which keeps them adjacent in the index. */
-export const groupsOf = (target: string): string => `${digest(target)}.`;
+export const deathGroupPrefix = (target: string): string => `${digest(target)}.`;
 
 const digest = (text: string): string => hash('md5', text, 'base64url').slice(0, 12);
 
@@ -48,10 +48,10 @@ const MAX_OUTPUT_CHARS = 200;
  * Replaces numbers and ids with `#`, so that jobs with the same problem get the same text. It is idempotent, so an
  * admin can search by either `last_error` or the normalized text.
  */
-export function errorKind(error: unknown): string {
+export function normalizeErrorText(error: unknown): string {
   const text = errorText(error).replaceAll('\0', '').slice(0, MAX_INPUT_CHARS);
   const folded = text.replace(UUID, '#').replace(/\w+/g, (word) => (/\d/.test(word) ? '#' : word));
-  return cutText(folded, MAX_OUTPUT_CHARS);
+  return truncateText(folded, MAX_OUTPUT_CHARS);
 }
 
 const UUID = /\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/gi;

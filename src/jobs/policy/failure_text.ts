@@ -1,5 +1,5 @@
 /** Truncates error messages before they are stored, so that an outcome is never too large to write. */
-import { cutText, errorText } from '../../common/errors.js';
+import { truncateText, errorText } from '../../common/errors.js';
 
 export const LAST_ERROR_CHARS = 2000;
 const HISTORY_ERROR_CHARS = 500;
@@ -7,4 +7,5 @@ const HISTORY_ERROR_CHARS = 500;
 export const lastErrorText = (error: unknown): string => toStoredText(error, LAST_ERROR_CHARS);
 export const historyErrorText = (error: unknown): string => toStoredText(error, HISTORY_ERROR_CHARS);
 
-const toStoredText = (error: unknown, chars: number): string => cutText(errorText(error).replaceAll('\0', ''), chars);
+const toStoredText = (error: unknown, chars: number): string =>
+  truncateText(errorText(error).replaceAll('\0', ''), chars);

@@ -5,7 +5,7 @@ export const HISTORY_BOUNDS_MS = [
   10, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000, 1_800_000, 3_600_000,
 ];
 
-export interface Happened {
+export interface HistoryCounts {
   enqueued: number;
   succeeded: number;
   /** Number of failed runs per kind of outcome. */
@@ -18,7 +18,7 @@ export interface Happened {
 
 const emptyBuckets = (): number[] => Array.from({ length: HISTORY_BOUNDS_MS.length + 1 }, () => 0);
 
-export const nothing = (): Happened => ({
+export const emptyHistoryCounts = (): HistoryCounts => ({
   enqueued: 0,
   succeeded: 0,
   failed: {},
@@ -32,7 +32,7 @@ export function bucketOf(ms: number): number {
   return found < 0 ? HISTORY_BOUNDS_MS.length : found;
 }
 
-export function add(sum: Happened, more: Happened): Happened {
+export function addHistoryCounts(sum: HistoryCounts, more: HistoryCounts): HistoryCounts {
   sum.enqueued += more.enqueued;
   sum.succeeded += more.succeeded;
   sum.dead += more.dead;

@@ -25,7 +25,7 @@ export const SKIPPED: Ended = { state: 'removed', why: 'skipped' };
 export const RETRIED: Ended = { state: 'waiting', why: 'retried' };
 
 /** Pass the job as it is stored after it became DEAD. */
-export const deathOf = ({ death }: { readonly death?: { readonly class: string } }): Ended => ({
+export const endOfDeadJob = ({ death }: { readonly death?: { readonly class: string } }): Ended => ({
   state: 'dead',
   why: WHY_DEAD[death?.class as DeathClass],
 });

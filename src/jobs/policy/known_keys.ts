@@ -7,19 +7,19 @@
 /** The check is skipped after this many enqueues without a duplicate, so at most one transaction in 50 is retried. */
 const SKIP_CHECK_AFTER = 50;
 
-export class KnownKeys {
+export class DedupePrecheck {
   private readonly cleanStreaks = new Map<string, number>();
 
-  expected(targets: ReadonlySet<string>): boolean {
+  isNeeded(targets: ReadonlySet<string>): boolean {
     for (const target of targets) if ((this.cleanStreaks.get(target) ?? 0) < SKIP_CHECK_AFTER) return true;
     return false;
   }
 
-  met(targets: ReadonlySet<string>): void {
+  recordDuplicate(targets: ReadonlySet<string>): void {
     for (const target of targets) this.cleanStreaks.set(target, 0);
   }
 
-  metNone(targets: ReadonlySet<string>): void {
+  recordNoDuplicate(targets: ReadonlySet<string>): void {
     for (const target of targets) this.cleanStreaks.set(target, (this.cleanStreaks.get(target) ?? 0) + 1);
   }
 }

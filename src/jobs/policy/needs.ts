@@ -7,7 +7,7 @@ interface Count {
   readonly at_least: boolean;
 }
 
-export type Matter =
+export type Issue =
   /** Dead jobs, which are not retried automatically. `error` is their most frequent error. */
   | {
       kind: 'dead_jobs';
@@ -67,7 +67,10 @@ interface ClusterState {
 /**
  * Returns the partitions that no live pod is going to take over. `ownerless` lists those with due jobs and no owner.
  */
-export function leftAlone(ownerless: readonly number[], { partitions, live, now }: ClusterState): number[] {
+export function findUnservedPartitions(
+  ownerless: readonly number[],
+  { partitions, live, now }: ClusterState,
+): number[] {
   const allDraining = live.every(({ quiet }) => quiet);
   const isUnserved = (lease_until: Date | null): boolean =>
     allDraining || (lease_until !== null && now.getTime() - lease_until.getTime() > MAX_TAKEOVER_MS);
@@ -83,7 +86,7 @@ export function leftAlone(ownerless: readonly number[], { partitions, live, now 
 export const couldRunSince = (oldest_due_at: Date, resumed: Date = oldest_due_at): Date =>
   resumed > oldest_due_at ? resumed : oldest_due_at;
 
-export function needsPerson(issue: Matter, now: Date): boolean {
+export function needsAttention(issue: Issue, now: Date): boolean {
   const lastsFor = (ms: number, since: Date): boolean => now.getTime() - since.getTime() >= ms;
   switch (issue.kind) {
     case 'target_down': {
@@ -106,7 +109,7 @@ export function needsPerson(issue: Matter, now: Date): boolean {
 }
 
 /** Issue kinds, ordered from most to least harmful if ignored. */
-const URGENCY: readonly Matter['kind'][] = [
+const URGENCY: readonly Issue['kind'][] = [
   'no_pods',
   'unserved',
   'dead_jobs',
@@ -122,10 +125,10 @@ const URGENCY: readonly Matter['kind'][] = [
 ];
 
 /** Splits issues into those that need attention and those that the engine handles, each with the most urgent first. */
-export function sortOut(issues: readonly Matter[], now: Date): { needs: Matter[]; handled: Matter[] } {
+export function triageIssues(issues: readonly Issue[], now: Date): { needs: Issue[]; handled: Issue[] } {
   const sorted = [...issues].sort((a, b) => URGENCY.indexOf(a.kind) - URGENCY.indexOf(b.kind));
   return {
-    needs: sorted.filter((issue) => needsPerson(issue, now)),
-    handled: sorted.filter((issue) => !needsPerson(issue, now)),
+    needs: sorted.filter((issue) => needsAttention(issue, now)),
+    handled: sorted.filter((issue) => !needsAttention(issue, now)),
   };
 }

@@ -5,7 +5,7 @@
  * one rule guarantees per-key order: run a key's jobs up to the first one that is not due. That job (the head) blocks
  * the later ones (its followers).
  */
-export interface OrderedRow {
+export interface OrderedJob {
   readonly order_key: string;
   readonly next_run_at: Date;
   readonly crashes: number;
@@ -24,7 +24,7 @@ export interface PagePlan<T> {
   readonly held: readonly HeldKey<T>[];
 }
 
-export function planPage<T extends OrderedRow>(page: readonly T[], now: Date, full: boolean): PagePlan<T> {
+export function planPage<T extends OrderedJob>(page: readonly T[], now: Date, full: boolean): PagePlan<T> {
   const sequences: T[][] = [];
   const held: HeldKey<T>[] = [];
   for (let start = 0; start < page.length;) {
@@ -45,13 +45,13 @@ export function planPage<T extends OrderedRow>(page: readonly T[], now: Date, fu
   return { sequences, held };
 }
 
-interface SortableJob extends OrderedRow {
+interface SortableJob extends OrderedJob {
   readonly _id: { toHexString(): string };
   readonly version: number;
 }
 
 /** Inserts jobs that block their key into the page, at their position in the sort order. */
-export function withHolders<T extends SortableJob>(page: readonly T[], blockers: readonly T[]): T[] {
+export function insertBlockers<T extends SortableJob>(page: readonly T[], blockers: readonly T[]): T[] {
   const jobs = [...page];
   for (const blocker of blockers) {
     const first = jobs.findIndex(({ order_key }) => order_key === blocker.order_key);
@@ -73,7 +73,7 @@ const HOUR_MS = 3_600_000;
  * deterministic, so a retry or skip can compute it to find and release the blocked jobs. The recheck is needed because
  * no event reports that a target no longer has `after_dead: 'block'`.
  */
-export function nextLook({ _id }: { readonly _id: { getTimestamp(): Date } }, now: Date): Date {
+export function nextBlockedKeyCheck({ _id }: { readonly _id: { getTimestamp(): Date } }, now: Date): Date {
   const createdAt = _id.getTimestamp().getTime();
   return new Date(createdAt + (Math.floor((now.getTime() - createdAt) / HOUR_MS) + 1) * HOUR_MS);
 }
@@ -89,7 +89,7 @@ export interface BatchLimits {
  * Takes the next batch from the sequences and returns the remainder as `rest`. A job for which `isSuspect` is true runs
  * alone, so that its failure or crash is not counted against other jobs.
  */
-export function takeBatch<T extends OrderedRow>(
+export function takeBatch<T extends OrderedJob>(
   sequences: readonly (readonly T[])[],
   limits: BatchLimits,
   isSuspect: (job: T) => boolean,

@@ -39,7 +39,7 @@ export type RunResult =
 export const wasCalled = (result: RunResult): boolean =>
   result.kind === 'not_started' ? result.called === true : result.kind !== 'too_late';
 
-export type RowDecision =
+export type JobDecision =
   | { readonly do: 'complete' }
   | { readonly do: 'retry'; readonly attempts: number; readonly next_run_at: Date; readonly error: unknown }
   | { readonly do: 'dead'; readonly attempts: number; readonly error: unknown }
@@ -183,14 +183,14 @@ export function classifyInBatch(
   return classifyError(error, job.mode);
 }
 
-export function decideRow(
+export function decideOutcome(
   job: { readonly attempts: number },
   result: RunResult,
   rules: OutcomeRules,
   now: Date,
   /** Returns a random number in [0, 1). */
   random: () => number,
-): RowDecision {
+): JobDecision {
   switch (result.kind) {
     case 'success':
     case 'skipped':
@@ -234,7 +234,7 @@ function retryOrMarkDead(
   rules: OutcomeRules,
   now: Date,
   random: () => number,
-): RowDecision {
+): JobDecision {
   if (attempts >= rules.max_attempts) return { do: 'dead', attempts, error };
   const policy = retryAfter(error) ?? rules.retry;
   const next_run_at = new Date(now.getTime() + retryDelayMs(attempts, policy, random()));
@@ -242,7 +242,7 @@ function retryOrMarkDead(
 }
 
 /** Also sets `run_at`, as if the job had been enqueued for that time, so that the engine never makes it due earlier. */
-const postponedTo = (run_at: Date): RowDecision => ({ do: 'postpone', next_run_at: run_at, run_at });
+const postponedTo = (run_at: Date): JobDecision => ({ do: 'postpone', next_run_at: run_at, run_at });
 
 /**
  * Returns whether a result shows that the target is up or down, or `silent` if it shows neither. For example, a

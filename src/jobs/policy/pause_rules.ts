@@ -2,7 +2,7 @@
 
 export type Gate = 'open' | 'closed' | 'probe';
 
-export interface Rest {
+export interface ProbeTimes {
   /** The earliest time for the next probe. `Infinity` for an admin pause. */
   readonly probe_at: number;
   /** When the current probe permit expires. 0 if no pod holds the permit. */
@@ -13,12 +13,12 @@ export interface Rest {
  * Returns whether the target's jobs may start: all (`open`), none (`closed`), or one on the pod with the permit
  * (`probe`).
  */
-export function gateOf(pause: Rest | undefined, now: number): Gate {
+export function gateOf(pause: ProbeTimes | undefined, now: number): Gate {
   if (!pause) return 'open';
   return now >= nextProbeAt(pause) ? 'probe' : 'closed';
 }
 
-export function nextProbeAt({ probe_at, probe_until }: Rest): number {
+export function nextProbeAt({ probe_at, probe_until }: ProbeTimes): number {
   return Math.max(probe_at, probe_until);
 }
 
@@ -28,7 +28,7 @@ const MAX_RETRY_AFTER_MS = 3_600_000;
 /**
  * Returns how long to pause a target that is down. `retry_after_ms` comes from a handler's error and may be invalid.
  */
-export function restMs(probe_ms: number, retry_after_ms: unknown): number {
+export function pauseDurationMs(probe_ms: number, retry_after_ms: unknown): number {
   const requestedMs = typeof retry_after_ms === 'number' && retry_after_ms > 0 ? retry_after_ms : 0;
   return Math.max(probe_ms, Math.min(Math.ceil(requestedMs), MAX_RETRY_AFTER_MS));
 }
@@ -43,34 +43,32 @@ export function permitMs({ probe_ms, send_ms }: { probe_ms: number; send_ms: num
 
 /** Limits the concurrency of a target that has just recovered, because its full backlog could overload it again. */
 export interface Ramp {
-  readonly places: number;
+  readonly slots: number;
   /** Number of responses since `slots` last grew. */
-  readonly answers: number;
+  readonly responses: number;
   /** When `slots` last grew. */
   readonly since: number;
 }
 
 export function startRamp(now: number): Ramp {
-  return { places: 1, answers: 0, since: now };
+  return { slots: 1, responses: 0, since: now };
 }
 
 /** Doubles the slots after one response per slot. */
-export function rampAfterAnswer(ramp: Ramp, now: number): Ramp {
-  const responses = ramp.answers + 1;
-  return responses < ramp.places
-    ? { ...ramp, answers: responses }
-    : { places: ramp.places * 2, answers: 0, since: now };
+export function rampAfterResponse(ramp: Ramp, now: number): Ramp {
+  const responses = ramp.responses + 1;
+  return responses < ramp.slots ? { ...ramp, responses } : { slots: ramp.slots * 2, responses: 0, since: now };
 }
 
 /** Also doubles the slots after each period without a new pause, because jobs may be slow or there may be none. */
 export function rampAfterTime(ramp: Ramp, now: number, period_ms: number): Ramp {
   const periods = Math.floor((now - ramp.since) / period_ms);
   if (periods < 1) return ramp;
-  return { places: ramp.places * 2 ** Math.min(periods, 30), answers: 0, since: ramp.since + periods * period_ms };
+  return { slots: ramp.slots * 2 ** Math.min(periods, 30), responses: 0, since: ramp.since + periods * period_ms };
 }
 
 /** Returns the batch size that keeps all concurrent batches of the target within `slots` jobs in total. */
-export function rowsAtOnce(slots: number, target: { concurrency: number; max_in_flight: number }): number {
+export function rampBatchSize(slots: number, target: { concurrency: number; max_in_flight: number }): number {
   return Math.min(target.max_in_flight, Math.max(1, Math.floor(slots / target.concurrency)));
 }
 

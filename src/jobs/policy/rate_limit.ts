@@ -130,7 +130,7 @@ export function rateKeyOf({ key }: RateLimit, job: Job): string {
 /**
  * Returns the name under which a target's tickets are stored. Scopes get a "$" prefix, which no target name can have.
  */
-export function ticketsOf(target: { readonly name: string; readonly rate_limit?: RateLimit | undefined }): string {
+export function ticketScopeOf(target: { readonly name: string; readonly rate_limit?: RateLimit | undefined }): string {
   const scope = target.rate_limit?.scope;
   return scope === undefined ? target.name : `$${scope}`;
 }
@@ -141,7 +141,7 @@ export function hasTicket({ per, window_ms }: RateLimit, { ticket_at }: { ticket
 }
 
 /** Returns a validation error message, or `undefined` if the rate limit is valid. */
-export function rateLimitFault(raw: RateLimit): string | undefined {
+export function validateRateLimit(raw: RateLimit): string | undefined {
   if (typeof raw !== 'object' || raw === null) return 'expected {key, limit, window_ms}';
   const { key, limit, window_ms, scope, per = 'try', ...rest } = raw;
   const unknown = Object.keys(rest)[0];

@@ -64,7 +64,7 @@ export function retryAfter(error: unknown): DelaysPolicy | undefined {
 }
 
 /** Returns a validation error message, or `undefined` if the policy is valid. */
-export function retryPolicyFault(policy: RetryPolicy): string | undefined {
+export function validateRetryPolicy(policy: RetryPolicy): string | undefined {
   const isDelayOrZero = (value: unknown): boolean => value === 0 || isDelay(value);
   if ('base_ms' in policy) {
     if (!isDelayOrZero(policy.base_ms) || policy.base_ms < 1)

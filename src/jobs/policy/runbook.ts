@@ -1,11 +1,11 @@
 /**
  * Maps each problem to its section in docs/operations.md. The console and `npx sidelane doctor` link to these sections.
  */
-import type { Matter } from './needs.js';
+import type { Issue } from './needs.js';
 
 /** All problems that have a runbook section: those shown in the console and those that only `doctor` detects. */
-export type Trouble =
-  | Matter['kind']
+export type RunbookTopic =
+  | Issue['kind']
   | 'stuck_key'
   | 'no_replica_set'
   | 'collection_taken'
@@ -25,7 +25,7 @@ export type Trouble =
 const DEPLOY = 'rolling-deploy-with-new-targets-or-schedules';
 const BOOT = 'what-the-boot-may-say';
 
-export const SECTIONS: Readonly<Record<Trouble, string>> = {
+export const SECTIONS: Readonly<Record<RunbookTopic, string>> = {
   dead_jobs: 'dead-rows',
   schedule_failed: 'schedule-that-does-not-run',
   schedule_orphaned: 'schedule-that-does-not-run',

@@ -11,11 +11,11 @@ import { Inject, Injectable } from '@nestjs/common';
 import { isDatabaseFailure } from '../../common/error_origin.js';
 import { ClaimLostError, CommitUnknownError, SidelaneError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { comesOfDatabaseAway } from '../../common/mongo/unavailable.js';
+import { isCausedByUnavailableDatabase } from '../../common/mongo/unavailable.js';
 import { ambientTx, outsideTransaction, type Tx } from '../../common/transactions/transaction.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
-import { finishIn } from '../store/outcome.store.js';
+import { finishInTransaction } from '../store/outcome.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
 const RETRY_DELAY_MS = 1_000;
@@ -58,7 +58,7 @@ export class Completion {
     const finish = async ({ session }: Tx): Promise<void> => {
       const now = this.clock.now();
       const keep = target.keep_done_ms === undefined ? undefined : { now, keep_done_ms: target.keep_done_ms };
-      if ((await finishIn(session, this.collections, job, keep)) === 'written') return;
+      if ((await finishInTransaction(session, this.collections, job, keep)) === 'written') return;
       throw new ClaimLostError(
         `ctx.complete failed: this run no longer owns job ${job._id.toHexString()}, so nothing was written`,
       );
@@ -89,7 +89,7 @@ export class Completion {
         if (error instanceof ClaimLostError && unknownCommit) throw unknownCommit;
         if (error instanceof CommitUnknownError) unknownCommit = error;
         const shouldRetry =
-          isDatabaseFailure(error) || (comesOfDatabaseAway(error) && ++workFailures < MAX_WORK_FAILURES);
+          isDatabaseFailure(error) || (isCausedByUnavailableDatabase(error) && ++workFailures < MAX_WORK_FAILURES);
         if (!shouldRetry) throw error;
         run.onWork(false);
         if (!run.isOver()) await new Promise<void>((resolve) => void this.clock.after(RETRY_DELAY_MS, resolve));

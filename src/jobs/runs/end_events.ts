@@ -6,11 +6,11 @@ import type { JobsEvent } from '../jobs.events.js';
 import { JobStatus } from '../jobs.types.js';
 import type { JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
-import { findEnds } from '../store/outcome.store.js';
+import { readFinalStates } from '../store/outcome.store.js';
 
 /** A job that is about to become DEAD, with `at` as its `closed_at`. */
-export interface Death {
-  readonly row: JobDoc;
+export interface PendingDeath {
+  readonly job: JobDoc;
   readonly at: Date;
   readonly event: JobsEvent;
 }
@@ -18,17 +18,17 @@ export interface Death {
 /**
  * Returns the events of the jobs that became DEAD. Skips the query if the first write matched every job (`allMatched`).
  */
-export async function deathsToTell(
+export async function confirmDeadEvents(
   collections: JobsCollections,
-  deaths: readonly Death[],
+  deaths: readonly PendingDeath[],
   allMatched: boolean,
 ): Promise<JobsEvent[]> {
   if (allMatched || deaths.length === 0) return deaths.map(({ event }) => event);
-  const ends = await findEnds(
+  const ends = await readFinalStates(
     collections,
-    deaths.map(({ row: job }) => job),
+    deaths.map(({ job }) => job),
   );
-  const isDead = ({ row: job, at }: Death): boolean => {
+  const isDead = ({ job, at }: PendingDeath): boolean => {
     const end = ends.get(job._id.toHexString());
     return end?.status === JobStatus.dead && end.closed_at?.getTime() === at.getTime();
   };

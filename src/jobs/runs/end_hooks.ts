@@ -2,7 +2,7 @@
 import { isDatabaseFailure } from '../../common/error_origin.js';
 import { fieldOf, RowLockedError } from '../../common/errors.js';
 import type { Clock } from '../../common/ports/clock.js';
-import { comesOfDatabaseAway } from '../../common/mongo/unavailable.js';
+import { isCausedByUnavailableDatabase } from '../../common/mongo/unavailable.js';
 import type { Tx } from '../../common/transactions/transaction.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import { isTransient } from '../../common/mongo/write_errors.js';
@@ -34,7 +34,7 @@ class OnEndFailed extends Error {
 
 /** The calls and time that one job's hook has used, across all attempts of the transaction. */
 interface HookCall {
-  readonly row: JobDoc;
+  readonly job: JobDoc;
   calls: number;
   ms: number;
   failed?: { readonly error: unknown };
@@ -60,18 +60,16 @@ export class EndHooks {
   }
 
   failed(): { job: JobDoc; error: unknown }[] {
-    return [...this.callsByJob.values()].flatMap(({ row: job, failed }) =>
-      failed ? [{ job, error: failed.error }] : [],
-    );
+    return [...this.callsByJob.values()].flatMap(({ job, failed }) => (failed ? [{ job, error: failed.error }] : []));
   }
 
   /** Calls each job's hook. Throws `OnEndFailed`, or a transient error that makes the driver retry the transaction. */
-  async tell(jobs: readonly JobDoc[], ended: Ended, tx: Tx): Promise<void> {
+  async callAll(jobs: readonly JobDoc[], ended: Ended, tx: Tx): Promise<void> {
     const began = this.clock.monotonic();
     for (const job of jobs) {
       if (!this.targets.get(job.target)?.on_end) continue;
       const id = job._id.toHexString();
-      const call: HookCall = this.callsByJob.get(id) ?? { row: job, calls: 0, ms: 0 };
+      const call: HookCall = this.callsByJob.get(id) ?? { job, calls: 0, ms: 0 };
       this.callsByJob.set(id, call);
       if (call.failed) continue;
       // The server aborts a transaction after a minute. This error makes a bulk action retry with fewer jobs instead.
@@ -82,7 +80,7 @@ export class EndHooks {
   }
 
   private async call(call: HookCall, ended: Ended, tx: Tx): Promise<void> {
-    const { row: job } = call;
+    const { job } = call;
     if (call.calls >= MAX_HOOK_CALLS) {
       throw new OnEndFailed(call, new Error(`the transaction of on_end was aborted ${call.calls} times`));
     }
@@ -103,20 +101,20 @@ export class EndHooks {
     if (!finished) throw new OnEndFailed(call, new Error(`on_end did not finish within ${this.timeout_ms} ms`));
     // The hook swallowed an error that aborted the transaction, so it counts as failed. If that error was a write
     // conflict, `inTransaction` throws the conflict instead and the driver retries.
-    if (tx.doomedBy) throw new OnEndFailed(call, tx.doomedBy.error);
+    if (tx.failure) throw new OnEndFailed(call, tx.failure.error);
   }
 
   /**
    * Returns true if the transaction should be retried: with the same hook after a connection error in it, or without a
    * hook that failed. Returns false if no hook caused the error.
    */
-  mayGoOn(error: unknown): boolean {
+  shouldRetry(error: unknown): boolean {
     if (isDatabaseFailure(error)) return false;
     if (error instanceof OnEndFailed) {
       const { call, cause } = error;
       // The broken connection may lead to our database or to a service that the hook calls. A retry shows which: if our
       // database is down, the write before the hook fails, and that is not an `OnEndFailed`.
-      const canRetry = comesOfDatabaseAway(cause) && call.calls < MAX_HOOK_CALLS && call.ms < this.timeout_ms;
+      const canRetry = isCausedByUnavailableDatabase(cause) && call.calls < MAX_HOOK_CALLS && call.ms < this.timeout_ms;
       if (!canRetry) call.failed = { error: cause };
       return true;
     }

@@ -14,11 +14,11 @@ import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import type { ForeignTx, Tx } from '../../common/transactions/transaction.js';
-import { JobsEvents, rowRef } from '../jobs.events.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { POD, type Pod } from '../pod/pod.js';
-import { MOST_ON_END_TRIES, type ReclaimVerdict, type TakeoverVerdict } from '../policy/crashes.js';
-import { deathOf, toJobEnd, type Ended } from '../policy/job_end.js';
+import { MAX_ON_END_TRIES, type ReclaimVerdict, type TakeoverVerdict } from '../policy/crashes.js';
+import { endOfDeadJob, toJobEnd, type Ended } from '../policy/job_end.js';
 import {
   HOST_COLLECTIONS,
   JOBS_COLLECTIONS,
@@ -26,15 +26,15 @@ import {
   type JobsCollections,
 } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
-import { readWhole, writeOneOutcome, writeOutcomeIn, writeOutcomes } from '../store/outcome.store.js';
-import { onEndTryOperation, onEndTryTakenBack, type DeleteOne, type UpdateOne } from '../store/outcome_update.js';
+import { readFullJobs, writeOneOutcome, writeOutcomeIn, writeOutcomes } from '../store/outcome.store.js';
+import { onEndTryOperation, undoOnEndTryOperation, type DeleteOne, type UpdateOne } from '../store/outcome_update.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { EndHooks } from './end_hooks.js';
 import { toJob } from './job_runner.js';
 
 /** A job of a crashed pod, and what recovery decided to do with it. */
-export interface JudgedRow {
-  readonly row: JobDoc;
+export interface RecoveredJob {
+  readonly job: JobDoc;
   readonly verdict: TakeoverVerdict | ReclaimVerdict;
   /** Builds the update that applies the verdict, from the job's current state. */
   operation(job: JobDoc): UpdateOne;
@@ -42,7 +42,7 @@ export interface JudgedRow {
 
 /** A job of a crashed pod that is about to be finalized. */
 interface AbandonedJob {
-  readonly row: JobDoc;
+  readonly job: JobDoc;
   /** The crash count to store before calling `on_end`, in case the hook crashes this process. */
   readonly crashes: number;
   operation(job: JobDoc): UpdateOne | DeleteOne;
@@ -51,17 +51,17 @@ interface AbandonedJob {
 }
 
 /** Lets the code in a transaction call `on_end` for the jobs that it changes. */
-export interface Hearing {
+export interface OnEndCaller {
   /**
    * Reads the full documents of the jobs that have a hook. Call it before changing them. Sends no query if none has
    * one.
    */
   read(jobs: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]>;
-  tell(jobs: readonly JobDoc[], ended: Ended): Promise<void>;
+  callHooks(jobs: readonly JobDoc[], ended: Ended): Promise<void>;
 }
 
 @Injectable()
-export class EndedRows {
+export class JobFinalizer {
   /**
    * Ids of jobs for which this pod has recorded an `on_end` attempt. The pod is alive, so that attempt was not a crash.
    */
@@ -78,7 +78,7 @@ export class EndedRows {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  isHeard({ target }: Pick<JobDoc, 'target'>): boolean {
+  hasOnEndHook({ target }: Pick<JobDoc, 'target'>): boolean {
     return this.targets.get(target)?.on_end !== undefined;
   }
 
@@ -86,22 +86,23 @@ export class EndedRows {
    * Writes all verdicts in one command, except for jobs that become DEAD and have a hook. Returns how many jobs
    * matched.
    */
-  async writeJudged(recovered: readonly JudgedRow[]): Promise<number> {
-    const hooked = recovered.filter(({ row: job, verdict }) => verdict.do === 'dead' && this.isHeard(job));
-    const rest = recovered.filter((each) => !hooked.includes(each)).map(({ row: job, operation }) => operation(job));
+  async writeVerdicts(recovered: readonly RecoveredJob[]): Promise<number> {
+    const hooked = recovered.filter(({ job, verdict }) => verdict.do === 'dead' && this.hasOnEndHook(job));
+    const rest = recovered.filter((each) => !hooked.includes(each)).map(({ job, operation }) => operation(job));
     let matched = rest.length === 0 ? 0 : await writeOutcomes(this.collections, rest);
-    for (const { verdict, ...each } of hooked) if (await this.endLeft({ ...each, crashes: verdict.crashes })) matched++;
+    for (const { verdict, ...each } of hooked)
+      if (await this.finalizeAbandoned({ ...each, crashes: verdict.crashes })) matched++;
     return matched;
   }
 
   /** Finalizes a job of a crashed pod. Returns false if another writer changed the job first. */
-  async endLeft({ row: job, crashes, operation, ended }: AbandonedJob): Promise<boolean> {
-    if (!this.isHeard(job)) return (await writeOutcomes(this.collections, [operation(job)])) === 1;
+  async finalizeAbandoned({ job, crashes, operation, ended }: AbandonedJob): Promise<boolean> {
+    if (!this.hasOnEndHook(job)) return (await writeOutcomes(this.collections, [operation(job)])) === 1;
     const id = job._id.toHexString();
     const tries = job.on_end_tries ?? 0;
-    if (tries >= MOST_ON_END_TRIES && !this.tried.has(id)) {
+    if (tries >= MAX_ON_END_TRIES && !this.tried.has(id)) {
       const error = new Error(`skipped on_end for this job because ${tries} pods crashed while calling it`);
-      this.events.emit({ type: 'on_end_failed', row: rowRef(job), error });
+      this.events.emit({ type: 'on_end_failed', row: toJobRef(job), error });
       return (await writeOutcomes(this.collections, [operation(job)])) === 1;
     }
     const counted = this.tried.has(id); // if true, `on_end_tries` already includes this pod's attempt
@@ -124,13 +125,13 @@ export class EndedRows {
     if (!found) return false;
     this.tried.add(id);
     try {
-      const isEnded = await this.end(found, operation(found), ended);
+      const isEnded = await this.finalize(found, operation(found), ended);
       this.tried.delete(id);
       return isEnded;
     } catch (error) {
       // The database failed and this pod did not crash, so undo the recorded attempt. Otherwise such failures on
       // several pods would look like a hook that crashes them.
-      const undone = await writeOutcomes(this.collections, [onEndTryTakenBack(found, tries)]).catch(() => 0);
+      const undone = await writeOutcomes(this.collections, [undoOnEndTryOperation(found, tries)]).catch(() => 0);
       if (undone === 1 && !counted) this.tried.delete(id);
       throw error;
     }
@@ -140,11 +141,11 @@ export class EndedRows {
    * Finalizes one job, in a transaction with its `on_end` hook if it has one. Omit `ended` if the job becomes DEAD.
    * Returns false if another writer changed the job first.
    */
-  async end(job: JobDoc, operation: UpdateOne | DeleteOne, ended?: Ended): Promise<boolean> {
-    if (!this.isHeard(job)) return (await writeOutcomes(this.collections, [operation])) === 1;
-    return this.inTransaction(async (tx, { tell: callHooks }) => {
+  async finalize(job: JobDoc, operation: UpdateOne | DeleteOne, ended?: Ended): Promise<boolean> {
+    if (!this.hasOnEndHook(job)) return (await writeOutcomes(this.collections, [operation])) === 1;
+    return this.inTransaction(async (tx, { callHooks }) => {
       const found = await writeOutcomeIn({ session: tx.session }, this.host, operation);
-      if (found) await callHooks([found], ended ?? deathOf(found));
+      if (found) await callHooks([found], ended ?? endOfDeadJob(found));
       return found !== undefined;
     });
   }
@@ -153,7 +154,7 @@ export class EndedRows {
    * Runs `work` in a transaction. If a hook fails, retries without that hook, so a broken hook cannot block its job.
    */
   async inTransaction<T>(
-    work: (tx: Tx, onEnd: Hearing) => Promise<T>,
+    work: (tx: Tx, onEnd: OnEndCaller) => Promise<T>,
     options?: { readonly conflicts_ms: number },
   ): Promise<T> {
     const hooks = new EndHooks(this.clock, this.targets, this.host.isBehindRouter());
@@ -163,14 +164,14 @@ export class EndedRows {
           hooks.begin();
           return work(tx, {
             read: (jobs) => this.read(tx, jobs),
-            tell: (jobs, ended) => hooks.tell(jobs, ended, tx),
+            callHooks: (jobs, ended) => hooks.callAll(jobs, ended, tx),
           });
         }, options);
         for (const { job, error } of hooks.failed())
-          this.events.emit({ type: 'on_end_failed', row: rowRef(job), error });
+          this.events.emit({ type: 'on_end_failed', row: toJobRef(job), error });
         return result;
       } catch (error) {
-        if (!hooks.mayGoOn(error)) throw error;
+        if (!hooks.shouldRetry(error)) throw error;
       }
     }
   }
@@ -178,15 +179,15 @@ export class EndedRows {
   /**
    * Calls the hooks in the caller's transaction. A failing hook fails that transaction, so no partial change commits.
    */
-  async tellWithin(caller: Tx | ForeignTx, jobs: readonly JobDoc[], ended: Ended): Promise<void> {
-    for (const job of jobs.filter((each) => this.isHeard(each))) {
+  async callHooksIn(caller: Tx | ForeignTx, jobs: readonly JobDoc[], ended: Ended): Promise<void> {
+    for (const job of jobs.filter((each) => this.hasOnEndHook(each))) {
       const hook = this.targets.get(job.target)!;
       await this.host.within(caller, async (tx) => hook.on_end!(toJob(job), toJobEnd(ended, job), tx));
     }
   }
 
   private async read(tx: Tx, jobs: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]> {
-    const withHook = jobs.filter((job) => this.isHeard(job));
-    return withHook.length === 0 ? [] : readWhole(tx.session, this.host, withHook.map(({ _id }) => _id)); // prettier-ignore
+    const withHook = jobs.filter((job) => this.hasOnEndHook(job));
+    return withHook.length === 0 ? [] : readFullJobs(tx.session, this.host, withHook.map(({ _id }) => _id)); // prettier-ignore
   }
 }

@@ -7,11 +7,11 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { SidelaneError } from '../../common/errors.js';
 import { outsideTransaction } from '../../common/transactions/transaction.js';
-import { JobsEvents, rowRef } from '../jobs.events.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { DeliveryMode, Job, JobContext } from '../jobs.types.js';
 import { inRunSpan } from './job_traces.js';
-import { afterCallOff, afterTimeout, byOurselves } from '../policy/called_off.js';
+import { resultAfterAbort, resultAfterTimeout, withoutTargetBlame } from '../policy/called_off.js';
 import { classifyError, classifyInBatch, targetVerdict, type RunResult } from '../policy/outcome.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
@@ -80,7 +80,7 @@ export class JobRunner {
   }
 
   /** Aborts all running fast-lane handlers on shutdown. */
-  callOffShort(message: string): void {
+  abortFastLane(message: string): void {
     for (const abort of this.fastLaneAborts) abort.abort(new RunCalledOff('shutdown', message));
   }
 
@@ -182,7 +182,7 @@ export class JobRunner {
         const result = run.timedOut?.(error) ?? classifyError(error, target.delivery_mode);
         if (!run.holdsSlot) return end(result);
         timeoutResult = result;
-        this.events.emit({ type: 'run_over_time', row: rowRef(doc), ms: target.timeout_ms });
+        this.events.emit({ type: 'run_over_time', row: toJobRef(doc), ms: target.timeout_ms });
       });
       const end = (result: RunResult): void => {
         this.fastLaneAborts.delete(abort);
@@ -192,12 +192,12 @@ export class JobRunner {
         if (completed) resolve({ kind: 'completed' });
         // The handler was blocked on the engine's own write, so treat this as an aborted run, not as a handler failure.
         else if (isAwaitingDatabase)
-          resolve(afterCallOff({ kind: 'answered', error: completionTimeoutError() }, target.delivery_mode));
+          resolve(resultAfterAbort({ kind: 'answered', error: completionTimeoutError() }, target.delivery_mode));
         else resolve(adjustForAbort(abort.reason, result, target.delivery_mode));
       };
       const onHandlerSettled = (result: () => RunResult): void => {
         crashPoint('before_answer');
-        end(timeoutResult ? afterTimeout(result(), timeoutResult) : result());
+        end(timeoutResult ? resultAfterTimeout(result(), timeoutResult) : result());
       };
       const awaitHandler = (work: Promise<unknown>): void =>
         void work.then(
@@ -245,7 +245,7 @@ const withTraceparent = (job: Job, traceparent: string | undefined): Job =>
  */
 function adjustForAbort(reason: unknown, result: RunResult, mode: DeliveryMode): RunResult {
   if (!(reason instanceof RunCalledOff)) return result;
-  return reason.why === 'cancelled' ? byOurselves(result) : afterCallOff(byOurselves(result), mode);
+  return reason.why === 'cancelled' ? withoutTargetBlame(result) : resultAfterAbort(withoutTargetBlame(result), mode);
 }
 
 const succeed = (): RunResult => ({ kind: 'success' });

@@ -25,7 +25,7 @@ export interface TraceIds {
   readonly traceparent?: string | undefined;
 }
 
-export interface TracedRow extends TraceIds {
+export interface TracedJob extends TraceIds {
   readonly code: string;
   readonly attempts: number;
 }
@@ -86,7 +86,7 @@ async function tracedEnqueue<T>(
  */
 export function inRunSpan<T extends { readonly kind: string }>(
   target: string,
-  jobs: readonly TracedRow[],
+  jobs: readonly TracedJob[],
   work: (traceparent: string | undefined) => Promise<T>,
 ): Promise<T> {
   return isTracing() ? tracedRun(target, jobs, work) : work(undefined);
@@ -94,7 +94,7 @@ export function inRunSpan<T extends { readonly kind: string }>(
 
 async function tracedRun<T extends { readonly kind: string }>(
   target: string,
-  jobs: readonly TracedRow[],
+  jobs: readonly TracedJob[],
   work: (traceparent: string | undefined) => Promise<T>,
 ): Promise<T> {
   const origins = jobs.flatMap((job) => fromTraceparent(job.traceparent) ?? []);

@@ -14,23 +14,23 @@ import { crashPoint } from '../../common/ports/crash_points.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
 import { GroupCommit } from '../../common/async/group_commit.js';
 import type { LockWait } from '../../common/mongo/store_writer.js';
-import { JobsEvents, rowRef, type JobsEvent } from '../jobs.events.js';
+import { JobsEvents, toJobRef, type JobsEvent } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
-import { decideRow, rulesFor, type RowDecision, type RunResult } from '../policy/outcome.js';
+import { decideOutcome, rulesFor, type JobDecision, type RunResult } from '../policy/outcome.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { releaseFollowers, type KeyRef } from '../store/followers.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { claimId, findCancelRequests } from '../store/long_lane.store.js';
-import { deleteFinished, findEnds, writeOutcomes } from '../store/outcome.store.js';
+import { deleteFinished, readFinalStates, writeOutcomes } from '../store/outcome.store.js';
 import {
-  cancelledRemoval,
+  deleteCancelledOperation,
   correctionOperation,
   doneOperation,
   failureOperation,
   postponeOperation,
-  removal,
-  stampOperations,
+  deleteOperation,
+  requeueOperations,
   type DeleteOne,
   type Operation,
   type RunRecord,
@@ -38,10 +38,10 @@ import {
 } from '../store/outcome_update.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { CANCELLED, TOO_LATE, type Ended } from '../policy/job_end.js';
-import { EndedRows } from './ended_rows.js';
+import { JobFinalizer } from './ended_rows.js';
 import type { RunResults } from './job_runner.js';
 import { POD, type Pod } from '../pod/pod.js';
-import { deathsToTell, type Death } from './end_events.js';
+import { confirmDeadEvents, type PendingDeath } from './end_events.js';
 
 /** The target of an outcome and, in the fast lane, its partition. */
 export interface OutcomeScope {
@@ -62,11 +62,11 @@ export interface PreparedOutcome {
   delivered: Delivered[];
   operations: Operation[];
   /** The jobs that `operations` update. */
-  rows: JobDoc[];
+  jobs: JobDoc[];
   /** The jobs that `operations` mark DEAD. Their events are emitted only after that is confirmed. */
-  deaths: Death[];
+  deaths: PendingDeath[];
   /** Jobs that become DEAD in a separate transaction, together with their target's `on_end` hook. */
-  dead: (Death & { operation: UpdateOne })[];
+  dead: (PendingDeath & { operation: UpdateOne })[];
   /** Jobs that were cancelled or missed their `start_before`. Each is deleted and reported separately. */
   removed: Removal[];
   release: KeyRef[];
@@ -77,30 +77,30 @@ export interface PreparedOutcome {
 
 /** A successful job, with the token of the in-flight marker or claim under which it ran. */
 interface Delivered {
-  readonly row: JobDoc;
+  readonly job: JobDoc;
   readonly token: string;
   readonly keep_done_ms: number | undefined;
 }
 
 interface Removal {
-  readonly row: JobDoc;
+  readonly job: JobDoc;
   readonly operation: DeleteOne;
   readonly ended: Ended;
   readonly event: JobsEvent;
 }
 
 const cancelled = (job: JobDoc): Removal => ({
-  row: job,
-  operation: cancelledRemoval(job),
+  job,
+  operation: deleteCancelledOperation(job),
   ended: CANCELLED,
-  event: { type: 'cancelled', row: rowRef(job) },
+  event: { type: 'cancelled', row: toJobRef(job) },
 });
 
 const tooLate = (job: JobDoc): Removal => ({
-  row: job,
-  operation: removal(job),
+  job,
+  operation: deleteOperation(job),
   ended: TOO_LATE,
-  event: { type: 'too_late', row: rowRef(job) },
+  event: { type: 'too_late', row: toJobRef(job) },
 });
 
 /** Maximum number of batches combined into one delete command (about 1,000 jobs). */
@@ -129,7 +129,7 @@ export class JobOutcome {
     @Inject(RANDOM) private readonly random: Random,
     @Inject(POD) private readonly pod: Pod,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(EndedRows) private readonly ended: EndedRows,
+    @Inject(JobFinalizer) private readonly ended: JobFinalizer,
   ) {}
 
   /**
@@ -152,7 +152,7 @@ export class JobOutcome {
     const prepared = emptyOutcome(scope);
     const unsent: JobDoc[] = [];
     const decide = (job: JobDoc, result: RunResult, random: Random): void => {
-      const decision = decideRow(job, result, rulesFor(target, job.code), now, random);
+      const decision = decideOutcome(job, result, rulesFor(target, job.code), now, random);
       const ended = buildRunEvents(job, result, decision, { now, ms });
       if (decision.do === 'stamp') unsent.push(job);
       else this.addWrite(prepared, target, { job, result, decision }, { token, now, ms, class: result.kind, began });
@@ -169,8 +169,8 @@ export class JobOutcome {
       }
     }
     if (unsent.length > 0) {
-      prepared.operations.push(...stampOperations(unsent, token, began ? now : undefined));
-      prepared.rows.push(...unsent);
+      prepared.operations.push(...requeueOperations(unsent, token, began ? now : undefined));
+      prepared.jobs.push(...unsent);
     }
     return prepared;
   }
@@ -178,7 +178,7 @@ export class JobOutcome {
   /** Prepares the deletion of a cancelled job, even if its handler failed. Omit `ms` if the handler never started. */
   prepareRemoval(scope: OutcomeScope, job: JobDoc, ms?: number): PreparedOutcome {
     const events: JobsEvent[] =
-      ms === undefined ? [] : [{ type: 'run_ended', row: rowRef(job), result: 'cancelled', ms }];
+      ms === undefined ? [] : [{ type: 'run_ended', row: toJobRef(job), result: 'cancelled', ms }];
     return { ...emptyOutcome(scope), removed: [cancelled(job)], events };
   }
 
@@ -208,21 +208,21 @@ export class JobOutcome {
     }
     if (prepared.operations.length > 0) {
       const matched = await writeOutcomes(this.collections, prepared.operations, lockWait);
-      if (matched < prepared.rows.length) allMatched = false;
-      await this.checkWriteResult(prepared, prepared.rows, prepared.deaths, { matched, isRetry });
+      if (matched < prepared.jobs.length) allMatched = false;
+      await this.checkWriteResult(prepared, prepared.jobs, prepared.deaths, { matched, isRetry });
       prepared.operations = [];
     }
     if (!allMatched) await this.correctFalseDeaths(prepared, lockWait);
     crashPoint('after_outcome'); // later jobs of the same keys are not released yet
     while (prepared.dead.length > 0) {
       const death = prepared.dead[0]!;
-      const matched = (await this.ended.end(death.row, death.operation)) ? 1 : 0;
-      await this.checkWriteResult(prepared, [death.row], [death], { matched, isRetry });
+      const matched = (await this.ended.finalize(death.job, death.operation)) ? 1 : 0;
+      await this.checkWriteResult(prepared, [death.job], [death], { matched, isRetry });
       prepared.dead.shift();
     }
     while (prepared.removed.length > 0) {
-      const { row: job, operation, ended, event } = prepared.removed[0]!;
-      if (await this.ended.end(job, operation, ended)) prepared.events.push(event);
+      const { job, operation, ended, event } = prepared.removed[0]!;
+      if (await this.ended.finalize(job, operation, ended)) prepared.events.push(event);
       else if (!isRetry) this.countLost(prepared.scope, [job], 0);
       prepared.removed.shift();
     }
@@ -237,12 +237,12 @@ export class JobOutcome {
   private async checkWriteResult(
     prepared: PreparedOutcome,
     jobs: readonly JobDoc[],
-    deaths: readonly Death[],
+    deaths: readonly PendingDeath[],
     { matched, isRetry }: { matched: number; isRetry: boolean },
   ): Promise<void> {
     const allMatched = !isRetry && matched === jobs.length;
     const cancelledJobs = allMatched ? [] : await this.findCancelled(jobs);
-    prepared.events.push(...(await deathsToTell(this.collections, deaths, allMatched)));
+    prepared.events.push(...(await confirmDeadEvents(this.collections, deaths, allMatched)));
     prepared.removed.push(...cancelledJobs.map(cancelled));
     if (!isRetry) this.countLost(prepared.scope, jobs, matched + cancelledJobs.length);
   }
@@ -257,15 +257,15 @@ export class JobOutcome {
   /** Completes successful jobs that another pod's crash recovery marked DEAD because it did not know their outcome. */
   private async correctFalseDeaths({ delivered, release }: PreparedOutcome, wait: LockWait): Promise<void> {
     if (delivered.length === 0) return;
-    const ends = await findEnds(this.collections, delivered.map(({ row: job }) => job)); // prettier-ignore
-    for (const { row: job, token, keep_done_ms } of delivered) {
+    const ends = await readFinalStates(this.collections, delivered.map(({ job }) => job)); // prettier-ignore
+    for (const { job, token, keep_done_ms } of delivered) {
       if (ends.get(job._id.toHexString())?.status !== JobStatus.dead) continue;
       // Write one job at a time. An admin may retry a job concurrently, and only corrected jobs may emit the event.
       const keep = keep_done_ms === undefined ? undefined : { now: this.clock.now(), keep_done_ms };
       const corrected = await writeOutcomes(this.collections, [correctionOperation(job, token, keep)], wait);
       if (corrected === 0) continue;
       if (job.lane === JobLane.fast) release.push(job); // the dead job may have blocked its key
-      this.events.emit({ type: 'delivered_after_all', row: rowRef(job) });
+      this.events.emit({ type: 'delivered_after_all', row: toJobRef(job) });
     }
   }
 
@@ -284,12 +284,12 @@ export class JobOutcome {
   private addWrite(
     prepared: PreparedOutcome,
     target: RegisteredTarget,
-    { job, result, decision }: { job: JobDoc; result: RunResult; decision: Exclude<RowDecision, { do: 'stamp' }> },
+    { job, result, decision }: { job: JobDoc; result: RunResult; decision: Exclude<JobDecision, { do: 'stamp' }> },
     run: Parameters<JobOutcome['runRecord']>[1] & { began: boolean },
   ): void {
     const write = (operations: readonly Operation[]): void => {
       prepared.operations.push(...operations);
-      prepared.rows.push(job);
+      prepared.jobs.push(job);
     };
     switch (decision.do) {
       case 'nothing':
@@ -304,14 +304,14 @@ export class JobOutcome {
         if (keep_done_ms === undefined) prepared.completed.push(job);
         else write([doneOperation(job, run.now, keep_done_ms)]);
         const token = job.lane === JobLane.long ? job.claim_token : run.token;
-        if (token && !on_end) prepared.delivered.push({ row: job, token, keep_done_ms });
+        if (token && !on_end) prepared.delivered.push({ job, token, keep_done_ms });
         return;
       }
       case 'retry':
         return write([failureOperation(job, decision, this.runRecord(target, run))]);
       case 'dead': {
         const operation = failureOperation(job, decision, this.runRecord(target, run));
-        const death: Death = { row: job, at: run.now, event: buildDeadEvent(job, result, decision) };
+        const death: PendingDeath = { job, at: run.now, event: buildDeadEvent(job, result, decision) };
         if (target.on_end) {
           prepared.dead.push({ ...death, operation });
           return;
@@ -347,8 +347,8 @@ export class JobOutcome {
   /** If a combined delete fails, every batch in it gets the error and retries separately. */
   private createDeleteGroup(): GroupCommit<readonly JobDoc[], DeleteResult> {
     return new GroupCommit({
-      most: MAX_BATCHES_PER_DELETE,
-      patience: { clock: this.clock, ms: DELETE_MAX_WAIT_MS },
+      maxItems: MAX_BATCHES_PER_DELETE,
+      maxWait: { clock: this.clock, ms: DELETE_MAX_WAIT_MS },
       write: async (batches) => {
         const jobs = batches.flat();
         const lost = jobs.length - (await deleteFinished(this.collections, jobs));
@@ -363,7 +363,7 @@ export class JobOutcome {
     if (count <= 0) return;
     if (partition !== undefined) return this.events.emit({ type: 'outcome_lost', target, partition, count });
     // A bulk write does not report which jobs matched, so the lost job is known only if there was just one.
-    const lost = jobs.length === 1 ? jobs.map((job) => rowRef(job)) : [];
+    const lost = jobs.length === 1 ? jobs.map((job) => toJobRef(job)) : [];
     this.events.emit({ type: 'claim_lost', count, target, where: 'outcome', rows: lost });
   }
 }
@@ -374,7 +374,7 @@ export function emptyOutcome(scope: OutcomeScope): PreparedOutcome {
     completed: [],
     delivered: [],
     operations: [],
-    rows: [],
+    jobs: [],
     deaths: [],
     dead: [],
     removed: [],
@@ -385,7 +385,7 @@ export function emptyOutcome(scope: OutcomeScope): PreparedOutcome {
 }
 
 /** Returns true if this fast-lane job may have delayed later jobs of its key, which can now become due. */
-function releasesFollowers(job: JobDoc, decision: RowDecision): boolean {
+function releasesFollowers(job: JobDoc, decision: JobDecision): boolean {
   if (job.lane !== JobLane.fast) return false;
   return decision.do === 'dead' || (['complete', 'nothing', 'remove'].includes(decision.do) && job.attempts > 0);
 }
@@ -393,20 +393,20 @@ function releasesFollowers(job: JobDoc, decision: RowDecision): boolean {
 function buildRunEvents(
   job: JobDoc,
   result: RunResult,
-  decision: RowDecision,
+  decision: JobDecision,
   { now, ms }: { now: Date; ms: number },
 ): JobsEvent[] {
   if (result.kind === 'not_started' || result.kind === 'too_late') return [];
   const failure = 'error' in result ? { error: result.error } : {};
   const waited_ms = Math.max(0, now.getTime() - ms - job.next_run_at.getTime());
-  const ended = rowRef(job, attemptsAfter(job, decision));
+  const ended = toJobRef(job, attemptsAfter(job, decision));
   return [{ type: 'run_ended', row: ended, result: result.kind, ms, waited_ms, ...failure }];
 }
 
-function buildDeadEvent(job: JobDoc, result: RunResult, decision: RowDecision): JobsEvent {
+function buildDeadEvent(job: JobDoc, result: RunResult, decision: JobDecision): JobsEvent {
   const reason = 'error' in result ? errorText(result.error) : result.kind;
-  return { type: 'dead', row: rowRef(job, attemptsAfter(job, decision)), reason };
+  return { type: 'dead', row: toJobRef(job, attemptsAfter(job, decision)), reason };
 }
 
-const attemptsAfter = (job: JobDoc, decision: RowDecision): number =>
+const attemptsAfter = (job: JobDoc, decision: JobDecision): number =>
   'attempts' in decision ? decision.attempts : job.attempts;

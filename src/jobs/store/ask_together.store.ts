@@ -4,10 +4,10 @@ import type { JobsCollections } from './collections.js';
 
 export type Stage = Readonly<Record<string, unknown>>;
 /** Must have a `$limit`, and a `$sort` that matches an index. An index hint would apply to the first pipeline only. */
-export type Question = readonly Stage[];
+export type Subquery = readonly Stage[];
 
 /** Subqueries per command. Each takes about 0.25 ms. */
-export const MOST_QUESTIONS = 100;
+export const MAX_SUBQUERIES = 100;
 /** Documents that one command may examine, so that counting a backlog does not slow down the workers. */
 const MAX_DOCS = 10_001;
 
@@ -15,9 +15,9 @@ const MAX_DOCS = 10_001;
  * Returns the results of all subqueries in no particular order. To identify its results, a subquery must project a
  * label. `maxDocs` limits the documents that one command may examine.
  */
-export async function askTogether<Doc extends object>(
+export async function runCombinedQuery<Doc extends object>(
   { jobs }: JobsCollections,
-  subqueries: readonly Question[],
+  subqueries: readonly Subquery[],
   maxDocs = MAX_DOCS,
 ): Promise<Doc[]> {
   const found = await mapLimit(packIntoCommands(subqueries, maxDocs), async ([first, ...others]) => {
@@ -27,12 +27,12 @@ export async function askTogether<Doc extends object>(
   return found.flat();
 }
 
-function packIntoCommands(subqueries: readonly Question[], maxDocs: number): Question[][] {
-  const packs: Question[][] = [];
+function packIntoCommands(subqueries: readonly Subquery[], maxDocs: number): Subquery[][] {
+  const packs: Subquery[][] = [];
   let docCount = 0;
   for (const subquery of subqueries) {
     const pack = packs.at(-1);
-    const fits = pack && pack.length < MOST_QUESTIONS && docCount + limitOf(subquery) <= maxDocs;
+    const fits = pack && pack.length < MAX_SUBQUERIES && docCount + limitOf(subquery) <= maxDocs;
     docCount = fits ? docCount + limitOf(subquery) : limitOf(subquery);
     if (fits) pack.push(subquery);
     else packs.push([subquery]);
@@ -40,5 +40,5 @@ function packIntoCommands(subqueries: readonly Question[], maxDocs: number): Que
   return packs;
 }
 
-const limitOf = (subquery: Question): number =>
+const limitOf = (subquery: Subquery): number =>
   subquery.reduce((docCount, { $limit }) => ($limit === undefined ? docCount : Number($limit)), 0);

@@ -6,7 +6,7 @@ import { oneBatch } from '../../common/mongo/one_batch.js';
 import { mongo, type ClientSession, type Types } from 'mongoose';
 import { historyErrorText } from '../policy/failure_text.js';
 import type { HostCollections, JobsCollections } from './collections.js';
-import { within } from './job_filter.store.js';
+import { timeRangeFilter } from './job_filter.store.js';
 import type { AuditDoc, AuditedJob } from './jobs.schema.js';
 
 export async function insertAudit(session: ClientSession, { audit }: HostCollections, entry: AuditDoc): Promise<void> {
@@ -30,7 +30,7 @@ export function auditedJob({ key, last_error, start_before, ...job }: AuditedJob
 }
 
 /** Maximum number of jobs listed in the audit entry of a bulk action. */
-export const MOST_AUDITED_JOBS = 100;
+export const MAX_AUDITED_JOBS = 100;
 
 export interface AuditFilter {
   readonly subject?: string | undefined;
@@ -61,7 +61,7 @@ function conditionsOf(
   before: Types.ObjectId | undefined,
 ): mongo.Filter<AuditDoc> {
   const equal = Object.entries({ subject, actor, action }).filter(([, value]) => value !== undefined);
-  const at = within(from, to);
+  const at = timeRangeFilter(from, to);
   const others = { ...(at && { at }), ...(before && { _id: { $lt: before } }) };
   return { ...Object.fromEntries(equal.map(([name, value]) => [name, { $eq: value }])), ...others };
 }
@@ -105,7 +105,7 @@ export async function addToAudit(
   { audit }: HostCollections,
   { _id, count, jobs = [], ...fields }: AuditDoc,
 ): Promise<void> {
-  const named = { jobs: { $each: jobs, $slice: MOST_AUDITED_JOBS } };
+  const named = { jobs: { $each: jobs, $slice: MAX_AUDITED_JOBS } };
   await audit.updateOne({ _id }, { $setOnInsert: fields, $inc: { count }, $push: named }, { session, upsert: true });
 }
 
@@ -116,9 +116,9 @@ const REMOVALS = new Set(['job.cancel', 'job.skip', 'jobs.cancel', 'jobs.skip'])
 /** The jobs that were cancelled or skipped since a given audit entry. */
 export interface Removals {
   /** Ids of the removed jobs that the audit log lists. */
-  readonly named: ReadonlySet<string>;
+  readonly listedIds: ReadonlySet<string>;
   /** Whether jobs of this target may have been removed without being listed. */
-  more(target: string): boolean;
+  mayHaveUnlisted(target: string): boolean;
 }
 
 export async function removalsSince({ audit }: JobsCollections, change: Types.ObjectId): Promise<Removals> {
@@ -131,7 +131,7 @@ export async function removalsSince({ audit }: JobsCollections, change: Types.Ob
   const bulk = removals.filter(({ count, jobs = [] }) => count > jobs.length);
   const targets = new Set(bulk.map(({ subject }) => (JSON.parse(subject) as { target?: string }).target));
   return {
-    named: new Set(removals.flatMap(({ jobs = [] }) => jobs.map(({ _id }) => _id.toHexString()))),
-    more: (target) => later.length === MAX_LATER_ENTRIES || targets.has(undefined) || targets.has(target),
+    listedIds: new Set(removals.flatMap(({ jobs = [] }) => jobs.map(({ _id }) => _id.toHexString()))),
+    mayHaveUnlisted: (target) => later.length === MAX_LATER_ENTRIES || targets.has(undefined) || targets.has(target),
   };
 }

@@ -3,8 +3,13 @@
  * concurrently.
  */
 import { BootError, isLocked } from '../../common/errors.js';
-import { isDatabaseAway } from '../../common/mongo/unavailable.js';
-import { createIndexes, findIndexFaults, type IndexedCollection, type IndexSpec } from '../../common/mongo/indexes.js';
+import { isDatabaseUnavailable } from '../../common/mongo/unavailable.js';
+import {
+  createIndexes,
+  findIndexProblems,
+  type IndexedCollection,
+  type IndexSpec,
+} from '../../common/mongo/indexes.js';
 import { isDuplicateKey } from '../../common/mongo/write_errors.js';
 import type { BootConfig } from '../jobs.options.js';
 import type { HostCollections, JobsCollections } from './collections.js';
@@ -47,7 +52,7 @@ export async function ensureIndexes(collections: HostCollections, config: Expiry
   await createIndexes(collections.audit, AUDIT_INDEXES);
   await create(collections.history, HISTORY_INDEXES);
   await create(collections.debounces, DEBOUNCE_INDEXES);
-  await collections.createBare();
+  await collections.createTransactionalCollections();
 }
 
 type Expiry = Pick<BootConfig, 'expires'>;
@@ -69,7 +74,10 @@ async function createExpiring(
     await createIndexes(collection, never ? specs.map(withExpiryDisabled) : specs);
   } catch (error) {
     if (!(error instanceof BootError) || error.code !== 'index_conflict') throw error;
-    if (!never && (await findIndexFaults(collection, specs.filter(isTtlIndex).map(withExpiryDisabled))).length === 0) {
+    if (
+      !never &&
+      (await findIndexProblems(collection, specs.filter(isTtlIndex).map(withExpiryDisabled))).length === 0
+    ) {
       const restoreExpiry = (): Promise<unknown> => setZeroTtl(collection, 'expiry');
       // Retry once, so that a slow database is not reported as an index conflict.
       await restoreExpiry()
@@ -85,14 +93,14 @@ const withExpiryDisabled = (spec: IndexSpec): IndexSpec =>
   isTtlIndex(spec) ? { ...spec, expireAfterSeconds: NEVER_EXPIRE_S } : spec;
 
 function rethrowIfUnavailable(error: unknown): void {
-  if (isDatabaseAway(error)) throw error;
+  if (isDatabaseUnavailable(error)) throw error;
 }
 
 /**
  * Throws if the database was set up with a different partition count. Pods with different counts would map one key to
  * two partitions and run its jobs out of order.
  */
-export async function agreeOnPartitions({ meta }: JobsCollections, partitions: number): Promise<void> {
+export async function ensurePartitionCount({ meta }: JobsCollections, partitions: number): Promise<void> {
   const filter = { _id: 'engine' };
   const update = { $setOnInsert: { partitions } };
   const options = { upsert: true, returnDocument: 'after' } as const;

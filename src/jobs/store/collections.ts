@@ -48,7 +48,7 @@ export interface HostCollections extends JobsCollections {
   /**
    * Creates the collections whose first write is transactional. Two transactions that both create one would conflict.
    */
-  createBare(): Promise<void>;
+  createTransactionalCollections(): Promise<void>;
 }
 
 export const JOBS_COLLECTIONS = Symbol('sidelane.collections');
@@ -70,7 +70,7 @@ export async function openHostCollections(connection: Connection, config: Collec
     findWeakCommits: database.findWeakCommits,
     shardCatalog: database.shardCatalog,
     setZeroTtl: database.setZeroTtl,
-    createBare: async () => {
+    createTransactionalCollections: async () => {
       for (const name of ['job_counters', 'job_targets', 'job_audit']) {
         await database.createCollection(name).catch((error: unknown) => {
           if ((error as { code?: unknown }).code !== NAMESPACE_EXISTS) throw error;

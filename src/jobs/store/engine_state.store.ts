@@ -4,7 +4,7 @@ import type { ClientSession, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { JobStatus } from '../jobs.types.js';
 import { LISTED, type ListedJob } from './projections.js';
-import type { InflightMark, JobDoc, PartitionDoc, WorkerDoc } from './jobs.schema.js';
+import type { InflightMarker, JobDoc, PartitionDoc, WorkerDoc } from './jobs.schema.js';
 
 export async function listPartitions({ partitions }: JobsCollections): Promise<PartitionDoc[]> {
   return partitions.find({}, { projection: { _id: 0 }, sort: { partition: 1 } }).toArray();
@@ -13,21 +13,21 @@ export async function listPartitions({ partitions }: JobsCollections): Promise<P
 const MAX_IDS_PER_QUERY = 10_000;
 
 const INFLIGHT_FIELDS = { outcome_token: 1, target: 1, code: 1, key: 1, version: 1, attempts: 1 } as const;
-export type SentRow = Pick<JobDoc, '_id' | keyof typeof INFLIGHT_FIELDS>;
+export type InflightJobDoc = Pick<JobDoc, '_id' | keyof typeof INFLIGHT_FIELDS>;
 
 /**
  * Returns, per in-flight marker, the jobs that have no recorded result yet. A marker stays until the next one replaces
  * it, so most markers list only finished jobs.
  */
-export async function unsettledIn(
+export async function findUnsettledByMarker(
   { jobs }: JobsCollections,
-  markers: readonly InflightMark[],
-): Promise<Map<InflightMark, SentRow[]>> {
+  markers: readonly InflightMarker[],
+): Promise<Map<InflightMarker, InflightJobDoc[]>> {
   const ids = markers.flatMap((marker) => marker.ids);
-  const waiting = new Map<string, SentRow>();
+  const waiting = new Map<string, InflightJobDoc>();
   for (let start = 0; start < ids.length; start += MAX_IDS_PER_QUERY) {
     const filter = { _id: { $in: ids.slice(start, start + MAX_IDS_PER_QUERY) }, status: 'PENDING' } as const;
-    for (const doc of await jobs.find<SentRow>(filter, { projection: INFLIGHT_FIELDS }).toArray()) {
+    for (const doc of await jobs.find<InflightJobDoc>(filter, { projection: INFLIGHT_FIELDS }).toArray()) {
       waiting.set(doc._id.toHexString(), doc);
     }
   }
@@ -43,7 +43,7 @@ export async function unsettledIn(
 }
 
 /** Returns the status of each job by id. Deleted jobs are omitted. */
-export async function statesOf(
+export async function readJobStatuses(
   { jobs }: JobsCollections,
   ids: readonly Types.ObjectId[],
 ): Promise<Map<string, JobStatus>> {

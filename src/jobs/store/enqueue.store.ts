@@ -44,7 +44,7 @@ export async function insertInTransaction(
   }
 }
 
-export async function insertAlone({ jobs }: JobsCollections, docs: JobDoc[]): Promise<Inserted> {
+export async function insertWithoutTransaction({ jobs }: JobsCollections, docs: JobDoc[]): Promise<Inserted> {
   try {
     // Unordered, so that a duplicate does not stop the remaining inserts.
     await insert(jobs, docs, { ordered: false });
@@ -64,7 +64,7 @@ async function insert(jobs: Jobs, docs: JobDoc[], options: mongo.BulkWriteOption
 }
 
 /** Dedupe keys are scoped to a target. Target names contain no spaces, so the result is unambiguous. */
-export const placeOfKey = ({ target, dedupe_key }: Pick<JobDoc, 'target' | 'dedupe_key'>): string =>
+export const scopedDedupeKey = ({ target, dedupe_key }: Pick<JobDoc, 'target' | 'dedupe_key'>): string =>
   `${target} ${dedupe_key}`;
 
 /** Inserts the job unless its dedupe key exists. Returns true if it was inserted. */
@@ -92,12 +92,12 @@ async function insertNewKeys(
   const target = { $in: [...new Set(docs.map((doc) => doc.target))] };
   const filter = { dedupe_key: { $in: [...givenKeys] }, target, ...DEDUPE_INDEX_FILTER };
   const found = await jobs.find(filter, { ...options, hint: 'dedupe' }).toArray();
-  const known = new Set(found.map(placeOfKey));
+  const known = new Set(found.map(scopedDedupeKey));
   // If the caller ended its transaction during the read, the insert would run outside of it.
   if (!attempt || attemptOf(session) !== attempt) throw new TransactionEndedError();
-  const fresh = docs.filter((doc) => !known.has(placeOfKey(doc)));
+  const fresh = docs.filter((doc) => !known.has(scopedDedupeKey(doc)));
   if (fresh.length > 0) await insert(jobs, fresh, { session });
-  return docs.map((doc) => !known.has(placeOfKey(doc)));
+  return docs.map((doc) => !known.has(scopedDedupeKey(doc)));
 }
 
 /**
@@ -131,7 +131,7 @@ const OVERWRITTEN_FIELDS = [
  * document lock, and claims skip locked jobs. The due time never moves earlier, because a retry, a pause or a rate
  * limit may have delayed the job.
  */
-export async function insertOrTakeOver(
+export async function upsertDebounced(
   collections: HostCollections,
   doc: JobDoc,
   max_wait_ms: number | undefined,

@@ -5,8 +5,8 @@
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import type { mongo, Types } from 'mongoose';
 import type { JobsCollections } from './collections.js';
-import type { InflightMark, JobDoc, PartitionDoc, RowChange } from './jobs.schema.js';
-import type { Term } from './partition_lease.store.js';
+import type { InflightMarker, JobDoc, PartitionDoc, PendingJobChange } from './jobs.schema.js';
+import type { LeaseTerm } from './partition_lease.store.js';
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
@@ -157,20 +157,20 @@ export async function findUnsettled(
  * - `changed`: an admin changed jobs of the partition after `rev` was read, so the jobs must be read again.
  * - `occupied`: the target already has a marker that is not in `replaces`. `by` is its token.
  */
-export type Marked =
+export type MarkerWriteResult =
   | { result: 'marked' | 'lost' | 'locked' }
-  | { result: 'changed'; rev: number; changes: readonly RowChange[] }
+  | { result: 'changed'; rev: number; changes: readonly PendingJobChange[] }
   | { result: 'occupied'; by: string };
 
-export interface MarkRequest {
-  readonly term: Term;
+export interface MarkerRequest {
+  readonly term: LeaseTerm;
   /** The partition's revision from before the jobs were read. */
   readonly rev: number;
-  readonly mark: InflightMark;
+  readonly marker: InflightMarker;
   /** Tokens of earlier markers whose batches have finished. The new marker may replace only these. */
   readonly replaces: readonly string[];
   /** Markers to preserve, because the outcomes of their jobs are not written yet (fast_lane/locked_jobs.ts). */
-  readonly locked?: readonly InflightMark[];
+  readonly locked?: readonly InflightMarker[];
 }
 
 /**
@@ -187,9 +187,9 @@ export interface MarkRequest {
  */
 export async function markInflight(
   collections: JobsCollections,
-  requests: readonly MarkRequest[],
+  requests: readonly MarkerRequest[],
   now: Date,
-): Promise<Marked[]> {
+): Promise<MarkerWriteResult[]> {
   const { partitions, writer } = collections;
   const { matched, locked } = await writer.writeBatch(
     requests,
@@ -219,7 +219,7 @@ export async function markInflight(
 const MARKED_FIELDS = { _id: 0, partition: 1, owner: 1, lease_token: 1, lease_until: 1, rev: 1, changes: 1 } as const;
 
 function buildMarkerUpdate(
-  { term, rev, mark: marker, replaces, locked = [] }: MarkRequest,
+  { term, rev, marker, replaces, locked = [] }: MarkerRequest,
   now: Date,
 ): { filter: mongo.Filter<PartitionDoc>; update: object[] } {
   const others = { $filter: { input: '$inflight', cond: { $ne: ['$$this.target', { $literal: marker.target }] } } };
@@ -234,10 +234,10 @@ function buildMarkerUpdate(
 
 /** Derives the result of one marker write from the partition document read after the write. */
 function toMarkerResult(
-  { term, mark: marker, replaces }: MarkRequest,
+  { term, marker, replaces }: MarkerRequest,
   doc: PartitionDoc | undefined,
   now: Date,
-): Marked {
+): MarkerWriteResult {
   const ours = doc?.owner === term.owner && doc.lease_token === term.lease_token;
   if (!ours || doc.lease_until === null || doc.lease_until <= now) return { result: 'lost' };
   if (doc.inflight.some(({ token }) => token === marker.token)) return { result: 'marked' };
@@ -247,9 +247,9 @@ function toMarkerResult(
 }
 
 /** Removes the in-flight markers of previous owners after their jobs have been recovered. */
-export async function pullMarks(
+export async function removeMarkers(
   { partitions, writer }: JobsCollections,
-  term: Term,
+  term: LeaseTerm,
   tokens: string[],
 ): Promise<'pulled' | 'lost'> {
   const pull = { $pull: { inflight: { token: { $in: tokens } } } };

@@ -3,21 +3,21 @@
  * of waiting, paused or dead jobs (invariant 10).
  */
 import type { JobLane, JobStatus } from '../jobs.types.js';
-import { askTogether, type Question } from './ask_together.store.js';
+import { runCombinedQuery, type Subquery } from './ask_together.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc, WorkerDoc } from './jobs.schema.js';
 import { SORTS, type ByLane } from './names.store.js';
 
 /** Returns the partitions that have due jobs of these targets but no live owner. */
-export async function ownerlessPartitions(
+export async function findUnownedWithDueJobs(
   collections: JobsCollections,
   targets: readonly string[],
   now: Date,
 ): Promise<number[]> {
   if (targets.length === 0) return [];
   const found = new Set<number>();
-  const query = async (subqueries: readonly Question[]): Promise<string[]> => {
-    const docs = await askTogether<Pick<JobDoc, 'target' | 'partition'>>(collections, subqueries);
+  const query = async (subqueries: readonly Subquery[]): Promise<string[]> => {
+    const docs = await runCombinedQuery<Pick<JobDoc, 'target' | 'partition'>>(collections, subqueries);
     for (const { partition } of docs) found.add(partition);
     return docs.map(({ target }) => target);
   };
@@ -87,7 +87,7 @@ export async function countStates(
     { $group: { _id: null, count: { $sum: 1 } } },
     { $project: { _id: 0, count: 1, status: { $literal: status } } },
   ]);
-  const docs = await askTogether<{ status: JobStatus; count: number }>(collections, branches, Infinity);
+  const docs = await runCombinedQuery<{ status: JobStatus; count: number }>(collections, branches, Infinity);
   return new Map(statuses.map((status) => [status, docs.find((doc) => doc.status === status)?.count ?? 0]));
 }
 
@@ -104,13 +104,13 @@ export async function oldestDue(
   const { fast = [], long = [] } = targets;
   const oldest = new Map(known);
   // Subtract 1 ms instead of using `$lt`, which may scan all jobs with the same due time.
-  const older = (target: string): Question => {
+  const older = (target: string): Subquery => {
     const oldestSoFar = oldest.get(target);
     return dueFast(target, partitions, oldestSoFar ? new Date(oldestSoFar.getTime() - 1) : now);
   };
   let subqueries = [...fast.map(older), ...dueLong(long, now)];
   while (subqueries.length > 0) {
-    const docs = await askTogether<Pick<JobDoc, 'target' | 'lane' | 'next_run_at'>>(collections, subqueries);
+    const docs = await runCombinedQuery<Pick<JobDoc, 'target' | 'lane' | 'next_run_at'>>(collections, subqueries);
     for (const { target, next_run_at } of docs) {
       const known = oldest.get(target);
       if (!known || next_run_at < known) oldest.set(target, next_run_at);
@@ -122,7 +122,7 @@ export async function oldestDue(
 
 const DUE = { _id: 0, target: 1, lane: 1, partition: 1, next_run_at: 1 };
 
-function dueFast(target: string, partitions: readonly number[], until: Date): Question {
+function dueFast(target: string, partitions: readonly number[], until: Date): Subquery {
   const cells = { status: 'PENDING', lane: 'fast', target: { $eq: target }, partition: { $in: [...partitions] } };
   return [
     { $match: { ...cells, next_run_at: { $lte: until } } },
@@ -133,7 +133,7 @@ function dueFast(target: string, partitions: readonly number[], until: Date): Qu
 }
 
 /** Builds one index seek per target and priority. */
-function dueLong(targets: readonly string[], now: Date): Question[] {
+function dueLong(targets: readonly string[], now: Date): Subquery[] {
   const prefixes = targets.flatMap((target) => [1, 2, 3].map((priority) => ({ target: { $eq: target }, priority })));
   return prefixes.map((prefix) => [
     { $match: { status: 'PENDING', lane: 'long', ...prefix, next_run_at: { $lte: now } } },

@@ -5,7 +5,7 @@
 import type { mongo } from 'mongoose';
 import { oneBatch } from '../../common/mongo/one_batch.js';
 import { isDuplicateKey, writeErrorsOf } from '../../common/mongo/write_errors.js';
-import { nothing, type Happened } from '../policy/history.js';
+import { emptyHistoryCounts, type HistoryCounts } from '../policy/history.js';
 import type { JobsCollections } from './collections.js';
 import type { HistoryDoc, HistoryStep } from './jobs.schema.js';
 
@@ -17,23 +17,23 @@ const MAX_POINTS = 1_500;
 /** Maximum number of documents read for the last hour, across all targets. */
 const MAX_RECENT_DOCS = 20_000;
 
-export const beginningOf = (step: HistoryStep, at: Date): Date =>
+export const startOfStep = (step: HistoryStep, at: Date): Date =>
   new Date(at.getTime() - (at.getTime() % (step === 'hour' ? HOUR_MS : 60_000)));
 
 /** Target names contain no spaces, so the ids of one target and step are adjacent and sort by time. */
 const idOf = (target: string, step: HistoryStep, at: Date): string => `${target} ${step} ${at.toISOString()}`;
 
-export interface Minute {
+export interface TargetMinuteStats {
   readonly target: string;
   readonly at: Date;
-  readonly happened: Happened;
+  readonly happened: HistoryCounts;
 }
 
 /**
  * Adds the counts in one command. If two pods upsert the same new document, one gets a duplicate key error. That
  * increment was not applied, so it is sent again.
  */
-export async function addToHistory({ history }: JobsCollections, minutes: readonly Minute[]): Promise<void> {
+export async function addToHistory({ history }: JobsCollections, minutes: readonly TargetMinuteStats[]): Promise<void> {
   const operations = minutes.flatMap((minute) => [buildIncrement(minute, 'minute'), buildIncrement(minute, 'hour')]);
   try {
     await history.bulkWrite(operations, { ordered: false });
@@ -46,8 +46,11 @@ export async function addToHistory({ history }: JobsCollections, minutes: readon
   }
 }
 
-function buildIncrement({ target, at, happened }: Minute, step: HistoryStep): mongo.AnyBulkWriteOperation<HistoryDoc> {
-  const begin = beginningOf(step, at);
+function buildIncrement(
+  { target, at, happened }: TargetMinuteStats,
+  step: HistoryStep,
+): mongo.AnyBulkWriteOperation<HistoryDoc> {
+  const begin = startOfStep(step, at);
   const expire_at = new Date(begin.getTime() + KEEP_MS[step]);
   const added = Object.entries(flattenCounters(happened)).filter(([, count]) => count > 0);
   return {
@@ -59,7 +62,14 @@ function buildIncrement({ target, at, happened }: Minute, step: HistoryStep): mo
   };
 }
 
-function flattenCounters({ enqueued, succeeded, dead, failed, run_ms, wait_ms }: Happened): Record<string, number> {
+function flattenCounters({
+  enqueued,
+  succeeded,
+  dead,
+  failed,
+  run_ms,
+  wait_ms,
+}: HistoryCounts): Record<string, number> {
   const numbers: Record<string, number> = { enqueued, succeeded, dead };
   for (const [name, count] of Object.entries(failed)) numbers[`failed.${name}`] = count;
   run_ms.forEach((count, index) => (numbers[`run_ms.${index}`] = count));
@@ -67,7 +77,7 @@ function flattenCounters({ enqueued, succeeded, dead, failed, run_ms, wait_ms }:
   return numbers;
 }
 
-export interface HistoryPoint extends Happened {
+export interface HistoryPoint extends HistoryCounts {
   at: Date;
 }
 
@@ -76,7 +86,7 @@ export async function readHistory(
   { history }: JobsCollections,
   { target, step, from, to }: { target: string; step: HistoryStep; from: Date; to: Date },
 ): Promise<HistoryPoint[]> {
-  const ids = { $gte: idOf(target, step, beginningOf(step, from)), $lt: idOf(target, step, to) };
+  const ids = { $gte: idOf(target, step, startOfStep(step, from)), $lt: idOf(target, step, to) };
   const docs = await history.find({ _id: ids }, { sort: { _id: 1 }, ...oneBatch(MAX_POINTS), hint: '_id_' }).toArray();
   return docs.map((doc) => ({ at: doc.at, ...countersOf(doc) }));
 }
@@ -85,10 +95,10 @@ export async function readHistory(
 export async function readSince(
   { history }: JobsCollections,
   since: Date,
-): Promise<{ target: string; happened: Happened }[]> {
+): Promise<{ target: string; happened: HistoryCounts }[]> {
   // All per-minute documents have the same retention, so the TTL index also orders them by time.
-  const expire_at = { $gte: new Date(beginningOf('minute', since).getTime() + KEEP_MS.minute) };
-  const recent = { step: 'minute', at: { $gte: beginningOf('minute', since) }, expire_at } as const;
+  const expire_at = { $gte: new Date(startOfStep('minute', since).getTime() + KEEP_MS.minute) };
+  const recent = { step: 'minute', at: { $gte: startOfStep('minute', since) }, expire_at } as const;
   const docs = await history.find(recent, { ...oneBatch(MAX_RECENT_DOCS), hint: 'expiry' }).toArray();
   return docs.map((doc) => ({ target: doc.target, happened: countersOf(doc) }));
 }
@@ -101,8 +111,8 @@ function countersOf({
   failed = {},
   run_ms = {},
   wait_ms = {},
-}: HistoryDoc): Happened {
+}: HistoryDoc): HistoryCounts {
   const counts = (found: Readonly<Record<string, number>>): number[] =>
-    nothing().run_ms.map((_, index) => found[index] ?? 0);
+    emptyHistoryCounts().run_ms.map((_, index) => found[index] ?? 0);
   return { enqueued, succeeded, dead, failed, run_ms: counts(run_ms), wait_ms: counts(wait_ms) };
 }

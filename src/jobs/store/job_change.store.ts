@@ -13,7 +13,7 @@ import type { ClientSession, Types } from 'mongoose';
 import { keyOf, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import { LISTED, type ListedJob } from './projections.js';
-import { inTime } from './job_filter.store.js';
+import { beforeStartDeadline } from './job_filter.store.js';
 import type { CancelRequest, JobDoc } from './jobs.schema.js';
 import { CLAIM_FIELDS } from './outcome_update.js';
 
@@ -24,11 +24,11 @@ export type ReadJob = Omit<JobDoc, keyof typeof WITHOUT_LARGE_FIELDS>;
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
 /** Reads a job outside a transaction. Its partition never changes, and its lane changes only with its target's lane. */
-export async function lookAt({ jobs }: JobsCollections, _id: Types.ObjectId): Promise<ReadJob | undefined> {
+export async function readJobById({ jobs }: JobsCollections, _id: Types.ObjectId): Promise<ReadJob | undefined> {
   return ((await jobs.findOne({ _id }, { projection: WITHOUT_LARGE_FIELDS })) as ReadJob | null) ?? undefined;
 }
 
-export async function readRow(
+export async function readJobInTransaction(
   session: ClientSession,
   { jobs }: HostCollections,
   _id: Types.ObjectId,
@@ -41,7 +41,10 @@ export async function readRow(
  * run as a first attempt and skip it as too late. `outcome_token` is kept; otherwise a takeover that finds the job in
  * an old in-flight marker would treat it as sent.
  */
-export function revival(now: Date, next_run_at = now): { $set: Partial<JobDoc>; $unset: typeof CLEARED_ON_RETRY } {
+export function buildRetryUpdate(
+  now: Date,
+  next_run_at = now,
+): { $set: Partial<JobDoc>; $unset: typeof CLEARED_ON_RETRY } {
   const fresh = { status: 'PENDING', attempts: 0, crashes: 0 } as const;
   // Also set `run_at`. Otherwise the job would become due as soon as an earlier job of its key finishes.
   const paced = next_run_at > now && { run_at: next_run_at };
@@ -61,15 +64,15 @@ const CLEARED_ON_RETRY = {
 const closedAtFilter = (closed_at: Date | undefined) => ({ ...(closed_at && { closed_at }) });
 
 /** Returns `undefined` if the job is no longer dead, has become DEAD again, or is past its `start_before`. */
-export async function reviveDead(
+export async function retryDeadJob(
   session: ClientSession,
   { jobs }: HostCollections,
   job: JobKey,
   now: Date,
   closed_at?: Date,
 ): Promise<ListedJob | undefined> {
-  const dead = { ...keyOf(job), status: 'DEAD', ...closedAtFilter(closed_at), ...inTime(now) } as const;
-  const doc = await jobs.findOneAndUpdate(dead, revival(now), {
+  const dead = { ...keyOf(job), status: 'DEAD', ...closedAtFilter(closed_at), ...beforeStartDeadline(now) } as const;
+  const doc = await jobs.findOneAndUpdate(dead, buildRetryUpdate(now), {
     session,
     returnDocument: 'after',
     projection: LISTED,
@@ -78,7 +81,7 @@ export async function reviveDead(
 }
 
 /** Returns the deleted job, or `undefined` if its status has changed or it has become DEAD again. */
-export async function removeIn(
+export async function deleteJobInStatus(
   session: ClientSession,
   { jobs }: HostCollections,
   job: JobKey,
@@ -122,12 +125,12 @@ export async function requestCancel(
   return result.matchedCount === 1 ? 'requested' : 'lost';
 }
 
-export type KeyOf = Pick<JobDoc, 'target' | 'partition' | 'order_key'>;
+export type OrderingKeyRef = Pick<JobDoc, 'target' | 'partition' | 'order_key'>;
 
 export async function isHead(
   session: ClientSession,
   { jobs }: HostCollections,
-  { target, partition, order_key }: KeyOf,
+  { target, partition, order_key }: OrderingKeyRef,
   _id: Types.ObjectId,
 ): Promise<boolean> {
   const head = await jobs.findOne(

@@ -4,7 +4,7 @@ import type { ClientSession, mongo, Types } from 'mongoose';
 import { JobStatus, type JobLane } from '../jobs.types.js';
 import { keyOf, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
-import type { InflightMark, JobDoc } from './jobs.schema.js';
+import type { InflightMarker, JobDoc } from './jobs.schema.js';
 
 /** The partial filter of the `dedupe` index. A query without it scans the whole collection. */
 const DEDUPE_INDEX_FILTER = { generated_key: null } as unknown as mongo.Filter<JobDoc>;
@@ -36,7 +36,7 @@ export async function findDebounced(
 const readOptions = (session: ClientSession | undefined) =>
   ({ ...(session && { session }), readPreference: 'primary' }) as const;
 
-export async function moveWaiting(
+export async function rescheduleWaiting(
   session: ClientSession,
   { jobs }: HostCollections,
   doc: JobKey,
@@ -48,10 +48,10 @@ export async function moveWaiting(
 }
 
 const SUMMARY_FIELDS = { payload: 0, headers: 0, history: 0, first_failure: 0 } as const;
-export type ShownJob = Omit<JobDoc, keyof typeof SUMMARY_FIELDS>;
+export type JobSummaryDoc = Omit<JobDoc, keyof typeof SUMMARY_FIELDS>;
 
 /** A job's position in its lane's index: (partition, key, version, id) or (priority, due time, id). */
-export type LanePlace = readonly unknown[];
+export type LanePosition = readonly unknown[];
 
 const ORDER: Readonly<Record<JobLane, { hint: string; fields: readonly (readonly [keyof PositionFields, 1 | -1])[] }>> =
   {
@@ -60,7 +60,7 @@ const ORDER: Readonly<Record<JobLane, { hint: string; fields: readonly (readonly
   };
 
 type PositionFields = Pick<JobDoc, 'lane' | '_id' | 'partition' | 'order_key' | 'version' | 'priority' | 'next_run_at'>;
-export const placeOf = (doc: PositionFields): LanePlace => ORDER[doc.lane].fields.map(([name]) => doc[name]);
+export const lanePositionOf = (doc: PositionFields): LanePosition => ORDER[doc.lane].fields.map(([name]) => doc[name]);
 
 /**
  * Lists a target's waiting jobs after a cursor position. Runs up to one range query per index field, starting with the
@@ -73,11 +73,11 @@ export async function listWaiting(
     after,
     limit,
     projection = SUMMARY_FIELDS,
-  }: { after: LanePlace | undefined; limit: number; projection?: typeof SUMMARY_FIELDS },
-): Promise<{ rows: ShownJob[]; next?: LanePlace }> {
+  }: { after: LanePosition | undefined; limit: number; projection?: typeof SUMMARY_FIELDS },
+): Promise<{ rows: JobSummaryDoc[]; next?: LanePosition }> {
   const { hint, fields } = ORDER[lane];
   const sort = Object.fromEntries(fields) as Record<string, 1 | -1>;
-  const docs: ShownJob[] = [];
+  const docs: JobSummaryDoc[] = [];
   for (let depth = after ? fields.length : 0; depth >= 0 && docs.length < limit; depth--) {
     if (after && depth === 0) break;
     const same = fields.slice(0, Math.max(0, depth - 1)).map(([name], index) => [name, after?.[index]]);
@@ -88,7 +88,7 @@ export async function listWaiting(
     docs.push(...(await jobs.find(range, options).toArray()));
   }
   const last = docs.length === limit ? docs.at(-1) : undefined;
-  return { rows: docs, ...(last && { next: placeOf(last) }) };
+  return { rows: docs, ...(last && { next: lanePositionOf(last) }) };
 }
 
 /** Counts a target's waiting jobs, up to `limit`. */
@@ -101,17 +101,20 @@ export async function countWaiting(
 }
 
 /** Lists a target's running long-lane jobs. The pods' total concurrency bounds the scan. */
-export async function listClaimed({ jobs }: JobsCollections, target: string, limit: number): Promise<ShownJob[]> {
+export async function listClaimed({ jobs }: JobsCollections, target: string, limit: number): Promise<JobSummaryDoc[]> {
   const options = { projection: SUMMARY_FIELDS, sort: { lease_until: 1 }, ...oneBatch(limit), hint: 'leases' } as const;
   return jobs.find({ status: 'RUNNING', target, lease_until: { $gt: new Date(0) } }, options).toArray();
 }
 
 /** Returns the target's in-flight markers from all partitions. */
-export async function findMarksOf({ partitions }: JobsCollections, target: string): Promise<InflightMark[]> {
+export async function findMarkersOfTarget({ partitions }: JobsCollections, target: string): Promise<InflightMarker[]> {
   const docs = await partitions.find({ 'inflight.target': target }, { projection: { _id: 0, inflight: 1 } }).toArray();
   return docs.flatMap(({ inflight }) => inflight.filter((marker) => marker.target === target));
 }
 
-export async function findShown({ jobs }: JobsCollections, ids: readonly Types.ObjectId[]): Promise<ShownJob[]> {
+export async function findWaitingByIds(
+  { jobs }: JobsCollections,
+  ids: readonly Types.ObjectId[],
+): Promise<JobSummaryDoc[]> {
   return jobs.find({ _id: { $in: [...ids] }, status: 'PENDING' }, { projection: SUMMARY_FIELDS }).toArray();
 }

@@ -20,7 +20,7 @@ export interface JobConditions {
 }
 
 /** Matches jobs whose start deadline has not passed, including jobs without a deadline. */
-export const inTime = (now: Date) => ({ start_before: { $not: { $lte: now } } }) as const;
+export const beforeStartDeadline = (now: Date) => ({ start_before: { $not: { $lte: now } } }) as const;
 
 export function conditionsOf({ classes, error, start_before, ...equal }: JobConditions): mongo.Filter<JobDoc> {
   const given = Object.entries(equal).filter(([, value]) => value !== undefined);
@@ -28,7 +28,8 @@ export function conditionsOf({ classes, error, start_before, ...equal }: JobCond
     ...Object.fromEntries(given.map(([name, value]) => [name, { $eq: value }])),
     ...(classes !== undefined && { 'death.class': { $in: [...classes] } }),
     ...(error !== undefined && { 'death.error': { $eq: error } }),
-    ...(start_before && ('in_time' in start_before ? inTime(start_before.in_time) : tooLate(start_before))),
+    ...(start_before &&
+      ('in_time' in start_before ? beforeStartDeadline(start_before.in_time) : tooLate(start_before))),
   } as mongo.Filter<JobDoc>;
 }
 
@@ -36,6 +37,6 @@ const tooLate = ({ too_late, since }: { too_late: Date; since?: Date }) =>
   ({ start_before: { $lte: too_late, ...(since && { $gt: since }) } }) as const;
 
 /** Builds a time range that includes `from` and excludes `to`. */
-export function within(from: Date | undefined, to: Date | undefined): { $gte?: Date; $lt?: Date } | undefined {
+export function timeRangeFilter(from: Date | undefined, to: Date | undefined): { $gte?: Date; $lt?: Date } | undefined {
   return from || to ? { ...(from && { $gte: from }), ...(to && { $lt: to }) } : undefined;
 }

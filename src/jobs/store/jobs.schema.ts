@@ -135,7 +135,7 @@ export interface JobDoc {
 }
 
 /** Lists the jobs of a fast-lane batch. Written before the send, so a takeover knows what may have been sent. */
-export interface InflightMark {
+export interface InflightMarker {
   target: string;
   /** Decides how a takeover recovers the jobs. Missing on markers migrated from the legacy engine. */
   mode?: DeliveryMode;
@@ -146,7 +146,7 @@ export interface InflightMark {
 }
 
 /** Announces that an open transaction is cancelling, rescheduling or retrying a job (gates/job_changes.ts). */
-export interface RowChange {
+export interface PendingJobChange {
   token: string;
   _id: Types.ObjectId;
   target: string;
@@ -170,9 +170,9 @@ export interface PartitionDoc {
   lease_token?: string;
   lease_until: Date | null;
   /** The latest in-flight marker of each target, plus markers of locked jobs. Their jobs may already have finished. */
-  inflight: InflightMark[];
+  inflight: InflightMarker[];
   /** Pending job changes. Each blocks its job's key, or the whole target if `leaves` is set. */
-  changes?: RowChange[];
+  changes?: PendingJobChange[];
   /**
    * The revision, incremented whenever entries are added to `changes`. Jobs read at an older revision cannot be marked
    * in flight, because that read may include a cancelled job or miss a retried one.

@@ -10,7 +10,7 @@ import { filtersByTarget, updateJobs, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';
 import type { JobDoc } from './jobs.schema.js';
-import { findLockedAmong, type PlacedChange } from './row_change.store.js';
+import { findLockedAmong, type PartitionedJobChange } from './row_change.store.js';
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;
@@ -41,7 +41,7 @@ export async function findWaitingIn(
  * Moves up to `limit` waiting jobs, most urgent first. Returns how many it found, and which of them another transaction
  * has locked. Running jobs stay in the long lane until they finish.
  */
-export async function toFastLane(
+export async function moveSliceToFastLane(
   collections: JobsCollections,
   target: string,
   { limit, except }: Pick<Slice, 'limit' | 'except'>,
@@ -61,17 +61,17 @@ export async function toFastLane(
   return { found: docs.length, locked: locked.map(({ _id }) => _id) };
 }
 
-export async function bringToFastLane(collections: JobsCollections, docs: readonly JobKey[]): Promise<void> {
+export async function moveJobsToFastLane(collections: JobsCollections, docs: readonly JobKey[]): Promise<void> {
   await collections.writer.write((options) => setFast(collections, docs, options));
 }
 
 const setFast = ({ jobs }: JobsCollections, docs: readonly JobKey[], options: mongo.UpdateOptions): Promise<number> =>
   updateJobs(jobs, filtersByTarget(docs, PENDING_LONG), { $set: { lane: 'fast' } }, options);
 
-export async function readPlaces(
+export async function readOrderingFields(
   { jobs }: JobsCollections,
   ids: readonly Types.ObjectId[],
-): Promise<Omit<PlacedChange, 'token'>[]> {
+): Promise<Omit<PartitionedJobChange, 'token'>[]> {
   const projection = { target: 1, partition: 1, order_key: 1, version: 1 } as const;
   return jobs.find({ _id: { $in: [...ids] } }, { projection }).toArray();
 }
@@ -112,7 +112,7 @@ async function readSlice(
 }
 
 /** The returned jobs stay locked until the transaction ends. */
-export async function toLongLane(
+export async function moveSliceToLongLane(
   session: ClientSession,
   collections: HostCollections,
   slice: Slice,
@@ -129,7 +129,7 @@ export async function findLocked(collections: JobsCollections, slice: Slice): Pr
 }
 
 /** Undoes `moveSliceToLongLane` in the same transaction, for jobs that turned out to be in flight. */
-export async function backToFastLane(
+export async function revertToFastLane(
   session: ClientSession,
   collections: HostCollections,
   docs: readonly JobKey[],

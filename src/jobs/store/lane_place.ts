@@ -1,16 +1,16 @@
 /** Encodes a position in a list of waiting jobs as an opaque pagination cursor. */
 import mongoose from 'mongoose';
 import { JobLane } from '../jobs.types.js';
-import type { LanePlace } from './job_control.store.js';
+import type { LanePosition } from './job_control.store.js';
 
 /** Dates are encoded as epoch milliseconds, and the job id as a hex string. */
-export function writePlace(position: LanePlace): string {
+export function formatLanePosition(position: LanePosition): string {
   const parts = position.map((part) => (part instanceof Date ? part.getTime() : part));
   return Buffer.from(JSON.stringify(parts)).toString('base64url');
 }
 
 /** Returns undefined if `text` is not a valid cursor for this lane. */
-export function readPlace(text: string, lane: JobLane): LanePlace | undefined {
+export function parseLanePosition(text: string, lane: JobLane): LanePosition | undefined {
   const parts = parse(text);
   const id = parts.pop();
   const [first, second, third, ...rest] = parts;

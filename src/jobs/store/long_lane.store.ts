@@ -53,7 +53,7 @@ export async function findTargetsWithWork(
   return { found: [...new Set(due.map((doc) => doc.target))], full: docs.length >= limit, next };
 }
 
-export type DueRow = Pick<JobDoc, '_id' | 'target' | 'code' | 'priority' | 'next_run_at' | 'key'> & {
+export type DueJob = Pick<JobDoc, '_id' | 'target' | 'code' | 'priority' | 'next_run_at' | 'key'> & {
   readonly group?: string;
 };
 
@@ -70,7 +70,7 @@ interface DueRange {
 export async function readDue(
   { jobs }: JobsCollections,
   { target, busy, now, limit, keys = false }: DueRange & { readonly busy: readonly string[]; readonly keys?: boolean },
-): Promise<DueRow[]> {
+): Promise<DueJob[]> {
   const codes = busy.length > 0 ? { code: { $nin: [...busy] } } : {};
   return jobs
     .find(
@@ -98,7 +98,7 @@ export async function readOtherKeys(
     now,
     limit,
   }: DueRange & { readonly after?: string | undefined; readonly without: readonly string[] },
-): Promise<DueRow[]> {
+): Promise<DueJob[]> {
   const turn_key = { ...(after === undefined ? { $gte: '' } : { $gt: after }), $nin: [...without] };
   return jobs
     .find(
@@ -114,7 +114,7 @@ export async function readOtherKeys(
 }
 
 /** Returns the `max_running` concurrency slots that are in use across all pods. */
-export async function findTakenPlaces({ jobs }: JobsCollections): Promise<string[]> {
+export async function findUsedSlots({ jobs }: JobsCollections): Promise<string[]> {
   const docs = await jobs
     .find(
       { status: 'RUNNING', running_code: { $exists: true } },
@@ -124,7 +124,7 @@ export async function findTakenPlaces({ jobs }: JobsCollections): Promise<string
   return docs.flatMap(({ running_code }) => running_code ?? []);
 }
 
-export function findPlaceHolders(
+export function findSlotHolders(
   { jobs }: JobsCollections,
   slots: readonly string[],
 ): Promise<Pick<JobDoc, 'target' | 'running_code'>[]> {
@@ -149,7 +149,7 @@ export interface Claim {
  * Claims the jobs that are still available and returns their number. If two pods race for a job, only one gets it.
  * After a lost response, `readClaimed` shows which jobs were claimed. If the pod crashes first, the lease expires.
  */
-export function claimRows(
+export function claimJobs(
   { jobs, writer }: JobsCollections,
   docs: readonly JobKey[],
   claim: Claim,
@@ -210,7 +210,7 @@ const RUN_FIELDS = {
  */
 export async function claimExclusive(
   { jobs, writer }: JobsCollections,
-  { _id, target, code, key, group }: DueRow,
+  { _id, target, code, key, group }: DueJob,
   running_code: string,
   claim: Claim,
   wait?: LockWait,
@@ -249,24 +249,24 @@ function claimUpdate(
 /** Sets `started_at`. Matches only the jobs that this pod still holds and that were not cancelled. */
 export function startClaimed(
   collections: JobsCollections,
-  docs: readonly ClaimedRow[],
+  docs: readonly ClaimedJob[],
   started_at: Date,
-): Promise<BatchResult<ClaimedRow>> {
+): Promise<BatchResult<ClaimedJob>> {
   return updateClaimed(collections, docs, { $set: { started_at } }, NOT_CANCELLED);
 }
 
 function updateClaimed(
   { jobs, writer }: JobsCollections,
-  docs: readonly ClaimedRow[],
+  docs: readonly ClaimedJob[],
   update: mongo.UpdateFilter<JobDoc>,
   fence: mongo.Filter<JobDoc> = {},
-): Promise<BatchResult<ClaimedRow>> {
+): Promise<BatchResult<ClaimedJob>> {
   return writer.writeBatch(docs, (subset, options) =>
     updateJobs(jobs, filtersByTarget(subset, { ...ownClaimsFilter(subset), ...fence }), update, options),
   );
 }
 
-export type ClaimedRow = Pick<JobDoc, '_id' | 'target' | 'lane' | 'attempts' | 'claim_token'>;
+export type ClaimedJob = Pick<JobDoc, '_id' | 'target' | 'lane' | 'attempts' | 'claim_token'>;
 
 /**
  * Extends the leases of the running jobs that this pod still holds. A delayed renewal may be applied after a newer one,
@@ -274,31 +274,31 @@ export type ClaimedRow = Pick<JobDoc, '_id' | 'target' | 'lane' | 'attempts' | '
  */
 export function renewClaims(
   collections: JobsCollections,
-  docs: readonly ClaimedRow[],
+  docs: readonly ClaimedJob[],
   until: Date,
-): Promise<BatchResult<ClaimedRow>> {
+): Promise<BatchResult<ClaimedJob>> {
   return updateClaimed(collections, docs, { $max: { lease_until: until } });
 }
 
 const NOT_CANCELLED = { cancel_requested: { $exists: false } } as const;
 
 /** During shutdown, makes the claims expire at `lease_until`. The jobs stay RUNNING until then. */
-export async function letClaimsEnd(
+export async function expireClaimsAt(
   collections: JobsCollections,
-  docs: readonly ClaimedRow[],
+  docs: readonly ClaimedJob[],
   { lease_until, interrupted_at }: { readonly lease_until: Date; readonly interrupted_at: Date },
 ): Promise<void> {
   await updateClaimed(collections, docs, { $set: { lease_until, interrupted_at } });
 }
 
 /** Returns the claim ids of the jobs that `startClaimed` matched. */
-export const findStarted = (collections: JobsCollections, docs: readonly ClaimedRow[]): Promise<Set<string>> =>
+export const findStarted = (collections: JobsCollections, docs: readonly ClaimedJob[]): Promise<Set<string>> =>
   findOwned(collections, docs, NOT_CANCELLED);
 
 /** Returns the ids of the claims that this pod still holds. Used after a renewal matched fewer jobs than expected. */
 export async function findOwned(
   { jobs }: JobsCollections,
-  docs: readonly ClaimedRow[],
+  docs: readonly ClaimedJob[],
   extraFilter: mongo.Filter<JobDoc> = {},
 ): Promise<Set<string>> {
   const found = await jobs
@@ -312,7 +312,7 @@ export const claimId = (doc: Pick<JobDoc, '_id' | 'claim_token'>): string =>
   `${doc._id.toHexString()}:${doc.claim_token}`;
 
 /** If this pod has claimed a job twice, the filter matches either claim. Use `claimId` to see which is current. */
-function ownClaimsFilter(docs: readonly ClaimedRow[]): mongo.Filter<JobDoc> {
+function ownClaimsFilter(docs: readonly ClaimedJob[]): mongo.Filter<JobDoc> {
   const tokens = [...new Set(docs.map((doc) => doc.claim_token!))];
   return {
     _id: { $in: docs.map((doc) => doc._id) },
@@ -322,7 +322,7 @@ function ownClaimsFilter(docs: readonly ClaimedRow[]): mongo.Filter<JobDoc> {
 }
 
 /** Returns the claim ids of the jobs that have a cancel request. */
-export async function findCancelRequests({ jobs }: JobsCollections, docs: readonly ClaimedRow[]): Promise<Set<string>> {
+export async function findCancelRequests({ jobs }: JobsCollections, docs: readonly ClaimedJob[]): Promise<Set<string>> {
   const found = await jobs
     .find({ ...ownClaimsFilter(docs), cancel_requested: { $exists: true } }, { projection: { claim_token: 1 } })
     .toArray();
@@ -331,7 +331,7 @@ export async function findCancelRequests({ jobs }: JobsCollections, docs: readon
 
 export async function writeProgress(
   { jobs, writer }: JobsCollections,
-  reports: readonly { row: ClaimedRow; progress: NonNullable<JobDoc['progress']> }[],
+  reports: readonly { row: ClaimedJob; progress: NonNullable<JobDoc['progress']> }[],
 ): Promise<void> {
   await writer.writeBatch(reports, async (subset, options) => {
     const updates = subset.map(({ row: doc, progress }) => ({
@@ -372,9 +372,9 @@ export async function findExpired(
  * Releases the concurrency slot of a job whose claim has expired. Also replaces the claim token: the old pod may only
  * be slow, and would otherwise keep running concurrently with the slot's next job.
  */
-export async function freePlace(
+export async function releaseExpiredSlot(
   { jobs, writer }: JobsCollections,
-  doc: ClaimedRow,
+  doc: ClaimedJob,
   { token, now }: { token: string; now: Date },
 ): Promise<boolean> {
   const result = await writer.write((options) =>

@@ -3,12 +3,12 @@
  * The scan starts from all expected names at once, so one command usually proves that there are no others.
  */
 import type { JobLane } from '../jobs.types.js';
-import { askTogether, MOST_QUESTIONS, type Question } from './ask_together.store.js';
+import { runCombinedQuery, MAX_SUBQUERIES, type Subquery } from './ask_together.store.js';
 import type { JobsCollections } from './collections.js';
 
 export type ByLane = Readonly<Record<JobLane, readonly string[]>>;
 
-export interface NamesOnRows extends ByLane {
+export interface StoredTargetNames extends ByLane {
   /**
    * Targets of running jobs whose lease expired long ago. A pod that registers the target would have recovered them.
    */
@@ -33,30 +33,30 @@ export interface LikelyTarget {
 interface ScanRequest {
   readonly likely: readonly LikelyTarget[];
   /** Maximum number of unexpected names to search for. */
-  readonly most: number;
+  readonly maxUnexpected: number;
 }
 
 /** Returns the target names of waiting jobs, per lane. */
-export async function namesOnRows(
+export async function findWaitingTargetNames(
   collections: JobsCollections,
-  { likely, most: maxUnexpected, abandonedBefore }: ScanRequest & { readonly abandonedBefore?: Date },
-): Promise<NamesOnRows> {
+  { likely, maxUnexpected, abandonedBefore }: ScanRequest & { readonly abandonedBefore?: Date },
+): Promise<StoredTargetNames> {
   const expected = LANES.flatMap((where) =>
     likely.flatMap(({ name, lane = where }) => (lane === where ? { where, target: name } : [])),
   );
   const more = abandonedBefore ? [expired(abandonedBefore)] : [];
-  const { names, complete } = await skipScan(collections, LANES, { expected, most: maxUnexpected, more });
+  const { names, complete } = await skipScan(collections, LANES, { expected, maxUnexpected, more });
   const found = (where: Category): string[] => names.flatMap((name) => (name.where === where ? name.target : []));
   return { fast: found('fast'), long: found('long'), abandoned: found('abandoned'), complete };
 }
 
 /** Returns the target names of dead jobs. */
-export async function namesOnDead(
+export async function findDeadTargetNames(
   collections: JobsCollections,
-  { likely, most: maxUnexpected }: ScanRequest,
+  { likely, maxUnexpected }: ScanRequest,
 ): Promise<{ dead: string[]; complete: boolean }> {
   const expected = likely.map(({ name }) => ({ where: 'dead', target: name }) as const);
-  const { names, complete } = await skipScan(collections, ['dead'], { expected, most: maxUnexpected });
+  const { names, complete } = await skipScan(collections, ['dead'], { expected, maxUnexpected });
   return { dead: names.map(({ target }) => target), complete };
 }
 
@@ -64,8 +64,8 @@ const LANES: readonly JobLane[] = ['fast', 'long'];
 
 interface SkipScanOptions {
   readonly expected: readonly Name[];
-  readonly most: number;
-  readonly more?: readonly Question[];
+  readonly maxUnexpected: number;
+  readonly more?: readonly Subquery[];
 }
 
 /**
@@ -75,15 +75,15 @@ interface SkipScanOptions {
 async function skipScan(
   collections: JobsCollections,
   categories: readonly Category[],
-  { expected, most: maxUnexpected, more = [] }: SkipScanOptions,
+  { expected, maxUnexpected, more = [] }: SkipScanOptions,
 ): Promise<{ names: Name[]; complete: boolean }> {
   const idOf = ({ where, target }: Name): string => `${where} ${target}`;
   const found = new Map<string, Name>();
   const first = categories.map((where): Name => ({ where, target: '' }));
-  let frontier = first.length + more.length + expected.length <= MOST_QUESTIONS ? [...first, ...expected] : first;
+  let frontier = first.length + more.length + expected.length <= MAX_SUBQUERIES ? [...first, ...expected] : first;
   const visited = new Set(frontier.map(idOf));
   for (let step = 0; step <= maxUnexpected && frontier.length > 0; step++) {
-    const docs = await askTogether<Name>(collections, [...frontier.map(nextName), ...(step === 0 ? more : [])]);
+    const docs = await runCombinedQuery<Name>(collections, [...frontier.map(nextName), ...(step === 0 ? more : [])]);
     for (const doc of docs) found.set(idOf(doc), doc);
     const isAfterFirst = ({ where, target }: Name): boolean =>
       docs.some((doc) => doc.where === where && doc.target < target);
@@ -103,7 +103,7 @@ export const SORTS = {
   abandoned: { lease_until: 1 },
 } as const;
 
-function nextName({ where, target: after }: Name): Question {
+function nextName({ where, target: after }: Name): Subquery {
   const filter = where === 'dead' ? { status: 'DEAD' } : { status: 'PENDING', lane: where };
   return [
     // Use `$gte` with the next possible name (names contain no NUL). `$gt` may scan all jobs of the previous name.
@@ -117,7 +117,7 @@ function nextName({ where, target: after }: Name): Question {
 /** Maximum number of expired leases to read, oldest first. */
 const EXPIRED_LIMIT = 100;
 
-function expired(before: Date): Question {
+function expired(before: Date): Subquery {
   return [
     { $match: { status: 'RUNNING', lease_until: { $lte: before } } },
     { $sort: SORTS.abandoned },

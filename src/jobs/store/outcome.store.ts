@@ -11,7 +11,7 @@ import {
   NO_CLAIM,
   type DeleteOne,
   type Operation,
-  type ReadRow,
+  type FencedJob,
   type UpdateOne,
 } from './outcome_update.js';
 
@@ -20,7 +20,7 @@ import {
  */
 export async function deleteFinished(
   { jobs, writer }: JobsCollections,
-  docs: readonly ReadRow[],
+  docs: readonly FencedJob[],
   wait?: LockWait,
 ): Promise<number> {
   const filters = finishedFilters(docs);
@@ -31,10 +31,10 @@ export async function deleteFinished(
  * Fast-lane jobs match if they are still PENDING. Long-lane jobs must also have the same claim token, so that a job
  * that was claimed again does not match.
  */
-function finishedFilters(docs: readonly ReadRow[]): mongo.Filter<JobDoc>[] {
+function finishedFilters(docs: readonly FencedJob[]): mongo.Filter<JobDoc>[] {
   const fast = docs.filter(({ lane }) => lane !== JobLane.long);
   const long = docs.filter(({ lane }) => lane === JobLane.long);
-  const tokenOf = (doc: ReadRow): string => doc.claim_token ?? NO_CLAIM;
+  const tokenOf = (doc: FencedJob): string => doc.claim_token ?? NO_CLAIM;
   return [
     ...groupBy(long, tokenOf).flatMap((claim) =>
       filtersByTarget(claim, { status: JobStatus.running, claim_token: tokenOf(claim[0]!) }),
@@ -62,7 +62,7 @@ export function writeOneOutcome(collections: JobsCollections, operation: UpdateO
 }
 
 /** Returns `status` and `closed_at` by job id. Deleted jobs are omitted. */
-export async function findEnds(
+export async function readFinalStates(
   { jobs }: JobsCollections,
   docs: readonly Pick<JobDoc, '_id'>[],
 ): Promise<Map<string, Pick<JobDoc, 'status' | 'closed_at'>>> {
@@ -90,7 +90,7 @@ export async function writeOutcomeIn(
 }
 
 /** Reads complete job documents, for the `on_end` hooks. */
-export async function readWhole(
+export async function readFullJobs(
   session: ClientSession,
   { jobs }: HostCollections,
   ids: readonly Types.ObjectId[],
@@ -99,10 +99,10 @@ export async function readWhole(
 }
 
 /** Completes a job in the caller's transaction: deletes it, or sets it to DONE if `keep` is given. */
-export async function finishIn(
+export async function finishInTransaction(
   session: ClientSession,
   { jobs }: HostCollections,
-  doc: ReadRow,
+  doc: FencedJob,
   keep: { now: Date; keep_done_ms: number } | undefined,
 ): Promise<'written' | 'lost'> {
   if (keep) {

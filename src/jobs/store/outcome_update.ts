@@ -14,9 +14,9 @@
  */
 import type { mongo } from 'mongoose';
 import { JobLane, JobStatus } from '../jobs.types.js';
-import { deathOf, JUDGED } from '../policy/deaths.js';
+import { deathOf, CRASH_CLASSES } from '../policy/deaths.js';
 import { historyErrorText, lastErrorText } from '../policy/failure_text.js';
-import type { RowDecision } from '../policy/outcome.js';
+import type { JobDecision } from '../policy/outcome.js';
 import { BY_ID, groupBy, keyOf } from './by_target.store.js';
 import type { HistoryEntry, JobDoc } from './jobs.schema.js';
 
@@ -38,12 +38,12 @@ export type UpdateOne = Extract<Operation, { updateOne: unknown }>;
 export type DeleteOne = Extract<Operation, { deleteOne: unknown }>;
 
 /** The job fields that the fencing filter needs, plus the time of the job's rate-limit ticket. */
-export type ReadRow = Pick<
+export type FencedJob = Pick<
   JobDoc,
   '_id' | 'target' | 'lane' | 'attempts' | 'outcome_token' | 'claim_token' | 'ticket_at'
 >;
 /** Adds `code`, which is needed to group the job if it becomes DEAD. */
-type FailableJob = ReadRow & Pick<JobDoc, 'code'>;
+type FailableJob = FencedJob & Pick<JobDoc, 'code'>;
 
 /** The fields of a claim, removed when it ends. */
 export const CLAIM_FIELDS = {
@@ -55,7 +55,7 @@ export const CLAIM_FIELDS = {
   progress: '',
 } as const;
 
-export function fenceOf(doc: ReadRow): mongo.Filter<JobDoc> {
+export function fenceOf(doc: FencedJob): mongo.Filter<JobDoc> {
   if (doc.lane === JobLane.long) {
     return { ...keyOf(doc), status: JobStatus.running, claim_token: doc.claim_token ?? NO_CLAIM };
   }
@@ -75,27 +75,27 @@ const NOT_CANCELLED = { cancel_requested: { $exists: false } } as const;
 const CANCELLED = { cancel_requested: { $exists: true } } as const;
 
 /** Builds a fenced update that matches nothing if the job was cancelled in the meantime. */
-function unlessCancelled(doc: ReadRow, update: mongo.UpdateFilter<JobDoc>): UpdateOne {
+function unlessCancelled(doc: FencedJob, update: mongo.UpdateFilter<JobDoc>): UpdateOne {
   const fence = fenceOf(doc);
   return { updateOne: { filter: doc.lane === JobLane.long ? { ...fence, ...NOT_CANCELLED } : fence, update } };
 }
 
 /** Deletes a job that did not run. */
-export const removal = (doc: ReadRow): DeleteOne => ({ deleteOne: { filter: fenceOf(doc) } });
+export const deleteOperation = (doc: FencedJob): DeleteOne => ({ deleteOne: { filter: fenceOf(doc) } });
 
 /** Deletes a running job that has a cancel request. */
-export const cancelledRemoval = (doc: ReadRow): DeleteOne => ({
+export const deleteCancelledOperation = (doc: FencedJob): DeleteOne => ({
   deleteOne: { filter: { ...fenceOf(doc), ...CANCELLED } },
 });
 
 /** Deletes a cancelled job whose claim has expired, so that no pod is running it. */
-export const abandonedRemoval = (doc: ReadRow, now: Date): DeleteOne => ({
+export const deleteAbandonedOperation = (doc: FencedJob, now: Date): DeleteOne => ({
   deleteOne: { filter: { ...fenceOf(doc), ...CANCELLED, lease_until: { $lte: now } } },
 });
 
 export function failureOperation(
   doc: FailableJob,
-  decision: Extract<RowDecision, { do: 'retry' | 'dead' }>,
+  decision: Extract<JobDecision, { do: 'retry' | 'dead' }>,
   run: RunRecord,
 ): UpdateOne {
   return unlessCancelled(doc, failureUpdate(doc, decision, run));
@@ -103,7 +103,7 @@ export function failureOperation(
 
 function failureUpdate(
   doc: FailableJob,
-  decision: Extract<RowDecision, { do: 'retry' | 'dead' }>,
+  decision: Extract<JobDecision, { do: 'retry' | 'dead' }>,
   run: RunRecord,
 ): mongo.UpdateFilter<JobDoc> {
   const common = { attempts: decision.attempts, last_error: lastErrorText(decision.error), updated_at: run.now };
@@ -134,8 +134,8 @@ function deadFields(doc: FailableJob, run: RunRecord, error: unknown): Partial<J
  * `interrupted_at` is set if the handler had started.
  */
 export function postponeOperation(
-  doc: ReadRow,
-  { next_run_at, run_at, error }: Extract<RowDecision, { do: 'postpone' }>,
+  doc: FencedJob,
+  { next_run_at, run_at, error }: Extract<JobDecision, { do: 'postpone' }>,
   run: RunRecord,
   interrupted_at?: Date,
 ): UpdateOne {
@@ -154,7 +154,7 @@ export function postponeOperation(
 }
 
 /** Keeps a finished job as DONE, so that its `dedupe_key` still rejects duplicates. */
-export function doneOperation(doc: ReadRow, now: Date, keep_done_ms: number): Operation {
+export function doneOperation(doc: FencedJob, now: Date, keep_done_ms: number): Operation {
   // A delivered job must not run again. So a fast-lane success needs only the PENDING status, not the full fence.
   const filter = doc.lane === JobLane.long ? fenceOf(doc) : { ...keyOf(doc), status: JobStatus.pending };
   return { updateOne: { filter, update: doneUpdate(now, keep_done_ms) } };
@@ -177,7 +177,7 @@ export function doneUpdate(now: Date, keep_done_ms: number): mongo.UpdateFilter<
  * records that they are no longer in flight. In the long lane, releases their claims and keeps their due times.
  * `interrupted_at` is set if the handlers had started.
  */
-export function stampOperations(docs: readonly ReadRow[], token: string, interrupted_at?: Date): Operation[] {
+export function requeueOperations(docs: readonly FencedJob[], token: string, interrupted_at?: Date): Operation[] {
   const fast = docs.filter((doc) => doc.lane !== JobLane.long);
   const long = docs.filter((doc) => doc.lane === JobLane.long);
   const released = { status: JobStatus.pending, ...(interrupted_at && { interrupted_at }) };
@@ -199,11 +199,11 @@ export function stampOperations(docs: readonly ReadRow[], token: string, interru
 }
 
 /** Groups the jobs that can share one `updateMany`. */
-function groupAlike(docs: readonly ReadRow[]): ReadRow[][] {
+function groupAlike(docs: readonly FencedJob[]): FencedJob[][] {
   return groupBy(docs, (doc) => `${doc.target} ${doc.outcome_token} ${doc.ticket_at?.getTime()}`);
 }
 
-const ticketOf = ({ ticket_at }: ReadRow): Pick<ReadRow, 'ticket_at'> => (ticket_at ? { ticket_at } : {});
+const ticketOf = ({ ticket_at }: FencedJob): Pick<FencedJob, 'ticket_at'> => (ticket_at ? { ticket_at } : {});
 
 /** Records the result of a takeover recovery. Idempotent, because it sets `outcome_token` to the marker's token. */
 export function takeoverOperation(
@@ -228,11 +228,16 @@ export function takeoverOperation(
  * DEAD because the outcome of this same marker or claim was unknown.
  */
 export function correctionOperation(
-  doc: ReadRow,
+  doc: FencedJob,
   token: string,
   keep?: { now: Date; keep_done_ms: number },
 ): Operation {
-  const filter = { ...keyOf(doc), status: JobStatus.dead, outcome_token: token, 'death.class': { $in: [...JUDGED] } };
+  const filter = {
+    ...keyOf(doc),
+    status: JobStatus.dead,
+    outcome_token: token,
+    'death.class': { $in: [...CRASH_CLASSES] },
+  };
   if (!keep) return { deleteOne: { filter } };
   const { $set, $unset } = doneUpdate(keep.now, keep.keep_done_ms);
   return { updateOne: { filter, update: { $set: $set!, $unset: { ...$unset, death: '', holds_key: '' } } } };
@@ -275,7 +280,7 @@ const leaseAsRead = ({ lease_until }: Pick<JobDoc, 'lease_until'>): mongo.Filter
  * claims it, which also keeps other pods from calling the hook concurrently.
  */
 export function onEndTryOperation(
-  doc: ReadRow & Pick<JobDoc, 'crashes' | 'lease_until' | 'cancel_requested'>,
+  doc: FencedJob & Pick<JobDoc, 'crashes' | 'lease_until' | 'cancel_requested'>,
   {
     crashes,
     tries,
@@ -294,7 +299,7 @@ export function onEndTryOperation(
 }
 
 /** Restores `on_end_tries` after a database error. `doc` is the job as `onEndTryOperation` left it. */
-export function onEndTryTakenBack(doc: ReadRow & Pick<JobDoc, 'crashes'>, tries: number): UpdateOne {
+export function undoOnEndTryOperation(doc: FencedJob & Pick<JobDoc, 'crashes'>, tries: number): UpdateOne {
   const filter = { ...fenceOf(doc), crashes: doc.crashes };
   return { updateOne: { filter, update: { $set: { on_end_tries: tries } } } };
 }

@@ -11,14 +11,14 @@ import type { JobLane } from '../jobs.types.js';
 import type { JobsCollections } from './collections.js';
 import type { PartitionDoc, WorkerDoc } from './jobs.schema.js';
 
-export interface Term {
+export interface LeaseTerm {
   readonly partition: number;
   readonly owner: string;
   readonly lease_token: string;
 }
 
 /** The partitions that a pod believes it owns. Listing them saves the heartbeat a scan of all partitions. */
-export interface Mine {
+export interface PodLeaseSet {
   readonly owner: string;
   readonly partitions: readonly number[];
   readonly now: Date;
@@ -31,7 +31,11 @@ export interface Mine {
  * A delayed renewal may be applied after a newer one, so `$max` prevents it from shortening a lease. If a transaction
  * has locked one partition, the others are still renewed.
  */
-export async function renewLeases({ partitions, writer }: JobsCollections, leases: Mine, until: Date): Promise<void> {
+export async function renewLeases(
+  { partitions, writer }: JobsCollections,
+  leases: PodLeaseSet,
+  until: Date,
+): Promise<void> {
   await writer.writeBatch(leases.partitions, async (subset, options) => {
     const renewal = { $max: { lease_until: until } };
     return (await partitions.updateMany({ partition: { $in: [...subset] }, owner: leases.owner }, renewal, options))
@@ -40,12 +44,12 @@ export async function renewLeases({ partitions, writer }: JobsCollections, lease
 }
 
 /** Returns the listed partitions that the pod still owns. */
-export async function readOwned({ partitions }: JobsCollections, leases: Mine): Promise<PartitionDoc[]> {
+export async function readOwned({ partitions }: JobsCollections, leases: PodLeaseSet): Promise<PartitionDoc[]> {
   const projection = { partition: 1, owner: 1, lease_token: 1, lease_until: 1, changes: 1 } as const;
   return partitions.find(ownedFilter(leases), { projection }).toArray();
 }
 
-function ownedFilter({ owner, partitions, now }: Mine): mongo.Filter<PartitionDoc> {
+function ownedFilter({ owner, partitions, now }: PodLeaseSet): mongo.Filter<PartitionDoc> {
   return { partition: { $in: [...partitions] }, owner, lease_until: { $gt: now } };
 }
 
@@ -85,7 +89,7 @@ export async function takePartitions(
  */
 export async function releasePartition(
   { partitions, writer }: JobsCollections,
-  term: Term,
+  term: LeaseTerm,
   unrecovered: readonly string[],
 ): Promise<boolean> {
   const update = {
@@ -102,7 +106,7 @@ export async function releasePartition(
 /**
  * Records the pod's heartbeat. Returns whether an admin is draining the pod, or `undefined` if its document is locked.
  */
-export async function beatHeart(
+export async function writeHeartbeat(
   { workers, writer }: JobsCollections,
   worker: Omit<WorkerDoc, 'heartbeat_at' | 'quiet'>,
   now: Date,
@@ -131,7 +135,7 @@ export async function livePods({ workers }: JobsCollections, lane: JobLane, sinc
 }
 
 /** Excludes the pod from `livePods` but keeps its document. */
-export async function takeNoWork({ workers, writer }: JobsCollections, pod_id: string): Promise<void> {
+export async function clearPodLanes({ workers, writer }: JobsCollections, pod_id: string): Promise<void> {
   await writer.writeUnlessLocked((options) => workers.updateOne({ pod_id }, { $set: { lanes: [] } }, options));
 }
 

@@ -14,7 +14,7 @@ const KEEP_LONGER_MS = 60_000;
 /** Two pods may upsert the same new document concurrently. The loser retries. */
 const MAX_TRIES = 5;
 
-export interface SlotsAnswer {
+export interface RateTicketGrant {
   readonly granted: number;
   /** All tickets in the current window, including those just granted. */
   readonly taken: readonly TakenTickets[];
@@ -23,7 +23,7 @@ export interface SlotsAnswer {
 export async function takeRateTickets(
   { rateLimits }: JobsCollections,
   request: { target: string; key: string; window: RateWindow; now: Date; want: number },
-): Promise<SlotsAnswer> {
+): Promise<RateTicketGrant> {
   const { window, now, want } = request;
   const options = { returnDocument: 'before', upsert: true } as const;
   for (let tries = 1; ; tries++) {

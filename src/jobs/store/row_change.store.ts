@@ -7,11 +7,11 @@ import type { WriteOptions } from '../../common/mongo/store_writer.js';
 import { filtersByTarget, keyOf, updateJobs, type JobKey } from './by_target.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import { releaseFollowers } from './followers.store.js';
-import type { InflightMark, JobDoc, PartitionDoc, RowChange } from './jobs.schema.js';
+import type { InflightMarker, JobDoc, PartitionDoc, PendingJobChange } from './jobs.schema.js';
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
-export type PlacedChange = RowChange & Pick<JobDoc, 'partition'>;
+export type PartitionedJobChange = PendingJobChange & Pick<JobDoc, 'partition'>;
 
 /** Locks a waiting job until the transaction ends. Returns false if it is no longer waiting in the fast lane. */
 export async function lockWaiting(session: ClientSession, { jobs }: HostCollections, doc: JobKey): Promise<boolean> {
@@ -21,7 +21,10 @@ export async function lockWaiting(session: ClientSession, { jobs }: HostCollecti
 }
 
 /** Reads the in-flight markers of these partitions, including those left by crashed owners. */
-export async function readMarks({ partitions }: JobsCollections, numbers: readonly number[]): Promise<InflightMark[]> {
+export async function readMarkers(
+  { partitions }: JobsCollections,
+  numbers: readonly number[],
+): Promise<InflightMarker[]> {
   const filter = { partition: { $in: [...numbers] } };
   const docs = await partitions.find(filter, { projection: { _id: 0, inflight: 1 } }).toArray();
   return docs.flatMap(({ inflight }) => inflight);
@@ -33,9 +36,9 @@ export async function readMarks({ partitions }: JobsCollections, numbers: readon
  */
 export async function announceChanges(
   { partitions, writer }: JobsCollections,
-  changes: readonly PlacedChange[],
+  changes: readonly PartitionedJobChange[],
 ): Promise<void> {
-  const byPartition = new Map<number, RowChange[]>();
+  const byPartition = new Map<number, PendingJobChange[]>();
   for (const { partition, ...change } of changes) {
     byPartition.set(partition, [...(byPartition.get(partition) ?? []), change]);
   }
@@ -47,7 +50,7 @@ export async function announceChanges(
 }
 
 /** Resolves when no open transaction locks any of these jobs. Throws after the lock timeout. */
-export async function waitForRows({ jobs, writer }: JobsCollections, docs: readonly JobKey[]): Promise<void> {
+export async function waitUntilUnlocked({ jobs, writer }: JobsCollections, docs: readonly JobKey[]): Promise<void> {
   await writer.write((options) => touch(jobs, docs, options));
 }
 
@@ -67,7 +70,7 @@ const touch = (jobs: JobsCollections['jobs'], docs: readonly JobKey[], options: 
  */
 export async function releaseBehind(
   collections: JobsCollections,
-  { _id, target, partition, order_key, version, next_run_at }: PlacedChange & { readonly next_run_at: Date },
+  { _id, target, partition, order_key, version, next_run_at }: PartitionedJobChange & { readonly next_run_at: Date },
   now: Date,
 ): Promise<void> {
   const head = await collections.jobs.findOne(
@@ -82,9 +85,9 @@ export async function releaseBehind(
   await releaseFollowers(collections, [{ target, partition, order_key, next_run_at }], now);
 }
 
-export async function forgetChanges(
+export async function removeChanges(
   { partitions, writer }: JobsCollections,
-  changes: readonly PlacedChange[],
+  changes: readonly PartitionedJobChange[],
 ): Promise<void> {
   const numbers = [...new Set(changes.map(({ partition }) => partition))];
   const tokens = [...new Set(changes.map(({ token }) => token))];

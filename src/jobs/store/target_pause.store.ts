@@ -16,7 +16,7 @@ import type { TargetDoc } from './jobs.schema.js';
 
 const NO_PROBE = { probe_at: '', probe_by: '', probe_until: '', token: '', cause: '' } as const;
 
-export interface AdminWish {
+export interface AdminPauseRequest {
   readonly target: string;
   /** Name of the admin. */
   readonly actor: string;
@@ -24,7 +24,7 @@ export interface AdminWish {
   readonly now: Date;
 }
 
-export type Change = 'changed' | 'unchanged';
+export type PauseWriteResult = 'changed' | 'unchanged';
 
 /** Lists every target that is or was paused, sorted by name. Each pod calls this once per heartbeat. */
 export async function listTargets({ targets }: JobsCollections): Promise<TargetDoc[]> {
@@ -42,8 +42,8 @@ export async function readTarget({ targets }: JobsCollections, target: string): 
 export async function pauseByAdmin(
   session: ClientSession,
   { targets }: HostCollections,
-  { target, actor, reason, now }: AdminWish,
-): Promise<Change> {
+  { target, actor, reason, now }: AdminPauseRequest,
+): Promise<PauseWriteResult> {
   const paused = { state: 'paused', since: now, reason, by: 'admin', actor } as const;
   const doc = await targets.findOne({ _id: target }, { session });
   if (doc?.state === 'paused' && doc.by === 'admin') return 'unchanged';
@@ -60,8 +60,8 @@ export async function pauseByAdmin(
 export async function resumeByAdmin(
   session: ClientSession,
   { targets }: HostCollections,
-  { target, actor, reason, now, since }: AdminWish & { readonly since?: Date | undefined },
-): Promise<Change> {
+  { target, actor, reason, now, since }: AdminPauseRequest & { readonly since?: Date | undefined },
+): Promise<PauseWriteResult> {
   const pause = { _id: target, state: 'paused', ...(since && { since }) } as const;
   const doc = await targets.findOne(pause, { session });
   if (!doc) return 'unchanged';
@@ -90,7 +90,7 @@ async function insertIn(
 }
 
 /** The fields that are stored when a run finds the target down. */
-export interface Finding {
+export interface TargetDownReport {
   readonly token: string;
   readonly reason: string;
   /** Id of the job that failed. */
@@ -107,8 +107,8 @@ export async function pauseByEngine(
   { targets }: JobsCollections,
   target: string,
   startedAt: Date,
-  { token, reason, cause, now, probe_at }: Finding,
-): Promise<Change> {
+  { token, reason, cause, now, probe_at }: TargetDownReport,
+): Promise<PauseWriteResult> {
   try {
     const result = await targets.updateOne(
       { _id: target, state: 'open', since: { $lte: startedAt } },
@@ -132,8 +132,8 @@ export async function extendPause(
   { targets }: JobsCollections,
   target: string,
   probeToken: string,
-  { token, reason, cause, probe_at }: Finding,
-): Promise<Change> {
+  { token, reason, cause, probe_at }: TargetDownReport,
+): Promise<PauseWriteResult> {
   const result = await targets.updateOne(
     { _id: target, state: 'paused', by: 'engine', token: probeToken },
     { $set: { token, reason, cause, probe_at }, $unset: { probe_by: '', probe_until: '' } },
@@ -147,7 +147,7 @@ export async function openAfterProbe(
   target: string,
   probeToken: string,
   { reason, now }: { reason: string; now: Date },
-): Promise<Change> {
+): Promise<PauseWriteResult> {
   const result = await targets.updateOne(
     { _id: target, state: 'paused', by: 'engine', token: probeToken },
     { $set: { state: 'open', since: now, reason }, $unset: NO_PROBE },
@@ -180,11 +180,11 @@ export async function takeProbe(
 }
 
 /** Releases the permit when its holder has no job to run, so that another pod can probe at once. */
-export async function giveBackProbe(
+export async function releaseProbePermit(
   { targets }: JobsCollections,
   target: string,
   { token, pod, until }: { token: string; pod: string; until: Date },
-): Promise<Change> {
+): Promise<PauseWriteResult> {
   const result = await targets.updateOne(
     { _id: target, token, probe_by: pod, probe_until: until },
     { $unset: { probe_by: '', probe_until: '' } },

@@ -1,4 +1,4 @@
-import { leaveOn, leftOn } from '../../common/setup/decorated_methods.js';
+import { setMethodMetadata, getMethodMetadata } from '../../common/setup/decorated_methods.js';
 import { alsoOnClass } from '../../compat/class_target.js';
 import type { BatchJobHandler, JobHandler, JsonValue } from '../jobs.types.js';
 import type { DefinedTarget } from './target_ref.js';
@@ -50,7 +50,7 @@ function createDecorator(decorator: string, handled: HandledTarget) {
     const method: unknown = descriptor?.value;
     if (typeof method !== 'function')
       throw new TypeError(`${decorator}(${handled.target.name}) can only decorate a method`);
-    const others = leftOn<HandledTarget[]>(prototype, name, TARGET_METADATA) ?? [];
-    leaveOn(prototype, name, TARGET_METADATA, [handled, ...others]);
+    const others = getMethodMetadata<HandledTarget[]>(prototype, name, TARGET_METADATA) ?? [];
+    setMethodMetadata(prototype, name, TARGET_METADATA, [handled, ...others]);
   };
 }

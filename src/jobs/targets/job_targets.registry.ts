@@ -1,10 +1,10 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError, SidelaneError } from '../../common/errors.js';
 import { callSite } from '../../common/setup/call_site.js';
-import { knownNames } from '../../common/setup/did_you_mean.js';
+import { formatKnownNames } from '../../common/setup/did_you_mean.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { JobLane, JsonValue } from '../jobs.types.js';
-import { checkedTarget, checkScope } from './target_check.js';
+import { validateTarget, checkScope } from './target_check.js';
 import type { JobTargetOptions, RegisteredTarget } from './target_options.js';
 import type { JobTargetRef } from './target_ref.js';
 
@@ -33,7 +33,7 @@ export class JobTargetsRegistry {
     if (first !== undefined) {
       throw new SidelaneError('duplicate_target', `target ${name} is registered twice: ${first}, and ${place}`, 'name');
     }
-    const target = checkedTarget(options, this.config);
+    const target = validateTarget(options, this.config);
     checkScope(target, this.targets.values());
     this.targets.set(name, target);
     this.callSites.set(name, place);
@@ -47,7 +47,7 @@ export class JobTargetsRegistry {
   /** Lets this pod enqueue jobs for a declared schedule whose handler runs only on other pods. */
   runsElsewhere(name: string, lane: JobLane): void {
     const handler = (): Promise<never> => Promise.reject(new Error(`${name} runs on other pods`));
-    this.remoteTargets.set(name, checkedTarget({ name, lane, handler }, this.config));
+    this.remoteTargets.set(name, validateTarget({ name, lane, handler }, this.config));
   }
 
   /** Returns a target that this pod can enqueue to. Throws `unknown_target` if there is none with this name. */
@@ -55,7 +55,11 @@ export class JobTargetsRegistry {
     const target = this.targets.get(name) ?? this.remoteTargets.get(name);
     if (target) return target;
     const message = `target ${JSON.stringify(name)} is not registered on this pod`;
-    throw new InvalidInputError('unknown_target', message + knownNames(String(name), [...this.targets.keys()]), field);
+    throw new InvalidInputError(
+      'unknown_target',
+      message + formatKnownNames(String(name), [...this.targets.keys()]),
+      field,
+    );
   }
 
   /** Returns all registered targets, sorted by name. */

@@ -7,7 +7,7 @@ import { transformer, validator } from './class_libraries.js';
 const DATES_ARE_STRINGS = 'payloads are JSON, where a Date is a string';
 
 /** Returns an error message if the schema requires a `Date`, otherwise `undefined`. */
-export function dateFault(schema: unknown): string | undefined {
+export function findDateSchemaError(schema: unknown): string | undefined {
   const zodPath = findZodDate(schema, 'payload', new Set());
   if (zodPath) return `${zodPath}: ${DATES_ARE_STRINGS}: use z.coerce.date() or z.iso.datetime() instead of z.date()`;
   const property = typeof schema === 'function' && findClassDate(schema);

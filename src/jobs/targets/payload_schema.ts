@@ -9,7 +9,7 @@ import { errorText, InvalidInputError, SidelaneError } from '../../common/errors
 import type { JsonValue } from '../jobs.types.js';
 import { toJsonValue } from '../policy/payload.js';
 import { transformer, validator } from './class_libraries.js';
-import { dateFault } from './payload_dates.js';
+import { findDateSchemaError } from './payload_dates.js';
 
 /** A class with class-validator decorators. Use class-transformer's `@Type` for nested classes. */
 export type PayloadClass<Payload = unknown> = new (...args: never[]) => Payload;
@@ -52,13 +52,13 @@ interface Issue {
 const MAX_ISSUES = 5;
 
 /** Returns an error message if the schema cannot be used, otherwise `undefined`. */
-export function payloadSchemaFault(schema: unknown): string | undefined {
-  if (isSafeParse(schema) || isStandard(schema)) return dateFault(schema);
+export function findPayloadSchemaError(schema: unknown): string | undefined {
+  if (isSafeParse(schema) || isStandard(schema)) return findDateSchemaError(schema);
   if (typeof schema !== 'function' || typeof schema.prototype !== 'object') {
     return 'expected a class with class-validator decorators, or a schema with safeParse() or "~standard"';
   }
   if (constraintsOf(schema).length === 0) return `class ${schema.name} has no class-validator decorators`;
-  return findAsyncRuleError(schema) ?? dateFault(schema);
+  return findAsyncRuleError(schema) ?? findDateSchemaError(schema);
 }
 
 /**

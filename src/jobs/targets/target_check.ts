@@ -4,10 +4,10 @@ import { didYouMean } from '../../common/setup/did_you_mean.js';
 import { withOnDead } from '../../compat/on_dead.js';
 import type { JobsConfig } from '../jobs.options.js';
 import { DeliveryMode, JobLane } from '../jobs.types.js';
-import { rateLimitFault } from '../policy/rate_limit.js';
-import { retryPolicyFault } from '../policy/retry.js';
+import { validateRateLimit } from '../policy/rate_limit.js';
+import { validateRetryPolicy } from '../policy/retry.js';
 import type { CodeRules } from '../policy/outcome.js';
-import { payloadSchemaFault } from './payload_schema.js';
+import { findPayloadSchemaError } from './payload_schema.js';
 import type { JobTargetOptions, RegisteredTarget } from './target_options.js';
 
 const DAY_MS = 24 * 3600 * 1000;
@@ -84,7 +84,7 @@ const NOT_FOR_LOSSY = [
 ] as const;
 
 /** Returns the target with defaults applied. Throws `invalid_target` with the name of the invalid option. */
-export function checkedTarget(options: JobTargetOptions, config: JobsConfig): RegisteredTarget {
+export function validateTarget(options: JobTargetOptions, config: JobsConfig): RegisteredTarget {
   const { name } = options;
   if (typeof name !== 'string' || !/^[^\s$\0]{1,200}$/.test(name)) {
     throw new InvalidInputError(
@@ -176,11 +176,11 @@ function checkRules(target: RegisteredTarget): void {
       'keep_dead_ms',
       "cannot be combined with after_dead: 'block', because an expiring dead job would unblock its key",
     );
-  const retryError = retryPolicyFault(target.retry);
+  const retryError = validateRetryPolicy(target.retry);
   if (retryError) throw invalid(name, 'retry', retryError);
-  const limitError = target.rate_limit !== undefined && rateLimitFault(target.rate_limit);
+  const limitError = target.rate_limit !== undefined && validateRateLimit(target.rate_limit);
   if (limitError) throw invalid(name, 'rate_limit', limitError);
-  const schemaError = target.schema !== undefined && payloadSchemaFault(target.schema);
+  const schemaError = target.schema !== undefined && findPayloadSchemaError(target.schema);
   if (schemaError) throw invalid(name, 'schema', schemaError);
   for (const [code, rules] of Object.entries(target.codes)) checkCode(name, code, rules);
 }
@@ -191,7 +191,7 @@ function checkCode(target: string, code: string, { max_attempts, retry, ...rest 
   if (max_attempts !== undefined && (!Number.isSafeInteger(max_attempts) || max_attempts < 1)) {
     throw invalid(target, `codes.${code}.max_attempts`, `expected a whole number from 1, got ${max_attempts}`);
   }
-  const retryError = retry && retryPolicyFault(retry);
+  const retryError = retry && validateRetryPolicy(retry);
   if (retryError) throw invalid(target, `codes.${code}.retry`, retryError);
 }
 

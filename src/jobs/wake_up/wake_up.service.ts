@@ -6,7 +6,7 @@
  * while Redis is unavailable.
  */
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
-import { RedisLink } from '../../common/redis/redis_link.js';
+import { RedisConnection } from '../../common/redis/redis_link.js';
 import { Signal } from '../../common/async/signal.js';
 import { cellOf, JobsEvents, type HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -23,8 +23,8 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
   readonly cancelRequested: Signal<string>;
   private readonly channel: string;
   private readonly pending = new PendingCells();
-  private publisher: RedisLink | undefined;
-  private subscriber: RedisLink | undefined;
+  private publisher: RedisConnection | undefined;
+  private subscriber: RedisConnection | undefined;
   private publishing = false;
 
   constructor(
@@ -43,7 +43,7 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
   onApplicationBootstrap(): void {
     const { hints, workers, redis } = this.config;
     if (hints === 'off' || workers === 'manual' || !redis.url) return;
-    this.publisher = new RedisLink(
+    this.publisher = new RedisConnection(
       redis.url,
       // Only the publisher reports its state. The subscriber uses the same Redis and would duplicate the events.
       (state, error) => this.events.emit({ type: 'redis_state', use: 'wake_up', state, error }),
@@ -52,9 +52,9 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
   }
 
   /** Subscribes to hints from other pods. Call it only on a pod that runs jobs. */
-  listen(): void {
+  subscribe(): void {
     if (!this.publisher) return;
-    const link = new RedisLink(this.config.redis.url, () => undefined, { connectionName: 'sidelane-listen' });
+    const link = new RedisConnection(this.config.redis.url, () => undefined, { connectionName: 'sidelane-listen' });
     this.subscriber = link;
     link.client.on('message', (_channel, text) => this.onMessage(text));
     // Subscribe after every reconnect. A connection error needs no handling, because the next connection subscribes
@@ -67,12 +67,12 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
   }
 
   /** Stops receiving hints. Called during shutdown. */
-  deafen(): void {
+  unsubscribe(): void {
     this.subscriber?.close();
   }
 
   onApplicationShutdown(): void {
-    this.deafen();
+    this.unsubscribe();
     this.publisher?.close();
     this.publisher = undefined;
   }

@@ -16,7 +16,14 @@ import { adminErrorBody } from '../../../src/admin/http/error.filter.js';
 import { MAX_CURSOR_CHARS } from '../../../src/admin/http/paging.dto.js';
 import * as cursors from '../../../src/admin/services/cursor.js';
 
-const { keyCursor, placeCursor, readKeyCursor, readPlaceCursor, readRowCursor, rowCursor } = cursors;
+const {
+  encodeKeyCursor: keyCursor,
+  encodeScanCursor: placeCursor,
+  decodeKeyCursor: readKeyCursor,
+  decodeScanCursor: readPlaceCursor,
+  decodeJobCursor: readRowCursor,
+  encodeJobCursor: rowCursor,
+} = cursors;
 
 describe('the actor name', () => {
   const id = new mongoose.Types.ObjectId();

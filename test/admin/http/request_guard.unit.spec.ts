@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { isForeign } from '../../../src/admin/http/request.guard.js';
+import { isUntrustedOrigin } from '../../../src/admin/http/request.guard.js';
 
 const HOST = { host: 'jobs.example.com' };
 const CONSOLE = 'https://ops.example.com';
@@ -21,5 +21,5 @@ it.each<[foreign: boolean, who: string, headers: Record<string, string>]>([
   [true, 'a sandboxed page', { origin: 'null' }],
   [true, 'another port', { origin: 'https://jobs.example.com:8443' }],
 ])('the cross-origin check returns %s for %s', (foreign, _, headers) => {
-  expect(isForeign({ ...HOST, ...headers }, [CONSOLE])).toBe(foreign);
+  expect(isUntrustedOrigin({ ...HOST, ...headers }, [CONSOLE])).toBe(foreign);
 });

@@ -1,7 +1,7 @@
 /** A bulk action reads each batch before its transaction starts, so it must ignore jobs that changed in between. */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
-import { readSlice, removeSlice, reviveSlice } from '../../../src/admin/store/bulk.store.js';
+import { readDeadBatch, removeDeadBatch, retryDeadBatch } from '../../../src/admin/store/bulk.store.js';
 import { TestDatabase } from '../../support/pod.js';
 
 const database = new TestDatabase();
@@ -14,7 +14,7 @@ it.each(['retry', 'skip'])('%s ignores jobs that are no longer DEAD or became DE
   for (let job = 0; job < 4; job++) await pod.sideEffect.enqueue('a:a', {});
   await pod.jobs.updateMany({}, { $set: { status: 'DEAD', attempts: 6, closed_at: pod.now() } });
   const to = new Date(pod.now().getTime() + 1);
-  const { docs } = await readSlice(pod.collections, { target: 'a:a', to }, { limit: 10, scan_limit: 10 });
+  const { docs } = await readDeadBatch(pod.collections, { target: 'a:a', to }, { limit: 10, scan_limit: 10 });
   const ids = docs.map((job) => job._id);
   expect(ids).toHaveLength(4);
 
@@ -24,7 +24,7 @@ it.each(['retry', 'skip'])('%s ignores jobs that are no longer DEAD or became DE
   const again = { closed_at: new Date(to.getTime() + 1_000), 'death.class': 'unknown' };
   await pod.jobs.updateOne({ _id: ids[2]! }, { $set: { ...again, attempts: 1 } });
   const changed = await inTransaction(pod.connection, ({ session }) =>
-    action === 'skip' ? removeSlice(session, pod.host, docs) : reviveSlice(session, pod.host, docs, pod.now()),
+    action === 'skip' ? removeDeadBatch(session, pod.host, docs) : retryDeadBatch(session, pod.host, docs, pod.now()),
   );
   expect(changed.map((job) => job._id)).toEqual([ids[3]]);
   const remaining = await pod.jobs.find({ _id: { $in: ids.slice(0, 3) } }, { sort: { _id: 1 } }).toArray();

@@ -1,6 +1,6 @@
 /** The overview reports exactly one issue for each schedule that has a dead job. */
 import { expect, it } from '@jest/globals';
-import { mattersOf, type Facts, type ScheduleFacts } from '../../../src/admin/services/status/issues.js';
+import { findIssues, type IssueInputs, type ScheduleHealth } from '../../../src/admin/services/status/issues.js';
 
 const now = new Date('2030-01-01T03:14:00Z');
 const failure = { slot: now, result: 'failure', attempts: 3, error: 'no' };
@@ -15,22 +15,22 @@ const dead = {
   last: now,
 };
 
-function kindsFor(nightly: Partial<ScheduleFacts>): string[] {
+function kindsFor(nightly: Partial<ScheduleHealth>): string[] {
   const schedule = { code: 'nightly', enabled: true, orphaned: false, retry_count: 3, runs: [], ...nightly };
-  const facts: Facts = {
+  const facts: IssueInputs = {
     now,
     targets: [],
-    dead: { groups: [dead], cut: new Set(), complete: true },
+    dead: { groups: [dead], truncated: new Set(), complete: true },
     reasons: new Map(),
     partitions: [],
     pods: [],
     schedules: [schedule],
     ownerless: [],
   };
-  return mattersOf(facts).flatMap(({ kind }) => (kind === 'no_pods' ? [] : kind));
+  return findIssues(facts).flatMap(({ kind }) => (kind === 'no_pods' ? [] : kind));
 }
 
-it.each<[string, string, Partial<ScheduleFacts>]>([
+it.each<[string, string, Partial<ScheduleHealth>]>([
   ['schedule_failed', 'that used all its attempts', { runs: [failure] }],
   ['dead_jobs', 'that was rejected before its last attempt', { runs: [{ ...failure, attempts: 1 }] }],
   ['dead_jobs', 'that crashed its pods and recorded no run', {}],

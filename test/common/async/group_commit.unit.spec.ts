@@ -15,7 +15,7 @@ class Writes {
     return items.map((item) => `${item}!`);
   };
 
-  async begun(count: number): Promise<void> {
+  async waitForCalls(count: number): Promise<void> {
     while (this.groups.length < count) await new Promise<void>((resolve) => (this.notify = resolve));
   }
 
@@ -30,11 +30,11 @@ describe('group commit', () => {
     const writes = new Writes();
     const group = new GroupCommit({ write: writes.write });
     const first = [group.submit('a'), group.submit('b')];
-    await writes.begun(1);
+    await writes.waitForCalls(1);
     const second = [group.submit('c'), group.submit('d'), group.submit('e')];
     writes.end(0);
     expect(await Promise.all(first)).toEqual(['a!', 'b!']);
-    await writes.begun(2);
+    await writes.waitForCalls(2);
     writes.end(1);
     expect(await Promise.all(second)).toEqual(['c!', 'd!', 'e!']);
     expect(writes.groups).toEqual([
@@ -46,7 +46,7 @@ describe('group commit', () => {
   it('limits the size of a group and keeps the submission order', async () => {
     const groups: string[][] = [];
     const group = new GroupCommit<string, void>({
-      most: 2,
+      maxItems: 2,
       write: async (items) => {
         groups.push([...items]);
         return items.map(() => undefined);
@@ -60,11 +60,11 @@ describe('group commit', () => {
     const writes = new Writes();
     const group = new GroupCommit({ write: writes.write });
     const failing = Promise.allSettled([group.submit('a'), group.submit('b')]);
-    await writes.begun(1);
+    await writes.waitForCalls(1);
     const next = group.submit('c');
     writes.end(0, new Error('gone'));
     expect((await failing).map(({ status }) => status)).toEqual(['rejected', 'rejected']);
-    await writes.begun(2);
+    await writes.waitForCalls(2);
     writes.end(1);
     expect(await next).toBe('c!');
   });
@@ -72,13 +72,13 @@ describe('group commit', () => {
   it('sends the next group concurrently if a write hangs', async () => {
     const clock = new FakeClock();
     const writes = new Writes();
-    const group = new GroupCommit({ write: writes.write, patience: { clock, ms: 50 } });
+    const group = new GroupCommit({ write: writes.write, maxWait: { clock, ms: 50 } });
     const hanging = group.submit('a');
-    await writes.begun(1);
+    await writes.waitForCalls(1);
     const next = group.submit('b');
-    await clock.armed(50);
+    await clock.waitForTimer(50);
     clock.advance(50);
-    await writes.begun(2);
+    await writes.waitForCalls(2);
     writes.end(1);
     expect(await next).toBe('b!');
     writes.end(0);

@@ -299,17 +299,17 @@ describe('RunLoop with an error listener that throws', () => {
 /** A fake step that stays pending until `end` is called, and records the peak number of concurrent rounds. */
 class HeldStep {
   rounds = 0;
-  atOnce = 0;
-  worst = 0;
+  running = 0;
+  maxRunning = 0;
   end: () => void = () => undefined;
 
   readonly step = (): Promise<number> => {
     this.rounds++;
-    this.worst = Math.max(this.worst, ++this.atOnce);
+    this.maxRunning = Math.max(this.maxRunning, ++this.running);
     return new Promise((resolve) => {
       this.end = () => {
         this.end = () => undefined;
-        this.atOnce--;
+        this.running--;
         resolve(100);
       };
     });
@@ -349,8 +349,8 @@ describe('RunLoop under random start, stop and wake calls', () => {
         stops.push(loop.stop());
         held.end();
         await Promise.all(stops);
-        expect(held.atOnce).toBe(0);
-        expect(held.worst).toBeLessThanOrEqual(1);
+        expect(held.running).toBe(0);
+        expect(held.maxRunning).toBeLessThanOrEqual(1);
       }),
       { numRuns: 300 },
     );

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';
 import { engineDatabase, type EngineDatabase } from '../../../src/common/mongo/engine_database.js';
-import { ownClient } from '../../../src/common/mongo/engine_client.js';
+import { createEngineClient } from '../../../src/common/mongo/engine_client.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 
 describe('on a connection with secondary reads and w:1', () => {
@@ -51,7 +51,7 @@ describe('on a connection with secondary reads and w:1', () => {
   });
 
   it("uses the same concerns on the engine's client, and forwards its command events", async () => {
-    const engineClient = ownClient(connection);
+    const engineClient = createEngineClient(connection);
     await engineClient.connect();
     const { collection } = await engineDatabase(connection, 10_000, '', engineClient);
     await collection('rows').insertOne({ a: 1 });

@@ -44,7 +44,7 @@ describe('a command that gets no reply', () => {
   ])('fails the fast-lane round if %s is lost, then sends the job once', async (_, command, field) => {
     const pod = await startPod();
     await pod.sideEffect.enqueue(T, 1, { key: 'k' });
-    const { met } = lost.loseNext(command, 'silent', field);
+    const { intercepted: met } = lost.loseNext(command, 'silent', field);
     await pod.lane.runOnce();
     await met;
     expect(failures(pod)).toEqual([expect.any(NoAnswerError)]);
@@ -57,7 +57,7 @@ describe('a command that gets no reply', () => {
   it('retries a lost fast-lane outcome write without sending the job again', async () => {
     const pod = await startPod();
     await pod.sideEffect.enqueue(T, 1);
-    const { met } = lost.loseNext('delete', 'silent', 'jobs');
+    const { intercepted: met } = lost.loseNext('delete', 'silent', 'jobs');
     await pod.lane.runOnce();
     await met;
     expect(pod.eventsOf('outcome_kept')).toMatchObject([{ error: expect.any(NoAnswerError) as unknown }]);
@@ -69,7 +69,7 @@ describe('a command that gets no reply', () => {
   it('retries a lost long-lane claim in the next round', async () => {
     const pod = await startPod({ lane: 'long' });
     await pod.sideEffect.enqueue(T, 1);
-    const { met } = lost.loseNext('update', 'silent', 'claim_token');
+    const { intercepted: met } = lost.loseNext('update', 'silent', 'claim_token');
     await expect(pod.longLane.runOnce()).rejects.toThrow(NoAnswerError);
     await met;
     await pod.drain();
@@ -78,7 +78,7 @@ describe('a command that gets no reply', () => {
 
   it('rejects a lost enqueue and rolls back its transaction', async () => {
     const pod = await startPod();
-    const { met } = lost.loseNext('insert', 'silent', 'jobs');
+    const { intercepted: met } = lost.loseNext('insert', 'silent', 'jobs');
     const business = inTransaction(pod.connection, (tx) => pod.sideEffect.enqueue(T, 1, {}, tx));
     await expect(business).rejects.toThrow(NoAnswerError);
     await met;
@@ -89,7 +89,7 @@ describe('a command that gets no reply', () => {
 
   it('throws CommitUnknownError for a lost commit of an engine transaction', async () => {
     const pod = await startPod();
-    const { met } = lost.loseNext('commitTransaction');
+    const { intercepted: met } = lost.loseNext('commitTransaction');
     const { inTransaction: ownTransaction, counters } = pod.host;
     const work = ownTransaction(({ session }) => counters.insertOne({ _id: 'c', seq: 1 }, { session }));
     await expect(work).rejects.toThrow(CommitUnknownError);
@@ -98,7 +98,7 @@ describe('a command that gets no reply', () => {
 
   it('times out on a cursor built with chained calls', async () => {
     const pod = await startPod();
-    const { met } = lost.loseNext('find', 'silent', 'job_targets');
+    const { intercepted: met } = lost.loseNext('find', 'silent', 'job_targets');
     const docs = pod.collections.targets.find().sort({ _id: 1 }).limit(5);
     await expect(docs.toArray()).rejects.toThrow(`job_targets.find.toArray: timed out after ${TIMEOUT_MS} ms`);
     await met;
@@ -106,7 +106,7 @@ describe('a command that gets no reply', () => {
 
   it('times out when reading the database time', async () => {
     const pod = await startPod();
-    const { met } = lost.loseNext('hello', 'silent', 'admin');
+    const { intercepted: met } = lost.loseNext('hello', 'silent', 'admin');
     await expect(pod.collections.databaseTime()).rejects.toThrow(NoAnswerError);
     await met;
   });
@@ -137,7 +137,7 @@ describe('a command that gets no reply', () => {
           findAndModify: () => docs.findOneAndUpdate({ a: 1 }, { $set: { b: 1 } }),
           aggregate: () => docs.countDocuments(),
         };
-        const { met } = lost.loseNext(command, 'silent', 'rows');
+        const { intercepted: met } = lost.loseNext(command, 'silent', 'rows');
         await expect(operations[command]!()).rejects.toThrow(NoAnswerError);
         await met;
         await connection.db!.collection('rows').findOne(); // hangs if the only connection was not released
@@ -146,7 +146,7 @@ describe('a command that gets no reply', () => {
 
     it('is not sent later, when it would run outside of its aborted transaction', async () => {
       const { connection, docs } = await open(1);
-      const { met, release } = lost.loseNext('find', 'hold', 'others');
+      const { intercepted: met, release } = lost.loseNext('find', 'hold', 'others');
       const first = connection.db!.collection('others').findOne();
       await met;
       const session = await connection.startSession();

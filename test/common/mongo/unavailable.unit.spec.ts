@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { CommitUnknownError, NoAnswerError } from '../../../src/common/errors.js';
-import { comesOfDatabaseAway, isDatabaseAway } from '../../../src/common/mongo/unavailable.js';
+import { isCausedByUnavailableDatabase, isDatabaseUnavailable } from '../../../src/common/mongo/unavailable.js';
 
 const socketError = (syscall: string | undefined, code: string): Error =>
   Object.assign(new Error(`${syscall} ${code}`), { code, ...(syscall && { syscall }) });
@@ -17,8 +17,8 @@ describe('detecting an unavailable database', () => {
     ['a pool without a free connection', Object.assign(new Error('full'), { name: 'MongoWaitQueueTimeoutError' })],
     ['a member that is no longer primary', Object.assign(new Error('not primary'), { code: 10107 })],
   ])('matches %s', (_, error) => {
-    expect(isDatabaseAway(error)).toBe(true);
-    expect(comesOfDatabaseAway(new Error('of it', { cause: error }))).toBe(true);
+    expect(isDatabaseUnavailable(error)).toBe(true);
+    expect(isCausedByUnavailableDatabase(new Error('of it', { cause: error }))).toBe(true);
   });
 
   it.each([
@@ -28,7 +28,7 @@ describe('detecting an unavailable database', () => {
     ['a programming error', new TypeError('commitError.hasErrorLabel is not a function')],
     ['undefined', undefined],
   ])('does not match %s', (_, error) => {
-    expect(isDatabaseAway(error)).toBe(false);
-    expect(comesOfDatabaseAway(error)).toBe(false);
+    expect(isDatabaseUnavailable(error)).toBe(false);
+    expect(isCausedByUnavailableDatabase(error)).toBe(false);
   });
 });

@@ -2,7 +2,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
-import { answerTimers, DatabaseClock } from '../../../src/common/ports/clock.js';
+import { replyTimers, DatabaseClock } from '../../../src/common/ports/clock.js';
 
 const NOON = Date.UTC(2030, 5, 1, 12);
 const HOUR = 3_600_000;
@@ -157,7 +157,7 @@ describe('a timer', () => {
     const [[peer]] = (await Promise.all([once(server, 'connection'), once(socket, 'connect')])) as [[Socket], unknown];
     const events: string[] = [];
     const finished = new Promise<void>((resolve) => {
-      const timer = answerTimers.after(20, () => resolve(void events.push('late')));
+      const timer = replyTimers.after(20, () => resolve(void events.push('late')));
       socket.once('data', () => {
         events.push('answer');
         timer.cancel();

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { rowIds, sortableIds } from '../../../src/common/ports/ids.js';
+import { jobIdGenerator, sortableIds } from '../../../src/common/ports/ids.js';
 
 const V7 = /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
 
@@ -30,20 +30,20 @@ describe('job ids', () => {
   const at = (ms: number): Date => new Date(1_800_000_000_000 + ms);
 
   it('sort by millisecond across two pods', () => {
-    const pods = [rowIds(), rowIds()] as const;
+    const pods = [jobIdGenerator(), jobIdGenerator()] as const;
     const ids = Array.from({ length: 2_000 }, (_, ms) => pods[(ms >> 1) & 1]!(at(ms)).toHexString());
     expect(ids.toSorted()).toEqual(ids);
   });
 
   it('contain a standard ObjectId timestamp', () => {
-    expect(rowIds()(at(1_999)).getTimestamp()).toEqual(at(1_000));
+    expect(jobIdGenerator()(at(1_999)).getTimestamp()).toEqual(at(1_000));
   });
 
   it.each([
     ['is frozen', () => at(999)],
     ['goes back', (count: number) => at(-count)],
   ])('sort in creation order while the clock %s, even if the counter wraps around', (_, now) => {
-    const next = rowIds(2 ** 24 - 10);
+    const next = jobIdGenerator(2 ** 24 - 10);
     const ids = Array.from({ length: 100 }, (_, count) => next(now(count)).toHexString());
     expect(new Set(ids).size).toBe(ids.length);
     expect(ids.toSorted()).toEqual(ids);

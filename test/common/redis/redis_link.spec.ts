@@ -1,22 +1,22 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { errorText } from '../../../src/common/errors.js';
-import { RedisLink } from '../../../src/common/redis/redis_link.js';
+import { RedisConnection } from '../../../src/common/redis/redis_link.js';
 import { TestRedis } from '../../support/redis_server.js';
 import { waitFor } from '../../support/wait_for.js';
 
 describe('a Redis connection during outages', () => {
   let server: TestRedis;
-  let link: RedisLink;
+  let link: RedisConnection;
   let states: string[];
 
   beforeEach(async () => {
     server = await TestRedis.start();
     states = [];
-    link = new RedisLink(
+    link = new RedisConnection(
       server.url,
       (state, error) => void states.push(error ? `${state} ${errorText(error)}` : state),
     );
-    await link.tried;
+    await link.firstAttempt;
   });
   afterEach(async () => {
     link.close();

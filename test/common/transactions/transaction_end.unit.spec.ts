@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import mongoose from 'mongoose';
 import { CommitUnknownError, TransactionEndedError } from '../../../src/common/errors.js';
-import { ENDS_WITHIN_MS, TransactionEnd } from '../../../src/common/transactions/transaction_end.js';
+import { COMMIT_TIMEOUT_MS, CommitTimeout } from '../../../src/common/transactions/transaction_end.js';
 
 const socketError = (): Error => Object.assign(new Error('write EPIPE'), { code: 'EPIPE', syscall: 'write' });
 /** An error from another copy of the driver, for which `instanceof` does not work. */
@@ -13,11 +13,11 @@ describe('the commit timeout', () => {
 
   it.each(['commits', 'fails'])('leaves no timer behind when the driver %s', async (how) => {
     jest.useFakeTimers();
-    const end = new TransactionEnd(ENDS_WITHIN_MS);
+    const end = new CommitTimeout(COMMIT_TIMEOUT_MS);
     end.begin();
     end.workDone();
     expect(jest.getTimerCount()).toBe(1);
-    await end.of(how === 'commits' ? Promise.resolve() : Promise.reject(driverError())).catch(() => undefined);
+    await end.wait(how === 'commits' ? Promise.resolve() : Promise.reject(driverError())).catch(() => undefined);
     expect(jest.getTimerCount()).toBe(0);
     end.workFailed(new Error('late')); // a late failure of an abandoned attempt must not start a timer
     expect(jest.getTimerCount()).toBe(0);
@@ -26,7 +26,7 @@ describe('the commit timeout', () => {
   it('does not keep the process alive', () => {
     const timers = (): number => process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
     const before = timers();
-    const end = new TransactionEnd(ENDS_WITHIN_MS);
+    const end = new CommitTimeout(COMMIT_TIMEOUT_MS);
     end.begin();
     end.workDone();
     expect(timers()).toBe(before);
@@ -34,14 +34,14 @@ describe('the commit timeout', () => {
   });
 
   it("defaults to at least the driver's commit retry time plus its server selection timeout", () => {
-    expect(ENDS_WITHIN_MS).toBeGreaterThanOrEqual(120_000 + 30_000);
+    expect(COMMIT_TIMEOUT_MS).toBeGreaterThanOrEqual(120_000 + 30_000);
   });
 
   it('restarts with each attempt, even if it expired in the same event loop iteration', async () => {
     jest.useFakeTimers();
-    const end = new TransactionEnd(100);
+    const end = new CommitTimeout(100);
     let commit!: (value: string) => void;
-    const call = end.of(new Promise<string>((resolve) => (commit = resolve)));
+    const call = end.wait(new Promise<string>((resolve) => (commit = resolve)));
     end.begin();
     end.workFailed(new Error('conflict'));
     jest.advanceTimersToNextTimer(); // the timer has expired, but its callback is deferred by one iteration
@@ -52,20 +52,20 @@ describe('the commit timeout', () => {
   });
 
   it('rejects a new attempt after the transaction has settled', async () => {
-    const end = new TransactionEnd(100);
-    await end.of(Promise.resolve());
+    const end = new CommitTimeout(100);
+    await end.wait(Promise.resolve());
     expect(() => end.begin()).toThrow(TransactionEndedError);
   });
 
   describe('error classification', () => {
-    const thrownAfter = async (settle: (end: TransactionEnd) => void, error: unknown): Promise<unknown> => {
-      const end = new TransactionEnd(ENDS_WITHIN_MS);
+    const thrownAfter = async (settle: (end: CommitTimeout) => void, error: unknown): Promise<unknown> => {
+      const end = new CommitTimeout(COMMIT_TIMEOUT_MS);
       end.begin();
       settle(end);
-      return end.of(Promise.reject(error as Error)).catch((thrown: unknown) => thrown);
+      return end.wait(Promise.reject(error as Error)).catch((thrown: unknown) => thrown);
     };
-    const done = (end: TransactionEnd): void => end.workDone();
-    const failed = (end: TransactionEnd): void => end.workFailed(new Error('work'));
+    const done = (end: CommitTimeout): void => end.workDone();
+    const failed = (end: CommitTimeout): void => end.workFailed(new Error('work'));
 
     it.each([
       socketError(),

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CommitUnknownError, InvalidInputError, TransactionEndedError } from '../../../src/common/errors.js';
 import { inTransaction, queueInTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
-import { abortLeft } from '../../support/left_transactions.js';
+import { abortIdleTransactions } from '../../support/left_transactions.js';
 import { LostCommands } from '../../support/lost_commands.js';
 
 const dbName = testDatabase().name;
@@ -52,7 +52,7 @@ describe('a transaction on a connection that loses commands', () => {
   afterEach(async () => {
     commands.stop();
     await connection.close(true);
-    await abortLeft(dbName);
+    await abortIdleTransactions(dbName);
     expect(unhandled.splice(0)).toEqual([]);
   });
   afterAll(async () => {
@@ -100,7 +100,7 @@ describe('a transaction on a connection that loses commands', () => {
   it('commits and runs its hooks if the reply arrived while the process was stalled past the timeout', async () => {
     const held = commands.loseNext('commitTransaction', 'hold');
     const call = inTransaction(connection, work, SHORT_TIMEOUT);
-    await held.met;
+    await held.intercepted;
     held.release();
     blockEventLoop(4_000);
     await expect(call).resolves.toBe('done');
@@ -114,14 +114,14 @@ describe('a transaction on a connection that loses commands', () => {
     };
 
     it("throws the callback's error after the timeout if the abort is lost", async () => {
-      const { met } = commands.loseNext('abortTransaction');
+      const { intercepted: met } = commands.loseNext('abortTransaction');
       await expect(inTransaction(connection, fail, SHORT_TIMEOUT)).rejects.toThrow('business said no');
       await met;
       expect(ran).toEqual([]);
     });
 
     it("throws the callback's error if the connection resets during the abort", async () => {
-      const { met } = commands.loseNext('abortTransaction', 'reset');
+      const { intercepted: met } = commands.loseNext('abortTransaction', 'reset');
       await expect(inTransaction(connection, fail, LONG_TIMEOUT)).rejects.toThrow('business said no');
       await met;
     });

@@ -2,6 +2,6 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 
-export async function builtPage(): Promise<void> {
+export async function ensureConsoleBuilt(): Promise<void> {
   await promisify(execFile)(process.execPath, ['--import', 'tsx', 'scripts/console.ts']);
 }

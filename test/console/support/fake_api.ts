@@ -7,11 +7,11 @@ import type { AddressInfo } from 'node:net';
 import type * as Api from '../../../src/admin/contract/index.js';
 import { CONSOLE_DEFAULTS } from '../../../src/console/console.options.js';
 import { ConsoleServer } from '../../../src/console/console.server.js';
-import { list, night, type Night } from './night.js';
+import { list, createFixtures, type ConsoleFixtures } from './night.js';
 
 const BASE = '/api/v1/sidelane/';
 
-export interface Change {
+export interface RecordedAction {
   method: string;
   path: string;
   body: Record<string, unknown>;
@@ -32,7 +32,7 @@ type Reply = object | { status: number; code: string; message: string };
 const statusOf = (reply: Reply): number => ('status' in reply && typeof reply.status === 'number' ? reply.status : 200);
 
 export class FakeApi {
-  data: Night;
+  data: ConsoleFixtures;
   role: Api.Role = 'admin';
   /** If set, every request must carry this bearer token. */
   token: string | undefined;
@@ -40,7 +40,7 @@ export class FakeApi {
   proxy: ((request: IncomingMessage, response: ServerResponse) => boolean) | undefined;
   /** Canned responses, matched against "METHOD path". `undefined` drops the connection. */
   readonly overrides = new Map<RegExp, Reply | undefined>();
-  readonly changes: Change[] = [];
+  readonly changes: RecordedAction[] = [];
   /** Paths of all GET requests received. */
   readonly reads: string[] = [];
   readonly streams = new Set<ServerResponse>();
@@ -52,7 +52,7 @@ export class FakeApi {
   private readonly server: Server;
 
   private constructor(now: number) {
-    this.data = night(now);
+    this.data = createFixtures(now);
     const page = new ConsoleServer(
       {
         ...CONSOLE_DEFAULTS,
@@ -78,7 +78,7 @@ export class FakeApi {
     return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}/api/jobs-console/`;
   }
 
-  pulse(changed: Partial<Api.Pulse>): void {
+  pulse(changed: Partial<Api.ChangeNotification>): void {
     const data = JSON.stringify({ at: new Date().toISOString(), ...changed });
     for (const stream of this.streams) stream.write(`event: pulse\ndata: ${data}\n\n`);
   }

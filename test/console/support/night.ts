@@ -16,9 +16,9 @@ const NO_COUNTS = { DEAD: countOf(0), PENDING: countOf(0), RUNNING: countOf(0), 
 const REJECTED_COUNT = 38;
 const ERROR = '422: tax number missing';
 
-export type Night = ReturnType<typeof night>;
+export type ConsoleFixtures = ReturnType<typeof createFixtures>;
 
-export function night(now: number) {
+export function createFixtures(now: number) {
   const ago = (ms: number): string => new Date(now - ms).toISOString();
   const soon = (ms: number): string => new Date(now + ms).toISOString();
   let sequence = 0;
@@ -131,17 +131,19 @@ export function night(now: number) {
     }),
   ];
 
-  const pods: Api.Pod[] = ['jobs-2kq8d:1:a', 'jobs-8vw2c:1:b', 'jobs-hn5rz:1:c', 'jobs-x7t4m:1:d'].map((pod, i) => {
-    const gone = i === 3;
-    return {
-      pod,
-      live: !gone,
-      heartbeat_at: ago(gone ? 5 * MINUTE : (i + 1) * 2 * SECOND),
-      partitions: gone ? 0 : 22 - Math.min(i, 1),
-      running: gone ? 0 : 4 - i,
-      quiet: false,
-    };
-  });
+  const pods: Api.PodSummary[] = ['jobs-2kq8d:1:a', 'jobs-8vw2c:1:b', 'jobs-hn5rz:1:c', 'jobs-x7t4m:1:d'].map(
+    (pod, i) => {
+      const gone = i === 3;
+      return {
+        pod,
+        live: !gone,
+        heartbeat_at: ago(gone ? 5 * MINUTE : (i + 1) * 2 * SECOND),
+        partitions: gone ? 0 : 22 - Math.min(i, 1),
+        running: gone ? 0 : 4 - i,
+        quiet: false,
+      };
+    },
+  );
 
   const target = (name: string, more: Partial<Api.Target> & { rate?: number } = {}): Api.Target => {
     const { rate = 0, ...rest } = more;
@@ -185,7 +187,7 @@ export function night(now: number) {
     target('search:index', { rate: 1_190, counts: { ...NO_COUNTS, DONE: countOf(10_000, true) } }),
   ];
 
-  const needs: Api.Matter[] = [
+  const needs: Api.Issue[] = [
     {
       kind: 'dead_jobs',
       target: 'http:invoices',
@@ -222,7 +224,7 @@ export function night(now: number) {
       waiting: countOf(1_204),
     },
   ];
-  const handled: Api.Matter[] = [
+  const handled: Api.Issue[] = [
     {
       kind: 'target_down',
       target: 'webhook:partners',
@@ -327,11 +329,11 @@ export function night(now: number) {
     actor: string,
     action: string,
     subject: string,
-    more: Partial<Api.AuditRow> = {},
-  ): Api.AuditRow => {
+    more: Partial<Api.AuditEntry> = {},
+  ): Api.AuditEntry => {
     return { _id: `${++sequence}`, at: ago(ms), actor, action, subject, count: 1, ...more };
   };
-  const audit: Api.AuditRow[] = [
+  const audit: Api.AuditEntry[] = [
     auditEntry(2.5 * HOUR, 'jonas', 'jobs.retry', '{"target":"http:invoices"}', {
       count: 5,
       reason: 'receiver is back after its deploy',

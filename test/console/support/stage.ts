@@ -2,28 +2,28 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect, jest } from '@jest/globals';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { startBrowser } from './browser.js';
-import { builtPage } from './built_page.js';
+import { ensureConsoleBuilt } from './built_page.js';
 import { FakeApi } from './fake_api.js';
-import { answers, faultsSoFar, visit } from './visit.js';
+import { waitForHeadline, takePageErrors, visit } from './visit.js';
 
-export interface Stage {
+export interface BrowserTestContext {
   api: FakeApi;
   browser: Browser;
   /** Opens a view and waits for its headline. */
   open(hash: string, title?: RegExp | string, options?: BrowserContextOptions): Promise<Page>;
 }
 
-export function stage(): Stage {
+export function setUpBrowserTests(): BrowserTestContext {
   jest.setTimeout(120_000);
   const ctx = {
     async open(hash, title = /./, options) {
       const page = await visit(ctx.browser, ctx.api.url + hash, options);
-      await answers(page, title);
+      await waitForHeadline(page, title);
       return page;
     },
-  } as Stage;
+  } as BrowserTestContext;
   beforeAll(async () => {
-    await builtPage();
+    await ensureConsoleBuilt();
     ctx.browser = await startBrowser();
   }, 300_000);
   beforeEach(async () => {
@@ -32,7 +32,7 @@ export function stage(): Stage {
   afterEach(async () => {
     await Promise.all(ctx.browser.contexts().map((context) => context.close()));
     await ctx.api.close();
-    expect(faultsSoFar()).toEqual([]);
+    expect(takePageErrors()).toEqual([]);
   });
   afterAll(async () => ctx.browser?.close());
   return ctx;

@@ -6,7 +6,7 @@ import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 const pageErrors: string[] = [];
 
 /** Returns the collected errors and clears the list. */
-export const faultsSoFar = (): string[] => pageErrors.splice(0);
+export const takePageErrors = (): string[] => pageErrors.splice(0);
 
 export async function visit(browser: Browser, url: string, options: BrowserContextOptions = {}): Promise<Page> {
   const context = await browser.newContext({
@@ -34,7 +34,7 @@ export async function visit(browser: Browser, url: string, options: BrowserConte
 const PHONE = { width: 360, height: 740 };
 
 /** Returns accessibility violations (light and dark theme) and layout problems (desktop and phone). */
-export async function barriers(page: Page): Promise<string[]> {
+export async function findAccessibilityIssues(page: Page): Promise<string[]> {
   const screen = page.viewportSize()!;
   await page.evaluate(axe.source);
   const found = [await violations(page), await layoutProblems(page)];
@@ -78,7 +78,7 @@ async function layoutProblems(page: Page): Promise<string[]> {
 }
 
 /** Delays matching requests until the returned function is called. */
-export async function hold(page: Page, path: string | RegExp): Promise<() => void> {
+export async function holdRequests(page: Page, path: string | RegExp): Promise<() => void> {
   let release = (): void => undefined;
   const held = new Promise<void>((resolve) => (release = resolve));
   await page.route(path, async (route) => {
@@ -89,6 +89,6 @@ export async function hold(page: Page, path: string | RegExp): Promise<() => voi
 }
 
 /** Waits until the view's headline matches `title`. */
-export async function answers(page: Page, title: RegExp | string): Promise<void> {
+export async function waitForHeadline(page: Page, title: RegExp | string): Promise<void> {
   await page.locator('main h1').filter({ hasText: title }).waitFor();
 }

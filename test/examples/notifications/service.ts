@@ -34,16 +34,16 @@ export const settingsFor = (database: TestDatabase, overrides?: Record<string, s
   readSettings(environmentFor(database, overrides));
 
 /** A child process that runs the service. `start` resolves once it is listening. */
-export class Process {
+export class ServiceProcess {
   private constructor(
     private readonly child: Child,
     readonly url: string,
   ) {}
 
-  static async start(environment: Record<string, string>): Promise<Process> {
+  static async start(environment: Record<string, string>): Promise<ServiceProcess> {
     const child = startChild('src/examples/notifications/main.ts', { PORT: '0', JOBS_WORKERS: '', ...environment });
-    await child.said('listening ');
-    return new Process(child, `http://127.0.0.1:${/listening (\d+)/.exec(child.output())![1]}`);
+    await child.waitForOutput('listening ');
+    return new ServiceProcess(child, `http://127.0.0.1:${/listening (\d+)/.exec(child.output())![1]}`);
   }
 
   get output(): string {

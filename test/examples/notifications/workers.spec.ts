@@ -8,14 +8,14 @@ import type { NotificationDto } from '../../../src/examples/notifications/notifi
 import { TestDatabase } from '../../support/pod.js';
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
-import { environmentFor, Process, TOKENS } from './service.js';
+import { environmentFor, ServiceProcess, TOKENS } from './service.js';
 
 const WAIT_TIMEOUT_MS = 60_000;
 /** Longer than `WAIT_TIMEOUT_MS`, so that a failing `waitFor` reports its condition before the test times out. */
 const TEST_TIMEOUT_MS = 2 * WAIT_TIMEOUT_MS;
 
 const database = new TestDatabase();
-const processes: Process[] = [];
+const processes: ServiceProcess[] = [];
 const received: { id: string; status: string }[] = [];
 const acknowledged = new Set<string>();
 /** The webhook receiver awaits this callback before it responds. */
@@ -23,10 +23,10 @@ let onWebhook: (id: string) => Promise<void> = async () => undefined;
 let receiver: Server;
 let environment: Record<string, string>;
 let connection: Connection;
-let api: Process;
+let api: ServiceProcess;
 
-const start = async (overrides: Record<string, string> = {}): Promise<Process> => {
-  const process = await Process.start({ ...environment, ...overrides });
+const start = async (overrides: Record<string, string> = {}): Promise<ServiceProcess> => {
+  const process = await ServiceProcess.start({ ...environment, ...overrides });
   processes.push(process);
   return process;
 };
@@ -115,7 +115,7 @@ const openDatabaseProxy = async (): Promise<{ proxy: TcpProxy; uri: string }> =>
 
 /** Expires the leases of killed or stalled workers, so that the next worker can take over immediately. */
 const expireLeases = async () => {
-  await database.abortLeft();
+  await database.abortIdleTransactions();
   await connection.collection('job_workers').updateMany({}, { $set: { heartbeat_at: new Date(0) } });
   const expired = { $set: { lease_until: new Date(0) } };
   await connection.collection('job_partitions').updateMany({ owner: { $ne: null } }, expired);
@@ -129,7 +129,7 @@ it(
     const body = bodyOf();
     await expect(post(body, dying.url)).rejects.toThrow();
     expect(await connection.collection('notifications').countDocuments({})).toBe(0);
-    await database.abortLeft(); // Otherwise the open transaction would lock the idempotency key for a minute.
+    await database.abortIdleTransactions(); // Otherwise the open transaction would lock the idempotency key for a minute.
     expect((await post(body)).status).toBe(201);
   },
   TEST_TIMEOUT_MS,
@@ -233,7 +233,7 @@ it(
     const { proxy, uri } = await openDatabaseProxy();
     const one = await startWorker({ MONGO_URI: uri });
     const id = await createAndInterceptWebhook(async () => {
-      proxy.become('refuse');
+      proxy.setMode('refuse');
       await waitFor(
         'the database is unavailable',
         async () => (await fetch(`${one.url}/health`)).status === 503,
@@ -242,7 +242,7 @@ it(
     });
     await waitFor('the receiver has responded', () => acknowledged.has(`${id}:0`), WAIT_TIMEOUT_MS);
     expect(await get(id)).toMatchObject({ webhook: 'PENDING' });
-    proxy.become('pass');
+    proxy.setMode('pass');
     await waitFor(
       'the webhook is recorded as delivered',
       async () => (await get(id)).webhook === 'DELIVERED',
@@ -315,14 +315,14 @@ it(
     const all = await start({ APP_ROLE: 'all', MONGO_URI: uri });
     const health = async () => (await fetch(`${all.url}/health`)).status;
     await waitFor('the service is healthy', async () => (await health()) === 200, WAIT_TIMEOUT_MS);
-    proxy.become('refuse');
+    proxy.setMode('refuse');
     await waitFor('the service is unhealthy', async () => (await health()) === 503, WAIT_TIMEOUT_MS);
     const refused = await post(bodyOf(), all.url);
     expect([refused.status, await refused.json()]).toEqual([
       500,
       { statusCode: 500, message: 'something went wrong', requestId: refused.headers.get('x-request-id') },
     ]);
-    proxy.become('pass');
+    proxy.setMode('pass');
     await waitFor('the service is healthy again', async () => (await health()) === 200, WAIT_TIMEOUT_MS);
     const id = await create();
     await waitForStatus(id, 'SENT');

@@ -4,4 +4,4 @@
 const ADD_JOB_PATTERN = /\$24\r\n([0-9a-f]{24})\r\n\$11\r\n__default__\r\n/;
 
 /** Returns the id of the first job that is added in `sent`. */
-export const addedJob = (sent: Buffer): string | undefined => ADD_JOB_PATTERN.exec(sent.toString('latin1'))?.[1];
+export const findAddedJobId = (sent: Buffer): string | undefined => ADD_JOB_PATTERN.exec(sent.toString('latin1'))?.[1];

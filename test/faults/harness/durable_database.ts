@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { freePort } from '../../../scripts/services/loopback.port.js';
 import { findMongod } from '../../../scripts/services/mongo/mongod.binary.js';
 import { runMongod, uriOf } from '../../../scripts/services/mongo/mongod.server.js';
-import { end, recordOf } from '../../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../../scripts/services/process.birth.js';
 import type { ProcessRecord } from '../../../scripts/services/services.types.js';
 
 export class RestartableMongod {
@@ -33,14 +33,14 @@ export class RestartableMongod {
 
   /** Kills the server without a clean shutdown. */
   async kill(): Promise<void> {
-    if (this.server) await end(this.server, 'SIGKILL');
+    if (this.server) await terminateProcess(this.server, 'SIGKILL');
     this.server = undefined;
   }
 
   /** Resolves when the server accepts commands. */
   async start(): Promise<void> {
     const { binary, home, port } = this;
-    this.server = recordOf(await runMongod({ binary, home, port, exitWithParent: true }));
+    this.server = identifyProcess(await runMongod({ binary, home, port, exitWithParent: true }));
   }
 
   async close(): Promise<void> {

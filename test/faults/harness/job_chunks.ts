@@ -1,5 +1,5 @@
 /** Shards `jobs` with one chunk per target, and moves these chunks between two shards. */
-import { command } from '../../../src/cli/command.js';
+import { runCli } from '../../../src/cli/command.js';
 import type { Server } from '../../support/cluster/server.js';
 import { FAST_TARGETS, isAtMostOnce, LONG_TARGETS, PAIR_TARGET } from './pod_settings.js';
 
@@ -46,6 +46,6 @@ export class JobChunks {
 async function shardJobs(uri: string): Promise<void> {
   const output: string[] = [];
   const say = (line: string): void => void output.push(line);
-  const code = await command(['shard'], { env: { MONGO_URI: uri }, say, complain: say });
+  const code = await runCli(['shard'], { env: { MONGO_URI: uri }, print: say, printError: say });
   if (code !== 0) throw new Error(`sidelane shard exited with code ${code}:\n${output.join('\n')}`);
 }

@@ -33,7 +33,7 @@ interface SentPayload {
   key?: string;
 }
 
-export class KafkaStandIn {
+export class FakeKafkaCluster {
   private readonly servers: net.Server[] = [];
   private readonly proxies: TcpProxy[] = [];
   private readonly networks: Network[] = [];
@@ -43,7 +43,7 @@ export class KafkaStandIn {
   private soleLeader: Broker | undefined;
   private accepted = 0;
   /** Called for every produce request. */
-  mood: () => ProduceMode = () => 'normal';
+  produceMode: () => ProduceMode = () => 'normal';
   lateMs = 0;
   /** The error code that metadata requests return, by topic. */
   readonly topicErrors = new Map<string, number>();
@@ -53,8 +53,8 @@ export class KafkaStandIn {
     this.eventLog = new EventLog(folder, 'kafka');
   }
 
-  static async open(folder: string): Promise<KafkaStandIn> {
-    const cluster = new KafkaStandIn(folder);
+  static async open(folder: string): Promise<FakeKafkaCluster> {
+    const cluster = new FakeKafkaCluster(folder);
     for (const id of BROKERS) {
       const server = net.createServer((socket) => cluster.handleConnection(socket, id));
       await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -94,13 +94,13 @@ export class KafkaStandIn {
 
   /** Restores normal network and produce behaviour on both brokers, and undoes `takeOver`. */
   heal(): void {
-    this.mood = () => 'normal';
+    this.produceMode = () => 'normal';
     this.soleLeader = undefined;
     for (const broker of BROKERS) this.become(broker, 'pass');
   }
 
   /** Returns how many produce requests for the topic were handled in this mode. */
-  met(mode: ProduceMode, topic: string): number {
+  countRequests(mode: ProduceMode, topic: string): number {
     return this.counts.get(`${mode} ${topic}`) ?? 0;
   }
 
@@ -156,20 +156,20 @@ export class KafkaStandIn {
   }
 
   private async handleRequest(socket: net.Socket, broker: Broker, request: wire.Request): Promise<void> {
-    if (request.api === wire.Api.apiVersions) socket.write(wire.apiVersionsAnswer(request));
+    if (request.api === wire.Api.apiVersions) socket.write(wire.encodeApiVersionsResponse(request));
     if (request.api === wire.Api.metadata) {
       const leaders = this.leaders.map((_, partition) => this.leaderOf(partition));
       const topics = wire.metadataTopics(request);
       for (const topic of topics) if (this.topicErrors.has(topic)) this.count(`refused ${topic}`);
       const metadata = { brokers: this.ports, topics, leaders, errors: this.topicErrors };
-      socket.write(wire.metadataAnswer(request, metadata));
+      socket.write(wire.encodeMetadataResponse(request, metadata));
     }
     if (request.api === wire.Api.produce) await this.produce(socket, broker, request);
   }
 
   private async produce(socket: net.Socket, broker: Broker, request: wire.Request): Promise<void> {
-    const mode = this.mood();
-    const produced = wire.producedOf(request);
+    const mode = this.produceMode();
+    const produced = wire.readProducedRecords(request);
     for (const topic of new Set(produced.map(({ topic }) => topic))) this.count(`${mode} ${topic}`);
     if (mode === 'ignore') return;
     if (mode === 'hang_up') return this.cut(broker);
@@ -183,7 +183,7 @@ export class KafkaStandIn {
     if (mode === 'no_response') return;
     if (mode === 'reset') return this.cut(broker);
     if (mode === 'late') await sleep(this.lateMs);
-    if (!socket.destroyed) socket.write(wire.produceAnswer(request, results));
+    if (!socket.destroyed) socket.write(wire.encodeProduceResponse(request, results));
   }
 
   private accept(broker: Broker, topic: string, value: string): void {

@@ -108,7 +108,7 @@ export function readRequest(message: Buffer): Request {
   return request;
 }
 
-export function apiVersionsAnswer({ correlation, version }: Request): Buffer {
+export function encodeApiVersionsResponse({ correlation, version }: Request): Buffer {
   const supported = [
     [Api.produce, 3, 3],
     [Api.metadata, 1, 1],
@@ -122,7 +122,7 @@ export function apiVersionsAnswer({ correlation, version }: Request): Buffer {
 
 export const metadataTopics = ({ body }: Request): string[] => body.list(() => body.string() ?? '');
 
-export function metadataAnswer(
+export function encodeMetadataResponse(
   { correlation }: Request,
   metadata: {
     brokers: readonly { id: number; port: number }[];
@@ -147,7 +147,7 @@ export function metadataAnswer(
   return response.message();
 }
 
-export function producedOf({ body }: Request): Produced[] {
+export function readProducedRecords({ body }: Request): Produced[] {
   body.string(); // transactional id
   body.int16(); // acks
   body.int32(); // timeout
@@ -159,7 +159,7 @@ export function producedOf({ body }: Request): Produced[] {
     .flat();
 }
 
-export function produceAnswer(
+export function encodeProduceResponse(
   { correlation }: Request,
   results: readonly { topic: string; partition: number; error: number; offset: number }[],
 ): Buffer {

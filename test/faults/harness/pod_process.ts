@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import type { CrashPoint } from '../../../src/common/ports/crash_points.js';
 import { monotonicMs } from './ledger.js';
 import type { MongoProxy } from './mongo_proxy.js';
-import { programOf } from '../../support/program.js';
+import { compiledPathOf } from '../../support/program.js';
 import type { FromPod, PodSettings, ToPod } from './pod_settings.js';
 
 const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));
@@ -52,17 +52,21 @@ export class PodProcess {
     readonly crash?: { point: CrashPoint; nth: number },
   ) {
     this.expectsKill = crash !== undefined;
-    this.child = spawn(process.execPath, [programOf('test/faults/harness/pod.main.ts'), JSON.stringify(settings)], {
-      cwd: CHECKOUT,
-      env: {
-        ...process.env,
-        NODE_OPTIONS: '',
-        NODE_ENV: 'production', // the Kafka client uses different defaults if this is `test`
-        QUEUE_REDIS_URL: '',
-        SIDELANE_CRASH_POINT: crash ? `${crash.point}:${crash.nth}` : '',
+    this.child = spawn(
+      process.execPath,
+      [compiledPathOf('test/faults/harness/pod.main.ts'), JSON.stringify(settings)],
+      {
+        cwd: CHECKOUT,
+        env: {
+          ...process.env,
+          NODE_OPTIONS: '',
+          NODE_ENV: 'production', // the Kafka client uses different defaults if this is `test`
+          QUEUE_REDIS_URL: '',
+          SIDELANE_CRASH_POINT: crash ? `${crash.point}:${crash.nth}` : '',
+        },
+        stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
       },
-      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
-    });
+    );
     for (const stream of [this.child.stdout!, this.child.stderr!]) {
       stream.on('data', (chunk: Buffer) => (this.output = (this.output + chunk.toString()).slice(-MAX_OUTPUT_LENGTH)));
     }

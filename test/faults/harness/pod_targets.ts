@@ -216,7 +216,7 @@ export class TestTargets {
    * claim.
    */
   private claimRemainingMs({ id }: Job): number {
-    const claim = this.pod.claimRenewal.rows().find((job) => job.id === id);
+    const claim = this.pod.claimRenewal.claimedJobs().find((job) => job.id === id);
     return claim ? Math.round(claim.deadline - performance.now()) : -1;
   }
 

@@ -2,7 +2,7 @@
 import { until } from './takeover.js';
 import type { World } from './world.js';
 
-export class Rests {
+export class CircuitBreakerWatcher {
   /** The pause tokens seen so far. A target gets a new token each time a pod finds it unreachable. */
   private readonly known = new Set<string>();
 
@@ -12,8 +12,8 @@ export class Rests {
   ) {}
 
   /** Creates a watcher that counts only pauses and failed probes from now on. */
-  static async of(world: Pick<World, 'connection'>, targets: readonly string[]): Promise<Rests> {
-    const breakers = new Rests(world, targets);
+  static async of(world: Pick<World, 'connection'>, targets: readonly string[]): Promise<CircuitBreakerWatcher> {
+    const breakers = new CircuitBreakerWatcher(world, targets);
     await breakers.pollNewPauses();
     return breakers;
   }
@@ -22,7 +22,7 @@ export class Rests {
    * Waits until pods have found each target unreachable `times` times since the last call. Resolves with false after
    * `ms`.
    */
-  async found(times: number, ms: number): Promise<boolean> {
+  async waitForPauses(times: number, ms: number): Promise<boolean> {
     const counts = new Map(this.targets.map((target) => [target, 0]));
     return until(async () => {
       for (const target of await this.pollNewPauses()) counts.set(target, counts.get(target)! + 1);
@@ -31,7 +31,7 @@ export class Rests {
   }
 
   /** Waits until none of the targets is paused automatically. Resolves with false after `ms`. */
-  over(ms: number): Promise<boolean> {
+  waitForResume(ms: number): Promise<boolean> {
     return until(async () => (await this.paused()).length === 0, ms);
   }
 

@@ -12,7 +12,7 @@ import { collectEvidence, collectPartialEvidence } from './gather.js';
 import { checkInvariants, runsOf, type Evidence, type Violation } from './invariants.js';
 import { kindsWithout, missingKinds } from './kinds.js';
 import { monotonicMs } from './ledger.js';
-import { codeUnderTest } from '../../support/program.js';
+import { hashCodeUnderTest } from '../../support/program.js';
 import { Sampler } from './sampler.js';
 import type { RoundReport, Scenario } from './scenario.types.js';
 import { until } from './takeover.js';
@@ -62,8 +62,8 @@ async function runOn(cluster: Cluster | undefined, round: Round): Promise<RoundR
     world.healthyPods = scenario.healthyPods ?? false;
     await scenario.prepare?.(world);
     const drained = await injectAndRecover(world, sampler, scenario, length);
-    await attempt(world, 'scenario', 'stop', () => stopAll(world));
-    await attempt(world, 'scenario', 'final sample', () => sampler.stop());
+    await runRoundStep(world, 'scenario', 'stop', () => stopAll(world));
+    await runRoundStep(world, 'scenario', 'final sample', () => sampler.stop());
     const evidence = await collectAndCheck(world, sampler, scenario, startedAt);
     const violations = world.violations;
     if (violations.length > 0) world.saveEvidence(violations, evidence);
@@ -87,14 +87,14 @@ async function injectAndRecover(
 ): Promise<Drained | undefined> {
   const pods = scenario.pods ?? 2;
   sampler.start();
-  const up = await attempt(world, 'died', 'boot', () => world.boot(pods));
-  if (up && pods > 0) await attempt(world, 'scenario', 'wait for load', () => waitForLoad(world, scenario));
-  if (up) await attempt(world, 'scenario', 'run', () => scenario.run(world, length));
-  if (!(await attempt(world, 'died', 'heal', () => world.heal(pods)))) return undefined;
+  const up = await runRoundStep(world, 'died', 'boot', () => world.boot(pods));
+  if (up && pods > 0) await runRoundStep(world, 'scenario', 'wait for load', () => waitForLoad(world, scenario));
+  if (up) await runRoundStep(world, 'scenario', 'run', () => scenario.run(world, length));
+  if (!(await runRoundStep(world, 'died', 'heal', () => world.heal(pods)))) return undefined;
   for (const pod of world.alive) pod.send({ do: 'produce', per_s: 0 });
   let drained: Drained | undefined;
-  await attempt(world, 'scenario', 'drain', async () => void (drained = await drain(world, length)));
-  await attempt(world, 'scenario', 'wait for partition owners', () => waitForPartitionOwners(world));
+  await runRoundStep(world, 'scenario', 'drain', async () => void (drained = await drain(world, length)));
+  await runRoundStep(world, 'scenario', 'wait for partition owners', () => waitForPartitionOwners(world));
   return drained;
 }
 
@@ -117,7 +117,7 @@ async function waitForLoad(world: World, { kinds }: Scenario): Promise<void> {
 }
 
 /** Runs one step of a round. If the step throws, records a violation and returns false. */
-export async function attempt(
+export async function runRoundStep(
   world: Pick<World, 'addViolation'>,
   invariant: Violation['invariant'],
   step: string,
@@ -141,7 +141,7 @@ async function collectAndCheck(
 ): Promise<Evidence> {
   const seconds = (monotonicMs() - startedAt) / 1_000;
   let evidence: Evidence | undefined;
-  await attempt(
+  await runRoundStep(
     world,
     'scenario',
     'collect evidence',
@@ -149,7 +149,7 @@ async function collectAndCheck(
   );
   if (!evidence) return collectPartialEvidence(world, sampler, scenario);
   const { lines, produced } = evidence;
-  await attempt(world, 'scenario', 'verify', () => scenario.verify?.(world, lines));
+  await runRoundStep(world, 'scenario', 'verify', () => scenario.verify?.(world, lines));
   world.violations.push(...checkInvariants(evidence), ...missingKinds(lines, scenario.kinds));
   world.violations.push(...checkMinimumActivity(produced.length, sampler, seconds));
   for (const [problem, document] of sampler.found) world.addViolation('state', `${problem}: ${document}`);
@@ -209,7 +209,7 @@ function buildReport(
     seed,
     length,
     topology,
-    code: codeUnderTest(),
+    code: hashCodeUnderTest(),
     rows: evidence.produced.length,
     runs: runs.length,
     faults: world.faults.length,

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { portOf } from '../../../scripts/services/loopback.port.js';
 import type { CrashPoint } from '../../../src/common/ports/crash_points.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { abortLeft } from '../../support/left_transactions.js';
+import { abortIdleTransactions } from '../../support/left_transactions.js';
 import type { Cluster } from './cluster.js';
 import type { RestartableMongod } from './durable_database.js';
 import { TransactionLimit, type Locks } from './left_transactions.js';
@@ -196,7 +196,7 @@ export class World {
     await Promise.all(this.pods.map((pod) => pod.dispose()));
     await this.limit.stop();
     if (!this.cluster) {
-      await abortLeft(this.podNames, this.uri);
+      await abortIdleTransactions(this.podNames, this.uri);
       await this.connection.dropDatabase();
     }
     await this.connection.close(true);

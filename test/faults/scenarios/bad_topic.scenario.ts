@@ -1,4 +1,4 @@
-import { BROKERS, KafkaStandIn } from '../harness/kafka_stand_in.js';
+import { BROKERS, FakeKafkaCluster } from '../harness/kafka_stand_in.js';
 import { ErrorCode } from '../harness/kafka_wire.js';
 import { FAST_TARGETS, KAFKA_TARGETS, LONG_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
@@ -13,7 +13,7 @@ const GOOD_TOPICS: readonly string[] = ['once', 'again'];
 const MIN_COUNT = 5;
 const WAIT_TIMEOUT_MS = 60_000;
 
-const brokers = new WeakMap<World, KafkaStandIn>();
+const brokers = new WeakMap<World, FakeKafkaCluster>();
 
 /** Jobs for missing or forbidden Kafka topics must not affect the other topics. */
 export const badTopic: Scenario = {
@@ -21,7 +21,7 @@ export const badTopic: Scenario = {
   healthyPods: true,
   about: 'one Kafka topic is missing (and created later) and one is forbidden; other topics must be unaffected',
   async prepare(world) {
-    const kafka = await KafkaStandIn.open(world.folder);
+    const kafka = await FakeKafkaCluster.open(world.folder);
     for (const [topic, error] of Object.entries(TOPIC_ERRORS)) kafka.topicErrors.set(topic, error);
     brokers.set(world, kafka);
     const topics = Object.keys(TOPIC_ERRORS).map((topic) => `${topic}:at_least_once`);

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { KafkaStandIn, BROKERS, type Broker } from '../harness/kafka_stand_in.js';
+import { FakeKafkaCluster, BROKERS, type Broker } from '../harness/kafka_stand_in.js';
 import {
   KAFKA_FAULT_KINDS,
   planKafkaFaults,
@@ -8,7 +8,7 @@ import {
   type BrokerOutage,
 } from '../harness/kafka_troubles.js';
 import { SeededRandom } from '../harness/random.js';
-import { Rests } from '../harness/rests.js';
+import { CircuitBreakerWatcher } from '../harness/rests.js';
 import type { Scenario } from '../harness/scenario.types.js';
 import { until } from '../harness/takeover.js';
 import type { World } from '../harness/world.js';
@@ -20,9 +20,9 @@ const TARGETS = TOPICS.map((topic) => `kafka:${topic}`);
 /** Timeout for a fault to take effect. It is long because a paused target sends only occasional probes. */
 const EFFECT_TIMEOUT_MS = 30_000;
 
-const brokers = new WeakMap<World, KafkaStandIn>();
+const brokers = new WeakMap<World, FakeKafkaCluster>();
 
-function startFault(kafka: KafkaStandIn, fault: KafkaFault, seed: string): void {
+function startFault(kafka: FakeKafkaCluster, fault: KafkaFault, seed: string): void {
   switch (fault.kind) {
     case 'one silent':
       kafka.become(fault.broker, 'hole');
@@ -35,14 +35,19 @@ function startFault(kafka: KafkaStandIn, fault: KafkaFault, seed: string): void 
       return BROKERS.forEach((broker) => kafka.become(broker, fault.network));
     default: {
       const random = new SeededRandom(seed); // Use a separate generator, because the number of draws depends on timing.
-      kafka.mood = () => (random.chance(fault.share) ? fault.kind : 'normal');
+      kafka.produceMode = () => (random.chance(fault.share) ? fault.kind : 'normal');
       if (fault.moves) kafka.moveLeaders();
     }
   }
 }
 
 /** Starts the fault. Resolves with true when it has affected both topics, or with false after a timeout. */
-async function injectFault(world: World, breakers: Rests, fault: KafkaFault, start: () => void): Promise<boolean> {
+async function injectFault(
+  world: World,
+  breakers: CircuitBreakerWatcher,
+  fault: KafkaFault,
+  start: () => void,
+): Promise<boolean> {
   const kafka = brokers.get(world)!;
   switch (fault.kind) {
     case 'one silent':
@@ -57,11 +62,14 @@ async function injectFault(world: World, breakers: Rests, fault: KafkaFault, sta
       return waitForRecords(kafka, fault.broker);
     case 'both down':
       start();
-      return (await breakers.found(1, EFFECT_TIMEOUT_MS)) && expectNoAttemptsUsed(world);
+      return (await breakers.waitForPauses(1, EFFECT_TIMEOUT_MS)) && expectNoAttemptsUsed(world);
     default: {
-      const before = TOPICS.map((topic) => kafka.met(fault.kind, topic));
+      const before = TOPICS.map((topic) => kafka.countRequests(fault.kind, topic));
       start();
-      return until(() => TOPICS.every((topic, at) => kafka.met(fault.kind, topic) > before[at]!), EFFECT_TIMEOUT_MS);
+      return until(
+        () => TOPICS.every((topic, at) => kafka.countRequests(fault.kind, topic) > before[at]!),
+        EFFECT_TIMEOUT_MS,
+      );
     }
   }
 }
@@ -70,14 +78,14 @@ async function injectFault(world: World, breakers: Rests, fault: KafkaFault, sta
  * Waits until both targets have failed to reach the broker and, if it accepts connections, a client has reconnected.
  */
 async function waitForFailedSends(
-  kafka: KafkaStandIn,
-  breakers: Rests,
+  kafka: FakeKafkaCluster,
+  breakers: CircuitBreakerWatcher,
   fault: BrokerOutage,
   before: number,
 ): Promise<boolean> {
   const { kind, broker } = fault;
   const tried = (): boolean => kind === 'one down' || kafka.connections(broker) > before;
-  return (await breakers.found(1, EFFECT_TIMEOUT_MS)) && until(tried, EFFECT_TIMEOUT_MS);
+  return (await breakers.waitForPauses(1, EFFECT_TIMEOUT_MS)) && until(tried, EFFECT_TIMEOUT_MS);
 }
 
 /**
@@ -94,7 +102,7 @@ async function failOverToOtherBroker(world: World, { kind, broker }: BrokerOutag
 }
 
 /** Waits until the broker has accepted new records of both topics. */
-async function waitForRecords(kafka: KafkaStandIn, broker: Broker): Promise<boolean> {
+async function waitForRecords(kafka: FakeKafkaCluster, broker: Broker): Promise<boolean> {
   const before = TOPICS.map((topic) => kafka.acceptedBy(broker, topic));
   return until(() => TOPICS.every((topic, at) => kafka.acceptedBy(broker, topic) > before[at]!), EFFECT_TIMEOUT_MS);
 }
@@ -105,9 +113,9 @@ async function waitForRecords(kafka: KafkaStandIn, broker: Broker): Promise<bool
  */
 async function expectNoAttemptsUsed(world: World): Promise<boolean> {
   const isStable = await until(async () => {
-    const breakers = await Rests.of(world, TARGETS);
+    const breakers = await CircuitBreakerWatcher.of(world, TARGETS);
     const before = await summarizeAttempts(world);
-    return (await breakers.found(2, EFFECT_TIMEOUT_MS)) && (await summarizeAttempts(world)) === before;
+    return (await breakers.waitForPauses(2, EFFECT_TIMEOUT_MS)) && (await summarizeAttempts(world)) === before;
   }, EFFECT_TIMEOUT_MS);
   if (!isStable)
     world.addViolation('scenario', 'jobs kept using attempts or becoming DEAD while both brokers were unavailable');
@@ -125,7 +133,7 @@ export const kafkaTrouble: Scenario = {
   name: 'kafka_trouble',
   about: 'Kafka brokers respond late or never, reset connections, change leaders or go down, in both delivery modes',
   async prepare(world) {
-    const kafka = await KafkaStandIn.open(world.folder);
+    const kafka = await FakeKafkaCluster.open(world.folder);
     kafka.lateMs = 3 * REQUEST_MS;
     brokers.set(world, kafka);
     world.defaults = { kafka: { brokers: kafka.brokers, request_timeout_ms: REQUEST_MS }, produce_per_s: 8 };
@@ -135,7 +143,7 @@ export const kafkaTrouble: Scenario = {
     const missing = new Set(KAFKA_FAULT_KINDS);
     for (const [index, fault] of planKafkaFaults(world.random, length).entries()) {
       world.fault(describeKafkaFault(fault));
-      const breakers = await Rests.of(world, TARGETS);
+      const breakers = await CircuitBreakerWatcher.of(world, TARGETS);
       const start = (): void => startFault(kafka, fault, `${world.seed} ${index}`);
       const effect = injectFault(world, breakers, fault, start);
       const [tookEffect] = await Promise.all([effect, sleep(fault.ms)]).finally(() => kafka.heal());
@@ -143,7 +151,7 @@ export const kafkaTrouble: Scenario = {
       await sleep(fault.healthy_ms);
       // Wait for the targets to resume only after a network fault. After other faults, the next one may start during
       // recovery.
-      if (!('share' in fault) && !(await breakers.over(EFFECT_TIMEOUT_MS)))
+      if (!('share' in fault) && !(await breakers.waitForResume(EFFECT_TIMEOUT_MS)))
         world.addViolation('scenario', `a target is still paused ${EFFECT_TIMEOUT_MS} ms after the brokers recovered`);
     }
     for (const kind of missing) world.addViolation('scenario', `the Kafka fault "${kind}" did not affect both targets`);

@@ -1,4 +1,4 @@
-import { KafkaStandIn } from '../harness/kafka_stand_in.js';
+import { FakeKafkaCluster } from '../harness/kafka_stand_in.js';
 import { FAST_KINDS } from '../harness/kinds.js';
 import { KAFKA_TARGETS, FAST_TARGETS, partitionLeaseMs } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
@@ -12,7 +12,7 @@ const RESPONSE_DELAY_MS = 200;
 const POD_FAULTS = ['kill', 'freeze', 'cut'] as const;
 const REPLIES_TO_DROP = ENGINE_WRITES.filter(({ name }) => name === 'mark' || name.startsWith('outcome'));
 
-const brokers = new WeakMap<World, KafkaStandIn>();
+const brokers = new WeakMap<World, FakeKafkaCluster>();
 
 /**
  * Waits until a broker has accepted records but not yet responded. A pod failure at that moment leaves their outcome
@@ -20,7 +20,7 @@ const brokers = new WeakMap<World, KafkaStandIn>();
  */
 async function waitForSendInFlight(world: World): Promise<void> {
   const kafka = brokers.get(world)!;
-  const late = (): number => kafka.met('late', 'once') + kafka.met('late', 'again');
+  const late = (): number => kafka.countRequests('late', 'once') + kafka.countRequests('late', 'again');
   const before = late();
   const sent = await until(() => late() > before);
   if (!sent) world.addViolation('scenario', 'nothing was sent to Kafka');
@@ -71,9 +71,9 @@ export const kafkaPods: Scenario = {
   about:
     'pods that send to Kafka are killed, frozen until their leases expire, disconnected from MongoDB, or lose its replies',
   async prepare(world) {
-    const kafka = await KafkaStandIn.open(world.folder);
+    const kafka = await FakeKafkaCluster.open(world.folder);
     kafka.lateMs = RESPONSE_DELAY_MS;
-    kafka.mood = () => 'late';
+    kafka.produceMode = () => 'late';
     brokers.set(world, kafka);
     world.defaults = {
       kafka: { brokers: kafka.brokers, request_timeout_ms: REQUEST_MS },

@@ -1,7 +1,7 @@
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TestRedis } from '../../support/redis_server.js';
-import { addedJob } from '../harness/bull_wire.js';
+import { findAddedJobId } from '../harness/bull_wire.js';
 import { monotonicMs, readEventLogs, type LogLine } from '../harness/ledger.js';
 import { findRetriedLossyJobs, findUnreportedDrops } from '../harness/lossy_account.js';
 import type { ProducedJob } from '../harness/invariants.js';
@@ -117,7 +117,7 @@ async function loseReplies(world: World): Promise<string> {
   const pauses: number[] = [];
   for (let n = 1; n <= LOST_REPLIES; n++) {
     const known = proxy.lost.length;
-    proxy.loseReply(addedJob);
+    proxy.loseReply(findAddedJobId);
     for (const deadline = monotonicMs() + RECOVERY_TIMEOUT_MS; proxy.lost.length === known && monotonicMs() < deadline;)
       await sleep(20);
     if (proxy.lost.length === known)

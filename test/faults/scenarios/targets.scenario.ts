@@ -1,4 +1,4 @@
-import { MOST_ON_END_TRIES } from '../../../src/jobs/policy/crashes.js';
+import { MAX_ON_END_TRIES } from '../../../src/jobs/policy/crashes.js';
 import { groupBy } from '../harness/evidence.js';
 import {
   FAST_TARGETS,
@@ -170,7 +170,7 @@ export const deadlyHooks: Scenario = {
         world.addViolation('scenario', `no ${kind} killed a pod`);
     }
     for (const [n, pods] of killed) {
-      if (pods.length > MAX_CRASHES + MOST_ON_END_TRIES)
+      if (pods.length > MAX_CRASHES + MAX_ON_END_TRIES)
         world.addViolation('scenario', `${n} killed ${pods.length} pods`);
     }
   },

@@ -28,7 +28,7 @@ beforeAll(async () => {
   control = pod.module.get(JobControl);
   ledger = race.ledgerOf(pod.connection);
   children = [1, 2, 3].map(() => startChild('test/support/racing_pod.ts', { URI: db.uri, DB: db.name }));
-  await Promise.all(children.map((child) => child.said('ready')));
+  await Promise.all(children.map((child) => child.waitForOutput('ready')));
 }, 2 * TIMEOUT_MS);
 afterAll(async () => {
   await Promise.all(children.map((child) => child.end()));
@@ -36,10 +36,10 @@ afterAll(async () => {
 });
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, n) => n);
-const enqueue = (target: string, payload: race.Work, options?: EnqueueOptions) =>
+const enqueue = (target: string, payload: race.RacePayload, options?: EnqueueOptions) =>
   pod.sideEffect.enqueue(target, payload, options);
-const order = (orders: readonly race.Order[]) =>
-  pod.sideEffect.enqueueMany(orders.map((payload) => ({ target: race.ORDER, payload })));
+const order = (orders: readonly race.Command[]) =>
+  pod.sideEffect.enqueueMany(orders.map((payload) => ({ target: race.COMMAND, payload })));
 /** Waits until no matching job is waiting or running. */
 const waitUntilIdle = (filter: mongo.Filter<mongo.Document> = {}, beforeEachPoll?: () => Promise<void>) =>
   waitFor(
@@ -165,7 +165,7 @@ it(
     const now = Date.now();
     // Earlier jobs of a key have later deadlines, so the first jobs run and the last ones expire.
     const items = numbers(100).map((n) => ({
-      target: race.TOLD[n % 2]!,
+      target: race.WITH_ON_END[n % 2]!,
       payload: { hold_ms: 10 },
       key: `${n % 4}`,
       dedupe_key: `late ${n}`,
@@ -173,7 +173,7 @@ it(
     }));
     await pod.sideEffect.enqueueMany(items);
     await waitUntilIdle();
-    const runs = new Map((await runsOf(...race.TOLD)).map((run) => [run.dedupe_key, run]));
+    const runs = new Map((await runsOf(...race.WITH_ON_END)).map((run) => [run.dedupe_key, run]));
     const ends = await ledger.ends.find().toArray();
     expect([...runs.keys(), ...ends.map(({ dedupe_key }) => dedupe_key)].sort()).toEqual(
       items.map(({ dedupe_key }) => dedupe_key).sort(),
@@ -192,7 +192,7 @@ it(
 it(
   'never exceeds a rate limit that two targets share',
   async () => {
-    const { limit, window_ms } = race.TICKETS;
+    const { limit, window_ms } = race.RATE_LIMIT;
     const jobs = 2 * limit;
     await pod.sideEffect.enqueueMany(numbers(jobs).map((n) => ({ target: race.LIMITED[n % 2]!, payload: {} })));
     await waitUntilIdle();
@@ -231,7 +231,7 @@ it(
   async () => {
     const customers = numbers(10).map((n) => `new ${n}`);
     await order(customers.flatMap((later) => numbers(6).map(() => ({ later }))));
-    await waitUntilIdle({ target: race.ORDER });
+    await waitUntilIdle({ target: race.COMMAND });
     expect(await pod.jobs.countDocuments({ target: race.INDEX })).toBe(customers.length);
     for (const key of customers) expect(await control.cancel(race.INDEX, key)).toBe('cancelled');
     expect(await pod.jobs.countDocuments({ target: race.INDEX })).toBe(0);
@@ -251,11 +251,11 @@ it(
       // Alternate two expressions for "every second", so that each update recomputes the next slot.
       const cron = n % 2 === 0 ? '* * * * * *' : '*/1 * * * * *';
       await order(names.flatMap((set) => numbers(3).map((i) => ({ set, cron, n: 3 * n + i }))));
-      await waitUntilIdle({ target: race.ORDER });
+      await waitUntilIdle({ target: race.COMMAND });
     }
     const [witness, ...others] = names;
     await order(others.flatMap((remove) => numbers(3).map(() => ({ remove }))));
-    await waitUntilIdle({ target: race.ORDER });
+    await waitUntilIdle({ target: race.COMMAND });
     const gone = new Date(Date.now() + 1_000).toISOString(); // allow for clock skew between pods
     const after = async (name: string) => (await slots(name)).filter((slot) => slot > gone);
     await waitFor('the next slots', async () => (await after(witness!)).length > 1);
@@ -296,7 +296,7 @@ it(
     const ended = new Set(runs.filter((run) => run.to).map(({ dedupe_key }) => dedupe_key));
     expect(ended.size).toBe(jobs);
     for (const key of tenants) {
-      expect(peakConcurrency(runs.filter((run) => run.key === key), () => killed)).toBe(race.TENANT_PLACES); // prettier-ignore
+      expect(peakConcurrency(runs.filter((run) => run.key === key), () => killed)).toBe(race.TENANT_MAX_RUNNING); // prettier-ignore
     }
   },
   TIMEOUT_MS,

@@ -4,7 +4,7 @@ import mongoose, { type ClientSession } from 'mongoose';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
-import { RowChanges } from '../../../src/jobs/gates/row_changes.js';
+import { JobChangeCoordinator } from '../../../src/jobs/gates/row_changes.js';
 import type { Job, JobEnd, JobLane } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { RowLockedError } from '../../../src/common/errors.js';
@@ -117,7 +117,7 @@ describe.each(LANES)('JobControl in the %s lane', (lane) => {
   it('runs the job in the next drain after a cancel is rolled back, even if the cleanup is slow', async () => {
     const { pod, ran, jobs: control } = await start(lane);
     await pod.sideEffect.enqueue(T, 1, { dedupe_key: 'a' });
-    const changes = pod.module.get(RowChanges);
+    const changes = pod.module.get(JobChangeCoordinator);
     const settle = changes.settle.bind(changes);
     let tries = 0;
     jest.spyOn(changes, 'settle').mockImplementation(async (...args) => {
@@ -379,7 +379,7 @@ describe('a cancel inside a transaction', () => {
     await pod.sideEffect.enqueue(T, 'head', { key: 'a', version: 1, dedupe_key: 'head', delay_ms: 3_600_000 });
     await pod.sideEffect.enqueue(T, 'follower', { key: 'a', version: 2 });
     await pod.drain();
-    const changes = pod.module.get(RowChanges);
+    const changes = pod.module.get(JobChangeCoordinator);
     const settle = changes.settle.bind(changes);
     changes.settle = () => Promise.resolve(); // simulate a crash by skipping the cleanup after the commit
     expect(await control.cancel(T, 'head')).toBe('cancelled');

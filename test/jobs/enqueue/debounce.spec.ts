@@ -200,7 +200,7 @@ describe('a debounced enqueue', () => {
       await pod.drain();
       expect(new Set(ran)).toEqual(new Set([1, 2, 3]));
       clock.advance(40_000);
-      expect(await pod.keeper.look()).toBeGreaterThan(0);
+      expect(await pod.claimRenewal.poll()).toBeGreaterThan(0);
       ran.splice(0);
     });
     clock.advance(10_000);

@@ -7,8 +7,8 @@ import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
-import { RowChanges } from '../../../src/jobs/gates/row_changes.js';
-import { removeIn } from '../../../src/jobs/store/job_change.store.js';
+import { JobChangeCoordinator } from '../../../src/jobs/gates/row_changes.js';
+import { deleteJobInStatus } from '../../../src/jobs/store/job_change.store.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';
@@ -177,8 +177,8 @@ describe('jobs blocked by a delayed job that an admin cancels', () => {
     await inTransaction(pod.connection, async (tx) => {
       const seen = (await pod.host.jobs.findOne({ _id: head._id }, { session: tx.session }))!;
       await once?.().finally(() => (once = undefined));
-      expect(await pod.module.get(RowChanges).take(tx, seen)).toBe('taken');
-      await removeIn(tx.session, pod.host, head, 'PENDING');
+      expect(await pod.module.get(JobChangeCoordinator).take(tx, seen)).toBe('taken');
+      await deleteJobInStatus(tx.session, pod.host, head, 'PENDING');
     });
   }
 

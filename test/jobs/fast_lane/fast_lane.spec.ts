@@ -222,8 +222,8 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
 
   it('does not query the jobs of a paused target', async () => {
     const pod = await startOwner(new Recorder().target());
-    pod.pause.down(T, 'failed-job-id', new TargetUnreachable('connection refused'));
-    await pod.pause.written();
+    pod.pause.reportDown(T, 'failed-job-id', new TargetUnreachable('connection refused'));
+    await pod.pause.flush();
     await pod.sideEffect.enqueueMany(makeJobs(5, 5));
     expect(await pod.commandsOf(() => pod.lane.runOnce())).toEqual([]);
   });
@@ -412,7 +412,7 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     const round = pod.lane.runOnce();
     await began;
     const stopped = pod.lane.stop(1_000);
-    await clock.armed(1_000);
+    await clock.waitForTimer(1_000);
     clock.advance(1_000);
     await round;
     await stopped;

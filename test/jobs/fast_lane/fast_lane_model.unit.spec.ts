@@ -5,7 +5,7 @@
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import type { CellRules, Guard } from './model/pod.js';
-import { tell, type Step } from './model/story.js';
+import { runModelScenario, type Step } from './model/story.js';
 
 const pod = fc.constantFrom(0, 1);
 /** 31 s is longer than the lease. */
@@ -35,7 +35,7 @@ const cell = fc.constantFrom<CellRules[]>(
 );
 
 const guarantees = (without?: Guard) =>
-  fc.property(cell, scenario, (rules, steps) => expect(tell(rules, steps, without)).toEqual([]));
+  fc.property(cell, scenario, (rules, steps) => expect(runModelScenario(rules, steps, without)).toEqual([]));
 
 describe('the fast lane model', () => {
   it('keeps its guarantees in random failure scenarios', () => fc.assert(guarantees(), { seed: 1, numRuns: 500 }));

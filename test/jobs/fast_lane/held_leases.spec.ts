@@ -2,8 +2,8 @@
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { hostname } from 'node:os';
-import { linesOf } from '../../../src/jobs/observability/jobs.log.js';
-import { HeldLeases } from '../../../src/jobs/fast_lane/held_leases.js';
+import { toLogLines } from '../../../src/jobs/observability/jobs.log.js';
+import { OrphanedLeases } from '../../../src/jobs/fast_lane/held_leases.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase } from '../../support/pod.js';
 
@@ -16,8 +16,8 @@ async function warningsFor(owner: string): Promise<string[]> {
   const pod = await db.pod({ partitions: 4 }, [], clock);
   const lease_until = new Date(clock.now().getTime() + 24_000);
   await pod.collections.partitions.updateMany({ partition: { $lt: 3 } }, { $set: { owner, lease_until } });
-  await pod.module.get(HeldLeases).tell();
-  return pod.eventsOf('setup_warned').flatMap((event) => linesOf(event).map(({ line }) => line.msg));
+  await pod.module.get(OrphanedLeases).warnIfAny();
+  return pod.eventsOf('setup_warned').flatMap((event) => toLogLines(event).map(({ line }) => line.msg));
 }
 
 const deadPid = spawnSync(process.execPath, ['--version']).pid;
@@ -46,6 +46,6 @@ it('does not warn if leases are held by another application in the same process'
   const first = await db.pod({ partitions: 4 });
   await first.leases.heartbeat();
   const second = await db.pod({ partitions: 4 });
-  await second.module.get(HeldLeases).tell();
+  await second.module.get(OrphanedLeases).warnIfAny();
   expect(second.eventsOf('setup_warned')).toEqual([]);
 });

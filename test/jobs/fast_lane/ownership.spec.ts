@@ -68,7 +68,7 @@ describe('partition ownership', () => {
     await a.leases.heartbeat();
     await b.leases.heartbeat();
     expect([owned(a), owned(b)]).toEqual([32, 32]);
-    await a.die();
+    await a.crash();
     clock.advance(10_000);
     await b.leases.heartbeat();
     expect(owned(b)).toBe(32);
@@ -128,7 +128,7 @@ describe('partition ownership', () => {
     await a.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: T, payload, key: `k${payload}` })));
     void a.lane.runOnce();
     await gate.inside;
-    await a.die();
+    await a.crash();
     const batches: unknown[][] = [];
     const batch: JobTargetOptions = {
       name: T,
@@ -154,7 +154,7 @@ describe('partition ownership', () => {
     await a.sideEffect.enqueue(T, 1);
     void a.lane.runOnce();
     await gate.inside;
-    await a.die();
+    await a.crash();
     gate.release();
     const old = await db.pod({ partitions: 1 }, [], clock);
     const before = {
@@ -197,7 +197,7 @@ describe('partition ownership', () => {
       await pod.leases.heartbeat();
       void pod.lane.runOnce();
       await gate.inside;
-      await pod.die();
+      await pod.crash();
       gate.release();
       clock.advance(30_001);
     }
@@ -215,7 +215,7 @@ describe('partition ownership', () => {
     await pod.leases.heartbeat();
     void pod.lane.runOnce();
     await gate.inside;
-    await pod.die();
+    await pod.crash();
     gate.release();
     clock.advance(30_001);
     const last = await db.pod(
@@ -234,7 +234,7 @@ describe('partition ownership', () => {
     await a.leases.heartbeat();
     await a.sideEffect.enqueue(T, 1);
     await a.drain();
-    await a.die();
+    await a.crash();
     const b = await db.pod({ partitions: 1 }, [failing()], clock);
     clock.advance(30_001);
     await b.leases.heartbeat();
@@ -249,7 +249,7 @@ describe('partition ownership', () => {
     await a.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload, key: `k${payload}` })));
     void a.lane.runOnce();
     await gate.inside;
-    await a.die();
+    await a.crash();
     gate.release();
     const on_end: JobTargetOptions['on_end'] = async ({ payload }) =>
       void (await b.jobs.deleteOne({ payload: { $ne: payload } }));
@@ -272,7 +272,7 @@ describe('partition ownership', () => {
       await first.sideEffect.enqueue(T, 1);
       await first.drain();
       const stalled = markerOwner === 'another pod' ? await startPod() : first;
-      if (stalled !== first) await first.die();
+      if (stalled !== first) await first.crash();
       else first.leases.lose(first.leases.get(0)!);
       const stall = new Gate();
       const find = stalled.jobs.find.bind(stalled.jobs);
@@ -284,7 +284,7 @@ describe('partition ownership', () => {
       clock.advance(30_001);
       const beat = stalled.leases.heartbeat();
       await stall.inside;
-      await clock.armed(1_000);
+      await clock.waitForTimer(1_000);
       clock.advance(1_000);
       await beat;
 
@@ -295,7 +295,7 @@ describe('partition ownership', () => {
       const job = await next.jobs.findOne({});
       expect(job).toMatchObject({ status: 'PENDING', attempts: 2 });
       stall.release();
-      await stalled.leases.judgeTaken();
+      await stalled.leases.recoverAcquired();
       expect(await next.jobs.findOne({})).toEqual(job);
       expect(stalled.eventsOf('taken_over')).toEqual([]);
     },

@@ -6,7 +6,7 @@ import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.
 import { FakeClock } from '../../support/fake_clock.js';
 import { LostCommands } from '../../support/lost_commands.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
-import { Traffic } from '../../support/traffic.js';
+import { CommandTracker } from '../../support/traffic.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const database = new TestDatabase();
@@ -200,7 +200,7 @@ describe('clock sync', () => {
     await pod.collections.targets.insertOne({ _id: 'pay:card', ...paused });
     const heartbeat = pod.module.get(Heartbeat);
     heartbeat.start();
-    await waitFor('the pause', () => pod.pause.look('pay:card') === 'closed');
+    await waitFor('the pause', () => pod.pause.peek('pay:card') === 'closed');
     await heartbeat.stop(Promise.resolve());
     const failures = pod.eventsOf('loop_failed');
     expect(failures.length).toBeGreaterThan(0);
@@ -243,13 +243,13 @@ describe('renewals', () => {
     await first.sideEffect.enqueue(T, 1);
     void first.lane.runOnce();
     await inside.promise;
-    await first.die();
+    await first.crash();
     clock.advance(30_001);
     const on_end = (): Promise<void> => hook.promise;
     const pod = await database.pod({ partitions: 2 }, [{ name: T, lane: 'fast', handler, on_end }], clock);
     const beat = async (): Promise<void> => {
       const beating = pod.leases.heartbeat();
-      await clock.armed(1_000);
+      await clock.waitForTimer(1_000);
       clock.advance(1_000);
       await beating;
     };
@@ -355,8 +355,8 @@ it('still sends jobs when every command takes 2.3 s', async () => {
   const sent: unknown[] = [];
   const handler: JobTargetOptions['handler'] = async ({ payload }) => void sent.push(payload);
   const pod = await database.pod({ workers: 'on' }, [{ name: 'pay:card', lane: 'fast', handler }], clock);
-  const traffic = new Traffic(pod);
-  await traffic.pass(clock, 10_000);
+  const traffic = new CommandTracker(pod);
+  await traffic.advance(clock, 10_000);
   await pod.sideEffect.enqueue('pay:card', 'order 1', { delay_ms: 60_000 });
   commands.holdEach((send) => {
     traffic.held++;
@@ -365,10 +365,10 @@ it('still sends jobs when every command takes 2.3 s', async () => {
       send();
     });
   });
-  for (let second = 0; second < 120 && sent.length === 0; second++) await traffic.pass(clock, 1_000, 100);
+  for (let second = 0; second < 120 && sent.length === 0; second++) await traffic.advance(clock, 1_000, 100);
   const sentSlowly = [...sent];
   commands.stop();
-  await traffic.pass(clock, 2_300); // flush the delayed commands, so that the pod can close
+  await traffic.advance(clock, 2_300); // flush the delayed commands, so that the pod can close
   expect(sentSlowly).toEqual(['order 1']);
   expect(pod.eventsOf('partitions_lost')).toEqual([]);
 });
@@ -462,7 +462,7 @@ describe('a shutdown with grace time left', () => {
     const slow = new Promise<void>((resolve) => (respond = resolve));
     partitions.updateOne = (...sent) => slow.then(() => updateOne(...sent));
     const stopping = pod.module.get(Heartbeat).stop(Promise.resolve());
-    await clock.armed(3_500);
+    await clock.waitForTimer(3_500);
     clock.advance(3_000);
     respond();
     await stopping;

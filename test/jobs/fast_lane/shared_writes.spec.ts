@@ -1,9 +1,9 @@
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { Types } from 'mongoose';
-import { InflightMarks } from '../../../src/jobs/fast_lane/inflight_marks.js';
+import { InflightMarkers } from '../../../src/jobs/fast_lane/inflight_marks.js';
 import { JobOutcome } from '../../../src/jobs/runs/outcome.service.js';
 import type { OwnedPartition } from '../../../src/jobs/fast_lane/cell.js';
-import type { InflightMark, JobDoc } from '../../../src/jobs/store/jobs.schema.js';
+import type { InflightMarker, JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
@@ -24,7 +24,7 @@ describe('writes batched across partitions', () => {
     return { pod, clock, owned: pod.leases.readable() };
   }
 
-  const markerOf = (clock: FakeClock, token: string): InflightMark => ({
+  const markerOf = (clock: FakeClock, token: string): InflightMarker => ({
     target: T,
     mode: 'at_most_once',
     token,
@@ -33,10 +33,10 @@ describe('writes batched across partitions', () => {
   });
 
   const markAll = (pod: TestPod, clock: FakeClock, owned: OwnedPartition[]) => {
-    const markers = pod.module.get(InflightMarks);
+    const markers = pod.module.get(InflightMarkers);
     return Promise.all(
       owned.map(({ term, rev }, index) =>
-        markers.write({ term, rev, mark: markerOf(clock, `token ${index}`), replaces: [] }),
+        markers.write({ term, rev, marker: markerOf(clock, `token ${index}`), replaces: [] }),
       ),
     );
   };
@@ -89,14 +89,14 @@ describe('writes batched across partitions', () => {
 
     it('preserve the markers of other targets in the same partition', async () => {
       const { pod, clock, owned } = await startOwner(1);
-      const markers = pod.module.get(InflightMarks);
+      const markers = pod.module.get(InflightMarkers);
       const { term, rev } = owned[0]!;
       const other = { ...markerOf(clock, 'other'), target: 'test:other' };
       await Promise.all([
-        markers.write({ term, rev, mark: markerOf(clock, 'first'), replaces: [] }),
-        markers.write({ term, rev, mark: other, replaces: [] }),
+        markers.write({ term, rev, marker: markerOf(clock, 'first'), replaces: [] }),
+        markers.write({ term, rev, marker: other, replaces: [] }),
       ]);
-      await markers.write({ term, rev, mark: markerOf(clock, 'second'), replaces: ['first'] });
+      await markers.write({ term, rev, marker: markerOf(clock, 'second'), replaces: ['first'] });
       const doc = await pod.collections.partitions.findOne({});
       expect(doc!.inflight.map(({ token }) => token).sort()).toEqual(['other', 'second']);
     });

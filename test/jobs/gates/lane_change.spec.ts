@@ -23,7 +23,7 @@ const target = (lane: JobLane, options: Partial<JobTargetOptions> = {}): JobTarg
 });
 const startPod = (lane: JobLane, options: Partial<JobTargetOptions> = {}, at = clock): Promise<TestPod> =>
   db.pod({ partitions: 2 }, [target(lane, options)], at);
-const moveJobs = (pod: TestPod): Promise<void> => pod.module.get(LaneChange).follow();
+const moveJobs = (pod: TestPod): Promise<void> => pod.module.get(LaneChange).moveMisplacedJobs();
 const enqueue = async (pod: TestPod, ...payloads: number[]): Promise<void> => {
   for (const payload of payloads) await pod.sideEffect.enqueue(T, payload, { key: 'k', version: payload });
 };
@@ -121,7 +121,7 @@ it('moves jobs that appear in the old lane later, after the health check finds t
   lane.start();
   await enqueue(pod, 1);
   await pod.jobs.updateOne({}, { $set: { lane: 'long' } }); // simulates an enqueue by an old pod without workers
-  await pod.module.get(OwnershipCheck).look();
+  await pod.module.get(OwnershipCheck).check();
   await waitFor('the job to move', async () => (await lanesOf(pod))[0] === 'fast PENDING');
   await lane.stop();
 });
@@ -147,7 +147,7 @@ it('recovers the running job of a dead pod after its target has left the long la
   const old = await startPod('long', { handler: gate.handler, exclusive: true });
   await enqueue(old, 1);
   await old.longLane.startOnce();
-  await old.die();
+  await old.crash();
   const pod = await startPod('fast', { delivery_mode: 'at_least_once' });
   clock.advance(5 * 60_000);
   expect(await pod.sweeper.sweep()).toBe(1);
@@ -228,9 +228,9 @@ describe('moving jobs to the long lane while a stalled pod owns their partition'
     const held = holdCommit(pod);
     void moveJobs(pod).catch(() => undefined);
     await held.written;
-    await pod.die();
+    await pod.crash();
     await owner.leases.heartbeat();
-    await db.abortLeft(); // MongoDB would abort the abandoned transaction after a minute
+    await db.abortIdleTransactions(); // MongoDB would abort the abandoned transaction after a minute
     await waitFor('the job to run', async () => (await owner.lane.runOnce(), ran.length > 0));
     expect((await owner.collections.partitions.findOne({ changes: { $ne: [] } }))?.changes).toBeUndefined();
   });
@@ -243,7 +243,7 @@ it('recovers the in-flight job of a dead pod before moving it', async () => {
   await enqueue(dying, 1, 2);
   void dying.lane.runOnce();
   await gate.inside;
-  await dying.die();
+  await dying.crash();
   clock.advance(31_000);
   const pod = await startPod('long');
   expect(await lanesOf(pod)).toEqual(['fast PENDING', 'long PENDING']);

@@ -298,7 +298,7 @@ describe('rate limits', () => {
       broken = true;
       await advanceAndDrain(MINUTE, clock, pod);
       expect(await pod.jobs.findOne({})).toMatchObject({ status: 'PENDING', attempts: 2 });
-      await pod.die();
+      await pod.crash();
       clock.advance(31 * SECOND);
       const nextOwner = await startOwner(target, clock);
       expect(nextOwner.leases.readable()).toHaveLength(1);
@@ -590,7 +590,7 @@ describe('rate limits', () => {
       const pod = await startOwner(target, clock);
       for (const key of ['a', 'b', 'c', 'd']) await enqueue(pod, key, key);
       await hangOnTicketRequest(pod);
-      await pod.die();
+      await pod.crash();
       clock.advance(6 * MINUTE);
       const nextOwner = await startOwner(target, clock);
       await nextOwner.sweeper.sweep();
@@ -671,7 +671,7 @@ describe('rate limits', () => {
       await pod.longLane.runOnce(); // the job is rate-limited, so the next round claims extra jobs
       await hangOnTicketRequest(pod);
       expect(await pod.jobs.countDocuments({ status: 'RUNNING' })).toBe(28);
-      await pod.die();
+      await pod.crash();
       clock.advance(5 * MINUTE);
       const nextOwner = await startOwner(target, clock);
       await nextOwner.sweeper.sweep();
@@ -689,7 +689,7 @@ describe('rate limits', () => {
       const waiting = await pod.jobs.findOne({ target: T });
       expect(waiting).toMatchObject({ status: 'RUNNING' });
       expect(waiting).not.toHaveProperty('started_at');
-      await pod.die();
+      await pod.crash();
     });
 
     it('does not start a job whose claim was abandoned during the ticket request, despite a late renewal', async () => {
@@ -704,9 +704,9 @@ describe('rate limits', () => {
         const { updateMany } = pod.jobs;
         Object.assign(pod.jobs, { updateMany: () => Promise.reject(new Error('away')) });
         clock.advance(5 * MINUTE);
-        await expect(pod.keeper.look()).rejects.toThrow('away');
+        await expect(pod.claimRenewal.poll()).rejects.toThrow('away');
         Object.assign(pod.jobs, { updateMany });
-        await pod.keeper.look();
+        await pod.claimRenewal.poll();
         return request(...args);
       };
       Object.assign(rateLimits, { findOneAndUpdate: slow });
@@ -726,7 +726,7 @@ describe('rate limits', () => {
       const slow = async (...args: unknown[]): Promise<never> => {
         for (let minute = 0; minute < 6; minute++) {
           clock.advance(MINUTE);
-          await pod.keeper.look();
+          await pod.claimRenewal.poll();
         }
         expect(await pod.sweeper.sweep()).toBe(0);
         return request(...args);

@@ -8,7 +8,7 @@ import type { Job } from '../../../src/jobs/jobs.types.js';
 import { POD } from '../../../src/jobs/pod/pod.js';
 import { TargetPause } from '../../../src/jobs/gates/target_pause.js';
 import type { TargetDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { pauseByAdmin, resumeByAdmin, type Change } from '../../../src/jobs/store/target_pause.store.js';
+import { pauseByAdmin, resumeByAdmin, type PauseWriteResult } from '../../../src/jobs/store/target_pause.store.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { JobRejected, TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';
@@ -104,7 +104,7 @@ describe('a pause shared by several pods', () => {
   const enqueue = (pod: TestPod, count: number): Promise<unknown> =>
     pod.sideEffect.enqueueMany(Array.from({ length: count }, (_, index) => ({ target: T, payload: index })));
 
-  const admin = (pod: TestPod, action: typeof pauseByAdmin, reason = 'maintenance'): Promise<Change> =>
+  const admin = (pod: TestPod, action: typeof pauseByAdmin, reason = 'maintenance'): Promise<PauseWriteResult> =>
     inTransaction(pod.connection, ({ session }) =>
       action(session, pod.host, { target: T, actor: 'ann', reason, now: pod.now() }),
     );
@@ -163,7 +163,7 @@ describe('a pause shared by several pods', () => {
       destination.starts = [];
       await pod!.drain();
       expect(destination.starts).toHaveLength(3);
-      expect(pod!.pause.look(T)).toBe('closed');
+      expect(pod!.pause.peek(T)).toBe('closed');
     },
   );
 
@@ -272,7 +272,7 @@ describe('a pause shared by several pods', () => {
     await a.lane.runOnce();
     await wait(30_000, [a, b]);
     expect(await a.pause.pass(T)).toBe('probe');
-    await a.die();
+    await a.crash();
     expect(await b.pause.pass(T)).toBe('closed');
     await wait(20_000, [b]);
     expect(await b.pause.pass(T)).toBe('closed');
@@ -290,8 +290,8 @@ describe('a pause shared by several pods', () => {
     await a.lane.runOnce();
     await wait(30_000, [a, b]);
     expect(await a.pause.pass(T)).toBe('probe');
-    a.pause.unused(T);
-    await a.pause.written();
+    a.pause.releaseProbe(T);
+    await a.pause.flush();
     expect(await b.pause.pass(T)).toBe('probe');
     expect(await a.pause.pass(T)).toBe('closed');
   });
@@ -303,11 +303,11 @@ describe('a pause shared by several pods', () => {
     await enqueue(a, 20);
     await a.lane.runOnce();
     await wait(30_000, [a, b]);
-    expect(b.pause.look(T)).toBe('probe');
+    expect(b.pause.peek(T)).toBe('probe');
     send.respond = () => undefined;
     await a.lane.runOnce();
     await b.pause.refresh();
-    expect(b.pause.look(T)).toBe('open');
+    expect(b.pause.peek(T)).toBe('open');
     expect(b.eventsOf('target_resumed')).toHaveLength(1);
     for (let round = 0; round < 20; round++) await runAll([a, b]);
     expect(await a.jobs.countDocuments()).toBe(0);
@@ -321,7 +321,7 @@ describe('a pause shared by several pods', () => {
     await enqueue(a, 20);
     await wait(120_000, [a, b]);
     await runAll([a, b]);
-    expect([a.pause.look(T), b.pause.look(T), a.pause.nextProbeMs()]).toEqual(['closed', 'closed', undefined]);
+    expect([a.pause.peek(T), b.pause.peek(T), a.pause.nextProbeMs()]).toEqual(['closed', 'closed', undefined]);
     await a.close();
     await b.close();
     const c = await newPod(send.target());
@@ -364,7 +364,7 @@ describe('a pause shared by several pods', () => {
     await rounds;
     expect(await readPause(a)).toEqual(before);
     await wait(60_000, [a, b]);
-    expect([a.pause.look(T), b.pause.look(T)]).toEqual(['closed', 'closed']);
+    expect([a.pause.peek(T), b.pause.peek(T)]).toEqual(['closed', 'closed']);
   });
 
   it('keeps an admin pause that began during a successful probe', async () => {
@@ -382,7 +382,7 @@ describe('a pause shared by several pods', () => {
     probe.end();
     await round;
     expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'admin' });
-    expect(a.pause.look(T)).toBe('closed');
+    expect(a.pause.peek(T)).toBe('closed');
   });
 
   it('ignores the success of a run that began before the pause', async () => {
@@ -399,7 +399,7 @@ describe('a pause shared by several pods', () => {
     late.end();
     await round;
     expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'engine' });
-    expect([a.pause.look(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
+    expect([a.pause.peek(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
   });
 
   it('ignores the probe success of a stalled pod if a newer probe has failed', async () => {
@@ -414,10 +414,10 @@ describe('a pause shared by several pods', () => {
     await wait(600_000, [b]); // pod `a` is stalled
     await b.lane.runOnce(); // the probe of pod `b` fails
     const before = await readPause(b);
-    a.pause.up(T, permit);
-    await a.pause.written();
+    a.pause.reportUp(T, permit);
+    await a.pause.flush();
     expect(await readPause(b)).toEqual(before);
-    expect(a.pause.look(T)).toBe('closed');
+    expect(a.pause.peek(T)).toBe('closed');
   });
 
   it('ignores every result of an old probe after the pod has read a newer failure', async () => {
@@ -435,10 +435,10 @@ describe('a pause shared by several pods', () => {
     const before = await readPause(b);
     expect(a.pause.heldProbe(T)).toBeUndefined();
     const eventCount = a.events.length;
-    a.pause.up(T, permit);
-    a.pause.down(T, 'old', send.down(), permit);
-    a.pause.unused(T, permit);
-    await a.pause.written();
+    a.pause.reportUp(T, permit);
+    a.pause.reportDown(T, 'old', send.down(), permit);
+    a.pause.releaseProbe(T, permit);
+    await a.pause.flush();
     expect(await readPause(b)).toEqual(before);
     expect(a.events.slice(eventCount)).toEqual([]);
   });
@@ -447,12 +447,12 @@ describe('a pause shared by several pods', () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
     const began = a.now();
-    a.pause.down(T, 'first', send.down(), began);
+    a.pause.reportDown(T, 'first', send.down(), began);
     await wait(BEAT, [a]);
-    await a.pause.written();
+    await a.pause.flush();
     const before = await readPause(a);
-    a.pause.down(T, 'late', send.down(), began);
-    await a.pause.written();
+    a.pause.reportDown(T, 'late', send.down(), began);
+    await a.pause.flush();
     expect(await readPause(a)).toEqual(before);
     expect(a.eventsOf('target_paused')).toHaveLength(1);
   });
@@ -477,9 +477,9 @@ describe('a pause shared by several pods', () => {
     expect(before).toMatchObject({ state: 'open' });
     for (const run of runs) run.end(send.down()); // pod `b` never saw the pause
     await Promise.all([a.longLane.idle(), b.longLane.idle()]);
-    await Promise.all([a.pause.written(), b.pause.written()]);
+    await Promise.all([a.pause.flush(), b.pause.flush()]);
     expect(await readPause(a)).toEqual(before);
-    expect([a.pause.look(T), b.pause.look(T)]).toEqual(['open', 'open']);
+    expect([a.pause.peek(T), b.pause.peek(T)]).toEqual(['open', 'open']);
     expect(a.eventsOf('target_paused')).toHaveLength(1);
     expect(await a.jobs.countDocuments({ status: 'PENDING', attempts: 0 })).toBe(2);
   });
@@ -487,18 +487,18 @@ describe('a pause shared by several pods', () => {
   it('ignores the result of a probe after an admin has resumed the target', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
-    a.pause.down(T, 'job-id', send.down());
-    await a.pause.written();
+    a.pause.reportDown(T, 'job-id', send.down());
+    await a.pause.flush();
     await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('probe');
     const permit = a.pause.heldProbe(T)!;
     await admin(a, resumeByAdmin);
     await beat([a]);
-    a.pause.up(T, permit);
+    a.pause.reportUp(T, permit);
     expect(a.pause.allowance(T)).toBe(1);
-    a.pause.down(T, 'job-id', send.down(), permit);
-    await a.pause.written();
-    expect([a.pause.look(T), (await readPause(a))?.state]).toEqual(['open', 'open']);
+    a.pause.reportDown(T, 'job-id', send.down(), permit);
+    await a.pause.flush();
+    expect([a.pause.peek(T), (await readPause(a))?.state]).toEqual(['open', 'open']);
   });
 
   it('does not count runs from before the pause against the ramp-up', async () => {
@@ -535,29 +535,29 @@ describe('a pause shared by several pods', () => {
       const toArray = cursor.toArray.bind(cursor);
       cursor.toArray = async () => {
         const docs = await toArray();
-        a.pause.down(T, 'job-id', send.down(), a.now());
-        await a.pause.written();
+        a.pause.reportDown(T, 'job-id', send.down(), a.now());
+        await a.pause.flush();
         return docs;
       };
       return cursor;
     }) as typeof targets.find;
     await a.pause.refresh();
     targets.find = find as typeof targets.find;
-    expect([a.pause.look(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
+    expect([a.pause.peek(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
   });
 
   it('records a failure right after a successful probe, even if an admin had already resumed', async () => {
     const send = new Destination();
     const [a] = (await start(1, send.target())) as [TestPod];
-    a.pause.down(T, 'job-id', send.down(), a.now());
-    await a.pause.written();
+    a.pause.reportDown(T, 'job-id', send.down(), a.now());
+    await a.pause.flush();
     await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('probe');
     await admin(a, resumeByAdmin);
-    a.pause.up(T);
-    a.pause.down(T, 'job-id', send.down(), a.now());
-    await a.pause.written();
-    expect([a.pause.look(T), (await readPause(a))?.state]).toEqual(['closed', 'paused']);
+    a.pause.reportUp(T);
+    a.pause.reportDown(T, 'job-id', send.down(), a.now());
+    await a.pause.flush();
+    expect([a.pause.peek(T), (await readPause(a))?.state]).toEqual(['closed', 'paused']);
   });
 
   it('needs one command for concurrent permit requests, and two per probe', async () => {
@@ -569,8 +569,8 @@ describe('a pause shared by several pods', () => {
     await wait(30_000, [a]);
     const commands = targetCommandsOf(a, () => Promise.all([1, 2, 3].map(() => a.pause.pass(T))));
     expect(await commands).toEqual(['findAndModify']);
-    a.pause.unused(T);
-    await a.pause.written();
+    a.pause.releaseProbe(T);
+    await a.pause.flush();
     expect(await targetCommandsOf(a, () => a.lane.runOnce())).toEqual(['findAndModify', 'update']);
     await wait(30_000, [a]);
     send.respond = () => undefined;
@@ -613,7 +613,7 @@ describe('a pause shared by several pods', () => {
     const resumed = new Promise<void>((resolve) => {
       b.module.get(JobsEvents).on(({ type }) => type === 'target_resumed' && resolve());
     });
-    expect(b.pause.look(T)).toBe('closed');
+    expect(b.pause.peek(T)).toBe('closed');
     await a.close();
     await admin(b, resumeByAdmin);
     const run = new Promise<void>((resolve) => void (started = resolve));
@@ -633,7 +633,7 @@ describe('a pause shared by several pods', () => {
       for (let ping = 0; ping < 100; ping++) await readPause(b);
       return updateOne(...args);
     }) as typeof targets.updateOne;
-    a.pause.down(T, 'job-id', send.down(), a.now());
+    a.pause.reportDown(T, 'job-id', send.down(), a.now());
     await a.close();
     expect(await readPause(b)).toMatchObject({ state: 'paused', by: 'engine' });
   });
@@ -676,12 +676,12 @@ describe('a pause shared by several pods', () => {
     const updateOne = targets.updateOne.bind(targets);
     targets.updateOne = () => Promise.reject(new Error('the database is gone'));
     await a.lane.runOnce();
-    expect([a.pause.look(T), await readPause(a)]).toEqual(['closed', null]);
+    expect([a.pause.peek(T), await readPause(a)]).toEqual(['closed', null]);
     await wait(30_000, [a]); // the refresh finds no document, which must not end the cached pause
     expect(await a.pause.pass(T)).toBe('closed');
     targets.updateOne = updateOne;
     await a.pause.refresh();
-    await a.pause.written();
+    await a.pause.flush();
     expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'engine' });
     expect(await a.pause.pass(T)).toBe('probe');
     expect(a.eventsOf('outcome_kept')).toEqual([]);
@@ -759,18 +759,18 @@ describe('a pause shared by several pods', () => {
     const send = new Destination();
     const [a] = (await start(1, send.long())) as [TestPod];
     expect(a.pause.allowance(T)).toBe(Infinity);
-    a.pause.down(T, 'job-id', send.down());
+    a.pause.reportDown(T, 'job-id', send.down());
     expect(a.pause.allowance(T)).toBe(1);
-    await a.pause.written();
+    await a.pause.flush();
     await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('probe');
-    a.pause.up(T);
-    expect([a.pause.look(T), a.pause.allowance(T)]).toEqual(['open', 1]);
-    a.pause.up(T);
+    a.pause.reportUp(T);
+    expect([a.pause.peek(T), a.pause.allowance(T)]).toEqual(['open', 1]);
+    a.pause.reportUp(T);
     expect(a.pause.allowance(T)).toBe(2);
     clock.current.advance(30_000);
     expect(a.pause.allowance(T)).toBe(4);
-    for (let count = 0; count < 4; count++) a.pause.up(T);
+    for (let count = 0; count < 4; count++) a.pause.reportUp(T);
     expect(a.pause.allowance(T)).toBe(Infinity);
     expect(a.eventsOf('target_ramping').map(({ places }) => places)).toEqual([2, Infinity]);
   });
@@ -782,10 +782,10 @@ describe('a pause shared by several pods', () => {
     await beat([a]);
     await admin(a, resumeByAdmin);
     await beat([a]);
-    for (let count = 0; count < 3; count++) a.pause.up(T, a.now());
+    for (let count = 0; count < 3; count++) a.pause.reportUp(T, a.now());
     expect(a.pause.allowance(T)).toBe(4);
-    a.pause.down(T, 'job-id', send.down(), a.now());
-    await a.pause.written();
+    a.pause.reportDown(T, 'job-id', send.down(), a.now());
+    await a.pause.flush();
     await admin(a, resumeByAdmin);
     await beat([a]);
     expect(a.pause.allowance(T)).toBe(1);
@@ -809,7 +809,7 @@ describe('a pause shared by several pods', () => {
     await a.jobs.deleteMany({});
     await wait(30_000, [a]);
     await a.lane.runOnce(); // finds no job and releases the probe permit
-    expect(a.pause.look(T)).toBe('probe');
+    expect(a.pause.peek(T)).toBe('probe');
     expect(await a.commandsOf(() => a.lane.runOnce())).toEqual(['find']);
     expect(a.pause.nextProbeMs()).toBeUndefined();
   });

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/glo
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import {
   extendPause,
-  giveBackProbe,
+  releaseProbePermit,
   listTargets,
   openAfterProbe,
   pauseByAdmin,
@@ -10,14 +10,14 @@ import {
   readTarget,
   resumeByAdmin,
   takeProbe,
-  type Change,
-  type Finding,
+  type PauseWriteResult,
+  type TargetDownReport,
 } from '../../../src/jobs/store/target_pause.store.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 
 const T = 'test:send';
 const at = (seconds: number): Date => new Date(Date.UTC(2030, 0, 1) + seconds * 1000);
-const failure = (token: string, seconds = 0): Finding => ({
+const failure = (token: string, seconds = 0): TargetDownReport => ({
   token,
   reason: 'connection refused',
   cause: 'job-id',
@@ -32,12 +32,13 @@ describe('the target pause store', () => {
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  const autoPause = (given: Finding): Promise<Change> => pauseByEngine(pod.collections, T, given.now, given);
+  const autoPause = (given: TargetDownReport): Promise<PauseWriteResult> =>
+    pauseByEngine(pod.collections, T, given.now, given);
   const readPause = (): ReturnType<typeof readTarget> => readTarget(pod.collections, T);
   const request = (reason = 'maintenance', seconds = 0) => ({ target: T, actor: 'ann', reason, now: at(seconds) });
-  const adminPause = (reason?: string, seconds?: number): Promise<Change> =>
+  const adminPause = (reason?: string, seconds?: number): Promise<PauseWriteResult> =>
     inTransaction(pod.connection, ({ session }) => pauseByAdmin(session, pod.host, request(reason, seconds)));
-  const adminResume = (reason?: string, seconds?: number): Promise<Change> =>
+  const adminResume = (reason?: string, seconds?: number): Promise<PauseWriteResult> =>
     inTransaction(pod.connection, ({ session }) => resumeByAdmin(session, pod.host, request(reason, seconds)));
   const probe = (name: string, seconds: number): ReturnType<typeof takeProbe> =>
     takeProbe(pod.collections, T, { pod: name, now: at(seconds), until: at(seconds + 30) });
@@ -99,8 +100,8 @@ describe('the target pause store', () => {
   it('grants a released permit again at once, and ignores the release of a stale permit', async () => {
     await autoPause(failure('a'));
     await probe('p', 30);
-    const release = (pod_id: string, until: number): Promise<Change> =>
-      giveBackProbe(pod.collections, T, { token: 'a', pod: pod_id, until: at(until) });
+    const release = (pod_id: string, until: number): Promise<PauseWriteResult> =>
+      releaseProbePermit(pod.collections, T, { token: 'a', pod: pod_id, until: at(until) });
     expect(await release('p', 60)).toBe('changed');
     expect(await probe('q', 31)).toMatchObject({ probe_by: 'q' });
     expect(await release('p', 60)).toBe('unchanged');
@@ -197,7 +198,7 @@ describe('the target pause store', () => {
   });
 
   it('retries an admin pause if the engine inserts the document after it was read', async () => {
-    const { targets } = pod.collections;
+    const { targets } = pod.host;
     const findOne = targets.findOne.bind(targets) as (...args: unknown[]) => Promise<never>;
     targets.findOne = (async (...args: unknown[]) => {
       const found = await findOne(...args);
@@ -206,6 +207,7 @@ describe('the target pause store', () => {
       return found;
     }) as typeof targets.findOne;
     expect(await adminPause()).toBe('changed');
+    expect(targets.findOne === findOne).toBe(true);
     expect(await readPause()).toMatchObject({ by: 'admin' });
   });
 

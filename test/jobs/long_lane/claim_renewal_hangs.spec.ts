@@ -85,7 +85,7 @@ describe('claim renewal with a hanging command', () => {
 
   /** Runs a poll whose command hangs, and expects it to time out after `ms`. */
   async function expectPollTimeout({ pod, clock }: Running, { called }: HungCommand, ms = 20_000): Promise<void> {
-    const poll = pod.keeper.look().then(
+    const poll = pod.claimRenewal.poll().then(
       () => 'done',
       (error: Error) => error.message,
     );
@@ -100,21 +100,21 @@ describe('claim renewal with a hanging command', () => {
   it('sends the next renewal even if the previous one never returns', async () => {
     const run = await startJob();
     await expectPollTimeout(run, hang(run.pod, 'updateMany'));
-    await run.pod.keeper.look();
+    await run.pod.claimRenewal.poll();
     expect(await leaseLeft(run)).toBe(5 * MINUTE);
     run.clock.advance(5 * MINUTE - 2_000);
-    await run.pod.keeper.look();
+    await run.pod.claimRenewal.poll();
     expect(run.context.signal.aborted).toBe(false);
     await end(run);
   });
 
   it.each(['find', 'bulkWrite'] as const)('keeps renewing after a %s command hangs', async (method) => {
     const run = await startJob();
-    await run.pod.keeper.look();
+    await run.pod.claimRenewal.poll();
     run.context.progress(50);
     await expectPollTimeout(run, hang(run.pod, method));
     run.clock.advance(MINUTE);
-    await run.pod.keeper.look();
+    await run.pod.claimRenewal.poll();
     expect(await leaseLeft(run)).toBe(5 * MINUTE);
     await end(run);
   });
@@ -137,10 +137,10 @@ describe('claim renewal with a hanging command', () => {
     await hung.respond();
     run.clock.advance(5 * MINUTE - 20_000 - 1_001);
     run.pod.jobs.updateMany = () => Promise.reject(new Error('gone'));
-    await expect(run.pod.keeper.look()).rejects.toThrow('gone');
+    await expect(run.pod.claimRenewal.poll()).rejects.toThrow('gone');
     expect(run.context.signal.aborted).toBe(false);
     run.clock.advance(1);
-    await expect(run.pod.keeper.look()).rejects.toThrow('gone');
+    await expect(run.pod.claimRenewal.poll()).rejects.toThrow('gone');
     expect(run.context.signal.aborted).toBe(true);
     await run.pod.longLane.idle();
   });
@@ -149,12 +149,12 @@ describe('claim renewal with a hanging command', () => {
     const run = await startJob();
     const hung = hang(run.pod, 'updateMany');
     await expectPollTimeout(run, hung);
-    await run.pod.keeper.look();
+    await run.pod.claimRenewal.poll();
     await hung.respond();
     expect(await leaseLeft(run)).toBe(5 * MINUTE);
     run.clock.advance(5 * MINUTE - 1_001);
     run.pod.jobs.updateMany = () => Promise.reject(new Error('gone'));
-    await expect(run.pod.keeper.look()).rejects.toThrow('gone');
+    await expect(run.pod.claimRenewal.poll()).rejects.toThrow('gone');
     expect(run.context.signal.aborted).toBe(false);
     await end(run);
   });
@@ -163,7 +163,7 @@ describe('claim renewal with a hanging command', () => {
     const run = await startJob();
     run.clock.advance(4 * MINUTE);
     const hung = hang(run.pod, 'updateMany');
-    const poll = run.pod.keeper.look();
+    const poll = run.pod.claimRenewal.poll();
     await hung.called;
     run.clock.advance(999);
     await hung.respond();
@@ -180,8 +180,8 @@ describe('claim renewal with a hanging command', () => {
       run.pod.jobs.find = find;
       throw new Error('gone');
     };
-    await expect(run.pod.keeper.look()).rejects.toThrow('gone');
-    await run.pod.keeper.look();
+    await expect(run.pod.claimRenewal.poll()).rejects.toThrow('gone');
+    await run.pod.claimRenewal.poll();
     expect(run.context.signal.reason).toMatchObject({ why: 'claim_lost' });
     await run.pod.longLane.idle();
   });
@@ -190,7 +190,7 @@ describe('claim renewal with a hanging command', () => {
     const run = await startJob();
     const pollAgain = async (): Promise<void> => {
       run.clock.advance(MINUTE);
-      await run.pod.keeper.look();
+      await run.pod.claimRenewal.poll();
     };
     let hungQuery: HungCommand | undefined;
     let poll: Promise<void> | undefined;

@@ -25,7 +25,7 @@ describe('exclusive codes across processes', () => {
     for (let index = 0; index < 4; index++) {
       children.push(startChild('test/support/exclusive_pod.ts', { MONGO_URI: db.uri, DB: db.name }));
     }
-    await Promise.all(children.map((child) => child.said('ready')));
+    await Promise.all(children.map((child) => child.waitForOutput('ready')));
     await pod.sideEffect.enqueueMany(
       Array.from({ length: JOBS }, (_, index) => ({ target: T, payload: index, code: CODES[index % 5]! })),
     );

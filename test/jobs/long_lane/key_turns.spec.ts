@@ -62,9 +62,9 @@ describe('concurrency per key', () => {
     const pod = await startPod({ max_running: 1 });
     await enqueue(pod, 'a', 2);
     await pod.longLane.startOnce();
-    pod.pause.down(T, 'another row', new Error('connection refused'));
+    pod.pause.reportDown(T, 'another row', new Error('connection refused'));
     for (const key of ['', 'b']) {
-      await pod.pause.written();
+      await pod.pause.flush();
       if (key !== '') await enqueue(pod, key, 1);
       clock.advance(30_000);
       pod.longLane.hint(T);

@@ -3,8 +3,8 @@ import { setImmediate as turn, setTimeout } from 'node:timers/promises';
 import { ClaimLostError } from '../../../src/common/errors.js';
 import type { Job, JobContext } from '../../../src/jobs/jobs.types.js';
 import { Claims } from '../../../src/jobs/long_lane/claims.js';
-import { placeOf } from '../../../src/jobs/policy/claim_plan.js';
-import { claimRows, readClaimed } from '../../../src/jobs/store/long_lane.store.js';
+import { concurrencySlotName } from '../../../src/jobs/policy/claim_plan.js';
+import { claimJobs, readClaimed } from '../../../src/jobs/store/long_lane.store.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
@@ -165,14 +165,14 @@ describe('long lane', () => {
       const pod = await db.pod(options, [gate.target({ concurrency: 3 })], clock);
       await pod.sideEffect.enqueueMany(buildJobs(8));
       let waits = false;
-      void clock.armed(1_234).then(() => (waits = true));
+      void clock.waitForTimer(1_234).then(() => (waits = true));
       while (!(waits && gate.seen.length === 3)) {
         clock.advance(0);
         await turn();
       }
       let commandCount = 0;
       pod.connection.getClient().on('commandStarted', () => commandCount++);
-      const waiting = clock.armed(1_234).then(() => (commandCount = -Infinity));
+      const waiting = clock.waitForTimer(1_234).then(() => (commandCount = -Infinity));
       while (commandCount >= 0 && commandCount < 100) {
         clock.advance(0);
         await turn();
@@ -263,8 +263,8 @@ describe('long lane', () => {
         until: new Date(now.getTime() + MINUTE),
         limited: [],
       });
-      await claimRows(pod.collections, await pod.jobs.find().toArray(), claim('first'));
-      await claimRows(pod.collections, await pod.jobs.find().toArray(), claim('second'));
+      await claimJobs(pod.collections, await pod.jobs.find().toArray(), claim('first'));
+      await claimJobs(pod.collections, await pod.jobs.find().toArray(), claim('second'));
       expect(await readClaimed(pod.collections, ids, 'first')).toHaveLength(1);
       expect(await readClaimed(pod.collections, ids, 'second')).toHaveLength(0);
     });
@@ -383,7 +383,7 @@ describe('long lane', () => {
         throw new Error('the database is gone');
       };
       await expect(pod.longLane.runOnce()).rejects.toThrow('gone');
-      await pod.pause.written();
+      await pod.pause.flush();
       recorder.fail = () => undefined;
       pod.longLane.hint(T);
       await pod.longLane.runOnce();
@@ -474,7 +474,7 @@ describe('long lane', () => {
       await pod.longLane.startOnce();
       for (let minute = 0; minute < 150; minute++) {
         clock.advance(MINUTE);
-        await pod.keeper.look();
+        await pod.claimRenewal.poll();
       }
       expect(contexts.map(({ signal }) => signal.aborted)).toEqual([true]);
       expect(pod.eventsOf('run_over_time')).toMatchObject([{ row: { target: T, attempts: 0 }, ms: 60 * MINUTE }]);
@@ -517,7 +517,7 @@ describe('long lane', () => {
       };
       await pod.longLane.startOnce();
       while (pod.eventsOf('outcome_kept').length === 0) await turn();
-      expect(pod.keeper.rows()).toHaveLength(1);
+      expect(pod.claimRenewal.claimedJobs()).toHaveLength(1);
       clock.advance(1000);
       await pod.longLane.idle();
       expect(recorder.seen).toHaveLength(1);
@@ -559,7 +559,7 @@ describe('long lane', () => {
       await pod.longLane.startOnce();
       for (let minute = 0; minute < 7; minute++) {
         clock.advance(MINUTE);
-        await pod.keeper.look();
+        await pod.claimRenewal.poll();
         expect(await other.sweeper.sweep()).toBe(0);
       }
       gate.open();
@@ -576,7 +576,7 @@ describe('long lane', () => {
       await pod.sideEffect.enqueueMany(buildJobs(10));
       await pod.longLane.startOnce();
       clock.advance(MINUTE);
-      const commands = await pod.commandsOf(() => pod.keeper.look());
+      const commands = await pod.commandsOf(() => pod.claimRenewal.poll());
       expect(commands.filter((name) => name === 'update')).toHaveLength(1);
       gate.open();
       await pod.longLane.idle();
@@ -588,7 +588,7 @@ describe('long lane', () => {
       const crashing = await db.pod({}, [gate.target()], clock);
       await crashing.sideEffect.enqueue(T, 1);
       await crashing.longLane.startOnce();
-      await crashing.die();
+      await crashing.crash();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target()], clock);
       clock.advance(5 * MINUTE - 1);
@@ -607,7 +607,7 @@ describe('long lane', () => {
       for (let crash = 1; crash <= 2; crash++) {
         const crashing = await db.pod({ max_crashes: 2 }, [new Gate().target()], clock);
         expect(await crashing.longLane.startOnce()).toBe(1);
-        await crashing.die();
+        await crashing.crash();
         clock.advance(5 * MINUTE);
         await pod.sweeper.sweep();
       }
@@ -622,7 +622,7 @@ describe('long lane', () => {
       await pod.sideEffect.enqueue(T, 1);
       const crashing = await db.pod({}, [strict], clock);
       expect(await crashing.longLane.startOnce()).toBe(1);
-      await crashing.die();
+      await crashing.crash();
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
       expect(await findOnlyJob(pod)).toMatchObject({ status: 'DEAD', crashes: 1 });
@@ -635,7 +635,7 @@ describe('long lane', () => {
       for (let crash = 0; crash < 2; crash++) {
         const crashing = await db.pod({}, [new Gate().target()], clock);
         expect(await crashing.longLane.startOnce()).toBe(3); // after only one crash, the jobs still run together
-        await crashing.die();
+        await crashing.crash();
         clock.advance(5 * MINUTE);
         await pod.sweeper.sweep();
       }
@@ -685,7 +685,7 @@ describe('long lane', () => {
       const crashing = await db.pod({}, [new Gate().target(target)], clock);
       await crashing.sideEffect.enqueue(T, 1);
       await crashing.longLane.startOnce();
-      await crashing.die();
+      await crashing.crash();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target(target)], clock);
       clock.advance(5 * MINUTE);
@@ -723,7 +723,7 @@ describe('long lane', () => {
       const crashing = await db.pod({}, [new Gate().target()], clock);
       await crashing.sideEffect.enqueue(T, 1);
       await crashing.longLane.startOnce();
-      await crashing.die();
+      await crashing.crash();
       const pod = await db.pod({}, [new Recorder().target()], clock);
       clock.advance(5 * MINUTE);
       const bulkWrite = pod.jobs.bulkWrite.bind(pod.jobs);
@@ -740,7 +740,7 @@ describe('long lane', () => {
       const crashing = await db.pod({}, [new Gate().target()], clock);
       await crashing.sideEffect.enqueue(T, 1);
       await crashing.longLane.startOnce();
-      await crashing.die();
+      await crashing.crash();
       const other = await db.pod({}, [new Recorder().target({ name: 'other:thing' })], clock);
       clock.advance(5 * MINUTE);
       expect(await other.sweeper.sweep()).toBe(0);
@@ -762,7 +762,7 @@ describe('long lane', () => {
       await second.started(1);
 
       stalled.advance(MINUTE); // Pod a resumes. Its clock was frozen too, so its local deadline has not passed.
-      await a.keeper.look();
+      await a.claimRenewal.poll();
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await a.longLane.idle();
       expect(a.eventsOf('claim_lost').map(({ where }) => where)).toEqual(['renewal', 'outcome']);
@@ -801,7 +801,7 @@ describe('long lane', () => {
       await gate.started(1);
       clock.advance(5 * MINUTE);
       pod.jobs.updateMany = () => Promise.reject(new Error('the database is gone'));
-      await expect(pod.keeper.look()).rejects.toThrow('gone');
+      await expect(pod.claimRenewal.poll()).rejects.toThrow('gone');
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await pod.longLane.idle();
     });
@@ -821,7 +821,7 @@ describe('long lane', () => {
         clock.advance(5 * MINUTE);
         const updateMany = pod.jobs.updateMany.bind(pod.jobs);
         pod.jobs.updateMany = () => Promise.reject(new Error('the database is gone'));
-        await expect(pod.keeper.look()).rejects.toThrow('gone');
+        await expect(pod.claimRenewal.poll()).rejects.toThrow('gone');
         pod.jobs.updateMany = updateMany;
         await pod.longLane.idle();
         expect(await findOnlyJob(pod)).toMatchObject(expected);
@@ -902,7 +902,7 @@ describe('long lane', () => {
       for (let round = 0; round < 2; round++) await Promise.all(pods.map((pod) => pod.longLane.startOnce()));
       const running = await pods[0]!.jobs.find({ status: 'RUNNING' }).toArray();
       expect(new Set(running.map((job) => job.running_code))).toEqual(
-        new Set([1, 2, 3].map((slot) => placeOf('a', slot))),
+        new Set([1, 2, 3].map((slot) => concurrencySlotName('a', slot))),
       );
       gate.open();
       for (const pod of pods) await pod.longLane.idle();
@@ -926,7 +926,7 @@ describe('long lane', () => {
       const crashing = await db.pod({}, [new Gate().target({ exclusive: true })], clock);
       await crashing.sideEffect.enqueueMany(buildJobs(2, { code: 'a' }));
       await crashing.longLane.startOnce();
-      await crashing.die();
+      await crashing.crash();
       const recorder = new Recorder();
       const pod = await db.pod({}, [recorder.target({ exclusive: true })], clock);
       await pod.drain();
@@ -962,7 +962,7 @@ describe('long lane', () => {
       expect(await findOnlyJob(pod)).toMatchObject({ status: 'RUNNING', crashes: 0 });
 
       // The first pod had only stalled. It must abort now, because another job may hold the slot.
-      await stalled.keeper.look();
+      await stalled.claimRenewal.poll();
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await stalled.longLane.idle();
 
@@ -988,7 +988,7 @@ describe('long lane', () => {
         target: 'gone:thing',
       }));
       await crashing.jobs.insertMany(unknownJobs as JobDoc[]);
-      await crashing.die();
+      await crashing.crash();
       const pod = await db.pod({}, [new Recorder().target()], clock);
       clock.advance(5 * MINUTE);
       expect(await pod.sweeper.sweep()).toBe(1);
@@ -1006,7 +1006,7 @@ describe('long lane', () => {
       await pod.longLane.startOnce();
       await gate.started(1);
       await pod.jobs.updateOne({ status: 'RUNNING' }, { $set: { cancel_requested: request } });
-      await pod.keeper.look();
+      await pod.claimRenewal.poll();
       expect(gate.contexts[0]!.signal.reason).toMatchObject({ why: 'cancelled' });
       await pod.longLane.idle();
       expect(await pod.jobs.countDocuments()).toBe(0);
@@ -1032,7 +1032,7 @@ describe('long lane', () => {
       await crashing.sideEffect.enqueue(T, 1);
       await crashing.longLane.startOnce();
       await crashing.jobs.updateOne({ status: 'RUNNING' }, { $set: { cancel_requested: request } });
-      await crashing.die();
+      await crashing.crash();
       const pod = await db.pod({}, [new Recorder().target()], clock);
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
@@ -1051,7 +1051,7 @@ describe('long lane', () => {
       progress(50, 'half');
       expect(() => progress(101)).toThrow('from 0 to 100');
       expect(() => progress(Number.NaN)).toThrow('from 0 to 100');
-      await pod.keeper.look();
+      await pod.claimRenewal.poll();
       expect((await findOnlyJob(pod)).progress).toMatchObject({ percent: 50, note: 'half' });
       gate.open();
       await pod.longLane.idle();
@@ -1172,7 +1172,7 @@ describe('long lane', () => {
       const crashing = await db.pod({}, [target], clock);
       await crashing.sideEffect.enqueue(T, { a: 1 });
       await crashing.longLane.startOnce();
-      await crashing.die();
+      await crashing.crash();
       const pod = await db.pod({}, [target], clock);
       clock.advance(5 * MINUTE);
       await pod.sweeper.sweep();
@@ -1205,7 +1205,7 @@ describe('long lane', () => {
       const target = pod.module.get(JobTargetsRegistry).require(T);
       const round = async (): Promise<{ rows: number; hot: boolean }> => {
         let hot = false;
-        const jobs = await claims.claim([{ target, places: 10 }], 10, () => void (hot = true));
+        const jobs = await claims.claim([{ target, slots: 10 }], 10, () => void (hot = true));
         return { rows: jobs.length, hot };
       };
       expect([await round(), await round(), await round(), await round()]).toEqual([
@@ -1255,7 +1255,7 @@ describe('long lane', () => {
       await pod.longLane.startOnce();
       await gate.started(1);
       const stopped = pod.longLane.stop(1000);
-      await clock.armed(1000);
+      await clock.waitForTimer(1000);
       clock.advance(1000);
       expect(await stopped).toBe(false);
       expect(gate.contexts[0]!.signal.reason).toMatchObject({ why: 'shutdown' });
@@ -1274,7 +1274,7 @@ describe('long lane', () => {
       await pod.longLane.startOnce();
       await waitFor('both run', () => begun.length === 2);
       const stopped = pod.longLane.stop(1000);
-      await clock.armed(1000);
+      await clock.waitForTimer(1000);
       clock.advance(1000);
       clock.release(); // let timers run, because a failed write is retried after a delay
       expect(await stopped).toBe(false);
@@ -1296,11 +1296,11 @@ describe('long lane', () => {
       clock.advance(MINUTE - 2000); // makes the next renewal due during the shutdown
       const stopped = pod.longLane.stop(1000);
       for (const ms of [1000, 1000]) {
-        await clock.armed(ms);
+        await clock.waitForTimer(ms);
         clock.advance(ms);
       }
       expect(await stopped).toBe(false);
-      await pod.keeper.look();
+      await pod.claimRenewal.poll();
       expect([await other.sweeper.sweep(), await other.longLane.startOnce()]).toEqual([0, 0]);
       clock.advance(SHUTDOWN_MARGIN_MS);
       expect([await other.sweeper.sweep(), await other.longLane.startOnce()]).toEqual([1, 1]);

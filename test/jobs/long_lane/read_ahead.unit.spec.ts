@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Types } from 'mongoose';
 import { ReadAhead } from '../../../src/jobs/long_lane/due_rows.js';
-import type { DueRow } from '../../../src/jobs/store/long_lane.store.js';
+import type { DueJob } from '../../../src/jobs/store/long_lane.store.js';
 import { FakeClock } from '../../support/fake_clock.js';
 
 const T = 'test:long';
@@ -10,8 +10,8 @@ describe('ReadAhead', () => {
   let clock: FakeClock;
   let ahead: ReadAhead;
   let reads: number;
-  const job = { _id: new Types.ObjectId(), target: T, code: 'c', priority: 1, next_run_at: new Date(0) } as DueRow;
-  const read = (): Promise<DueRow[]> => {
+  const job = { _id: new Types.ObjectId(), target: T, code: 'c', priority: 1, next_run_at: new Date(0) } as DueJob;
+  const read = (): Promise<DueJob[]> => {
     reads++;
     return Promise.resolve([job]);
   };

@@ -7,7 +7,7 @@ import { LossyConnections } from '../../../src/jobs/lossy/lossy_connections.js';
 import { LossyModule } from '../../../src/entries/lossy.js';
 import { LossyProcessor } from '../../../src/jobs/lossy/lossy.processor.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { addedJob } from '../../faults/harness/bull_wire.js';
+import { findAddedJobId } from '../../faults/harness/bull_wire.js';
 import { TcpProxy } from '../../faults/harness/tcp_proxy.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
 import { realClock } from '../../support/real_clock.js';
@@ -107,7 +107,7 @@ describe('lossy targets during Redis failures', () => {
   }
 
   it('blocks neither startup nor commits if Redis is down, counts every drop and logs one total per second', async () => {
-    const server = await TestRedis.absent();
+    const server = await TestRedis.createStopped();
     servers.push(server);
     const startedAt = performance.now();
     const a = await pod(server.url, { lossy: SHORT_TIMEOUT });
@@ -122,7 +122,7 @@ describe('lossy targets during Redis failures', () => {
   });
 
   it('recovers when Redis comes back and never sends a dropped job late', async () => {
-    const server = await TestRedis.absent();
+    const server = await TestRedis.createStopped();
     servers.push(server);
     const ran: unknown[] = [];
     const a = await pod(server.url, {}, [{ ...target, handler: async (job) => void ran.push(job.payload) }]);
@@ -203,7 +203,7 @@ describe('lossy targets during Redis failures', () => {
     await pod(server.url, {}, [{ ...target, handler }]);
     const a = await pod(`redis://127.0.0.1:${proxy.port}`, { workers: 'manual' });
     await waitFor('it is connected', () => states(a).length === 1);
-    proxy.loseReply(addedJob);
+    proxy.loseReply(findAddedJobId);
     await a.sideEffect.enqueue(T, 'untold');
     expect(proxy.lost).toHaveLength(1);
     expect(drops(a)).toEqual({ count: 1, reasons: ['unreachable'] });

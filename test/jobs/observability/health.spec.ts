@@ -8,7 +8,7 @@ import { EngineHealth } from '../../../src/jobs/observability/engine_health.js';
 import { EngineLoops } from '../../../src/jobs/pod/engine_loops.js';
 import { OwnershipCheck } from '../../../src/jobs/observability/ownership_check.js';
 import * as store from '../../../src/jobs/store/health.store.js';
-import { namesOnRows } from '../../../src/jobs/store/names.store.js';
+import { findWaitingTargetNames } from '../../../src/jobs/store/names.store.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
@@ -107,7 +107,7 @@ describe('a backlog whose partition has no live owner', () => {
     await other.sideEffect.enqueue(FAST.name, 1);
     await advanceTime(other, 60_000, [owner]);
     expect(problemsOf(other)).toEqual([]);
-    await owner.die();
+    await owner.crash();
     await advanceTime(other, TWO_MINUTES);
     const report = healthOf(other).check();
     expect(report.status).toBe('degraded');
@@ -199,7 +199,7 @@ describe('unknown targets', () => {
     await pod.jobs.insertOne(makeJob(LONG.name, 'long'));
     await advanceTime(pod, TWO_MINUTES, [pod, podWithTarget]);
     expect(problemsOf(pod)).toEqual([]);
-    await podWithTarget.die();
+    await podWithTarget.crash();
     await advanceTime(pod, TWO_MINUTES, [pod]);
     expect(problemsOf(pod)).toEqual(['unknown_target']);
   });
@@ -322,13 +322,13 @@ describe('an unavailable database', () => {
     const pod = await startPod();
     pod.collections.jobs.aggregate = (() => stubCursor(() => new Promise(() => undefined))) as never;
     const round = healthOf(pod).runOnce();
-    await clock.armed(TICK);
+    await clock.waitForTimer(TICK);
     clock.advance(TICK);
     await round;
     expect(problemsOf(pod)).toEqual(['database_unreachable']);
     clock.advance(60_000);
     const hanging = healthOf(pod).runOnce();
-    await clock.armed(TICK);
+    await clock.waitForTimer(TICK);
     await healthOf(pod).stop();
     await hanging;
   });
@@ -339,9 +339,11 @@ describe('health queries', () => {
     const pod = await startPod();
     const names = ['a:1', 'b:2', 'c:3'];
     await pod.jobs.insertMany(names.flatMap((name) => Array.from({ length: 200 }, () => makeJob(name, 'fast'))));
-    const found = await namesOnRows(pod.collections, { most: 10, likely: [] });
+    const found = await findWaitingTargetNames(pod.collections, { maxUnexpected: 10, likely: [] });
     expect(found).toEqual({ fast: names, long: [], abandoned: [], complete: true });
-    const commands = await pod.commandsOf(() => namesOnRows(pod.collections, { most: 10, likely: [] }));
+    const commands = await pod.commandsOf(() =>
+      findWaitingTargetNames(pod.collections, { maxUnexpected: 10, likely: [] }),
+    );
     expect(commands).toHaveLength(names.length + 1);
   });
 
@@ -351,7 +353,7 @@ describe('health queries', () => {
     await pod.jobs.insertMany(jobs);
     const countCommands = async (likely: { name: string; lane?: 'fast' | 'long' }[]): Promise<number> => {
       const commands = await pod.commandsOf(async () => {
-        const found = await namesOnRows(pod.collections, { most: 10, likely });
+        const found = await findWaitingTargetNames(pod.collections, { maxUnexpected: 10, likely });
         expect(found).toEqual({ fast: ['b', 'c'], long: ['c', 'l'], abandoned: [], complete: true });
       });
       return commands.length;
@@ -364,7 +366,7 @@ describe('health queries', () => {
   it('finding target names marks the result as incomplete above the limit', async () => {
     const pod = await startPod();
     await pod.jobs.insertMany(['a', 'b', 'c', 'd'].map((name) => makeJob(name, 'long')));
-    const found = await namesOnRows(pod.collections, { most: 2, likely: [] });
+    const found = await findWaitingTargetNames(pod.collections, { maxUnexpected: 2, likely: [] });
     expect(found.complete).toBe(false);
     expect(found.long).toEqual(['a', 'b', 'c']);
   });
@@ -372,7 +374,10 @@ describe('health queries', () => {
   it('finding target names ignores dead and finished jobs', async () => {
     const pod = await startPod();
     await pod.jobs.insertMany([makeJob('x', 'fast', { status: 'DEAD' }), makeJob('y', 'long', { status: 'DONE' })]);
-    expect(await namesOnRows(pod.collections, { most: 5, likely: [] })).toMatchObject({ fast: [], long: [] });
+    expect(await findWaitingTargetNames(pod.collections, { maxUnexpected: 5, likely: [] })).toMatchObject({
+      fast: [],
+      long: [],
+    });
   });
 
   it('finding the oldest due job considers only due jobs in the given partitions', async () => {

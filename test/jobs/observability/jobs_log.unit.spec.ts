@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import type { JobsEvent, RowRef } from '../../../src/jobs/jobs.events.js';
-import { linesOf } from '../../../src/jobs/observability/jobs.log.js';
+import { toLogLines } from '../../../src/jobs/observability/jobs.log.js';
 import { logText } from '../../../src/jobs/policy/log_text.js';
 
 const JOB: RowRef = { id: 'a1', target: 'kafka:orders', code: 'order_updated', dedupe_key: 'order:7:3', attempts: 2 };
 
 const singleLine = (event: JobsEvent) => {
-  const lines = linesOf(event);
+  const lines = toLogLines(event);
   expect(lines).toHaveLength(1);
   return lines[0]!;
 };
@@ -61,7 +61,7 @@ describe('the log line of a run', () => {
       ms: 1,
       payload: 'secret',
     };
-    expect(JSON.stringify(linesOf(event as JobsEvent))).not.toContain('secret');
+    expect(JSON.stringify(toLogLines(event as JobsEvent))).not.toContain('secret');
   });
 });
 
@@ -80,7 +80,7 @@ describe('other log lines', () => {
   });
 
   it.each(['skipped', 'retried'] as const)('logs one line per %s job, with its id and the actor', (type) => {
-    const lines = linesOf({ type, rows: [JOB, { ...JOB, id: 'b2' }], actor: 'ada' });
+    const lines = toLogLines({ type, rows: [JOB, { ...JOB, id: 'b2' }], actor: 'ada' });
     expect(lines.map(({ line }) => line)).toMatchObject([
       { id: 'a1', actor: 'ada', dedupe_key: JOB.dedupe_key },
       { id: 'b2', actor: 'ada' },
@@ -134,7 +134,7 @@ describe('other log lines', () => {
       { type: 'schedule_broken', target: 'schedule:x', code: 'c', error: new Error('x://me:hunter2@host') },
     ],
   ])('%s masks passwords in URLs', (_, event) => {
-    const text = JSON.stringify(linesOf(event));
+    const text = JSON.stringify(toLogLines(event));
     expect(text).not.toContain('hunter2');
     expect(text).toContain('***@');
   });
@@ -144,7 +144,7 @@ describe('other log lines', () => {
     ['run_started', { type: 'run_started', target: 't', rows: 1 }],
     ['claimed', { type: 'claimed', rows: 1, conflicts: 0 }],
   ])('does not log the routine event %s', (_, event) => {
-    expect(linesOf(event)).toEqual([]);
+    expect(toLogLines(event)).toEqual([]);
   });
 });
 

@@ -33,7 +33,7 @@ import { SchedulesModule } from '../../../src/entries/schedules.js';
 import { CLOCK } from '../../../src/common/ports/clock.js';
 import { METRICS } from '../../../src/jobs/observability/metric_table.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../src/jobs/store/collections.js';
-import { pauseByAdmin, resumeByAdmin, type AdminWish } from '../../../src/jobs/store/target_pause.store.js';
+import { pauseByAdmin, resumeByAdmin, type AdminPauseRequest } from '../../../src/jobs/store/target_pause.store.js';
 import { toRecord } from '../../../src/kafka/kafka.message.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { WakeUp } from '../../../src/jobs/wake_up/wake_up.service.js';
@@ -203,7 +203,12 @@ describe('GET /metrics', () => {
     await boot({ targets: ['t:away', 't:shut'].map((name) => fast(name, fail(new TargetUnreachable('away')))) });
     const paused = async (): Promise<string[]> =>
       [...(await scrape()).matchAll(/^sidelane_target_paused_seconds\{(.*)$/gm)].map(([, shown]) => shown!).sort();
-    const pauseRequest = (): AdminWish => ({ target: 't:shut', actor: 'mara', reason: 'until six', now: clock.now() });
+    const pauseRequest = (): AdminPauseRequest => ({
+      target: 't:shut',
+      actor: 'mara',
+      reason: 'until six',
+      now: clock.now(),
+    });
     const collections = app!.get<HostCollections>(HOST_COLLECTIONS);
     await pod.sideEffect.enqueue('t:away', 1);
     await runAll();
@@ -344,12 +349,12 @@ describe('GET /metrics', () => {
     jobs.aggregate = (() => stubCursor(() => new Promise(() => void reads++))) as never;
     clock.advance(60_000);
     const hanging = scrape();
-    await clock.armed(2_000);
+    await clock.waitForTimer(2_000);
     clock.advance(2_000);
     expect(await hanging).toContain('sidelane_backlog_read_age_seconds 122');
     clock.advance(60_000);
     const next = scrape();
-    await clock.armed(2_000);
+    await clock.waitForTimer(2_000);
     clock.advance(2_000);
     expect(await next).toContain('sidelane_backlog_read_age_seconds 184');
     expect(reads).toBe(1); // No new read starts while one is hanging.

@@ -4,11 +4,11 @@ import { mongo } from 'mongoose';
 import { DatabaseClock } from '../../../src/common/ports/clock.js';
 import { JobsEvents } from '../../../src/jobs/jobs.events.js';
 import { EngineLoops } from '../../../src/jobs/pod/engine_loops.js';
-import { RETENTION_SLICE, RetentionWorker } from '../../../src/jobs/pod/retention.worker.js';
+import { RETENTION_BATCH_SIZE, RetentionWorker } from '../../../src/jobs/pod/retention.worker.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import * as store from '../../../src/jobs/store/retention.store.js';
-import { reviveDead } from '../../../src/jobs/store/job_change.store.js';
-import { reviveSlice } from '../../../src/admin/store/bulk.store.js';
+import { retryDeadJob } from '../../../src/jobs/store/job_change.store.js';
+import { retryDeadBatch } from '../../../src/admin/store/bulk.store.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/pod.js';
@@ -129,8 +129,8 @@ describe('retention', () => {
     await pod.drain();
     const [one, other] = await pod.jobs.find().toArray();
     await pod.connection.transaction(async (session) => {
-      await reviveDead(session, pod.host, one!, clock.now());
-      await reviveSlice(session, pod.host, [other!], clock.now());
+      await retryDeadJob(session, pod.host, one!, clock.now());
+      await retryDeadBatch(session, pod.host, [other!], clock.now());
     });
     for (const job of await pod.jobs.find().toArray()) {
       expect(job).toMatchObject({ status: 'PENDING' });
@@ -147,9 +147,9 @@ describe('retention', () => {
     await pod.leases.heartbeat();
     await pod.drain();
     clock.advance(2 * DAY);
-    const expired = await store.findExpired(pod.collections, clock.now(), RETENTION_SLICE);
+    const expired = await store.findExpired(pod.collections, clock.now(), RETENTION_BATCH_SIZE);
     expect(expired).toHaveLength(2);
-    await pod.connection.transaction((session) => reviveDead(session, pod.host, expired[0]!, clock.now()));
+    await pod.connection.transaction((session) => retryDeadJob(session, pod.host, expired[0]!, clock.now()));
     expect(await store.deleteExpired(pod.collections, expired, clock.now())).toBe(1);
     expect(await pod.jobs.find().toArray()).toMatchObject([{ ...expired[0], status: 'PENDING' }]);
   });
@@ -161,7 +161,7 @@ describe('retention', () => {
     const job = finishedJob(1, past, 'DEAD');
     const waiting = { ...finishedJob(2, past), status: 'PENDING' as const };
     await pod.jobs.insertMany([job, waiting]);
-    const expired = await store.findExpired(pod.collections, clock.now(), RETENTION_SLICE);
+    const expired = await store.findExpired(pod.collections, clock.now(), RETENTION_BATCH_SIZE);
     expect(expired).toEqual([{ _id: job._id, target: job.target }]);
     await pod.jobs.updateOne({ _id: job._id }, { $set: { expire_at: new Date(clock.now().getTime() + DAY) } });
     expect(await store.deleteExpired(pod.collections, [job, waiting], clock.now())).toBe(0);
@@ -176,7 +176,7 @@ describe('retention', () => {
         .find({ expire_at: { $exists: true, $lte: pod.now() }, status: { $in: ['DONE', 'DEAD'] } })
         .sort({ expire_at: 1 })
         .hint('expiry')
-        .limit(RETENTION_SLICE)
+        .limit(RETENTION_BATCH_SIZE)
         .explain(),
     );
     expect(plan).toContain('expiry');
@@ -191,10 +191,10 @@ describe('retention', () => {
     const retention = new RetentionWorker(pod.collections, clock, () => 0.5, pod.module.get(EngineLoops), events);
     await pod.jobs.insertOne(finishedJob(1, past));
     retention.start();
-    await clock.armed(30_000);
+    await clock.waitForTimer(30_000);
     expect(await pod.jobs.countDocuments()).toBe(1);
     clock.advance(30_000);
-    await clock.armed(60_000);
+    await clock.waitForTimer(60_000);
     expect(await pod.jobs.countDocuments()).toBe(0);
     await retention.stop();
   });
@@ -203,13 +203,13 @@ describe('retention', () => {
     const clock = new FakeClock();
     const pod = await db.pod({}, [], clock);
     const past = new Date(clock.now().getTime() - 1);
-    await pod.jobs.insertMany(Array.from({ length: 3 * RETENTION_SLICE }, (_, n) => finishedJob(n, past)));
+    await pod.jobs.insertMany(Array.from({ length: 3 * RETENTION_BATCH_SIZE }, (_, n) => finishedJob(n, past)));
     const retention = retentionOf(pod);
     const pass = retention.runOnce();
     await retention.stop(); // stops while the first query is in progress
-    expect(await pass).toBe(RETENTION_SLICE);
+    expect(await pass).toBe(RETENTION_BATCH_SIZE);
     expect(await retention.runOnce()).toBe(0);
-    expect(await pod.jobs.countDocuments()).toBe(2 * RETENTION_SLICE);
+    expect(await pod.jobs.countDocuments()).toBe(2 * RETENTION_BATCH_SIZE);
   });
 
   it('deletes each job once when two pods and a TTL monitor run concurrently', async () => {

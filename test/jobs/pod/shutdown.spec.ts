@@ -9,7 +9,7 @@ import { startKafka } from '../../../scripts/services/kafka/kafka.handle.js';
 import { createTopics } from '../../../scripts/services/kafka/kafka_topics.js';
 import { TICK_MS } from '../../../src/schedules/schedule_rules.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
-import { Host, type HostEnd, type HostSettings } from '../../support/host/host.js';
+import { AppProcess, type AppProcessExit, type AppProcessOptions } from '../../support/host/host.js';
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
 
@@ -34,14 +34,14 @@ const proxyUri = (proxy: TcpProxy): string => `mongodb://127.0.0.1:${proxy.port}
 /** One application process with its own database. */
 class TestApp {
   readonly db = testDatabase().name;
-  readonly host: Host;
+  readonly host: AppProcess;
   readonly graceMs: number;
   private readonly connection = connection.useDb(this.db, { useCache: true });
 
-  constructor({ graceMs, options, ...settings }: Omit<HostSettings, 'db'> & { graceMs: number }) {
+  constructor({ graceMs, options, ...settings }: Omit<AppProcessOptions, 'db'> & { graceMs: number }) {
     this.graceMs = graceMs;
     const engine = { partitions: PARTITIONS, shutdown_grace_ms: graceMs, ...options };
-    this.host = Host.start({ db: this.db, ...settings, options: engine });
+    this.host = AppProcess.start({ db: this.db, ...settings, options: engine });
     opened.push(this);
   }
 
@@ -50,7 +50,7 @@ class TestApp {
   }
 
   async send(target: string, dedupe_key: string, more: object = {}): Promise<Response> {
-    const response = await fetch(`${await this.host.up()}/jobs`, {
+    const response = await fetch(`${await this.host.waitUntilListening()}/jobs`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ target, dedupe_key, ...more }),
@@ -62,14 +62,14 @@ class TestApp {
   /** Enqueues one job per target and waits until all handlers are running. */
   async run(targets: readonly string[] = LANES): Promise<void> {
     for (const target of targets) expect(await this.post(target)).toBe(201);
-    await waitFor('every handler running', () => this.host.said('started').length === targets.length, 30_000);
+    await waitFor('every handler running', () => this.host.detailsOf('started').length === targets.length, 30_000);
   }
 
   /** Stops the application and expects a timely exit with code 0, no unhandled errors and no open sockets. */
-  async stop(...more: NodeJS.Signals[]): Promise<HostEnd> {
+  async stop(...more: NodeJS.Signals[]): Promise<AppProcessExit> {
     const end = await this.host.stop(...more);
     const { code, signal } = end;
-    const output = { unhandled: this.host.said('UNHANDLED'), sockets: this.host.said('sockets') };
+    const output = { unhandled: this.host.detailsOf('UNHANDLED'), sockets: this.host.detailsOf('sockets') };
     expect({ code, signal, ...output }).toEqual({ code: 0, signal: null, unhandled: [], sockets: ['0 '] });
     expect(end.ms).toBeLessThan(this.graceMs + MARGIN_MS);
     return end;
@@ -100,7 +100,7 @@ class TestApp {
   }
 }
 
-const startApp = (settings: Omit<HostSettings, 'db'> & { graceMs: number }): TestApp => new TestApp(settings);
+const startApp = (settings: Omit<AppProcessOptions, 'db'> & { graceMs: number }): TestApp => new TestApp(settings);
 
 beforeAll(async () => {
   connection = await mongoose.createConnection(process.env['MONGO_URI']!).asPromise();
@@ -118,12 +118,12 @@ describe('SIGTERM', () => {
     for (let more = 0; more < 6; more++) for (const target of LANES) await app.post(target, `${target}:${more}`);
     await app.stop();
     const { host } = app;
-    expect(host.said('ended').sort()).toEqual(host.said('started').sort());
-    expect(host.said('aborted')).toEqual([]);
-    const late = host.lines().filter(({ what, at }) => what === 'started' && at !== undefined && at > 400);
+    expect(host.detailsOf('ended').sort()).toEqual(host.detailsOf('started').sort());
+    expect(host.detailsOf('aborted')).toEqual([]);
+    const late = host.lines().filter(({ event: what, at }) => what === 'started' && at !== undefined && at > 400);
     expect(late).toEqual([]);
     const left = await app.jobs();
-    expect(left).toHaveLength(7 * LANES.length - host.said('ended').length);
+    expect(left).toHaveLength(7 * LANES.length - host.detailsOf('ended').length);
     expect(left.every((job) => job['status'] === 'PENDING' && job['attempts'] === 0 && !job['claim_token'])).toBe(true);
     await app.expectReleased();
   }, 60_000);
@@ -131,12 +131,12 @@ describe('SIGTERM', () => {
   it('finishes the running job of a key and does not start the next ones', async () => {
     const app = startApp({ handler: '700', graceMs: 8_000 });
     expect(await app.post('fast:sequence', 'K', { count: 4 })).toBe(201);
-    await waitFor('the first job', () => app.host.said('started').length > 0, 30_000);
+    await waitFor('the first job', () => app.host.detailsOf('started').length > 0, 30_000);
     await app.stop();
-    expect(app.host.said('ended')).toEqual(app.host.said('started'));
-    const late = app.host.lines().filter(({ what, at }) => what === 'started' && at !== undefined && at > 400);
+    expect(app.host.detailsOf('ended')).toEqual(app.host.detailsOf('started'));
+    const late = app.host.lines().filter(({ event: what, at }) => what === 'started' && at !== undefined && at > 400);
     expect(late).toEqual([]);
-    expect(await app.jobs()).toHaveLength(4 - app.host.said('ended').length);
+    expect(await app.jobs()).toHaveLength(4 - app.host.detailsOf('ended').length);
     await app.expectReleased();
   }, 60_000);
 
@@ -162,8 +162,8 @@ describe('SIGTERM', () => {
       if (job['lane'] === 'long') expect((job['lease_until'] as Date).getTime()).toBeGreaterThan(now.getTime() - 500);
     }
     await ending;
-    expect(app.host.said('ended').sort()).toEqual(LANES);
-    expect(app.host.said('aborted')).toEqual([]);
+    expect(app.host.detailsOf('ended').sort()).toEqual(LANES);
+    expect(app.host.detailsOf('aborted')).toEqual([]);
     expect(await app.jobs()).toEqual([]);
     await app.expectReleased();
   }, 120_000);
@@ -172,7 +172,7 @@ describe('SIGTERM', () => {
     const app = startApp({ handler: 'endless', graceMs: 1_500 });
     await app.run();
     await app.stop();
-    expect(app.host.said('aborted').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
+    expect(app.host.detailsOf('aborted').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
     const [fastAgain, fastOnce, longAgain, longOnce] = await app.jobs();
     for (const job of [fastAgain, fastOnce]) expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
     // The fast-lane jobs keep their in-flight markers, so the next owner of the partition recovers them.
@@ -199,7 +199,7 @@ describe('SIGTERM', () => {
     const app = startApp({ handler: '1000', graceMs: 8_000 });
     await app.run();
     await app.stop('SIGTERM', 'SIGINT', 'SIGTERM');
-    expect(app.host.said('ended').sort()).toEqual(LANES);
+    expect(app.host.detailsOf('ended').sort()).toEqual(LANES);
     expect(await app.jobs()).toEqual([]);
     await app.expectReleased();
   }, 60_000);
@@ -216,11 +216,11 @@ describe('SIGTERM', () => {
       while (!over) {
         const dedupe_key = randomUUID();
         try {
-          const stopping = app.host.said('signal').length > 0;
+          const stopping = app.host.detailsOf('signal').length > 0;
           const { status, headers } = await app.send('long:at_least_once', dedupe_key);
           statuses.add(status);
           if (status === 201) accepted.push(dedupe_key);
-          if (app.host.said('signal').length > 0) during++;
+          if (app.host.detailsOf('signal').length > 0) during++;
           if (stopping) connectionHeaders.add(headers.get('connection'));
         } catch {
           return; // the server has stopped listening
@@ -237,7 +237,7 @@ describe('SIGTERM', () => {
     const left = new Set((await app.jobs()).map((job) => job['dedupe_key'] as string));
     const lost = accepted.filter((key) => !left.has(key)).length;
     // Each accepted job that is missing from the database must have run.
-    expect(lost).toBe(app.host.said('ended').length - LANES.length);
+    expect(lost).toBe(app.host.detailsOf('ended').length - LANES.length);
     await app.expectReleased();
   }, 60_000);
 });
@@ -247,7 +247,7 @@ describe('SIGTERM while the Kafka broker hangs', () => {
     const hole = await openProxy();
     const app = startApp({ graceMs: 1_500, env: { KAFKA: `127.0.0.1:${hole.port}` } });
     expect(await app.post('kafka:nowhere')).toBe(201);
-    await waitFor('a connection to the broker', () => hole.taken > 0, 30_000);
+    await waitFor('a connection to the broker', () => hole.connectionCount > 0, 30_000);
     await app.stop();
     expect((await app.jobs())[0]).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
   }, 120_000);
@@ -278,8 +278,8 @@ describe('SIGTERM during a database outage', () => {
     const proxy = await openProxy(mongoPort());
     const app = startApp({ handler: '5000', graceMs: 2_000, uri: proxyUri(proxy) });
     await app.run();
-    proxy.become('refuse');
-    await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length, 30_000);
+    proxy.setMode('refuse');
+    await waitFor('the handlers have returned', () => app.host.detailsOf('ended').length === LANES.length, 30_000);
     await app.stop();
     const jobs = await app.jobs();
     expect(jobs.map((job) => job['status'])).toEqual(['PENDING', 'PENDING', 'RUNNING', 'RUNNING']);
@@ -291,12 +291,12 @@ describe('SIGTERM during a database outage', () => {
     // 1.
     const env = { SCHEDULE: '0 0 29 2 *' };
     const app = startApp({ handler: '5000', graceMs: 2_000, uri: proxyUri(proxy), env });
-    await app.host.up();
+    await app.host.waitUntilListening();
     // Wait so that the next scheduler tick happens while the handlers run.
     await new Promise((resolve) => setTimeout(resolve, TICK_MS - 3_000));
     await app.run();
-    await proxy.becomeAt('find\0\x0a\0\0\0schedules\0', 'refuse');
-    await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length);
+    await proxy.setModeOnBytes('find\0\x0a\0\0\0schedules\0', 'refuse');
+    await waitFor('the handlers have returned', () => app.host.detailsOf('ended').length === LANES.length);
     await app.stop();
   }, 120_000);
 
@@ -309,11 +309,11 @@ describe('SIGTERM during a database outage', () => {
       const proxy = await openProxy(mongoPort());
       const app = startApp({ handler: '500', graceMs: 2_000, uri: proxyUri(proxy) });
       await app.run();
-      proxy.become('hole');
+      proxy.setMode('hole');
       if (code === 1) void app.post(LANES[0]!).catch(() => undefined);
-      await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length);
+      await waitFor('the handlers have returned', () => app.host.detailsOf('ended').length === LANES.length);
       const end = await app.host.stop();
-      expect({ code: end.code, unhandled: app.host.said('UNHANDLED') }).toEqual({ code, unhandled: [] });
+      expect({ code: end.code, unhandled: app.host.detailsOf('UNHANDLED') }).toEqual({ code, unhandled: [] });
       expect(end.ms).toBeLessThan(app.graceMs + MARGIN_MS + 1_000);
     },
     120_000,
@@ -328,11 +328,11 @@ describe('SIGTERM during a database outage', () => {
       mongoose: { serverSelectionTimeoutMS: 300, heartbeatFrequencyMS: 500 },
     });
     await app.run();
-    proxy.become('refuse');
-    await waitFor('the handlers have returned', () => app.host.said('ended').length === LANES.length);
+    proxy.setMode('refuse');
+    await waitFor('the handlers have returned', () => app.host.detailsOf('ended').length === LANES.length);
     const ending = app.stop();
     await new Promise((resolve) => setTimeout(resolve, 2_000));
-    proxy.become('pass');
+    proxy.setMode('pass');
     await ending;
     expect(await app.jobs()).toEqual([]);
     await app.expectReleased();

@@ -17,7 +17,7 @@ afterEach(async () => {
 async function start(path: string, env: Record<string, string>, readyText: string): Promise<Child> {
   const child = startChild(path, env);
   started.push(child);
-  await child.said(readyText);
+  await child.waitForOutput(readyText);
   return child;
 }
 
@@ -68,7 +68,7 @@ describe('on a signal', () => {
     const port = Number(/port (\d+)/.exec(child.output())![1]);
     const pendingRequest = request({ port, host: '127.0.0.1', method: 'POST', agent: new Agent({ keepAlive: true }) });
     pendingRequest.write('half of it');
-    await child.said('request received');
+    await child.waitForOutput('request received');
     const ended = child.end('SIGTERM');
     await waitFor('the port', () => canListen(port));
     expect(child.output()).not.toContain('stopped');
@@ -87,7 +87,7 @@ describe('on a signal', () => {
     const child = await startEngines('never', 'nobody');
     child.process.kill('SIGINT');
     child.process.kill('SIGTERM');
-    await child.said('waiting up to 25 s for running jobs to finish. Send the signal again to exit now');
+    await child.waitForOutput('waiting up to 25 s for running jobs to finish. Send the signal again to exit now');
     expect(await child.end('SIGINT')).toEqual({ code: 1, signal: null });
     expect(linesOf(child)).not.toContain('stopped');
   }, 60_000);
@@ -112,7 +112,7 @@ describe('the example application without shutdown hooks', () => {
     const partitions = connection.collection('job_partitions');
     for (const signal of ['SIGINT', 'SIGTERM'] as const) {
       const pod = await start('test/support/host/plain.main.ts', env, 'listening');
-      await pod.said('partitions taken');
+      await pod.waitForOutput('partitions taken');
       expect(await partitions.countDocuments({ owner: null })).toBe(0);
       expect(await pod.end(signal)).toEqual({ code: 0, signal: null });
       expect(await partitions.countDocuments({ owner: { $ne: null } })).toBe(0);

@@ -1,6 +1,6 @@
 /** Tests how the result of a run changes when the engine has aborted it. */
 import { describe, expect, it } from '@jest/globals';
-import { afterCallOff, afterTimeout } from '../../../src/jobs/policy/called_off.js';
+import { resultAfterAbort, resultAfterTimeout } from '../../../src/jobs/policy/called_off.js';
 import type { RunResult } from '../../../src/jobs/policy/outcome.js';
 
 const error = new Error('aborted');
@@ -11,12 +11,12 @@ describe('an aborted run', () => {
     { kind: 'timed_out', error },
     { kind: 'unknown', error, target_up: false },
   ])('treats $kind as not started for an at-least-once job', (result) => {
-    expect(afterCallOff(result, 'at_least_once')).toEqual({ kind: 'not_started', called: true });
+    expect(resultAfterAbort(result, 'at_least_once')).toEqual({ kind: 'not_started', called: true });
   });
 
   it('treats a failure as an unknown outcome for an at-most-once job', () => {
     const unknown = { kind: 'unknown', error, target_up: true };
-    expect(afterCallOff({ kind: 'answered', error }, 'at_most_once')).toEqual(unknown);
+    expect(resultAfterAbort({ kind: 'answered', error }, 'at_most_once')).toEqual(unknown);
   });
 
   it.each(['at_most_once', 'at_least_once'] as const)('%s: keeps results that the abort cannot have caused', (mode) => {
@@ -27,7 +27,7 @@ describe('an aborted run', () => {
       { kind: 'rejected', error },
       { kind: 'not_started' },
     ];
-    for (const result of known) expect(afterCallOff(result, mode)).toBe(result);
+    for (const result of known) expect(resultAfterAbort(result, mode)).toBe(result);
   });
 });
 
@@ -37,7 +37,7 @@ describe('a run that finishes after its timeout', () => {
   it.each<RunResult>([{ kind: 'success' }, { kind: 'skipped' }, { kind: 'rejected', error }])(
     'keeps the result $kind',
     (result) => {
-      expect(afterTimeout(result, timedOut)).toBe(result);
+      expect(resultAfterTimeout(result, timedOut)).toBe(result);
     },
   );
 
@@ -46,6 +46,6 @@ describe('a run that finishes after its timeout', () => {
     { kind: 'unreachable', error },
     { kind: 'unknown', error, target_up: true },
   ])('treats $kind as a timeout', (result) => {
-    expect(afterTimeout(result, timedOut)).toBe(timedOut);
+    expect(resultAfterTimeout(result, timedOut)).toBe(timedOut);
   });
 });

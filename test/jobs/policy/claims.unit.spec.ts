@@ -3,19 +3,19 @@ import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import {
   byUrgency,
-  freePlaces,
+  listFreeSlots,
   groupOfKey,
-  groupOfPlace,
-  inTurn,
+  groupOfSlot,
+  orderFairly,
   keysOf,
-  ownShare,
-  placeOf,
+  selectOwnShare,
+  concurrencySlotName,
   planClaims,
   type Candidate,
   type ClaimLimits,
 } from '../../../src/jobs/policy/claim_plan.js';
-import { judgeExpired } from '../../../src/jobs/policy/crashes.js';
-import { retryDelayMs, retryPolicyFault } from '../../../src/jobs/policy/retry.js';
+import { decideAfterExpiry } from '../../../src/jobs/policy/crashes.js';
+import { retryDelayMs, validateRetryPolicy } from '../../../src/jobs/policy/retry.js';
 
 const candidates = fc
   .array(
@@ -32,7 +32,7 @@ const candidates = fc
   );
 
 const limits = fc.record<ClaimLimits>({
-  places: fc.integer({ min: 0, max: 20 }),
+  slots: fc.integer({ min: 0, max: 20 }),
   perTarget: fc.record({ a: fc.nat(10), b: fc.nat(10) }).map((slots) => new Map(Object.entries(slots))),
   maxRunning: fc.constantFrom(new Map<string, number>(), new Map([['a', 1]]), new Map([['a', 2]])),
   running: fc.record({ x: fc.nat(2), y: fc.nat(2) }).map((taken) => new Map(Object.entries(taken))),
@@ -43,7 +43,7 @@ describe('fair ordering', () => {
     const running = fc.record({ x: fc.nat(3), y: fc.nat(3) }).map((taken) => new Map(Object.entries(taken)));
     fc.assert(
       fc.property(candidates, running, fc.integer({ min: 1, max: 4 }), (jobs, taken, max) => {
-        const chosen = inTurn(jobs, taken, max);
+        const chosen = orderFairly(jobs, taken, max);
         const counts = new Map(taken);
         for (const [index, job] of chosen.entries()) {
           const count = counts.get(job.code) ?? 0;
@@ -67,8 +67,8 @@ describe('fair ordering', () => {
     fc.assert(
       fc.property(names, names, fc.integer({ min: 1, max: 12 }), (key, target, slot) => {
         const group = groupOfKey(target, key);
-        expect(groupOfPlace(placeOf(group, slot))).toBe(group);
-        expect(groupOfPlace(placeOf(key, slot))).toBe(key);
+        expect(groupOfSlot(concurrencySlotName(group, slot))).toBe(group);
+        expect(groupOfSlot(concurrencySlotName(key, slot))).toBe(key);
         expect(keysOf(target, [group, key, groupOfKey(`${target}x`, key)])).toEqual([key]);
       }),
     );
@@ -80,7 +80,7 @@ describe('planClaims', () => {
     fc.assert(
       fc.property(candidates, limits, (jobs, limit) => {
         const chosen = planClaims(jobs, limit);
-        expect(chosen.length).toBeLessThanOrEqual(limit.places);
+        expect(chosen.length).toBeLessThanOrEqual(limit.slots);
         for (const target of ['a', 'b', 'c']) {
           const count = chosen.filter((job) => job.target === target).length;
           expect(count).toBeLessThanOrEqual(limit.perTarget.get(target) ?? 0);
@@ -99,7 +99,7 @@ describe('planClaims', () => {
     fc.assert(
       fc.property(candidates, fc.integer({ min: 0, max: 20 }), (jobs, slots) => {
         const open: ClaimLimits = {
-          places: slots,
+          slots,
           perTarget: new Map(['a', 'b', 'c'].map((name) => [name, 100])),
           maxRunning: new Map(),
           running: new Map(),
@@ -128,7 +128,7 @@ describe('selectOwnShare', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 8 }), fc.integer({ min: 1, max: 50 }), (count, slots) => {
         const read = buildJobs(slots * count);
-        const shares = Array.from({ length: count }, (_, rank) => ownShare(read, slots, { rank, count }));
+        const shares = Array.from({ length: count }, (_, rank) => selectOwnShare(read, slots, { rank, count }));
         expect(new Set(shares.flat()).size).toBe(read.length);
         expect(shares.flat()).toHaveLength(read.length);
       }),
@@ -137,14 +137,14 @@ describe('selectOwnShare', () => {
 
   it('returns all jobs if the share fills less than half of the free slots', () => {
     const read = buildJobs(6);
-    expect(ownShare(read, 10, { rank: 0, count: 2 })).toEqual(read);
-    expect(ownShare(read, 6, { rank: 0, count: 2 })).toHaveLength(3);
+    expect(selectOwnShare(read, 10, { rank: 0, count: 2 })).toEqual(read);
+    expect(selectOwnShare(read, 6, { rank: 0, count: 2 })).toHaveLength(3);
   });
 
   it('includes higher-priority jobs from the shares of other pods', () => {
     const chosen = (...priorities: number[]): number[] => {
       const read = buildJobs(priorities.length).map((job, index) => ({ ...job, priority: priorities[index]! }));
-      return ownShare(read, 2, { rank: 1, count: 2 }).map((job) => read.indexOf(job));
+      return selectOwnShare(read, 2, { rank: 1, count: 2 }).map((job) => read.indexOf(job));
     };
     expect(chosen(3, 2, 2, 2, 2, 2)).toEqual([0, 1, 3, 5]);
     expect(chosen(3, 3, 3, 3, 2, 1)).toEqual([1, 3, 5]);
@@ -153,16 +153,23 @@ describe('selectOwnShare', () => {
 
 describe('concurrency slot names', () => {
   it('numbers the slots from the second on, and lists only free ones', () => {
-    expect([1, 2, 3].map((slot) => placeOf('code', slot))).toEqual(['code', 'code\0' + '2', 'code\0' + '3']);
-    expect(freePlaces('code', 3, new Set([placeOf('code', 2)]))).toEqual(['code', placeOf('code', 3)]);
-    expect(freePlaces('code', 1, new Set(['code']))).toEqual([]);
+    expect([1, 2, 3].map((slot) => concurrencySlotName('code', slot))).toEqual([
+      'code',
+      'code\0' + '2',
+      'code\0' + '3',
+    ]);
+    expect(listFreeSlots('code', 3, new Set([concurrencySlotName('code', 2)]))).toEqual([
+      'code',
+      concurrencySlotName('code', 3),
+    ]);
+    expect(listFreeSlots('code', 1, new Set(['code']))).toEqual([]);
   });
 
   it('never gives slots of different codes the same name', () => {
     const codes = fc.constantFrom('a', 'a#2', 'a#2#2', '#', '#2');
     fc.assert(
       fc.property(codes, codes, fc.integer({ min: 1, max: 99 }), fc.integer({ min: 1, max: 99 }), (a, b, m, n) => {
-        expect(placeOf(a, m) === placeOf(b, n)).toBe(a === b && m === n);
+        expect(concurrencySlotName(a, m) === concurrencySlotName(b, n)).toBe(a === b && m === n);
       }),
     );
   });
@@ -172,8 +179,8 @@ describe('an expired lease', () => {
   it('marks an at-most-once job DEAD immediately, and an at-least-once job at max_crashes', () => {
     fc.assert(
       fc.property(fc.nat(10), fc.integer({ min: 1, max: 10 }), (crashes, max) => {
-        expect(judgeExpired('at_most_once', crashes, max).do).toBe('dead');
-        expect(judgeExpired('at_least_once', crashes, max)).toMatchObject({
+        expect(decideAfterExpiry('at_most_once', crashes, max).do).toBe('dead');
+        expect(decideAfterExpiry('at_least_once', crashes, max)).toMatchObject({
           do: crashes + 1 >= max ? 'dead' : 'count',
           crashes: crashes + 1,
         });
@@ -208,6 +215,6 @@ describe('exponential backoff', () => {
     [{ delays_ms: [-1], jitter: 0 }, 'delays_ms'],
     [{ delays_ms: [1], jitter: 2 }, 'jitter'],
   ])('rejects %j and names the invalid field', (policy, field) => {
-    expect(retryPolicyFault(policy)).toMatch(new RegExp(`^${field}:`));
+    expect(validateRetryPolicy(policy)).toMatch(new RegExp(`^${field}:`));
   });
 });

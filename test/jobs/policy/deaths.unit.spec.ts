@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import { errorKind } from '../../../src/jobs/policy/deaths.js';
+import { normalizeErrorText } from '../../../src/jobs/policy/deaths.js';
 
 it.each([
   ['422: recipient 4711 is unknown', '#: recipient # is unknown'],
@@ -9,15 +9,15 @@ it.each([
   ['connect ECONNREFUSED 10.0.0.7:9092', 'connect ECONNREFUSED #.#.#.#:#'],
   ['mongodb://me:hunter2@db is gone', 'mongodb://***@db is gone'],
 ])('masks numbers and ids in "%s"', (text, kind) => {
-  expect(errorKind(new Error(text))).toBe(kind);
+  expect(normalizeErrorText(new Error(text))).toBe(kind);
 });
 
 it('normalizes error text idempotently', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'grapheme', maxLength: 1_200 }), (text) => {
-      const kind = errorKind(text);
+      const kind = normalizeErrorText(text);
       expect(kind.length).toBeLessThanOrEqual(200);
-      expect(errorKind(kind)).toBe(kind);
+      expect(normalizeErrorText(kind)).toBe(kind);
     }),
   );
 });

@@ -4,12 +4,12 @@ import {
   BACKLOG_MS,
   couldRunSince,
   DOWN_MS,
-  needsPerson,
+  needsAttention,
   PAUSED_MS,
-  sortOut,
-  type Matter,
+  triageIssues,
+  type Issue,
 } from '../../../src/jobs/policy/needs.js';
-import { firing, type Series } from '../../support/alert_rules.js';
+import { firingAlerts, type Series } from '../../support/alert_rules.js';
 
 const now = new Date('2030-01-01T03:14:00Z');
 const ago = (ms: number): Date => new Date(now.getTime() - ms);
@@ -19,7 +19,7 @@ const pause = { target: 'a:a', reason: 'r', waiting: some };
 
 const flaps = (ms: number) => ({ since: ago(20_000), oldest_due_at: ago(ms), ...pause });
 const resumed = (ms: number) => ({ ...flaps(PAUSED_MS), resumed_at: ago(ms) });
-const late = (due_ms: number, open_ms = due_ms): Matter => {
+const late = (due_ms: number, open_ms = due_ms): Issue => {
   const oldest_due_at = ago(due_ms);
   return {
     kind: 'backlog',
@@ -30,7 +30,7 @@ const late = (due_ms: number, open_ms = due_ms): Matter => {
   };
 };
 
-const CASES: [needs: boolean, label: string, issue: Matter][] = [
+const CASES: [needs: boolean, label: string, issue: Issue][] = [
   [true, 'no pods', { kind: 'no_pods' }],
   [true, 'partitions without an owner', { kind: 'unserved', partitions: [1] }],
   [
@@ -77,16 +77,16 @@ const CASES: [needs: boolean, label: string, issue: Matter][] = [
 ];
 
 describe('needsAttention', () => {
-  it.each(CASES)('returns %s for %s', (needs, _, issue) => expect(needsPerson(issue, now)).toBe(needs));
+  it.each(CASES)('returns %s for %s', (needs, _, issue) => expect(needsAttention(issue, now)).toBe(needs));
 
   it('sorts the most harmful issues first', () => {
-    const { needs, handled } = sortOut(CASES.map(([, , issue]) => issue).reverse(), now);
+    const { needs, handled } = triageIssues(CASES.map(([, , issue]) => issue).reverse(), now);
     expect(needs.map(({ kind }) => kind).slice(0, 3)).toEqual(['no_pods', 'unserved', 'dead_jobs']);
     expect([...needs, ...handled]).toHaveLength(CASES.length);
   });
 });
 
-type IssueOf<Kind extends Matter['kind']> = Extract<Matter, { kind: Kind }>;
+type IssueOf<Kind extends Issue['kind']> = Extract<Issue, { kind: Kind }>;
 const gauge = (name: string, labels: Series['labels'], at: Series['at']): Series => ({
   name: `sidelane_${name}`,
   labels,
@@ -117,7 +117,7 @@ const pausedUntil = (end: Date | undefined, { target, oldest_due_at }: Omit<Paus
     : [];
 
 /** The metric series that pods export for each kind of issue. */
-const SERIES_BY_KIND: { [Kind in Matter['kind']]: (issue: IssueOf<Kind>) => Series[] } = {
+const SERIES_BY_KIND: { [Kind in Issue['kind']]: (issue: IssueOf<Kind>) => Series[] } = {
   no_pods: () => problem('no_owner'), // reported by a process that runs with `workers: 'off'`
   unserved: () => problem('no_owner'),
   dead_jobs: () => [gauge('backlog', { state: 'DEAD' }, () => 3)],
@@ -140,6 +140,6 @@ describe('Prometheus alerts', () => {
   const ALERT_DELAY_MS = 2 * 60_000;
   it.each(CASES)('firing is %s for %s', (needs, _, issue) => {
     const series = SERIES_BY_KIND[issue.kind](issue as never);
-    expect(firing(series, now.getTime() + (needs ? ALERT_DELAY_MS : 0)).length > 0).toBe(needs);
+    expect(firingAlerts(series, now.getTime() + (needs ? ALERT_DELAY_MS : 0)).length > 0).toBe(needs);
   });
 });

@@ -4,10 +4,10 @@ import {
   inProbeOrder,
   nextProbeAt,
   permitMs,
-  rampAfterAnswer,
+  rampAfterResponse,
   rampAfterTime,
-  restMs,
-  rowsAtOnce,
+  pauseDurationMs,
+  rampBatchSize,
   startRamp,
   type Ramp,
 } from '../../../src/jobs/policy/pause_rules.js';
@@ -38,7 +38,7 @@ describe('the duration of an automatic pause', () => {
     ['the probe interval if retry_after_ms is NaN', NaN, 30_000],
     ['the probe interval if retry_after_ms is negative', -1, 30_000],
     ['the probe interval if retry_after_ms is a string', '120000', 30_000],
-  ])('is %s', (_name, retryAfterMs, ms) => expect(restMs(30_000, retryAfterMs)).toBe(ms));
+  ])('is %s', (_name, retryAfterMs, ms) => expect(pauseDurationMs(30_000, retryAfterMs)).toBe(ms));
 
   it('grants a permit for the probe interval or the send timeout, whichever is longer', () => {
     expect(permitMs({ probe_ms: 30_000, send_ms: 16_000 })).toBe(30_000);
@@ -49,8 +49,8 @@ describe('the duration of an automatic pause', () => {
 describe('the ramp-up after a target recovers', () => {
   const slotsAfter = (responses: number): number => {
     let ramp: Ramp = startRamp(0);
-    for (let response = 0; response < responses; response++) ramp = rampAfterAnswer(ramp, 0);
-    return ramp.places;
+    for (let response = 0; response < responses; response++) ramp = rampAfterResponse(ramp, 0);
+    return ramp.slots;
   };
 
   it('starts with one slot and doubles after one response per slot', () => {
@@ -63,16 +63,18 @@ describe('the ramp-up after a target recovers', () => {
   });
 
   it('also doubles after each period, even without responses', () => {
-    const ramp = rampAfterAnswer(startRamp(0), 5);
-    expect(rampAfterTime(ramp, 34, 30).places).toBe(2);
-    expect(rampAfterTime(ramp, 35, 30)).toEqual({ places: 4, answers: 0, since: 35 } satisfies Ramp);
-    expect(rampAfterTime(ramp, 100, 30)).toEqual({ places: 16, answers: 0, since: 95 } satisfies Ramp);
-    expect(rampAfterTime(ramp, 1e12, 30).places).toBeLessThan(Infinity);
+    const ramp = rampAfterResponse(startRamp(0), 5);
+    expect(rampAfterTime(ramp, 34, 30).slots).toBe(2);
+    expect(rampAfterTime(ramp, 35, 30)).toEqual({ slots: 4, responses: 0, since: 35 } satisfies Ramp);
+    expect(rampAfterTime(ramp, 100, 30)).toEqual({ slots: 16, responses: 0, since: 95 } satisfies Ramp);
+    expect(rampAfterTime(ramp, 1e12, 30).slots).toBeLessThan(Infinity);
   });
 
   it('divides the slots among the concurrent batches of the target', () => {
     const target = { concurrency: 8, max_in_flight: 100 };
-    expect([1, 8, 16, 80, 1_000, Infinity].map((slots) => rowsAtOnce(slots, target))).toEqual([1, 1, 2, 10, 100, 100]);
+    expect([1, 8, 16, 80, 1_000, Infinity].map((slots) => rampBatchSize(slots, target))).toEqual([
+      1, 1, 2, 10, 100, 100,
+    ]);
   });
 });
 

@@ -1,7 +1,7 @@
 /** Property tests for partitioning, retry delays, per-key ordering and payload conversion. */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import { planPage, takeBatch, type OrderedRow } from '../../../src/jobs/policy/ordering.js';
+import { planPage, takeBatch, type OrderedJob } from '../../../src/jobs/policy/ordering.js';
 import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
 import { fairShare } from '../../../src/jobs/policy/fair_share.js';
 import { toJsonValue } from '../../../src/jobs/policy/payload.js';
@@ -9,7 +9,7 @@ import { retryDelayMs } from '../../../src/jobs/policy/retry.js';
 
 const NOW = new Date(1_000);
 
-interface VersionedJob extends OrderedRow {
+interface VersionedJob extends OrderedJob {
   version: number;
 }
 

@@ -76,7 +76,7 @@ async function setUp(
 /** Advances the clock through `count` retry delays of `ctx.complete`, one second each. */
 async function advanceSeconds(clock: FakeClock, count: number): Promise<void> {
   for (let second = 0; second < count; second++) {
-    await clock.armed(1_000);
+    await clock.waitForTimer(1_000);
     clock.advance(1_000);
   }
 }
@@ -121,7 +121,7 @@ describe.each(['fast', 'long'] as const)('on the %s lane', (lane) => {
       inTransaction: async (work) => (await full, inTransaction(work)),
     } satisfies Transactions);
     const round = lane === 'fast' ? pod.lane.runOnce() : pod.longLane.runOnce();
-    await clock.armed(15_000);
+    await clock.waitForTimer(15_000);
     clock.advance(15_000);
     await round;
     free();

@@ -33,7 +33,7 @@ class PodSequence {
         Object.assign(collection, { [write]: never });
       }
     }
-    void this.last.die().then(this.died);
+    void this.last.crash().then(this.died);
     return never();
   };
 
@@ -92,7 +92,7 @@ async function crashDuringJob(): Promise<{ nextOwner: TestPod; hookCalls: string
   await crashing.sideEffect.enqueue(T, 1);
   void crashing.lane.runOnce();
   await started;
-  await crashing.die();
+  await crashing.crash();
   clock.advance(31_000);
   return { nextOwner: await db.pod({ partitions: 1 }, [target], clock), hookCalls, starts };
 }
@@ -135,8 +135,8 @@ describe('a hook that crashes its process', () => {
     const target: Partial<JobTargetOptions> = { lane: 'long', concurrency: 1, handler, on_end: pods.kill };
     const cancelOnceDead = async (pod: TestPod): Promise<void> => {
       await enqueue(pod);
-      const { die } = pod;
-      pod.die = async () => {
+      const { crash: die } = pod;
+      pod.crash = async () => {
         const request = { cancel_requested: { at: pod.now(), actor: 'ann' } };
         await pod.connection.collection('jobs').updateOne({ status: 'RUNNING' }, { $set: request });
         await die.call(pod);

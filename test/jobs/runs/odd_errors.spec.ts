@@ -91,7 +91,7 @@ describe('unusual errors', () => {
       '%s: stores the outcome if the engine throws after the run',
       async (delivery_mode) => {
         const pod = await startPod({ lane, delivery_mode });
-        pod.pause.up = () => {
+        pod.pause.reportUp = () => {
           throw new Error('a fault of the engine');
         };
         await runRound(pod);

@@ -74,7 +74,7 @@ describe('on_end is called for a job that', () => {
     await crashing.connection.createCollection('hook_calls').catch(() => undefined);
     await crashing.sideEffect.enqueue(T, 1, { dedupe_key: 'a' });
     await crashing.longLane.startOnce();
-    await crashing.die();
+    await crashing.crash();
     const survivor: TestPod = await db.pod({}, [target]);
     await survivor.jobs.updateOne({}, { $set: { lease_until: new Date(0) } });
     await survivor.sweeper.sweep();

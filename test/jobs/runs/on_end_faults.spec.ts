@@ -4,7 +4,7 @@ import type { mongo } from 'mongoose';
 import { CLOCK } from '../../../src/common/ports/clock.js';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { JobLane } from '../../../src/jobs/jobs.types.js';
-import { EndedRows } from '../../../src/jobs/runs/ended_rows.js';
+import { JobFinalizer } from '../../../src/jobs/runs/ended_rows.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { JobRejected } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';
@@ -187,13 +187,13 @@ describe('on_end failures', () => {
       const crashing = await db.pod({}, [target], clock);
       await crashing.sideEffect.enqueueMany([1, 2, 3].map((payload) => ({ target: T, payload })));
       await crashing.longLane.startOnce();
-      await crashing.die();
+      await crashing.crash();
       const pod = await db.pod({}, [target], clock);
       const first = await pod.jobs.findOne({ payload: 1 });
-      const finalizer = pod.module.get(EndedRows);
-      const writeVerdicts = finalizer.writeJudged.bind(finalizer);
-      finalizer.writeJudged = (recovered) =>
-        recovered[0]!.row._id.equals(first!._id)
+      const finalizer = pod.module.get(JobFinalizer);
+      const writeVerdicts = finalizer.writeVerdicts.bind(finalizer);
+      finalizer.writeVerdicts = (recovered) =>
+        recovered[0]!.job._id.equals(first!._id)
           ? Promise.reject(new Error('cannot be written'))
           : writeVerdicts(recovered);
       clock.advance(5 * 60_000);

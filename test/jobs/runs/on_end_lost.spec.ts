@@ -94,7 +94,7 @@ describe('on_end with connection errors', () => {
     ['long', 'gets no response', 'silent'],
   ] as const)('in the %s lane, calls the hook again if the commit %s', async (lane, _, how) => {
     const pod = await startWithHook(lane);
-    const lost = commands.loseNext('commitTransaction', how).met.then(() => db.abortLeft());
+    const lost = commands.loseNext('commitTransaction', how).intercepted.then(() => db.abortIdleTransactions());
     await runRounds(pod);
     await lost;
     await expectHookCommitted(pod);
@@ -103,7 +103,7 @@ describe('on_end with connection errors', () => {
 
   it.each(LANES)('in the %s lane, calls the hook again if its own write gets a connection reset', async (lane) => {
     const pod = await startWithHook(lane);
-    const lost = commands.loseNext('insert', 'reset', 'hook_calls').met.then(() => db.abortLeft());
+    const lost = commands.loseNext('insert', 'reset', 'hook_calls').intercepted.then(() => db.abortIdleTransactions());
     await runRounds(pod);
     await lost;
     await expectHookCommitted(pod);

@@ -90,7 +90,7 @@ describe.each(HOOKS)('dead events of a target %s', (_, hook) => {
       if (lane === 'fast') await pod.lane.runOnce().catch(() => undefined);
       const drained = pod.drain();
       if (lane === 'long' && !('on_end' in hook)) {
-        await clock.armed(error_poll_ms);
+        await clock.waitForTimer(error_poll_ms);
         clock.advance(error_poll_ms);
       }
       await drained;

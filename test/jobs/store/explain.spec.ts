@@ -8,15 +8,15 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { connect, dropAndClose } from '../../../scripts/bench/database.js';
-import { strayLines } from '../../../scripts/explain/budgets.js';
-import { explainEngine, judge, type Judged } from '../../../scripts/explain/explain.js';
+import { findBudgetMismatches } from '../../../scripts/explain/budgets.js';
+import { explainEngine, checkQueryPlan, type PlanCheck } from '../../../scripts/explain/explain.js';
 import { TestDatabase } from '../../support/pod.js';
 
 const SOURCES = fileURLToPath(new URL('../../../src', import.meta.url));
 const LOAD_MS = 240_000;
 const database = new TestDatabase();
 let connection: Connection;
-let results: Judged[];
+let results: PlanCheck[];
 
 beforeAll(async () => {
   connection = await connect(database.uri, database.name);
@@ -38,7 +38,7 @@ describe('the query plan check reports', () => {
     ['an unexpected index', { filter: due, hint: 'in_order', limit: 2 }, 'reads index in_order'],
     ['too many examined documents', { filter: due, hint: 'due_fast' }, 'examines more than 2'],
   ])('%s', async (_, query, problem) => {
-    expect((await judge(connection, { find: 'jobs', ...query })).problems).toContain(problem);
+    expect((await checkQueryPlan(connection, { find: 'jobs', ...query })).problems).toContain(problem);
   });
 
   it.each([
@@ -46,12 +46,12 @@ describe('the query plan check reports', () => {
     { delete: 'jobs', deletes: [{ q: { _id: 1, target: { $in: ['a', 'b'] } }, limit: 0 }] },
     { findAndModify: 'jobs', query: { _id: 1 }, remove: true },
   ])('a write without the shard key: %j', async (command) => {
-    expect((await judge(connection, command)).problems).toContain('writes without the shard key');
+    expect((await checkQueryPlan(connection, command)).problems).toContain('writes without the shard key');
   });
 });
 
 it('reports a query without a budget, and a budget without a query', () => {
-  const [first, ...others] = strayLines([{ find: 'jobs', filter: { bytes: 7 } }]);
+  const [first, ...others] = findBudgetMismatches([{ find: 'jobs', filter: { bytes: 7 } }]);
   expect(first).toEqual({ query: 'find jobs bytes', problems: ['has no entry in query_budgets.ts'] });
   expect(others).toContainEqual({
     query: 'find schedules target',

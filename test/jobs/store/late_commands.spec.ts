@@ -3,7 +3,7 @@ import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { Cell } from '../../../src/jobs/fast_lane/cell.js';
 import type { JobsCollections } from '../../../src/jobs/store/collections.js';
-import { markInflight, type Marked } from '../../../src/jobs/store/fast_lane.store.js';
+import { markInflight, type MarkerWriteResult } from '../../../src/jobs/store/fast_lane.store.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
@@ -66,13 +66,16 @@ it('serves a partition from a late acquisition only after renewing its lease', a
   const acquisition = await timeOutHeartbeat(pod, clock);
   // Apply the delayed acquisition during the next heartbeat.
   const { workers } = pod.collections;
-  const updateOne = workers.updateOne.bind(workers);
-  workers.updateOne = async (...sent) => {
-    workers.updateOne = updateOne;
+  const announce = workers.findOneAndUpdate.bind(workers) as (...args: unknown[]) => Promise<never>;
+  let applied = false;
+  workers.findOneAndUpdate = async (...args: unknown[]) => {
+    workers.findOneAndUpdate = announce;
     await acquisition.apply();
-    return updateOne(...sent);
+    applied = true;
+    return announce(...args);
   };
   await pod.leases.heartbeat();
+  expect(applied).toBe(true);
   const trusted = pod.leases.readable().map(({ deadline }) => deadline - clock.monotonic());
   const until = await leaseExpiries(pod);
   for (const ms of trusted) expect(ms).toBeLessThanOrEqual(Math.min(...until) - clock.now().getTime());
@@ -106,7 +109,7 @@ describe('an in-flight marker', () => {
   /** Starts a pod. `prepare` builds a marker write as the worker does, and returns a function that sends it. */
   async function startMarkerWriter(): Promise<{
     pod: TestPod;
-    prepare(token: string): () => Promise<Marked>;
+    prepare(token: string): () => Promise<MarkerWriteResult>;
     cell: Cell;
   }> {
     const pod = await startOwner();
@@ -114,7 +117,7 @@ describe('an in-flight marker', () => {
     const cell = new Cell(pod.module.get(JobTargetsRegistry).require(T), owned!, 100);
     const prepare = (token: string) => {
       const marker = { target: T, mode: 'at_most_once' as const, token, ids: [], at: pod.now() };
-      const request = { term: owned!.term, rev: owned!.rev, mark: marker, replaces: cell.willMark(token) };
+      const request = { term: owned!.term, rev: owned!.rev, marker, replaces: cell.beginMarker(token) };
       return async () => (await markInflight(pod.collections, [request], pod.now()))[0]!;
     };
     return { pod, prepare, cell };
@@ -123,10 +126,10 @@ describe('an in-flight marker', () => {
   it('does not replace a newer marker when it is applied late', async () => {
     const { pod, prepare, cell } = await startMarkerWriter();
     expect(await prepare('first')()).toEqual({ result: 'marked' });
-    cell.hasMarked('first');
+    cell.confirmMarker('first');
     const late = prepare('late');
     expect(await prepare('next')()).toEqual({ result: 'marked' });
-    cell.hasMarked('next');
+    cell.confirmMarker('next');
     expect(await late()).toEqual({ result: 'occupied', by: 'next' });
     expect(await markerTokensOf(pod)).toEqual(['next']);
   });
@@ -142,7 +145,7 @@ describe('an in-flight marker', () => {
   it('replaces earlier markers with lost responses, whether or not they were written', async () => {
     const { pod, prepare, cell } = await startMarkerWriter();
     await prepare('first')();
-    cell.hasMarked('first');
+    cell.confirmMarker('first');
     prepare('never written');
     await prepare('written')();
     expect(await prepare('next')()).toEqual({ result: 'marked' });
@@ -170,7 +173,7 @@ describe('an in-flight marker', () => {
     const run = async (steps: { fate: string; delay: number }[]): Promise<void> => {
       await database.reset();
       const { pod, prepare, cell } = await startMarkerWriter();
-      const late: { left: number; write(): Promise<Marked> }[] = [];
+      const late: { left: number; write(): Promise<MarkerWriteResult> }[] = [];
       for (const [index, { fate, delay }] of steps.entries()) {
         const token = `mark ${index}`;
         const write = prepare(token);
@@ -178,7 +181,7 @@ describe('an in-flight marker', () => {
         if (fate === 'response lost') await write();
         if (fate === 'confirmed') {
           expect(await write()).toEqual({ result: 'marked' });
-          cell.hasMarked(token);
+          cell.confirmMarker(token);
         }
         for (const each of late) if (each.left-- === 0) await each.write();
         if (fate === 'confirmed') expect(await markerTokensOf(pod)).toEqual([token]);
@@ -239,7 +242,7 @@ describe('an in-flight marker', () => {
     void first.lane.runOnce();
     await inside;
     expect(handled).toEqual(['sent']);
-    await first.die();
+    await first.crash();
     clock.advance(30_001);
     const second = await startOwner({}, clock);
     await second.drain();

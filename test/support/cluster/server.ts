@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { freePort, LOOPBACK } from '../../../scripts/services/loopback.port.js';
 import { findMongod } from '../../../scripts/services/mongo/mongod.binary.js';
-import { end, freeze, recordOf, signal } from '../../../scripts/services/process.birth.js';
+import { terminateProcess, freeze, identifyProcess, signal } from '../../../scripts/services/process.birth.js';
 import { launch } from '../../../scripts/services/process.launch.js';
 import type { ProcessRecord } from '../../../scripts/services/services.types.js';
 import { Link } from './link.js';
@@ -82,7 +82,7 @@ export class Server {
       deadlineMs: START_TIMEOUT_MS,
       exitWithParent: true,
     });
-    this.process = recordOf(pid);
+    this.process = identifyProcess(pid);
     this.up = true;
   }
 
@@ -121,7 +121,7 @@ export class Server {
     const { client } = this;
     this.up = false;
     this.client = undefined;
-    if (this.process) await end(this.process, name);
+    if (this.process) await terminateProcess(this.process, name);
     // Not awaited: the driver tries to end its sessions on the dead server until server selection times out.
     void client?.close().catch(() => undefined);
   }

@@ -1,8 +1,8 @@
 /** Starts the test application (host.main.ts) as a child process, and parses its output. */
 import { startChild, type Child } from '../child.js';
-import { abortLeft } from '../left_transactions.js';
+import { abortIdleTransactions } from '../left_transactions.js';
 
-export interface HostSettings {
+export interface AppProcessOptions {
   readonly db: string;
   readonly uri?: string;
   readonly handler?: string;
@@ -11,28 +11,28 @@ export interface HostSettings {
   readonly env?: Record<string, string>;
 }
 
-export interface Line {
+export interface OutputLine {
   /** Milliseconds since the first SIGTERM, or `undefined` if the line was printed before it. */
   readonly at: number | undefined;
-  readonly what: string;
+  readonly event: string;
   readonly detail: string;
 }
 
-export interface HostEnd {
+export interface AppProcessExit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
   /** Milliseconds from the first SIGTERM to the exit, as measured by the child process. */
   readonly ms: number;
 }
 
-export class Host {
+export class AppProcess {
   private constructor(
     readonly child: Child,
     private readonly db: string,
   ) {}
 
-  static start(settings: HostSettings): Host {
-    return new Host(
+  static start(settings: AppProcessOptions): AppProcess {
+    return new AppProcess(
       startChild('test/support/host/host.main.ts', {
         NODE_ENV: 'production', // the Kafka client uses different defaults if NODE_ENV is `test`
         MONGO_URI: settings.uri ?? process.env['MONGO_URI']!,
@@ -48,36 +48,36 @@ export class Host {
   }
 
   /** Waits until the application listens, and returns its URL. */
-  async up(): Promise<string> {
-    await this.child.said(' listening ');
-    return `http://127.0.0.1:${this.lines().find(({ what: event }) => event === 'listening')!.detail}`;
+  async waitUntilListening(): Promise<string> {
+    await this.child.waitForOutput(' listening ');
+    return `http://127.0.0.1:${this.lines().find(({ event }) => event === 'listening')!.detail}`;
   }
 
-  lines(): Line[] {
+  lines(): OutputLine[] {
     return this.child
       .output()
       .split('\n')
       .flatMap((text) => {
         const match = /^(-|\d+) (\w+) (.*)$/.exec(text);
         return match
-          ? [{ at: match[1] === '-' ? undefined : Number(match[1]), what: match[2]!, detail: match[3]! }]
+          ? [{ at: match[1] === '-' ? undefined : Number(match[1]), event: match[2]!, detail: match[3]! }]
           : [];
       });
   }
 
   /** Returns the `detail` of every output line for this event. */
-  said(event: string): string[] {
+  detailsOf(event: string): string[] {
     return this.lines()
-      .filter((line) => line.what === event)
+      .filter((line) => line.event === event)
       .map(({ detail }) => detail);
   }
 
   /** Returns the time of the last such event in ms since SIGTERM, or NaN if there was none after the signal. */
   lastAt(event: string): number {
-    return this.lines().findLast((line) => line.what === event)?.at ?? NaN;
+    return this.lines().findLast((line) => line.event === event)?.at ?? NaN;
   }
 
-  async stop(...extraSignals: NodeJS.Signals[]): Promise<HostEnd> {
+  async stop(...extraSignals: NodeJS.Signals[]): Promise<AppProcessExit> {
     const ended = this.child.end('SIGTERM');
     for (const signal of extraSignals) {
       await new Promise((resolve) => setTimeout(resolve, 50));
@@ -90,6 +90,6 @@ export class Host {
   /** Cleans up after a test: kills the process and aborts the transactions that it left open. */
   async kill(): Promise<void> {
     await this.child.end('SIGKILL');
-    await abortLeft(this.db);
+    await abortIdleTransactions(this.db);
   }
 }

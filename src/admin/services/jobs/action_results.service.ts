@@ -7,17 +7,17 @@ import type * as Api from '../../contract/index.js';
 import { notFound } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import type { JobStatus } from '../../../jobs/jobs.types.js';
-import { DEAD_SLOTS } from '../../../jobs/pod/retention.worker.js';
+import { MAX_DEAD_SLOTS } from '../../../jobs/pod/retention.worker.js';
 import { countDead } from '../../store/bulk.store.js';
 import { readAudit, removalsSince } from '../../../jobs/store/audit.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { statesOf } from '../../../jobs/store/engine_state.store.js';
+import { readJobStatuses } from '../../../jobs/store/engine_state.store.js';
 import type { AuditDoc, AuditedJob } from '../../../jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
-import { jobId } from './jobs_admin.service.js';
+import { parseJobId } from './jobs_admin.service.js';
 
 @Injectable()
-export class Outcomes {
+export class ActionResults {
   constructor(
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
@@ -25,11 +25,11 @@ export class Outcomes {
   ) {}
 
   /** For a bulk action, covers only the first 100 jobs. Throws 404 `not_found`. */
-  async of(id: string): Promise<Api.ActionOutcome> {
-    const entry = await readAudit(this.collections, jobId(id));
+  async read(id: string): Promise<Api.ActionOutcome> {
+    const entry = await readAudit(this.collections, parseJobId(id));
     if (!entry) throw notFound('no audit entry has this id');
     const { jobs = [], count } = entry;
-    const statuses = await statesOf(this.collections, jobs.map((job) => job._id)); // prettier-ignore
+    const statuses = await readJobStatuses(this.collections, jobs.map((job) => job._id)); // prettier-ignore
     const countWithStatus = (status: JobStatus): number =>
       [...statuses.values()].filter((each) => each === status).length;
     const deleted = jobs.filter(({ _id }) => !statuses.has(_id.toHexString()));
@@ -52,7 +52,7 @@ export class Outcomes {
   ): Promise<{ done: number; removed: number }> {
     if (jobs.length === 0) return { done: 0, removed: 0 };
     const now = this.clock.now();
-    const { named, more } = await removalsSince(this.collections, auditId);
+    const { listedIds: named, mayHaveUnlisted: more } = await removalsSince(this.collections, auditId);
     const others = jobs.filter(({ _id }) => !named.has(_id.toHexString()));
     const uncertainTargets = new Set<string>();
     for (const target of new Set(others.map((job) => job.target)))
@@ -70,6 +70,6 @@ export class Outcomes {
       return true;
     if (!target.startsWith('schedule:')) return false;
     const filter = { target, from: since, to: new Date(now.getTime() + 1) };
-    return (await countDead(this.collections, filter, { scan_limit: DEAD_SLOTS })).count === DEAD_SLOTS;
+    return (await countDead(this.collections, filter, { scan_limit: MAX_DEAD_SLOTS })).count === MAX_DEAD_SLOTS;
   }
 }

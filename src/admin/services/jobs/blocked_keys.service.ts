@@ -9,11 +9,16 @@ import { pageOf } from '../../http/list.dto.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
-import { whyLater } from '../../policy/wait_reason.js';
-import { hasLaterRows, readKeysBehind, type KeyPlace, type WaitingRow } from '../../store/blocked_keys.store.js';
-import { deadHeadsOf } from '../../store/waiting.store.js';
+import { delayReason } from '../../policy/wait_reason.js';
+import {
+  hasJobsDueLater,
+  readKeysAfter,
+  type KeyPosition,
+  type WaitingKeyJob,
+} from '../../store/blocked_keys.store.js';
+import { findDeadHeads } from '../../store/waiting.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { keyCursor, readKeyCursor } from '../cursor.js';
+import { encodeKeyCursor, decodeKeyCursor } from '../cursor.js';
 
 const SCAN_BATCH_SIZE = 1_000;
 
@@ -59,7 +64,7 @@ export class BlockedKeys {
     const positions = keys
       .filter(({ target }) => this.targets.get(target)?.after_dead === 'block')
       .map(({ target, partition, key }) => ({ target, partition, order_key: key }));
-    const dead = await deadHeadsOf(this.collections, positions, [...HEAD_FIELDS, 'last_error']);
+    const dead = await findDeadHeads(this.collections, positions, [...HEAD_FIELDS, 'last_error']);
     dead.sort((a, b) => a.version - b.version);
     return keys.map((blocked) => {
       const head = dead.find(({ target, order_key }) => target === blocked.target && order_key === blocked.key);
@@ -78,7 +83,7 @@ export class BlockedKeys {
   /** Avoids a useless scan: after a long pause, a target can have a million due jobs and no blocked key. */
   private hasDelayedJobs(target: string, now: Date): Promise<boolean> {
     const partitions = Array.from({ length: this.config.partitions }, (_, partition) => partition);
-    return hasLaterRows(this.collections, { target, partitions, now });
+    return hasJobsDueLater(this.collections, { target, partitions, now });
   }
 
   private async read({
@@ -89,14 +94,14 @@ export class BlockedKeys {
     const now = this.clock.now();
     if (target !== undefined && !(await this.hasDelayedJobs(target, now))) return pageOf([], undefined);
     const data: Api.BlockedKey<Date, Types.ObjectId>[] = [];
-    let after: KeyPlace | undefined = readKeyCursor(cursor, target);
+    let after: KeyPosition | undefined = decodeKeyCursor(cursor, target);
     for (let remaining = this.config.admin.count_limit; remaining > 0;) {
       const batchSize = Math.min(SCAN_BATCH_SIZE, remaining);
-      const jobs = await readKeysBehind(this.collections, { after, only: target, limit: batchSize });
+      const jobs = await readKeysAfter(this.collections, { after, only: target, limit: batchSize });
       const isLastBatch = jobs.length < batchSize;
       remaining -= jobs.length;
       for (const key of groupByKey(jobs)) {
-        if (data.length === limit) return pageOf(data, keyCursor(after!));
+        if (data.length === limit) return pageOf(data, encodeKeyCursor(after!));
         after = keyPositionOf(key[0]!);
         // The read limit may have truncated the last key, so its follower count is a lower bound.
         const isTruncated = !isLastBatch && key.at(-1) === jobs.at(-1);
@@ -105,13 +110,13 @@ export class BlockedKeys {
       }
       if (isLastBatch) return pageOf(data, undefined);
     }
-    return pageOf(data, after && keyCursor(after));
+    return pageOf(data, after && encodeKeyCursor(after));
   }
 }
 
 /** Expects the jobs in index order: the jobs of a key are adjacent, with the head first. */
-function groupByKey(jobs: readonly WaitingRow[]): WaitingRow[][] {
-  const keys: WaitingRow[][] = [];
+function groupByKey(jobs: readonly WaitingKeyJob[]): WaitingKeyJob[][] {
+  const keys: WaitingKeyJob[][] = [];
   for (const job of jobs) {
     const last = keys.at(-1);
     if (last && last[0]!.order_key === job.order_key && last[0]!.target === job.target) last.push(job);
@@ -121,7 +126,7 @@ function groupByKey(jobs: readonly WaitingRow[]): WaitingRow[][] {
 }
 
 function toBlockedKey(
-  [head, ...followers]: readonly WaitingRow[],
+  [head, ...followers]: readonly WaitingKeyJob[],
   now: Date,
   isTruncated: boolean,
 ): Api.BlockedKey<Date, Types.ObjectId> | undefined {
@@ -133,12 +138,12 @@ function toBlockedKey(
     partition,
     head: headOf(head),
     until: next_run_at,
-    reason: whyLater(head),
+    reason: delayReason(head),
     ...(last_error !== undefined && { last_error }),
     followers: { count: followers.length, at_least: isTruncated },
   };
 }
 
-function keyPositionOf({ target, partition, order_key }: WaitingRow): KeyPlace {
+function keyPositionOf({ target, partition, order_key }: WaitingKeyJob): KeyPosition {
   return { target, partition, order_key };
 }

@@ -4,14 +4,14 @@ import type * as Api from '../../contract/index.js';
 import { pageOf } from '../../http/list.dto.js';
 import { invalidCursor } from '../../http/paging.dto.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { groupsOf } from '../../../jobs/policy/deaths.js';
+import { deathGroupPrefix } from '../../../jobs/policy/deaths.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { readGroups, sizesOf, type DeadOne, type GroupSize } from '../../store/dead_groups.store.js';
+import { readGroups, readGroupSizes, type GroupedDeadJob, type GroupSize } from '../../store/dead_groups.store.js';
 
-export interface EachOnes {
+export interface DeadGroupSample {
   readonly groups: readonly Api.DeadGroup<Date>[];
   /** Targets that may have more groups than `groups` contains. */
-  readonly cut: ReadonlySet<string>;
+  readonly truncated: ReadonlySet<string>;
   /** False if the scan stopped early, so some targets may be missing. */
   readonly complete: boolean;
 }
@@ -27,7 +27,7 @@ const MAX_READS = 100;
 
 interface ScannedGroup {
   /** Newest first. */
-  readonly jobs: readonly DeadOne[];
+  readonly jobs: readonly GroupedDeadJob[];
   /** True if `jobs` contains every job of the group. */
   readonly isComplete: boolean;
 }
@@ -45,7 +45,7 @@ export class DeadGroups {
     maxCount = this.config.admin.count_limit,
   ): Promise<Api.List<Api.DeadGroup<Date>>> {
     if (cursor !== undefined && !GROUP_ID_PATTERN.test(cursor)) throw invalidCursor();
-    const prefix = target === undefined ? '' : groupsOf(target);
+    const prefix = target === undefined ? '' : deathGroupPrefix(target);
     const found: ScannedGroup[] = [];
     for (let after = cursor ?? ''; found.length <= limit; after = groupIdOf(found.at(-1)!)) {
       const { groups, isLastBatch } = await this.readBatch({ after, prefix });
@@ -57,19 +57,19 @@ export class DeadGroups {
   }
 
   /** Returns a few groups per target, so that a target with many distinct errors does not hide the other targets. */
-  async ofEach(maxCount: number): Promise<EachOnes> {
+  async samplePerTarget(maxCount: number): Promise<DeadGroupSample> {
     const found: ScannedGroup[] = [];
     const truncated = new Set<string>();
     for (let after = '', reads = 0; reads < MAX_READS; reads++) {
       const { groups, isLastBatch } = await this.readBatch({ after, prefix: '' });
       found.push(...groups);
-      if (isLastBatch) return { groups: await this.summarize(found, maxCount), cut: truncated, complete: true };
+      if (isLastBatch) return { groups: await this.summarize(found, maxCount), truncated, complete: true };
       const { target } = groups.at(-1)!.jobs[0]!;
       const hasEnough = found.filter(({ jobs }) => jobs[0]!.target === target).length >= GROUPS_PER_TARGET;
       if (hasEnough) truncated.add(target);
       after = hasEnough ? upperBoundOf(target) : groupIdOf(groups.at(-1)!);
     }
-    return { groups: await this.summarize(found, maxCount), cut: truncated, complete: false };
+    return { groups: await this.summarize(found, maxCount), truncated, complete: false };
   }
 
   private async readBatch(from: {
@@ -83,7 +83,7 @@ export class DeadGroups {
 
   private async summarize(found: readonly ScannedGroup[], maxCount: number): Promise<Api.DeadGroup<Date>[]> {
     const uncounted = found.filter(({ jobs, isComplete }) => !isComplete || jobs.length > maxCount);
-    const sizes = await sizesOf(this.collections, uncounted.map(groupIdOf), maxCount);
+    const sizes = await readGroupSizes(this.collections, uncounted.map(groupIdOf), maxCount);
     const groups = found.map((group) => toDeadGroup(group, sizes.get(groupIdOf(group))));
     return groups.sort((a, b) => b.last.getTime() - a.last.getTime());
   }
@@ -98,11 +98,11 @@ function toDeadGroup({ jobs }: ScannedGroup, size: GroupSize | undefined): Api.D
 }
 
 /** Returns a string that sorts after all group ids of the target. */
-const upperBoundOf = (target: string): string => `${groupsOf(target)}\uffff`;
+const upperBoundOf = (target: string): string => `${deathGroupPrefix(target)}\uffff`;
 const groupIdOf = ({ jobs }: ScannedGroup): string => jobs[0]!.death.group;
 
 /** Splits a batch that is sorted by group. Its last group may be incomplete, unless this is the last batch. */
-function splitIntoGroups(jobs: readonly DeadOne[], isLastBatch: boolean): ScannedGroup[] {
+function splitIntoGroups(jobs: readonly GroupedDeadJob[], isLastBatch: boolean): ScannedGroup[] {
   const starts = jobs.flatMap(({ death }, index) => (death.group === jobs[index - 1]?.death.group ? [] : index));
   return starts.map((start, index) => ({
     jobs: jobs.slice(start, starts[index + 1]),

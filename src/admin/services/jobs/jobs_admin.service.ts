@@ -10,23 +10,23 @@ import { adminError, notFound } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import type { Tx } from '../../../common/transactions/transaction.js';
 import { AdminAudit } from '../audit.service.js';
-import { JobsEvents, rowRef } from '../../../jobs/jobs.events.js';
+import { JobsEvents, toJobRef } from '../../../jobs/jobs.events.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
 import { CANCELLED, RETRIED, SKIPPED } from '../../../jobs/policy/job_end.js';
-import { RowChanges } from '../../../jobs/gates/row_changes.js';
-import { EndedRows, type Hearing } from '../../../jobs/runs/ended_rows.js';
+import { JobChangeCoordinator } from '../../../jobs/gates/row_changes.js';
+import { JobFinalizer, type OnEndCaller } from '../../../jobs/runs/ended_rows.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
 import * as change from '../../../jobs/store/job_change.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { WakeUp } from '../../../jobs/wake_up/wake_up.service.js';
 
-export interface AdminWish {
+export interface JobActionRequest {
   readonly id: string;
   readonly actor: string;
   readonly reason?: string | undefined;
 }
 
-export interface DeadWish extends AdminWish {
+export interface DeadJobActionRequest extends JobActionRequest {
   /** The `closed_at` that the admin last saw. The action is rejected if it has changed. */
   readonly closed_at?: Date | undefined;
 }
@@ -37,8 +37,8 @@ export class JobsAdminService {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(EndedRows) private readonly finalizer: EndedRows,
-    @Inject(RowChanges) private readonly changes: RowChanges,
+    @Inject(JobFinalizer) private readonly finalizer: JobFinalizer,
+    @Inject(JobChangeCoordinator) private readonly changes: JobChangeCoordinator,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
@@ -47,19 +47,19 @@ export class JobsAdminService {
    * Makes a dead job PENDING and resets its attempts. Throws 404 `not_found`, or 409 `invalid_status`, `died_again` or
    * `too_late`.
    */
-  async retry({ id, actor, reason, closed_at }: DeadWish): Promise<Api.Job<Date, Types.ObjectId>> {
+  async retry({ id, actor, reason, closed_at }: DeadJobActionRequest): Promise<Api.Job<Date, Types.ObjectId>> {
     const job = await this.requireJob(id);
     const { status } = job;
     expectSameFailure(job, closed_at);
     if (job.start_before && job.start_before <= this.clock.now()) throw tooLate(job.start_before);
     return this.finalizer.inTransaction(async (tx, onEnd) => {
       const hookJobs = await onEnd.read([job]);
-      const retried = await change.reviveDead(tx.session, this.collections, job, this.clock.now(), job.closed_at);
+      const retried = await change.retryDeadJob(tx.session, this.collections, job, this.clock.now(), job.closed_at);
       if (!retried) throw concurrentChange();
       await this.changes.announce(tx, [{ ...job, lane: retried.lane }]);
-      await onEnd.tell(hookJobs, RETRIED);
+      await onEnd.callHooks(hookJobs, RETRIED);
       await this.audit.record(tx, { actor, action: 'job.retry', subject: id, reason, jobs: [{ ...retried, status }] });
-      tx.afterCommit(() => this.events.emit({ type: 'retried', rows: [rowRef(retried)], actor }));
+      tx.afterCommit(() => this.events.emit({ type: 'retried', rows: [toJobRef(retried)], actor }));
       this.wakeAfterCommit(tx, retried);
       return retried;
     });
@@ -69,12 +69,12 @@ export class JobsAdminService {
    * Makes a waiting job due now, whether a backoff, its `run_at` or a rate limit delayed it. Throws 404 `not_found`,
    * 409 `invalid_status`, or 409 `behind_key` if an earlier job with the same key is waiting.
    */
-  async runNow({ id, actor, reason }: AdminWish): Promise<ListedJob> {
+  async runNow({ id, actor, reason }: JobActionRequest): Promise<ListedJob> {
     const { _id, status } = await this.requireJob(id);
     expectStatus(status, JobStatus.pending);
     return this.collections.inTransaction(async (tx) => {
       const now = this.clock.now();
-      const job = await change.readRow(tx.session, this.collections, _id);
+      const job = await change.readJobInTransaction(tx.session, this.collections, _id);
       if (!job) throw concurrentChange();
       const isOrdered = job.lane === JobLane.fast && job.key !== undefined;
       if (isOrdered && !(await change.isHead(tx.session, this.collections, job, _id))) throw behindKey();
@@ -89,18 +89,18 @@ export class JobsAdminService {
   }
 
   /** Deletes a dead job. Throws 404 `not_found`, or 409 `invalid_status` or `died_again`. */
-  async skip({ id, actor, reason, closed_at }: DeadWish): Promise<Api.Skipped<Types.ObjectId>> {
+  async skip({ id, actor, reason, closed_at }: DeadJobActionRequest): Promise<Api.Skipped<Types.ObjectId>> {
     const job = await this.requireJob(id);
     const { _id, target } = job;
     expectSameFailure(job, closed_at);
     return this.finalizer.inTransaction(async (tx, onEnd) => {
       const hookJobs = await onEnd.read([{ _id, target }]);
-      const removed = await change.removeIn(tx.session, this.collections, job, 'DEAD', job.closed_at);
+      const removed = await change.deleteJobInStatus(tx.session, this.collections, job, 'DEAD', job.closed_at);
       if (!removed) throw concurrentChange();
       if (removed.holds_key) await this.changes.announce(tx, [removed]);
-      await onEnd.tell(hookJobs, SKIPPED);
+      await onEnd.callHooks(hookJobs, SKIPPED);
       await this.audit.record(tx, { actor, action: 'job.skip', subject: id, reason, jobs: [removed] });
-      tx.afterCommit(() => this.events.emit({ type: 'skipped', rows: [rowRef(removed)], actor }));
+      tx.afterCommit(() => this.events.emit({ type: 'skipped', rows: [toJobRef(removed)], actor }));
       return { _id, skipped: true as const };
     });
   }
@@ -109,11 +109,11 @@ export class JobsAdminService {
    * Deletes a waiting job or aborts a running one. Throws 404 `not_found`, 409 `invalid_status` for any other status,
    * or 409 `in_flight` if the fast lane is sending the job.
    */
-  async cancel({ id, actor, reason = '' }: AdminWish): Promise<Api.Cancelled<Types.ObjectId>> {
+  async cancel({ id, actor, reason = '' }: JobActionRequest): Promise<Api.Cancelled<Types.ObjectId>> {
     const { _id, status } = await this.requireJob(id);
     expectStatus(status, JobStatus.pending, JobStatus.running);
     return this.finalizer.inTransaction(async (tx, onEnd) => {
-      const job = await change.readRow(tx.session, this.collections, _id);
+      const job = await change.readJobInTransaction(tx.session, this.collections, _id);
       if (!job) throw concurrentChange();
       if (job.status === JobStatus.running) return this.cancelRunning(tx, job, { actor, reason });
       expectStatus(job.status, JobStatus.pending);
@@ -144,14 +144,14 @@ export class JobsAdminService {
 
   private async cancelWaiting(
     tx: Tx,
-    onEnd: Hearing,
+    onEnd: OnEndCaller,
     job: change.ReadJob,
     { actor, reason }: { actor: string; reason: string },
   ): Promise<Api.Cancelled<Types.ObjectId>> {
     const hookJobs = await onEnd.read([job]);
-    const removed = await change.removeIn(tx.session, this.collections, job, 'PENDING');
+    const removed = await change.deleteJobInStatus(tx.session, this.collections, job, 'PENDING');
     if (!removed) throw concurrentChange();
-    await onEnd.tell(hookJobs, CANCELLED);
+    await onEnd.callHooks(hookJobs, CANCELLED);
     await this.audit.record(tx, {
       actor,
       action: 'job.cancel',
@@ -159,14 +159,14 @@ export class JobsAdminService {
       reason,
       jobs: [removed],
     });
-    tx.afterCommit(() => this.events.emit({ type: 'cancelled', row: rowRef(removed), actor }));
+    tx.afterCommit(() => this.events.emit({ type: 'cancelled', row: toJobRef(removed), actor }));
     this.wakeAfterCommit(tx, job);
     return { _id: job._id, cancelled: true, state: 'deleted' };
   }
 
   /** Reads the job outside a transaction, so that a request for a job in the wrong status fails cheaply. */
   private async requireJob(id: string): Promise<change.ReadJob> {
-    const job = await change.lookAt(this.collections, jobId(id));
+    const job = await change.readJobById(this.collections, parseJobId(id));
     if (!job) throw noSuchJob();
     return job;
   }
@@ -176,7 +176,7 @@ export class JobsAdminService {
   }
 }
 
-export function jobId(id: string): Types.ObjectId {
+export function parseJobId(id: string): Types.ObjectId {
   if (!/^[0-9a-f]{24}$/i.test(id)) throw noSuchJob();
   return new mongoose.Types.ObjectId(id);
 }

@@ -14,22 +14,22 @@ import { adminError } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import type { Tx } from '../../../common/transactions/transaction.js';
 import { AdminAudit } from '../audit.service.js';
-import { JobsEvents, rowRef } from '../../../jobs/jobs.events.js';
+import { JobsEvents, toJobRef } from '../../../jobs/jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { errorKind, MAY_HAVE_ARRIVED, REFUSED, type DeathClass } from '../../../jobs/policy/deaths.js';
+import { normalizeErrorText, MAY_HAVE_ARRIVED, REFUSED, type DeathClass } from '../../../jobs/policy/deaths.js';
 import { RETRIED, SKIPPED } from '../../../jobs/policy/job_end.js';
-import { RowChanges } from '../../../jobs/gates/row_changes.js';
-import { EndedRows } from '../../../jobs/runs/ended_rows.js';
-import type { Place } from '../../store/bounded_scan.store.js';
+import { JobChangeCoordinator } from '../../../jobs/gates/row_changes.js';
+import { JobFinalizer } from '../../../jobs/runs/ended_rows.js';
+import type { ScanPosition } from '../../store/bounded_scan.store.js';
 import * as bulk from '../../store/bulk.store.js';
-import { CALL_MS, CONFLICTS, COUNT_MS, SLICE_ROWS } from './bulk_limits.js';
-import { placeCursor, readPlaceCursor } from '../cursor.js';
+import { CHANGE_BUDGET_MS, BULK_CONFLICT_RETRY, COUNT_BUDGET_MS, BULK_BATCH_SIZE } from './bulk_limits.js';
+import { encodeScanCursor, decodeScanCursor } from '../cursor.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { WakeUp } from '../../../jobs/wake_up/wake_up.service.js';
 
 export type BulkAction = 'retry' | 'skip';
 
-export interface BulkWish {
+export interface BulkRequest {
   readonly filter: Omit<bulk.DeadFilter, 'ids' | 'classes' | 'to'> & {
     readonly to?: Date | undefined;
     readonly ids?: readonly string[] | undefined;
@@ -48,7 +48,7 @@ export interface BulkWish {
 
 interface BulkContext {
   readonly action: BulkAction;
-  readonly request: BulkWish;
+  readonly request: BulkRequest;
   readonly actor: string;
   readonly auditId: mongoose.Types.ObjectId;
   /** Returns the due time of the n-th job that this request retries. */
@@ -58,7 +58,7 @@ interface BulkContext {
 interface BulkProgress {
   readonly changed: number;
   /** The position at which the next request should continue. Absent if all matching jobs were changed. */
-  readonly rest?: { readonly after: Place | undefined };
+  readonly rest?: { readonly after: ScanPosition | undefined };
 }
 
 @Injectable()
@@ -68,14 +68,14 @@ export class JobsBulkService {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(EndedRows) private readonly finalizer: EndedRows,
-    @Inject(RowChanges) private readonly changes: RowChanges,
+    @Inject(JobFinalizer) private readonly finalizer: JobFinalizer,
+    @Inject(JobChangeCoordinator) private readonly changes: JobChangeCoordinator,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
 
   /** Throws 400 `invalid_input` if the filter is too broad or the limit exceeds `admin.bulk_limit`. */
-  async run(action: BulkAction, request: BulkWish, actor: string): Promise<Api.DeadJobsBulkResult<Date>> {
+  async run(action: BulkAction, request: BulkRequest, actor: string): Promise<Api.DeadJobsBulkResult<Date>> {
     const matching = this.parseFilter(request);
     const excludesUnknownOutcomes = action === 'retry' && matching.classes === undefined && matching.ids === undefined;
     const eligible = excludesUnknownOutcomes ? { ...matching, classes: REFUSED } : matching;
@@ -83,12 +83,12 @@ export class JobsBulkService {
     const dry_run = request.dry_run ?? false;
     const now = this.clock.now();
     const context = { action, request, actor, auditId: this.audit.newId(), dueAt: staggerDueTimes(request, now) };
-    const after = readPlaceCursor(request.cursor, matching.ids ? undefined : 'closed_at');
+    const after = decodeScanCursor(request.cursor, matching.ids ? undefined : 'closed_at');
     const { changed, rest }: BulkProgress = dry_run
       ? { changed: 0, rest: { after } }
       : await this.change(context, eligible, { after, limit: request.limit ?? bulk_limit });
     const nextDueAt = context.dueAt(changed);
-    const count = (start_before: bulk.DeadFilter['start_before'], from?: Place): Promise<Api.Count> =>
+    const count = (start_before: bulk.DeadFilter['start_before'], from?: ScanPosition): Promise<Api.Count> =>
       this.count({ ...eligible, start_before }, count_limit, from);
     const remaining = rest
       ? await count(action === 'retry' ? { in_time: nextDueAt } : undefined, rest.after)
@@ -106,16 +106,16 @@ export class JobsBulkService {
       ...(too_slow && too_slow.count > 0 && { too_slow }),
       ...(changed > 0 && { action_id: context.auditId.toHexString() }),
       ...(request.rate_per_s !== undefined && changed > 0 && { until: context.dueAt(changed - 1) }),
-      ...(rest?.after && (remaining.count > 0 || remaining.at_least) && { next_cursor: placeCursor(rest.after) }),
+      ...(rest?.after && (remaining.count > 0 || remaining.at_least) && { next_cursor: encodeScanCursor(rest.after) }),
       dry_run,
     };
   }
 
   /** Counts in batches, so that no single command scans a whole backlog. */
-  private async count(filter: bulk.DeadFilter, maxCount: number, from?: Place): Promise<Api.Count> {
+  private async count(filter: bulk.DeadFilter, maxCount: number, from?: ScanPosition): Promise<Api.Count> {
     let count = 0;
     let after = from;
-    const deadline = this.clock.monotonic() + COUNT_MS;
+    const deadline = this.clock.monotonic() + COUNT_BUDGET_MS;
     do {
       const found = await bulk.countDead(this.collections, filter, { after, scan_limit: maxCount + 1 });
       count += found.count;
@@ -127,16 +127,20 @@ export class JobsBulkService {
   private async change(
     context: BulkContext,
     filter: bulk.DeadFilter,
-    { after: from, limit }: { after: Place | undefined; limit: number },
+    { after: from, limit }: { after: ScanPosition | undefined; limit: number },
   ): Promise<BulkProgress> {
     let [changed, attempted] = [0, 0];
     let [after, completedTo] = [from, from];
-    const deadline = this.clock.monotonic() + CALL_MS;
+    const deadline = this.clock.monotonic() + CHANGE_BUDGET_MS;
     do {
-      const page = { after, limit: Math.min(SLICE_ROWS, limit - attempted), scan_limit: this.config.admin.count_limit };
+      const page = {
+        after,
+        limit: Math.min(BULK_BATCH_SIZE, limit - attempted),
+        scan_limit: this.config.admin.count_limit,
+      };
       const rest = withOffset(context, attempted);
       const eligible = context.action === 'retry' ? { ...filter, start_before: { in_time: rest.dueAt(0) } } : filter;
-      const { docs: batch, scanned_to } = await bulk.readSlice(this.collections, eligible, page);
+      const { docs: batch, scanned_to } = await bulk.readDeadBatch(this.collections, eligible, page);
       const selected = context.action === 'retry' ? selectWithinDeadline(batch, rest) : batch;
       if (selected.length > 0) changed += await this.changeUnlocked(rest, selected);
       attempted += selected.length;
@@ -149,7 +153,7 @@ export class JobsBulkService {
   /**
    * If another transaction has locked a job, splits the batch in half recursively until only locked jobs are omitted.
    */
-  private async changeUnlocked(context: BulkContext, batch: readonly bulk.SliceRow[]): Promise<number> {
+  private async changeUnlocked(context: BulkContext, batch: readonly bulk.BulkJob[]): Promise<number> {
     try {
       return await this.changeBatch(context, batch);
     } catch (error) {
@@ -163,7 +167,7 @@ export class JobsBulkService {
 
   private async changeBatch(
     { action, request, actor, auditId, dueAt }: BulkContext,
-    batch: readonly bulk.SliceRow[],
+    batch: readonly bulk.BulkJob[],
   ): Promise<number> {
     return this.finalizer.inTransaction(async (tx, onEnd) => {
       const hookJobs = await onEnd.read(batch);
@@ -174,7 +178,7 @@ export class JobsBulkService {
       if (count === 0) return 0;
       const ids = new Set(jobs.map(({ _id }) => _id.toHexString()));
       const changed = hookJobs.filter(({ _id }) => ids.has(_id.toHexString()));
-      await onEnd.tell(changed, action === 'skip' ? SKIPPED : RETRIED);
+      await onEnd.callHooks(changed, action === 'skip' ? SKIPPED : RETRIED);
       const subject = JSON.stringify(request.filter);
       await this.audit.add(tx, auditId, {
         actor,
@@ -185,32 +189,32 @@ export class JobsBulkService {
         jobs,
       });
       return count;
-    }, CONFLICTS);
+    }, BULK_CONFLICT_RETRY);
   }
 
-  private async skipBatch(tx: Tx, batch: readonly bulk.SliceRow[], actor: string): Promise<bulk.SliceRow[]> {
-    const removed = await bulk.removeSlice(tx.session, this.collections, batch);
+  private async skipBatch(tx: Tx, batch: readonly bulk.BulkJob[], actor: string): Promise<bulk.BulkJob[]> {
+    const removed = await bulk.removeDeadBatch(tx.session, this.collections, batch);
     await this.changes.announce(tx, removed.filter(({ holds_key }) => holds_key)); // prettier-ignore
-    tx.afterCommit(() => this.events.emit({ type: 'skipped', rows: removed.map((job) => rowRef(job)), actor }));
+    tx.afterCommit(() => this.events.emit({ type: 'skipped', rows: removed.map((job) => toJobRef(job)), actor }));
     return removed;
   }
 
   private async retryBatch(
     tx: Tx,
-    batch: readonly bulk.SliceRow[],
+    batch: readonly bulk.BulkJob[],
     actor: string,
     dueAt: BulkContext['dueAt'],
-  ): Promise<bulk.SliceRow[]> {
-    const retried = await bulk.reviveSlice(tx.session, this.collections, batch, this.clock.now(), dueAt);
+  ): Promise<bulk.BulkJob[]> {
+    const retried = await bulk.retryDeadBatch(tx.session, this.collections, batch, this.clock.now(), dueAt);
     await this.changes.announce(tx, retried);
     tx.afterCommit(() => {
-      this.events.emit({ type: 'retried', rows: retried.map((job) => rowRef(job, 0)), actor });
+      this.events.emit({ type: 'retried', rows: retried.map((job) => toJobRef(job, 0)), actor });
       this.wakeUp.committed(retried);
     });
     return retried;
   }
 
-  private parseFilter({ filter, limit }: BulkWish): bulk.DeadFilter {
+  private parseFilter({ filter, limit }: BulkRequest): bulk.DeadFilter {
     const { ids, target, code, key } = filter;
     if (ids === undefined && target === undefined && code === undefined && key === undefined) {
       throw adminError(400, 'invalid_input', 'filter: expected at least one of target, code, key and ids');
@@ -226,7 +230,7 @@ export class JobsBulkService {
       ...rest,
       to: to && to <= now ? to : new Date(now.getTime() + 1),
       classes: deathClass && [deathClass],
-      error: error === undefined ? undefined : errorKind(error),
+      error: error === undefined ? undefined : normalizeErrorText(error),
       ids: ids && [...new Set(ids)].map((id) => new mongoose.Types.ObjectId(id)),
     };
   }
@@ -236,15 +240,15 @@ export class JobsBulkService {
  * Throttles a retry by staggering the jobs' due times, so the rate holds even if this pod stops. Due times advance in
  * whole seconds, so the jobs of each second share one write.
  */
-function staggerDueTimes({ rate_per_s, start_at }: BulkWish, now: Date): BulkContext['dueAt'] {
+function staggerDueTimes({ rate_per_s, start_at }: BulkRequest, now: Date): BulkContext['dueAt'] {
   if (rate_per_s === undefined) return () => now;
   const begin = start_at && start_at > now ? start_at : now;
   return (index) => new Date(begin.getTime() + 1_000 * Math.floor(index / rate_per_s));
 }
 
 /** Omits jobs that would become due after their `start_before` and never run. They do not count toward the rate. */
-function selectWithinDeadline(batch: readonly bulk.SliceRow[], { dueAt }: BulkContext): bulk.SliceRow[] {
-  const selected: bulk.SliceRow[] = [];
+function selectWithinDeadline(batch: readonly bulk.BulkJob[], { dueAt }: BulkContext): bulk.BulkJob[] {
+  const selected: bulk.BulkJob[] = [];
   for (const job of batch) if (!job.start_before || job.start_before > dueAt(selected.length)) selected.push(job);
   return selected;
 }

@@ -9,26 +9,26 @@ import type * as Api from '../../contract/index.js';
 import { isLocked } from '../../../common/errors.js';
 import { adminError } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
-import { RowChanges } from '../../../jobs/gates/row_changes.js';
-import { JobsEvents, rowRef } from '../../../jobs/jobs.events.js';
+import { JobChangeCoordinator } from '../../../jobs/gates/row_changes.js';
+import { JobsEvents, toJobRef } from '../../../jobs/jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane } from '../../../jobs/jobs.types.js';
 import { CANCELLED } from '../../../jobs/policy/job_end.js';
-import { EndedRows } from '../../../jobs/runs/ended_rows.js';
-import { findWaiting, removeWaiting, type WaitingRow } from '../../store/bulk.store.js';
+import { JobFinalizer } from '../../../jobs/runs/ended_rows.js';
+import { findWaiting, removeWaiting, type WaitingBulkJob } from '../../store/bulk.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { listWaiting, placeOf } from '../../../jobs/store/job_control.store.js';
+import { listWaiting, lanePositionOf } from '../../../jobs/store/job_control.store.js';
 import { WakeUp } from '../../../jobs/wake_up/wake_up.service.js';
-import { CALL_MS, CONFLICTS, COUNT_MS, SLICE_ROWS } from './bulk_limits.js';
+import { CHANGE_BUDGET_MS, BULK_CONFLICT_RETRY, COUNT_BUDGET_MS, BULK_BATCH_SIZE } from './bulk_limits.js';
 import { AdminAudit } from '../audit.service.js';
-import { laneCursor, readLaneCursor } from '../cursor.js';
+import { encodeLaneCursor, decodeLaneCursor } from '../cursor.js';
 
 /** Jobs per read. Larger than a batch, because the filter is applied in memory and may match few of them. */
 const PAGE_SIZE = 1_000;
 /** The maximum length of `in_flight_ids` in the response. */
 const MAX_IN_FLIGHT_IDS = 100;
 
-export interface BulkCancelWish {
+export interface BulkCancelRequest {
   readonly filter: {
     readonly target?: string | undefined;
     readonly code?: string | undefined;
@@ -45,7 +45,7 @@ export interface BulkCancelWish {
 }
 
 interface BulkContext {
-  readonly request: BulkCancelWish;
+  readonly request: BulkCancelRequest;
   readonly actor: string;
   readonly auditId: mongoose.Types.ObjectId;
 }
@@ -57,13 +57,13 @@ export class JobsBulkCancel {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobsEvents) private readonly events: JobsEvents,
-    @Inject(EndedRows) private readonly finalizer: EndedRows,
-    @Inject(RowChanges) private readonly changes: RowChanges,
+    @Inject(JobFinalizer) private readonly finalizer: JobFinalizer,
+    @Inject(JobChangeCoordinator) private readonly changes: JobChangeCoordinator,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
 
-  async run(request: BulkCancelWish, actor: string): Promise<Api.BulkCancelResult> {
+  async run(request: BulkCancelRequest, actor: string): Promise<Api.BulkCancelResult> {
     const { bulk_limit, count_limit } = this.config.admin;
     const { limit = bulk_limit, dry_run = false, filter } = request;
     if (filter.target === undefined && filter.ids === undefined)
@@ -72,21 +72,21 @@ export class JobsBulkCancel {
       throw adminError(400, 'invalid_input', `limit: expected at most admin.bulk_limit (${bulk_limit}), got ${limit}`);
     const context = { request, actor, auditId: this.audit.newId() };
     const result = { changed: 0, remaining: 0, remaining_at_least: false, in_flight: 0, dry_run };
-    const inFlightJobs: WaitingRow[] = [];
+    const inFlightJobs: WaitingBulkJob[] = [];
     // The time budget starts after the first read, so that a request makes progress even if that read is slow.
     let startedAt: number | undefined;
     const hasElapsed = (ms: number): boolean => this.clock.monotonic() - startedAt! >= ms;
     // Stop cancelling once any job is left for the next request. That request resumes at this job, and would cancel
     // later jobs that this request had already reported as in flight.
     const capacity = (): number =>
-      dry_run || result.remaining > 0 || hasElapsed(CALL_MS) ? 0 : limit - result.changed - result.in_flight;
+      dry_run || result.remaining > 0 || hasElapsed(CHANGE_BUDGET_MS) ? 0 : limit - result.changed - result.in_flight;
     const matches = createMatcher(filter, this.clock.now());
-    let lastProcessed: WaitingRow | undefined; // all jobs up to this one are processed
+    let lastProcessed: WaitingBulkJob | undefined; // all jobs up to this one are processed
     for await (const docs of this.scanWaiting(filter, request.cursor)) {
       startedAt ??= this.clock.monotonic();
       const matching = docs.filter(matches);
-      for (let start = 0; start < matching.length; start += SLICE_ROWS) {
-        const batch = matching.slice(start, start + SLICE_ROWS);
+      for (let start = 0; start < matching.length; start += BULK_BATCH_SIZE) {
+        const batch = matching.slice(start, start + BULK_BATCH_SIZE);
         const selected = batch.slice(0, capacity());
         result.remaining += batch.length - selected.length;
         if (selected.length === 0) continue;
@@ -106,7 +106,7 @@ export class JobsBulkCancel {
         );
       }
       if (result.remaining === 0) lastProcessed = docs.at(-1) ?? lastProcessed;
-      if (result.remaining > count_limit || hasElapsed(CALL_MS + COUNT_MS)) {
+      if (result.remaining > count_limit || hasElapsed(CHANGE_BUDGET_MS + COUNT_BUDGET_MS)) {
         result.remaining = Math.min(result.remaining, count_limit);
         result.remaining_at_least = true;
         break;
@@ -114,7 +114,9 @@ export class JobsBulkCancel {
     }
     const hasMore = result.remaining > 0 || result.remaining_at_least;
     const next_cursor =
-      lastProcessed && !filter.ids ? laneCursor(lastProcessed.lane, placeOf(lastProcessed)) : request.cursor;
+      lastProcessed && !filter.ids
+        ? encodeLaneCursor(lastProcessed.lane, lanePositionOf(lastProcessed))
+        : request.cursor;
     return {
       ...result,
       ...(inFlightJobs.length > 0 && { in_flight_ids: inFlightJobs.map(({ _id }) => _id.toHexString()) }),
@@ -125,11 +127,11 @@ export class JobsBulkCancel {
 
   /** Yields pages of waiting jobs in index order, so deleting the jobs of earlier pages does not disturb the scan. */
   private async *scanWaiting(
-    { target, ids }: BulkCancelWish['filter'],
+    { target, ids }: BulkCancelRequest['filter'],
     cursor: string | undefined,
-  ): AsyncGenerator<readonly WaitingRow[]> {
+  ): AsyncGenerator<readonly WaitingBulkJob[]> {
     if (ids) return yield await this.read([...new Set(ids)].map((id) => new mongoose.Types.ObjectId(id)));
-    const from = readLaneCursor(cursor);
+    const from = decodeLaneCursor(cursor);
     for (const lane of [JobLane.fast, JobLane.long]) {
       if (from?.lane === JobLane.long && lane === JobLane.fast) continue;
       for (let after = from?.lane === lane ? from.after : undefined, hasMore = true; hasMore;) {
@@ -142,12 +144,12 @@ export class JobsBulkCancel {
     }
   }
 
-  private read(ids: readonly mongoose.Types.ObjectId[]): Promise<WaitingRow[]> {
+  private read(ids: readonly mongoose.Types.ObjectId[]): Promise<WaitingBulkJob[]> {
     return findWaiting(this.collections, ids);
   }
 
   /** Returns the ids of the cancelled jobs. Splits the batch in half recursively to omit locked and in-flight jobs. */
-  private async cancelAvailable(context: BulkContext, docs: readonly WaitingRow[]): Promise<string[]> {
+  private async cancelAvailable(context: BulkContext, docs: readonly WaitingBulkJob[]): Promise<string[]> {
     try {
       return await this.cancelBatch(context, docs);
     } catch (error) {
@@ -165,28 +167,34 @@ export class JobsBulkCancel {
    * The order of the steps prevents a race with the fast lane, as when cancelling a single job: lock the jobs by
    * deleting them, notify the partition owners, then check the in-flight markers. If a send has started, roll back.
    */
-  private async cancelBatch({ request, actor, auditId }: BulkContext, docs: readonly WaitingRow[]): Promise<string[]> {
-    if ((await this.changes.beingSent(docs)).size > 0) throw new JobInFlightError();
+  private async cancelBatch(
+    { request, actor, auditId }: BulkContext,
+    docs: readonly WaitingBulkJob[],
+  ): Promise<string[]> {
+    if ((await this.changes.findInflight(docs)).size > 0) throw new JobInFlightError();
     return this.finalizer.inTransaction(async (tx, onEnd) => {
       const hookJobs = await onEnd.read(docs);
       const jobs = await removeWaiting(tx.session, this.collections, docs.map(({ _id }) => _id)); // prettier-ignore
       if (jobs.length === 0) return [];
       await this.changes.announce(tx, jobs);
-      if ((await this.changes.beingSent(jobs)).size > 0) throw new JobInFlightError();
+      if ((await this.changes.findInflight(jobs)).size > 0) throw new JobInFlightError();
       const ids = jobs.map(({ _id }) => _id.toHexString());
-      await onEnd.tell(hookJobs.filter(({ _id }) => ids.includes(_id.toHexString())), CANCELLED); // prettier-ignore
+      await onEnd.callHooks(hookJobs.filter(({ _id }) => ids.includes(_id.toHexString())), CANCELLED); // prettier-ignore
       const change = { actor, action: 'jobs.cancel', subject: JSON.stringify(request.filter), reason: request.reason };
       await this.audit.add(tx, auditId, { ...change, count: jobs.length, jobs });
       tx.afterCommit(() => {
-        for (const job of jobs) this.events.emit({ type: 'cancelled', row: rowRef(job), actor });
+        for (const job of jobs) this.events.emit({ type: 'cancelled', row: toJobRef(job), actor });
         this.wakeUp.committed(jobs);
       });
       return ids;
-    }, CONFLICTS);
+    }, BULK_CONFLICT_RETRY);
   }
 }
 
-function createMatcher({ target, code, key, to }: BulkCancelWish['filter'], now: Date): (job: WaitingRow) => boolean {
+function createMatcher(
+  { target, code, key, to }: BulkCancelRequest['filter'],
+  now: Date,
+): (job: WaitingBulkJob) => boolean {
   const before = to && to <= now ? to : new Date(now.getTime() + 1); // ignore jobs enqueued during this request
   return (job) =>
     (target === undefined || job.target === target) &&

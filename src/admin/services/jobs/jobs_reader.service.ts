@@ -6,26 +6,26 @@ import { adminError } from '../../http/error.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
 import { partitionOf } from '../../../jobs/enqueue/enqueue_row.js';
-import { errorKind } from '../../../jobs/policy/deaths.js';
+import { normalizeErrorText } from '../../../jobs/policy/deaths.js';
 import { redact, redactHeaders, REDACTED } from '../../policy/redact.js';
 import { countJobs, findDetail, listJobs, sortedBy, type JobFilter } from '../../store/job_list.store.js';
 import { LISTED, type ListedJob } from '../../../jobs/store/projections.js';
-import { countWaitingOf, listWaitingOf, type OneKey } from '../../store/blocked_keys.store.js';
-import type { Place } from '../../store/bounded_scan.store.js';
+import { countWaitingByKey, listWaitingByKey, type KeyFilter } from '../../store/blocked_keys.store.js';
+import type { ScanPosition } from '../../store/bounded_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { countWaiting, listWaiting } from '../../../jobs/store/job_control.store.js';
-import { namesOnRows } from '../../../jobs/store/names.store.js';
+import { findWaitingTargetNames } from '../../../jobs/store/names.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import {
-  laneCursor,
-  PLACE_CHARS,
-  placeCursor,
-  readLaneCursor,
-  readPlaceCursor,
-  readRowCursor,
-  rowCursor,
+  encodeLaneCursor,
+  ID_CURSOR_CHARS,
+  encodeScanCursor,
+  decodeLaneCursor,
+  decodeScanCursor,
+  decodeJobCursor,
+  encodeJobCursor,
 } from '../cursor.js';
-import { jobId, noSuchJob } from './jobs_admin.service.js';
+import { parseJobId, noSuchJob } from './jobs_admin.service.js';
 import { WaitReasons } from './wait_reasons.service.js';
 
 /** The maximum offset for numbered pages, because MongoDB scans every skipped job. Deeper pages require a cursor. */
@@ -50,8 +50,8 @@ export class JobsReader {
     if (filter.sort === 'closed_at' && filter.status !== JobStatus.dead) {
       throw invalidInput('sort: closed_at requires status=DEAD');
     }
-    const page = await this.read({ ...filter, error: filter.error && errorKind(filter.error) }, paging);
-    return { ...page, data: await this.reasons.mark(page.data) };
+    const page = await this.read({ ...filter, error: filter.error && normalizeErrorText(filter.error) }, paging);
+    return { ...page, data: await this.reasons.annotate(page.data) };
   }
 
   private async read(
@@ -72,7 +72,7 @@ export class JobsReader {
       return { ...(await this.listByKey({ ...filter, key }, { cursor, skip, limit })), page, limit };
     }
     const by = sortedBy(filter) === 'closed_at' ? 'closed_at' : undefined;
-    const before = readPlaceCursor(cursor, by);
+    const before = decodeScanCursor(cursor, by);
     const scan_limit = this.config.admin.count_limit;
     const [{ docs: jobs, scanned_to }, total] = await Promise.all([
       listJobs(this.collections, filter, { before, skip, limit: limit + 1, scan_limit }),
@@ -85,7 +85,7 @@ export class JobsReader {
       total_at_least: total.at_least,
       page,
       limit,
-      ...(last && { next_cursor: placeCursor(last) }),
+      ...(last && { next_cursor: encodeScanCursor(last) }),
     };
   }
 
@@ -94,7 +94,7 @@ export class JobsReader {
     target: string,
     { cursor, limit }: { cursor?: string | undefined; limit: number },
   ): Promise<Api.List<ListedJob>> {
-    const from = readLaneCursor(cursor);
+    const from = decodeLaneCursor(cursor);
     const scan_limit = this.config.admin.count_limit;
     const lanes = Object.values(JobLane);
     const [page, ...counts] = await Promise.all([
@@ -107,7 +107,7 @@ export class JobsReader {
 
   private async readLanes(
     target: string,
-    { from, limit }: { from: ReturnType<typeof readLaneCursor>; limit: number },
+    { from, limit }: { from: ReturnType<typeof decodeLaneCursor>; limit: number },
   ): Promise<Pick<Api.List<ListedJob>, 'data' | 'next_cursor'>> {
     const data: ListedJob[] = [];
     let next_cursor: string | undefined;
@@ -117,7 +117,7 @@ export class JobsReader {
       const page = { after, limit: limit - data.length, projection: LISTED };
       const { rows: jobs, next } = await listWaiting(this.collections, { target, lane }, page);
       data.push(...jobs);
-      if (next) next_cursor = laneCursor(lane, next);
+      if (next) next_cursor = encodeLaneCursor(lane, next);
     }
     return { data, ...(next_cursor !== undefined && { next_cursor }) };
   }
@@ -130,24 +130,24 @@ export class JobsReader {
     { cursor, skip, limit }: { cursor?: string | undefined; skip: number; limit: number },
   ): Promise<Api.List<ListedJob>> {
     const scan_limit = this.config.admin.count_limit;
-    const before = cursor?.length === PLACE_CHARS ? readPlaceCursor(cursor) : undefined;
-    const after = cursor === undefined || before ? undefined : readRowCursor(cursor);
+    const before = cursor?.length === ID_CURSOR_CHARS ? decodeScanCursor(cursor) : undefined;
+    const after = cursor === undefined || before ? undefined : decodeJobCursor(cursor);
     const { key, code, target } = filter;
     const targets = target === undefined ? await this.candidateTargets() : [target];
-    const keyFilter: OneKey = { key, code, targets, partition: partitionOf(key, this.config.partitions) };
+    const keyFilter: KeyFilter = { key, code, targets, partition: partitionOf(key, this.config.partitions) };
     const [waiting, others] = await Promise.all([
-      countWaitingOf(this.collections, keyFilter, scan_limit),
+      countWaitingByKey(this.collections, keyFilter, scan_limit),
       countJobs(this.collections, filter, scan_limit),
     ]);
-    const first = before ? [] : await listWaitingOf(this.collections, keyFilter, { after, skip, limit: limit + 1 });
+    const first = before ? [] : await listWaitingByKey(this.collections, keyFilter, { after, skip, limit: limit + 1 });
     const page = { before, skip: Math.max(0, skip - waiting.count), limit: limit + 1 - first.length, scan_limit };
     const rest = page.limit > 0 ? await listJobs(this.collections, filter, page) : { docs: [] };
     const data = [...first, ...rest.docs].slice(0, limit);
     const last = first.length + rest.docs.length > limit ? data.at(-1)! : undefined;
     const positionCursor = last
-      ? first.includes(last) && rowCursor(last)
-      : rest.scanned_to && placeCursor(rest.scanned_to);
-    const next_cursor = positionCursor || (last && placeCursor({ _id: last._id }));
+      ? first.includes(last) && encodeJobCursor(last)
+      : rest.scanned_to && encodeScanCursor(rest.scanned_to);
+    const next_cursor = positionCursor || (last && encodeScanCursor({ _id: last._id }));
     return {
       data,
       total: waiting.count + others.count,
@@ -157,28 +157,31 @@ export class JobsReader {
   }
 
   /** Returns the key's waiting fast-lane jobs in run order. */
-  async waitingOf(key: string, limit: number): Promise<ListedJob[]> {
+  async findWaitingByKey(key: string, limit: number): Promise<ListedJob[]> {
     const keyFilter = {
       key,
       targets: await this.candidateTargets(),
       partition: partitionOf(key, this.config.partitions),
     };
-    return listWaitingOf(this.collections, keyFilter, { skip: 0, limit });
+    return listWaitingByKey(this.collections, keyFilter, { skip: 0, limit });
   }
 
   private async candidateTargets(): Promise<string[]> {
     const registered = this.targets.all();
-    const { fast } = await namesOnRows(this.collections, { most: MAX_TARGET_NAMES, likely: registered });
+    const { fast } = await findWaitingTargetNames(this.collections, {
+      maxUnexpected: MAX_TARGET_NAMES,
+      likely: registered,
+    });
     return [...new Set([...fast, ...registered.map(({ name }) => name)])].sort();
   }
 
   /** Returns the job with its redacted payload and headers. Throws 404 `not_found`. */
   async detail(id: string): Promise<Api.JobDetail<Date, Types.ObjectId>> {
-    const job = await findDetail(this.collections, jobId(id));
+    const job = await findDetail(this.collections, parseJobId(id));
     if (!job) throw noSuchJob();
     // If the target is not registered on this pod, its `redact` paths are unknown, so mask everything.
     const registered = this.targets.get(job.target);
-    const [{ wait_reason } = {}] = await this.reasons.mark<ListedJob>([job]);
+    const [{ wait_reason } = {}] = await this.reasons.annotate<ListedJob>([job]);
     const { max_attempts, delivery_mode, timeout_ms } = registered ?? {};
     return {
       ...job,
@@ -190,7 +193,7 @@ export class JobsReader {
   }
 }
 
-const scanPositionOf = ({ _id, closed_at }: ListedJob, by: 'closed_at' | undefined): Place =>
+const scanPositionOf = ({ _id, closed_at }: ListedJob, by: 'closed_at' | undefined): ScanPosition =>
   by && closed_at ? { _id, closed_at } : { _id };
 
 function invalidInput(message: string): Error {

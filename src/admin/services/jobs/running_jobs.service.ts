@@ -5,7 +5,7 @@ import type * as Api from '../../contract/index.js';
 import { JobLane } from '../../../jobs/jobs.types.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { listPartitions, readRunning, unsettledIn } from '../../../jobs/store/engine_state.store.js';
+import { listPartitions, readRunning, findUnsettledByMarker } from '../../../jobs/store/engine_state.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 
 /** The read limit for running long-lane jobs. It is higher than a cluster is expected to run concurrently. */
@@ -44,7 +44,7 @@ export class RunningJobs {
   private async readFastLane(): Promise<Api.RunningJob<Date, Types.ObjectId>[]> {
     const partitions = await listPartitions(this.collections);
     const markers = partitions.flatMap(({ owner, inflight }) => inflight.map((marker) => ({ owner, marker })));
-    const inFlight = await unsettledIn(
+    const inFlight = await findUnsettledByMarker(
       this.collections,
       markers.map(({ marker }) => marker),
     );

@@ -9,7 +9,7 @@ import type * as Api from '../../contract/index.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobStatus } from '../../../jobs/jobs.types.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
-import type { Found } from '../../store/bounded_scan.store.js';
+import type { ScanResult } from '../../store/bounded_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import * as store from '../../store/search.store.js';
 import { JobsReader } from './jobs_reader.service.js';
@@ -18,10 +18,10 @@ import { WaitReasons } from './wait_reasons.service.js';
 /** The maximum number of results from each query of a search. */
 const MAX_RESULTS = 50;
 
-const jobsOf = (found: readonly Found<ListedJob>[]): ListedJob[][] => found.map(({ docs }) => docs);
+const jobsOf = (found: readonly ScanResult<ListedJob>[]): ListedJob[][] => found.map(({ docs }) => docs);
 
 @Injectable()
-export class Search {
+export class JobSearch {
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
@@ -29,13 +29,13 @@ export class Search {
     @Inject(WaitReasons) private readonly reasons: WaitReasons,
   ) {}
 
-  async find(text: string): Promise<Api.Found<Date, Types.ObjectId>> {
+  async find(text: string): Promise<Api.SearchResult<Date, Types.ObjectId>> {
     const [indexed, active] = await Promise.all([this.findByIndex(text), this.scanActive(text)]);
     let found = [...indexed, ...jobsOf(active)];
     if (found.every((jobs) => jobs.length === 0)) found = jobsOf(await this.scanFinished(text));
     const jobs = new Map(found.flat().map((job) => [job._id.toHexString(), job]));
     const newest = [...jobs.values()].sort((a, b) => b.created_at.getTime() - a.created_at.getTime());
-    const withReasons = await this.reasons.mark(newest);
+    const withReasons = await this.reasons.annotate(newest);
     // A scan that stopped at the result limit is reported as `more`, and one that hit the scan limit as `only_newest`.
     const hitScanLimit = active.some((scan) => scan.scanned_to && scan.docs.length < MAX_RESULTS);
     return {
@@ -50,26 +50,26 @@ export class Search {
     const isId = /^[0-9a-f]{24}$/i.test(text);
     const finished = [JobStatus.dead, JobStatus.done].flatMap((status) =>
       (['key', 'trace_id'] as const).map((by) =>
-        store.findEnded(collections, status, { by, value: text, limit: MAX_RESULTS }),
+        store.findFinished(collections, status, { by, value: text, limit: MAX_RESULTS }),
       ),
     );
     return Promise.all([
       isId ? store.findById(collections, new mongoose.Types.ObjectId(text)) : [],
-      store.findGiven(collections, text),
-      this.reader.waitingOf(text, MAX_RESULTS),
+      store.findByExplicitDedupeKey(collections, text),
+      this.reader.findWaitingByKey(text, MAX_RESULTS),
       ...finished,
     ]);
   }
 
   /** Running and waiting jobs need a scan: they have no index by trace id, and long-lane jobs have none by key. */
-  private scanActive(text: string): Promise<Found<ListedJob>[]> {
+  private scanActive(text: string): Promise<ScanResult<ListedJob>[]> {
     return Promise.all([
       this.scan(JobStatus.running, text, ['key', 'dedupe_key', 'trace_id', 'code']),
       this.scan(JobStatus.pending, text, ['key', 'dedupe_key', 'trace_id']),
     ]);
   }
 
-  private scanFinished(text: string): Promise<Found<ListedJob>[]> {
+  private scanFinished(text: string): Promise<ScanResult<ListedJob>[]> {
     return Promise.all([
       this.scan(JobStatus.dead, text, ['code', 'dedupe_key']),
       this.scan(JobStatus.done, text, ['code', 'dedupe_key']),
@@ -77,7 +77,7 @@ export class Search {
   }
 
   private scan(status: JobStatus, text: string, fields: readonly ('key' | 'dedupe_key' | 'trace_id' | 'code')[]) {
-    return store.findAmong(this.collections, status, {
+    return store.scanForText(this.collections, status, {
       fields,
       text,
       scan_limit: this.config.admin.count_limit,

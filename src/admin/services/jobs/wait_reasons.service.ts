@@ -5,23 +5,23 @@ import { WAIT_REASONS } from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
-import { groupIn, placeOf } from '../../../jobs/policy/claim_plan.js';
-import { heldTogether, waitReason, type Surroundings, type Waiting } from '../../policy/wait_reason.js';
+import { concurrencyGroupOf, concurrencySlotName } from '../../../jobs/policy/claim_plan.js';
+import { sharedWaitReason, waitReason, type WaitContext, type RetryState } from '../../policy/wait_reason.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
-import type { KeyOf } from '../../../jobs/store/job_change.store.js';
-import { namesThatWait } from '../../store/counts.store.js';
+import type { OrderingKeyRef } from '../../../jobs/store/job_change.store.js';
+import { findTargetsWithWaitingJobs } from '../../store/counts.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import type { ByLane } from '../../../jobs/store/names.store.js';
 import {
-  countWaitingIn,
-  deadHeadsOf,
-  headsOf,
+  countWaitingByTarget,
+  findDeadHeads,
+  findHeadIds,
   readWaiting,
-  takenPlaces,
+  findOccupiedSlots,
   type WaitingJob,
 } from '../../store/waiting.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
-import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
+import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 
 /** The sample size per request. It is enough to show the main reasons; reading more jobs would slow the pod down. */
 const MAX_SAMPLED_JOBS = 2_000;
@@ -34,7 +34,7 @@ interface TargetLane {
   readonly lane: JobLane;
 }
 
-type LocatedJob = Waiting & TargetLane & { readonly partition: number };
+type LocatedJob = RetryState & TargetLane & { readonly partition: number };
 
 @Injectable()
 export class WaitReasons {
@@ -43,11 +43,11 @@ export class WaitReasons {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
-    @Inject(SceneReader) private readonly snapshots: SceneReader,
+    @Inject(ClusterSnapshotReader) private readonly snapshots: ClusterSnapshotReader,
   ) {}
 
   /** Adds `wait_reason` to each PENDING job. */
-  async mark<T extends ListedJob>(jobs: readonly T[]): Promise<(T & { wait_reason?: Api.WaitReason })[]> {
+  async annotate<T extends ListedJob>(jobs: readonly T[]): Promise<(T & { wait_reason?: Api.WaitReason })[]> {
     const waiting = jobs.filter(({ status }) => status === JobStatus.pending);
     if (waiting.length === 0) return [...jobs];
     const [snapshot, behind, full] = await Promise.all([
@@ -66,7 +66,7 @@ export class WaitReasons {
 
   async count(target?: string): Promise<Api.WaitReasons<Date>> {
     const selected = target === undefined ? undefined : { fast: [target], long: [target] };
-    const found = await this.byTarget(selected ?? namesThatWait(this.collections));
+    const found = await this.countByTarget(selected ?? findTargetsWithWaitingJobs(this.collections));
     const sum = (reason: Api.WaitReason): Api.Count => ({
       count: [...found.values()].reduce((all, counts) => all + counts[reason].count, 0),
       at_least: [...found.values()].some((counts) => counts[reason].at_least),
@@ -77,7 +77,7 @@ export class WaitReasons {
   /**
    * Counts wait reasons in an equal-sized sample of each target. If a target has more jobs, its counts are `at_least`.
    */
-  async byTarget(
+  async countByTarget(
     targets: ByLane | Promise<ByLane>,
     pendingSnapshot = this.snapshots.read(),
   ): Promise<Map<string, Api.WaitReasonCounts>> {
@@ -101,7 +101,7 @@ export class WaitReasons {
       ),
     });
     const [backlogs, jobs] = await Promise.all([
-      countWaitingIn(this.collections, selectTargets(true), countLimit),
+      countWaitingByTarget(this.collections, selectTargets(true), countLimit),
       readWaiting(this.collections, selectTargets(false), readLimit),
     ]);
     for (const { count, ...targetLane } of backlogs)
@@ -124,7 +124,10 @@ export class WaitReasons {
   }
 
   /** `jobs` must be the first jobs of each target in index order, so that they include the first job of each key. */
-  private async reasonsOf(jobs: readonly WaitingJob[], snapshot: Scene): Promise<[WaitingJob, Api.WaitReason][]> {
+  private async reasonsOf(
+    jobs: readonly WaitingJob[],
+    snapshot: ClusterSnapshot,
+  ): Promise<[WaitingJob, Api.WaitReason][]> {
     const fast = jobs.filter(({ lane }) => lane === JobLane.fast);
     const [dead, full] = await Promise.all([this.findKeysBlockedByDead(fast), this.findFullGroups(jobs)]);
     const heads = new Map<string, WaitingJob>();
@@ -145,7 +148,7 @@ export class WaitReasons {
     const keyed = jobs.filter(({ lane, key }) => lane === JobLane.fast && key !== undefined);
     const keys = new Map(keyed.map((job) => [keyIdOf(job), job]));
     const [heads, dead] = await Promise.all([
-      headsOf(this.collections, [...keys.values()]),
+      findHeadIds(this.collections, [...keys.values()]),
       this.findKeysBlockedByDead([...keys.values()]),
     ]);
     const headOf = new Map([...keys.keys()].map((name, index) => [name, heads[index]]));
@@ -160,13 +163,13 @@ export class WaitReasons {
   /**
    * Finds the keys that a dead job blocks. Queries only targets that this pod registered with `after_dead: 'block'`.
    */
-  private async findKeysBlockedByDead(jobs: readonly KeyOf[]): Promise<Set<string>> {
+  private async findKeysBlockedByDead(jobs: readonly OrderingKeyRef[]): Promise<Set<string>> {
     const blocked = jobs.filter(({ target }) => this.targets.get(target)?.after_dead === 'block');
-    return new Set((await deadHeadsOf(this.collections, blocked)).map(keyIdOf));
+    return new Set((await findDeadHeads(this.collections, blocked)).map(keyIdOf));
   }
 
   private groupOf(job: Pick<ListedJob, 'target' | 'code' | 'key'>): string {
-    return groupIn(this.targets.get(job.target), job);
+    return concurrencyGroupOf(this.targets.get(job.target), job);
   }
 
   /** Finds the codes or keys that have reached `max_running`. Considers only targets registered on this pod. */
@@ -180,36 +183,41 @@ export class WaitReasons {
       if (limit !== undefined)
         slots.set(
           group,
-          Array.from({ length: limit }, (_, index) => placeOf(group, index + 1)),
+          Array.from({ length: limit }, (_, index) => concurrencySlotName(group, index + 1)),
         );
     }
-    const taken = new Set(await takenPlaces(this.collections, [...slots.values()].flat()));
+    const taken = new Set(await findOccupiedSlots(this.collections, [...slots.values()].flat()));
     return new Set([...slots].filter(([, all]) => all.every((slot) => taken.has(slot))).map(([group]) => group));
   }
 }
 
-const keyIdOf = ({ target, order_key }: Pick<KeyOf, 'target' | 'order_key'>): string => `${target} ${order_key}`;
+const keyIdOf = ({ target, order_key }: Pick<OrderingKeyRef, 'target' | 'order_key'>): string =>
+  `${target} ${order_key}`;
 
 const comesBefore = (a: WaitingJob, b: WaitingJob): boolean =>
   a.version === b.version ? a._id.toHexString() < b._id.toHexString() : a.version < b.version;
 
-const isKnown = ({ target, lane }: TargetLane, { known }: Scene): boolean =>
+const isKnown = ({ target, lane }: TargetLane, { known }: ClusterSnapshot): boolean =>
   !known || known.get(target)?.has(lane) === true;
 
 /**
  * Returns the wait reason that all jobs of a target and lane share, if there is one. While some partitions have no
  * owner, fast-lane jobs share none, because the reason depends on the partition.
  */
-function targetWaitReason(targetLane: TargetLane, snapshot: Scene): Api.WaitReason | undefined {
+function targetWaitReason(targetLane: TargetLane, snapshot: ClusterSnapshot): Api.WaitReason | undefined {
   const served = isKnown(targetLane, snapshot);
   const dependsOnPartition = served && targetLane.lane === JobLane.fast && snapshot.unowned.size > 0;
-  return dependsOnPartition ? undefined : heldTogether({ served, paused: isPaused(targetLane, snapshot) });
+  return dependsOnPartition ? undefined : sharedWaitReason({ served, paused: isPaused(targetLane, snapshot) });
 }
 
-const isPaused = ({ target }: TargetLane, { pauses }: Scene): boolean =>
+const isPaused = ({ target }: TargetLane, { pauses }: ClusterSnapshot): boolean =>
   pauses.some(({ _id, state }) => _id === target && state === 'paused');
 
-function reasonOf(job: LocatedJob, snapshot: Scene, blockers: Pick<Surroundings, 'behind' | 'full'>): Api.WaitReason {
+function reasonOf(
+  job: LocatedJob,
+  snapshot: ClusterSnapshot,
+  blockers: Pick<WaitContext, 'behind' | 'full'>,
+): Api.WaitReason {
   const served = isKnown(job, snapshot) && (job.lane === JobLane.long || !snapshot.unowned.has(job.partition));
   return waitReason(job, { now: snapshot.now, served, paused: isPaused(job, snapshot), ...blockers });
 }

@@ -7,7 +7,7 @@ import { Observable, type Subscriber } from 'rxjs';
 import type * as Api from '../../contract/index.js';
 import { CLOCK, type Clock, type Timer } from '../../../common/ports/clock.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { readMarks } from '../../store/change_feed.store.js';
+import { readChangeTokens } from '../../store/change_feed.store.js';
 
 const POLL_INTERVAL_MS = 1_000;
 /**
@@ -15,15 +15,15 @@ const POLL_INTERVAL_MS = 1_000;
  */
 const KEEP_ALIVE_MS = 15_000;
 
-export interface PulseEvent {
+export interface ChangeFeedEvent {
   type: 'pulse';
-  data: Api.Pulse<Date>;
+  data: Api.ChangeNotification<Date>;
 }
 
 @Injectable()
-export class Pulse implements OnModuleDestroy {
-  private readonly subscribers = new Set<Subscriber<PulseEvent>>();
-  private last: PulseEvent | undefined;
+export class ChangeFeed implements OnModuleDestroy {
+  private readonly subscribers = new Set<Subscriber<ChangeFeedEvent>>();
+  private last: ChangeFeedEvent | undefined;
   private timer: Timer | undefined;
   private isPolling = false;
 
@@ -33,7 +33,7 @@ export class Pulse implements OnModuleDestroy {
   ) {}
 
   /** Emits the current change tokens, and emits again whenever they change. */
-  watch(): Observable<PulseEvent> {
+  watch(): Observable<ChangeFeedEvent> {
     return new Observable((subscriber) => {
       this.subscribers.add(subscriber);
       if (this.last && this.timer) subscriber.next(this.last);
@@ -47,7 +47,7 @@ export class Pulse implements OnModuleDestroy {
 
   /** While the feed has subscribers, reuses the result of the last poll instead of querying the database. */
   async currentTokens(): Promise<Api.ChangeTokens> {
-    return this.last && this.timer ? this.last.data : readMarks(this.collections);
+    return this.last && this.timer ? this.last.data : readChangeTokens(this.collections);
   }
 
   /** Closes all event streams, because an open response would block the HTTP server's shutdown. */
@@ -66,14 +66,14 @@ export class Pulse implements OnModuleDestroy {
     if (this.isPolling) return;
     this.isPolling = true;
     // Ignore errors: while the database is unavailable, subscribers could not read a change anyway.
-    const tokens = await readMarks(this.collections).catch(() => undefined);
+    const tokens = await readChangeTokens(this.collections).catch(() => undefined);
     this.isPolling = false;
     if (this.subscribers.size === 0) return;
     if (tokens) this.emit({ type: 'pulse', data: { ...tokens, at: this.clock.now() } });
     this.timer = this.clock.after(POLL_INTERVAL_MS, () => void this.poll());
   }
 
-  private emit(event: PulseEvent): void {
+  private emit(event: ChangeFeedEvent): void {
     const { at, ...tokens } = event.data;
     const { at: lastEmittedAt, ...previous } = this.last?.data ?? {};
     const idleMs = lastEmittedAt ? at.getTime() - lastEmittedAt.getTime() : Infinity;

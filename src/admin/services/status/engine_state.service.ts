@@ -7,13 +7,13 @@ import { pageOf } from '../../http/list.dto.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { findAudit, listAudit, type AuditFilter } from '../../../jobs/store/audit.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { setQuiet, unsettledIn } from '../../../jobs/store/engine_state.store.js';
+import { setQuiet, findUnsettledByMarker } from '../../../jobs/store/engine_state.store.js';
 import type { WorkerDoc } from '../../../jobs/store/jobs.schema.js';
 import { AdminAudit } from '../audit.service.js';
-import { placeCursor, readPlaceCursor } from '../cursor.js';
-import { SceneReader } from '../cluster_snapshot.service.js';
+import { encodeScanCursor, decodeScanCursor } from '../cursor.js';
+import { ClusterSnapshotReader } from '../cluster_snapshot.service.js';
 
-export interface QuietWish {
+export interface DrainRequest {
   readonly pod: string;
   readonly quiet: boolean;
   readonly actor: string;
@@ -26,12 +26,12 @@ export class EngineState {
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
-    @Inject(SceneReader) private readonly snapshots: SceneReader,
+    @Inject(ClusterSnapshotReader) private readonly snapshots: ClusterSnapshotReader,
   ) {}
 
   async partitions(snapshot = this.snapshots.read()): Promise<Api.PartitionState<Date>[]> {
     const { partitions, unowned } = await snapshot;
-    const inFlight = await unsettledIn(
+    const inFlight = await findUnsettledByMarker(
       this.collections,
       partitions.flatMap(({ inflight }) => inflight),
     );
@@ -60,7 +60,7 @@ export class EngineState {
    * Starts or stops draining a pod, effective at its next heartbeat. A draining pod releases its partitions, claims no
    * new jobs and finishes the running ones. Throws 404 `not_found`.
    */
-  async quiet({ pod, quiet, actor, reason }: QuietWish): Promise<Api.PodState<Date>> {
+  async setDraining({ pod, quiet, actor, reason }: DrainRequest): Promise<Api.PodState<Date>> {
     await this.collections.inTransaction(async (tx) => {
       const drain = { at: this.clock.now(), actor, ...(reason !== undefined && { reason }) };
       if (!(await setQuiet(tx.session, this.collections, pod, quiet ? drain : undefined))) throw noSuchPod();
@@ -72,21 +72,21 @@ export class EngineState {
   }
 
   /** Lists audit entries, newest first. */
-  async changes({
+  async listAuditEntries({
     cursor,
     limit,
     about,
     ...filter
   }: AuditFilter & { about?: string; cursor?: string; limit: number }): Promise<
-    Api.List<Api.AuditRow<Date, Types.ObjectId>>
+    Api.List<Api.AuditEntry<Date, Types.ObjectId>>
   > {
-    const page = { before: readPlaceCursor(cursor)?._id, limit: limit + 1 };
+    const page = { before: decodeScanCursor(cursor)?._id, limit: limit + 1 };
     const entries =
       about === undefined
         ? await listAudit(this.collections, filter, page)
         : await findAudit(this.collections, about, filter, page);
     const data = entries.slice(0, limit);
-    return pageOf(data, entries.length > limit ? placeCursor({ _id: data.at(-1)!._id }) : undefined);
+    return pageOf(data, entries.length > limit ? encodeScanCursor({ _id: data.at(-1)!._id }) : undefined);
   }
 }
 

@@ -3,7 +3,12 @@ import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
 import { adminError } from '../../http/error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
-import { add, HISTORY_BOUNDS_MS, nothing, type Happened } from '../../../jobs/policy/history.js';
+import {
+  addHistoryCounts,
+  HISTORY_BOUNDS_MS,
+  emptyHistoryCounts,
+  type HistoryCounts,
+} from '../../../jobs/policy/history.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readHistory, readSince } from '../../../jobs/store/history.store.js';
 import type { HistoryStep } from '../../../jobs/store/jobs.schema.js';
@@ -11,7 +16,7 @@ import type { HistoryStep } from '../../../jobs/store/jobs.schema.js';
 const HOUR_MS = 3_600_000;
 const DEFAULT_RANGE_MS = { minute: 6 * HOUR_MS, hour: 14 * 24 * HOUR_MS } as const;
 
-export interface HistoryQuestion {
+export interface HistoryRequest {
   readonly target?: string | undefined;
   readonly step: HistoryStep;
   readonly from?: Date | undefined;
@@ -19,13 +24,13 @@ export interface HistoryQuestion {
 }
 
 @Injectable()
-export class Recent {
+export class HistoryReader {
   constructor(
     @Inject(HOST_COLLECTIONS) private readonly collections: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  async history({ target = '', step, to = this.clock.now(), ...query }: HistoryQuestion): Promise<Api.History<Date>> {
+  async history({ target = '', step, to = this.clock.now(), ...query }: HistoryRequest): Promise<Api.History<Date>> {
     const from = query.from ?? new Date(to.getTime() - DEFAULT_RANGE_MS[step]);
     if (from >= to) throw adminError(400, 'invalid_input', 'from: expected a time before `to`');
     const data = await readHistory(this.collections, { target, step, from, to });
@@ -33,17 +38,17 @@ export class Recent {
   }
 
   /** Returns the totals by target name. Targets without activity are omitted. */
-  async lastHour(): Promise<Map<string, Api.Totals>> {
-    const sums = new Map<string, Happened>();
+  async lastHourByTarget(): Promise<Map<string, Api.Totals>> {
+    const sums = new Map<string, HistoryCounts>();
     for (const { target, happened } of await readSince(this.collections, this.anHourAgo())) {
-      sums.set(target, add(sums.get(target) ?? nothing(), happened));
+      sums.set(target, addHistoryCounts(sums.get(target) ?? emptyHistoryCounts(), happened));
     }
     return new Map([...sums].map(([target, sum]) => [target, totalsOf(sum)]));
   }
 
-  async lastHourInAll(): Promise<Api.Totals> {
+  async lastHourTotals(): Promise<Api.Totals> {
     const { data } = await this.history({ step: 'minute', from: this.anHourAgo() });
-    return totalsOf(data.reduce(add, nothing()));
+    return totalsOf(data.reduce(addHistoryCounts, emptyHistoryCounts()));
   }
 
   private anHourAgo(): Date {
@@ -53,7 +58,7 @@ export class Recent {
 
 export const NO_TOTALS: Api.Totals = { enqueued: 0, succeeded: 0, failed: 0, dead: 0 };
 
-const totalsOf = ({ enqueued, succeeded, failed, dead }: Happened): Api.Totals => ({
+const totalsOf = ({ enqueued, succeeded, failed, dead }: HistoryCounts): Api.Totals => ({
   enqueued,
   succeeded,
   failed: Object.values(failed).reduce((sum, count) => sum + count, 0),

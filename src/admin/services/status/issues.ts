@@ -4,13 +4,13 @@
  */
 import type * as Api from '../../contract/index.js';
 import { MAY_HAVE_ARRIVED } from '../../../jobs/policy/deaths.js';
-import { couldRunSince, leftAlone, type Matter } from '../../../jobs/policy/needs.js';
-import type { EachOnes } from '../jobs/dead_groups.service.js';
+import { couldRunSince, findUnservedPartitions, type Issue } from '../../../jobs/policy/needs.js';
+import type { DeadGroupSample } from '../jobs/dead_groups.service.js';
 
 const HOUR_MS = 3_600_000;
 
 /** The fields of a schedule that issue detection needs. */
-export interface ScheduleFacts {
+export interface ScheduleHealth {
   readonly code: string;
   readonly enabled: boolean;
   readonly orphaned: boolean;
@@ -27,20 +27,20 @@ export interface ScheduleFacts {
 }
 
 /** A target's state with its job counts. */
-export type Glance = Api.TargetStatus<Date> & Api.TargetSummary<Date>;
+export type TargetWithCounts = Api.TargetStatus<Date> & Api.TargetSummary<Date>;
 
-export interface Facts {
+export interface IssueInputs {
   readonly now: Date;
-  readonly targets: readonly Glance[];
-  readonly dead: EachOnes;
+  readonly targets: readonly TargetWithCounts[];
+  readonly dead: DeadGroupSample;
   readonly reasons: ReadonlyMap<string, Api.WaitReasonCounts>;
   readonly partitions: readonly Api.PartitionState<Date>[];
   readonly pods: readonly Api.PodState<Date>[];
-  readonly schedules: readonly ScheduleFacts[];
+  readonly schedules: readonly ScheduleHealth[];
   readonly ownerless: readonly number[];
 }
 
-export function mattersOf(inputs: Facts): Matter[] {
+export function findIssues(inputs: IssueInputs): Issue[] {
   const live = inputs.pods.filter((pod) => pod.live);
   const schedules = inputs.schedules.flatMap(scheduleIssues);
   return [
@@ -54,22 +54,22 @@ export function mattersOf(inputs: Facts): Matter[] {
 }
 
 const elapsedMs = (now: Date, time: Date): number => now.getTime() - time.getTime();
-const lostPodIssue = ({ pod, heartbeat_at }: Api.PodState<Date>): Matter => ({
+const lostPodIssue = ({ pod, heartbeat_at }: Api.PodState<Date>): Issue => ({
   kind: 'pod_lost',
   pod,
   since: heartbeat_at,
 });
 
-function unservedIssues({ now, partitions, ownerless }: Facts, live: readonly Api.PodState<Date>[]): Matter[] {
-  const abandoned = leftAlone(ownerless, { partitions, live, now });
+function unservedIssues({ now, partitions, ownerless }: IssueInputs, live: readonly Api.PodState<Date>[]): Issue[] {
+  const abandoned = findUnservedPartitions(ownerless, { partitions, live, now });
   return abandoned.length === 0 ? [] : [{ kind: 'unserved', partitions: abandoned }];
 }
 
 /** Omits the dead jobs of a schedule that has a `schedule_failed` issue, which already reports the same failure. */
-function deadJobIssues({ groups, cut: truncated }: EachOnes, schedules: readonly Matter[]): Matter[] {
+function deadJobIssues({ groups, truncated }: DeadGroupSample, schedules: readonly Issue[]): Issue[] {
   const targets = new Set(groups.map(({ target }) => target));
   for (const issue of schedules) if (issue.kind === 'schedule_failed') targets.delete(`schedule:${issue.code}`);
-  return [...targets].map((target): Matter => {
+  return [...targets].map((target): Issue => {
     const targetGroups = groups
       .filter((group) => group.target === target)
       .sort((a, b) => b.count.count - a.count.count);
@@ -82,11 +82,11 @@ function deadJobIssues({ groups, cut: truncated }: EachOnes, schedules: readonly
       kind: 'dead_jobs',
       target,
       since: new Date(Math.min(...targetGroups.map(({ first }) => first.getTime()))),
-      count: sum(
+      count: sumCounts(
         targetGroups.map(({ count }) => count),
         more,
       ),
-      may_have_arrived: sum(
+      may_have_arrived: sumCounts(
         maybeDelivered.map(({ count }) => count),
         more && maybeDelivered.length > 0,
       ),
@@ -96,12 +96,12 @@ function deadJobIssues({ groups, cut: truncated }: EachOnes, schedules: readonly
   });
 }
 
-export const sum = (counts: readonly Api.Count[], more = false): Api.Count => ({
+export const sumCounts = (counts: readonly Api.Count[], more = false): Api.Count => ({
   count: counts.reduce((all, { count }) => all + count, 0),
   at_least: more || counts.some(({ at_least }) => at_least),
 });
 
-function scheduleIssues({ code, enabled, orphaned, retry_count = 1, next_run_at, runs }: ScheduleFacts): Matter[] {
+function scheduleIssues({ code, enabled, orphaned, retry_count = 1, next_run_at, runs }: ScheduleHealth): Issue[] {
   if (!enabled) return [];
   if (orphaned) return [{ kind: 'schedule_orphaned', code }];
   // A successful manual run clears an earlier failure. A failed manual run is ignored: the admin already knows of it.
@@ -112,7 +112,7 @@ function scheduleIssues({ code, enabled, orphaned, retry_count = 1, next_run_at,
   return [{ kind: 'schedule_failed', code, slot: slot!, since: started_at ?? slot!, runs: attempts, ...more }];
 }
 
-function targetIssues(target: Glance, hasLivePods: boolean): Matter[] {
+function targetIssues(target: TargetWithCounts, hasLivePods: boolean): Issue[] {
   const { name, known, state, paused_by, reason = '', actor, waiting } = target;
   const { oldest_due_at, resumed_at, next_probe_at } = target;
   if (state === 'paused') {
@@ -132,8 +132,8 @@ function targetIssues(target: Glance, hasLivePods: boolean): Matter[] {
   return [{ kind: 'backlog', target: name, since, oldest_due_at, waiting }];
 }
 
-function waitIssues(reasons: ReadonlyMap<string, Api.WaitReasonCounts>): Matter[] {
-  const retries = sum([...reasons.values()].map(({ retry }) => retry));
+function waitIssues(reasons: ReadonlyMap<string, Api.WaitReasonCounts>): Issue[] {
+  const retries = sumCounts([...reasons.values()].map(({ retry }) => retry));
   const limited = [...reasons].filter(([, counts]) => counts.rate_limited.count > 0);
   return [
     ...(retries.count > 0 ? [{ kind: 'retries', waiting: retries } as const] : []),

@@ -3,16 +3,16 @@ import { Inject, Injectable, Optional } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { sortOut } from '../../../jobs/policy/needs.js';
+import { triageIssues } from '../../../jobs/policy/needs.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readRunning } from '../../../jobs/store/engine_state.store.js';
-import { ownerlessPartitions } from '../../../jobs/store/health.store.js';
-import { countWaitingIn } from '../../store/waiting.store.js';
-import { DeadGroups, type EachOnes } from '../jobs/dead_groups.service.js';
+import { findUnownedWithDueJobs } from '../../../jobs/store/health.store.js';
+import { countWaitingByTarget } from '../../store/waiting.store.js';
+import { DeadGroups, type DeadGroupSample } from '../jobs/dead_groups.service.js';
 import { EngineState } from './engine_state.service.js';
-import { mattersOf, sum, type Glance, type ScheduleFacts } from './issues.js';
-import { Recent } from './history.service.js';
-import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
+import { findIssues, sumCounts, type TargetWithCounts, type ScheduleHealth } from './issues.js';
+import { HistoryReader } from './history.service.js';
+import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 import { TargetStates } from './target_states.service.js';
 import { WaitReasons } from '../jobs/wait_reasons.service.js';
 
@@ -20,8 +20,8 @@ import { WaitReasons } from '../jobs/wait_reasons.service.js';
 const MAX_COUNT = 1_000;
 const MAX_RUNNING = 1_000;
 
-export const SCHEDULE_FACTS = Symbol('sidelane.admin.schedules');
-export type AskSchedules = () => Promise<readonly ScheduleFacts[]>;
+export const SCHEDULE_HEALTH = Symbol('sidelane.admin.schedules');
+export type ReadScheduleHealth = () => Promise<readonly ScheduleHealth[]>;
 
 @Injectable()
 export class OverviewReader {
@@ -33,36 +33,36 @@ export class OverviewReader {
     @Inject(DeadGroups) private readonly groups: DeadGroups,
     @Inject(WaitReasons) private readonly reasons: WaitReasons,
     @Inject(EngineState) private readonly engine: EngineState,
-    @Inject(Recent) private readonly history: Recent,
-    @Inject(SceneReader) private readonly snapshots: SceneReader,
-    @Optional() @Inject(SCHEDULE_FACTS) private readonly schedules?: AskSchedules,
+    @Inject(HistoryReader) private readonly history: HistoryReader,
+    @Inject(ClusterSnapshotReader) private readonly snapshots: ClusterSnapshotReader,
+    @Optional() @Inject(SCHEDULE_HEALTH) private readonly schedules?: ReadScheduleHealth,
   ) {}
 
   async read(): Promise<Api.Overview<Date>> {
     const maxCount = Math.min(MAX_COUNT, this.config.admin.count_limit);
     const pendingSnapshot = this.snapshots.read();
-    const names = pendingSnapshot.then((snapshot) => this.targets.namesThatWait(snapshot));
+    const names = pendingSnapshot.then((snapshot) => this.targets.targetsWithWaitingJobs(snapshot));
     const [snapshot, { fast }, waiting, oldest, dead, reasons, partitions, pods, running, last_hour, schedules] =
       await Promise.all([
         pendingSnapshot,
         names,
-        names.then((targets) => countWaitingIn(this.collections, targets, maxCount + 1)),
+        names.then((targets) => countWaitingByTarget(this.collections, targets, maxCount + 1)),
         names.then((targets) => this.targets.oldestDue(targets, this.clock.now())),
-        this.groups.ofEach(maxCount),
-        this.reasons.byTarget(names, pendingSnapshot),
+        this.groups.samplePerTarget(maxCount),
+        this.reasons.countByTarget(names, pendingSnapshot),
         this.engine.partitions(pendingSnapshot),
         this.engine.pods(pendingSnapshot),
         readRunning(this.collections, MAX_RUNNING),
-        this.history.lastHourInAll(),
+        this.history.lastHourTotals(),
         this.schedules?.() ?? [],
       ]);
     const { now, unowned } = snapshot;
     const targets = this.summarizeTargets(snapshot, { waiting, running, dead, oldest }, maxCount);
-    const ownerless = unowned.size === 0 ? [] : await ownerlessPartitions(this.collections, fast, now);
+    const ownerless = unowned.size === 0 ? [] : await findUnownedWithDueJobs(this.collections, fast, now);
     const inputs = { now, targets, dead, reasons, partitions, pods, schedules, ownerless };
     return {
       at: now,
-      ...sortOut(mattersOf(inputs), now),
+      ...triageIssues(findIssues(inputs), now),
       targets: targets.map(({ name, state, waiting, running, dead, oldest_due_at }) => ({
         name,
         state,
@@ -88,13 +88,13 @@ export class OverviewReader {
     };
   }
 
-  private summarizeTargets(snapshot: Scene, jobs: JobSamples, maxCount: number): Glance[] {
+  private summarizeTargets(snapshot: ClusterSnapshot, jobs: JobSamples, maxCount: number): TargetWithCounts[] {
     const names = [
-      ...this.targets.known(snapshot).map(({ name }) => name),
+      ...this.targets.registeredTargets(snapshot).map(({ name }) => name),
       ...snapshot.pauses.map(({ _id }) => _id),
       ...[...jobs.waiting, ...jobs.running, ...jobs.dead.groups].map(({ target }) => target),
     ];
-    const statusOf = this.targets.inScene(snapshot);
+    const statusOf = this.targets.statusLookup(snapshot);
     return [...new Set(names)].sort().map((name) => ({ ...statusOf(name), ...countsOf(name, jobs, maxCount) }));
   }
 }
@@ -102,7 +102,7 @@ export class OverviewReader {
 interface JobSamples {
   readonly waiting: readonly { readonly target: string; readonly count: number }[];
   readonly running: readonly { readonly target: string }[];
-  readonly dead: EachOnes;
+  readonly dead: DeadGroupSample;
   readonly oldest: ReadonlyMap<string, Date>;
 }
 
@@ -110,11 +110,11 @@ function countsOf(
   name: string,
   { waiting, running, dead, oldest }: JobSamples,
   maxCount: number,
-): Omit<Glance, keyof Api.TargetStatus<Date>> {
+): Omit<TargetWithCounts, keyof Api.TargetStatus<Date>> {
   const forTarget = <T extends { readonly target: string }>(items: readonly T[]): T[] =>
     items.filter(({ target }) => target === name);
   const waitingCount = forTarget(waiting).reduce((all, { count }) => all + count, 0);
-  const deadCount = sum(forTarget(dead.groups).map(({ count }) => count), dead.cut.has(name) || !dead.complete); // prettier-ignore
+  const deadCount = sumCounts(forTarget(dead.groups).map(({ count }) => count), dead.truncated.has(name) || !dead.complete); // prettier-ignore
   return {
     waiting: { count: Math.min(waitingCount, maxCount), at_least: waitingCount > maxCount },
     running: { count: forTarget(running).length, at_least: running.length === MAX_RUNNING },

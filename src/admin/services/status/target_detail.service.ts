@@ -23,8 +23,8 @@ export class TargetDetails {
   ) {}
 
   /** Throws 404 `not_found` for an unknown target. */
-  async of(name: string): Promise<Api.TargetDetail<Date>> {
-    const state = await this.states.one(name);
+  async read(name: string): Promise<Api.TargetDetail<Date>> {
+    const state = await this.states.get(name);
     const since = new Date(this.clock.now().getTime() - this.config.lease.worker_ttl_ms);
     const [live, { reasons }] = await Promise.all([readLivePods(this.collections, since), this.reasons.count(name)]);
     const registered = this.registry.get(name);

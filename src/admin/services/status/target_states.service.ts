@@ -10,27 +10,33 @@ import { AdminAudit } from '../audit.service.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import type { JobStatus } from '../../../jobs/jobs.types.js';
 import { isTargetUsed } from '../../store/job_list.store.js';
-import { countByTarget, countOf, countOneTarget, namesThatWait, type Counted } from '../../store/counts.store.js';
+import {
+  countByTarget,
+  countOf,
+  countOneTarget,
+  findTargetsWithWaitingJobs,
+  type JobCounts,
+} from '../../store/counts.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { oldestDue } from '../../../jobs/store/health.store.js';
 import type { TargetDoc } from '../../../jobs/store/jobs.schema.js';
-import type { ByLane, LikelyTarget, NamesOnRows } from '../../../jobs/store/names.store.js';
+import type { ByLane, LikelyTarget, StoredTargetNames } from '../../../jobs/store/names.store.js';
 import { pauseByAdmin, readTarget, resumeByAdmin } from '../../../jobs/store/target_pause.store.js';
-import { dueAmongOldest } from '../../store/waiting.store.js';
+import { sampleOldestDue } from '../../store/waiting.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
-import { NO_TOTALS, Recent } from './history.service.js';
-import { SceneReader, type Scene } from '../cluster_snapshot.service.js';
+import { NO_TOTALS, HistoryReader } from './history.service.js';
+import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 
 /** How many of the oldest waiting jobs are sampled first. They usually include each target's most overdue job. */
 const OLDEST_SAMPLE_SIZE = 1_000;
 
-export interface PauseWish {
+export interface TargetPauseRequest {
   readonly target: string;
   readonly actor: string;
   readonly reason: string;
 }
 
-export interface ResumeWish extends PauseWish {
+export interface TargetResumeRequest extends TargetPauseRequest {
   /** The start of the pause that the admin saw. A newer pause is not lifted. */
   readonly since?: Date | undefined;
 }
@@ -43,13 +49,13 @@ export class TargetStates {
     @Inject(CLOCK) private readonly clock: Clock,
     @Inject(AdminAudit) private readonly audit: AdminAudit,
     @Inject(JobTargetsRegistry) private readonly registry: JobTargetsRegistry,
-    @Inject(Recent) private readonly history: Recent,
-    @Inject(SceneReader) private readonly snapshots: SceneReader,
+    @Inject(HistoryReader) private readonly history: HistoryReader,
+    @Inject(ClusterSnapshotReader) private readonly snapshots: ClusterSnapshotReader,
   ) {}
 
   async stats(): Promise<Api.Stats<Date>> {
     const snapshot = await this.snapshots.read();
-    const expected = this.known(snapshot);
+    const expected = this.registeredTargets(snapshot);
     const counted = await countByTarget(this.collections, expected, this.maxCount);
     const known = new Set(expected.map(({ name }) => name));
     return {
@@ -65,14 +71,14 @@ export class TargetStates {
 
   async list(): Promise<Api.Target<Date>[]> {
     const snapshot = await this.snapshots.read();
-    const names = await this.namesThatWait(snapshot);
+    const names = await this.targetsWithWaitingJobs(snapshot);
     const expected = this.expectedTargets(snapshot);
     const [counted, oldest, last_hour] = await Promise.all([
       countByTarget(this.collections, expected, this.maxCount, names),
       this.oldestDue(names, snapshot.now),
-      this.history.lastHour(),
+      this.history.lastHourByTarget(),
     ]);
-    const statusOf = this.inScene(snapshot);
+    const statusOf = this.statusLookup(snapshot);
     return allTargetNames(expected, counted).map((name) => ({
       ...statusOf(name),
       ...(oldest.has(name) && { oldest_due_at: oldest.get(name)! }),
@@ -82,42 +88,44 @@ export class TargetStates {
   }
 
   /** Finds the targets that have waiting jobs, even if no pod has registered them. */
-  namesThatWait(snapshot: Scene): Promise<NamesOnRows> {
-    return namesThatWait(this.collections, this.expectedTargets(snapshot));
+  targetsWithWaitingJobs(snapshot: ClusterSnapshot): Promise<StoredTargetNames> {
+    return findTargetsWithWaitingJobs(this.collections, this.expectedTargets(snapshot));
   }
 
   /** Returns the registered targets and all targets that were ever paused. */
-  private expectedTargets(snapshot: Scene): LikelyTarget[] {
+  private expectedTargets(snapshot: ClusterSnapshot): LikelyTarget[] {
     const paused = snapshot.pauses.map(({ _id: name }) => ({ name, lane: undefined }));
-    return [...new Map([...paused, ...this.known(snapshot)].map((target) => [target.name, target])).values()];
+    return [
+      ...new Map([...paused, ...this.registeredTargets(snapshot)].map((target) => [target.name, target])).values(),
+    ];
   }
 
   /** Returns the due time of each target's most overdue job. */
   async oldestDue(targets: ByLane, now: Date): Promise<Map<string, Date>> {
-    const known = await dueAmongOldest(this.collections, now, OLDEST_SAMPLE_SIZE);
+    const known = await sampleOldestDue(this.collections, now, OLDEST_SAMPLE_SIZE);
     return oldestDue(this.collections, targets, { partitions: this.partitions, now, known });
   }
 
-  async one(name: string): Promise<Api.Target<Date>> {
+  async get(name: string): Promise<Api.Target<Date>> {
     await this.requireTarget(name);
     return this.stateOf(name);
   }
 
   /** Stops new jobs from starting; running jobs continue. Throws 404 `not_found` or 409 `invalid_status`. */
-  async pause(request: PauseWish): Promise<Api.Target<Date>> {
+  async pause(request: TargetPauseRequest): Promise<Api.Target<Date>> {
     await this.change('target.pause', request, pauseByAdmin);
     return this.stateOf(request.target);
   }
 
   /** Ends an admin pause or an automatic pause. Throws 404 `not_found` or 409 `invalid_status`. */
-  async resume(request: ResumeWish): Promise<Api.Target<Date>> {
+  async resume(request: TargetResumeRequest): Promise<Api.Target<Date>> {
     await this.change('target.resume', request, resumeByAdmin);
     return this.stateOf(request.target);
   }
 
   private async change(
     action: string,
-    { target, actor, reason, since }: ResumeWish,
+    { target, actor, reason, since }: TargetResumeRequest,
     apply: typeof resumeByAdmin,
   ): Promise<void> {
     await this.requireTarget(target);
@@ -142,11 +150,11 @@ export class TargetStates {
     const snapshot = await this.snapshots.read();
     const [counted, last_hour, oldest] = await Promise.all([
       countOneTarget(this.collections, name, this.maxCount),
-      this.history.lastHour(),
+      this.history.lastHourByTarget(),
       oldestDue(this.collections, { fast: [name], long: [name] }, { partitions: this.partitions, now: snapshot.now }),
     ]);
     return {
-      ...this.inScene(snapshot)(name),
+      ...this.statusLookup(snapshot)(name),
       ...(oldest.has(name) && { oldest_due_at: oldest.get(name)! }),
       counts: countsOf((status) => countOf(counted, status, name)),
       last_hour: last_hour.get(name) ?? NO_TOTALS,
@@ -154,7 +162,7 @@ export class TargetStates {
   }
 
   /** Returns the targets registered on any live pod, so that the result does not depend on which pod responds. */
-  known({ known }: Scene): LikelyTarget[] {
+  registeredTargets({ known }: ClusterSnapshot): LikelyTarget[] {
     // A target appears in both lanes while a deployment moves it from one to the other.
     const live = [...(known ?? [])].map(([name, lanes]) => ({
       name,
@@ -165,8 +173,8 @@ export class TargetStates {
   }
 
   /** Returns a lookup for each target's registration and pause state. Reads no jobs. */
-  inScene(snapshot: Scene): (name: string) => Api.TargetStatus<Date> {
-    const known = new Map(this.known(snapshot).map((target) => [target.name, target]));
+  statusLookup(snapshot: ClusterSnapshot): (name: string) => Api.TargetStatus<Date> {
+    const known = new Map(this.registeredTargets(snapshot).map((target) => [target.name, target]));
     const pauses = new Map(snapshot.pauses.map((pause) => [pause._id, pause]));
     return (name) => {
       const target = known.get(name);
@@ -203,7 +211,7 @@ const conflictMessage = (pause: TargetDoc | undefined): string =>
     : 'the target is not paused';
 
 /** Returns the sorted names of the expected targets and of any other target that has jobs. */
-function allTargetNames(expected: readonly LikelyTarget[], { targets }: Counted): string[] {
+function allTargetNames(expected: readonly LikelyTarget[], { targets }: JobCounts): string[] {
   const used = [...targets.values()].flatMap((byName) => [...byName.keys()]);
   return [...new Set([...expected.map(({ name }) => name), ...used])].sort();
 }

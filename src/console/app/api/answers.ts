@@ -3,14 +3,14 @@
  * most every few seconds, and never in a hidden tab.
  */
 import { use, useEffect } from 'react';
-import { ageOf, databaseTime, machineTime } from '../state/clock.js';
-import { isLive, remembered } from '../state/preferences.js';
+import { ageOf, databaseTime, browserTime } from '../state/clock.js';
+import { isLive, persistedStore } from '../state/preferences.js';
 import { store, useStore, type Store } from '../state/store.js';
-import { answer, ApiError } from './client.js';
-import { onPulse, sinceTold, type Topic } from './pulse.js';
-import { heard, isKnown, isLost, missed, onReturn, onSession } from './session.js';
+import { requestJson, ApiError } from './client.js';
+import { onFeedEvent, msSinceTopicChange, type Topic } from './pulse.js';
+import { markConnected, isSignedIn, isDisconnected, handleQueryError, onReconnect, onSession } from './session.js';
 
-export interface Answer<T> {
+export interface QueryResult<T> {
   data?: T;
   /** When the data was read, in database time. */
   at: number;
@@ -31,7 +31,7 @@ interface Entry {
   after_action?: boolean;
 }
 
-export interface Following {
+export interface RefetchOptions {
   /** Refetch when the change feed reports a change in one of these topics. */
   topics?: readonly Topic[];
   /** Polling interval, which applies even if no change is reported. Default: 30 s. */
@@ -82,33 +82,33 @@ async function fetchEntry(path: string): Promise<void> {
   // Yield first: this may be called during a render, when React forbids updating other components.
   await Promise.resolve();
   const entry = entryOf(path);
-  const requested_at = machineTime();
+  const requested_at = browserTime();
   const after_action = sinceChange() < AFTER_ACTION_MS;
   entry.set({ ...entry.get(), requested_at, loading: true });
   try {
     // Bypass the server's cache after a user action and while disconnected: only a fresh response proves recovery.
-    const max_age_s = isLost() || sinceChange() < MAX_CACHE_AGE_S * 1_000 ? 0 : MAX_CACHE_AGE_S;
-    const { data, age_ms } = await answer(path, { max_age_s });
+    const max_age_s = isDisconnected() || sinceChange() < MAX_CACHE_AGE_S * 1_000 ? 0 : MAX_CACHE_AGE_S;
+    const { data, age_ms } = await requestJson(path, { max_age_s });
     const read = { data, at: requested_at - age_ms };
     const last = entry.get();
     // Each pod has its own cache, so this response may be older than the previous one. Keep the newer data.
     const newest = age_ms > 0 && last.data !== undefined && ageOf(last.at) < ageOf(read.at) ? last : read;
     entry.set({ data: newest.data, at: newest.at, requested_at, loading: false, after_action });
     updateStale();
-    if (age_ms === 0) heard();
+    if (age_ms === 0) markConnected();
   } catch (error) {
     const apiError = error instanceof ApiError ? error : new ApiError(0, 'failed', String(error));
     entry.set({ ...entry.get(), loading: false, error: apiError });
     updateStale();
-    missed(apiError);
+    handleQueryError(apiError);
   }
 }
 
 /** Starts loading a path before any view needs it, without waiting for sign-in. */
-export const readAhead = (path: string): void => void load(path);
+export const prefetch = (path: string): void => void load(path);
 
 /** Returns the cached data, or waits for the response if nothing is cached yet. */
-export async function answerOf<T>(path: string): Promise<T | undefined> {
+export async function getOrFetch<T>(path: string): Promise<T | undefined> {
   if (entryOf(path).get().data === undefined) await load(path);
   return entryOf(path).get().data as T | undefined;
 }
@@ -121,7 +121,7 @@ function refetchVisible(): void {
   for (const path of subscriberCounts.keys())
     if (ageOf(entryOf(path).get().requested_at) > MIN_REFETCH_MS) void load(path);
 }
-onReturn(() => {
+onReconnect(() => {
   for (const entry of entries.values()) {
     const { data, error } = entry.get();
     if (error && data === undefined) entry.set({ ...EMPTY_ENTRY, requested_at: entry.get().requested_at });
@@ -132,7 +132,7 @@ onReturn(() => {
 // While disconnected, the session polls `GET me`. That route does not use the database, so refetch the visible data to
 // find out whether the database is available again.
 onSession(() => {
-  if (isKnown() && isLost()) refetchVisible();
+  if (isSignedIn() && isDisconnected()) refetchVisible();
 });
 
 /** Maximum accepted age of a response from the server's cache. After a user action, bypass the cache for this long. */
@@ -140,17 +140,20 @@ const MAX_CACHE_AGE_S = 15;
 /** For this long after a user action, lists update immediately, even under the mouse pointer. */
 const AFTER_ACTION_MS = 6_000;
 /** Time of the user's last action. Stored in localStorage so that it reaches other tabs and survives a reload. */
-let changedAt = remembered('localStorage', 'changed_at');
-addEventListener('storage', () => (changedAt = remembered('localStorage', 'changed_at')));
+let changedAt = persistedStore('localStorage', 'changed_at');
+addEventListener('storage', () => (changedAt = persistedStore('localStorage', 'changed_at')));
 const sinceChange = (): number => ageOf(Number(changedAt.get()));
 
 /** Refetches all visible data after a user action. A request already in progress is repeated when it finishes. */
-export function refreshChanged(): void {
-  changedAt.set(String(machineTime()));
+export function refetchAfterAction(): void {
+  changedAt.set(String(browserTime()));
   for (const path of subscriberCounts.keys()) void Promise.resolve(inFlight.get(path)).then(() => load(path));
 }
 
-export function useAnswer<T>(path: string | undefined, { topics = [], every_ms = 30_000 }: Following = {}): Answer<T> {
+export function useQuery<T>(
+  path: string | undefined,
+  { topics = [], every_ms = 30_000 }: RefetchOptions = {},
+): QueryResult<T> {
   const source = path === undefined ? EMPTY_STORE : (entries.get(path) ?? entryOf(path));
   const entry = useStore(source);
   const topicList = topics.join();
@@ -162,12 +165,13 @@ export function useAnswer<T>(path: string | undefined, { topics = [], every_ms =
     const refetchIfDue = (): void => {
       const { at, requested_at, error } = source.get();
       const age = ageOf(requested_at);
-      if (document.hidden || !isLive() || !isKnown() || age < MIN_REFETCH_MS) return;
+      if (document.hidden || !isLive() || !isSignedIn() || age < MIN_REFETCH_MS) return;
       // Compare with the age of the data, not of the request: a cached response may predate the last change event.
-      if (sinceTold(topicList.split(',')) < ageOf(error ? requested_at : at) || age >= every_ms) void load(path);
+      if (msSinceTopicChange(topicList.split(',')) < ageOf(error ? requested_at : at) || age >= every_ms)
+        void load(path);
     };
     const timer = setInterval(refetchIfDue, 1_000);
-    const unsubscribe = onPulse(refetchIfDue);
+    const unsubscribe = onFeedEvent(refetchIfDue);
     return () => {
       clearInterval(timer);
       unsubscribe();
@@ -187,9 +191,9 @@ export function useAnswer<T>(path: string | undefined, { topics = [], every_ms =
 const FULFILLED = Object.assign(Promise.resolve(), { status: 'fulfilled', value: undefined });
 
 /** Like `useQuery`, but suspends until the first response. The previous view stays visible in the meantime. */
-export function useNeeded<T>(path: string, following?: Following): Answer<T> {
+export function useSuspenseQuery<T>(path: string, following?: RefetchOptions): QueryResult<T> {
   const { data, error } = entryOf(path).get();
   // Always call `use`: after suspending, React expects to reach this call again before the hooks that follow.
   use(data === undefined && !error ? load(path) : FULFILLED);
-  return useAnswer<T>(path, following);
+  return useQuery<T>(path, following);
 }

@@ -3,13 +3,13 @@
  * called until none remain. The loop ends because the filter has a fixed cutoff time. Individually selected dead jobs
  * use the single-job routes, which do not need the role for bulk actions.
  */
-import { ApiError, change, query, read } from './client.js';
-import type { BulkAnswer, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
+import { ApiError, sendAction, withQuery, getJson } from './client.js';
+import type { BulkResult, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
 import { unselect, type SelectionItem } from '../state/selection.js';
 import { exactly, sumOf } from '../messages/numbers.js';
 import { msOf, SECOND } from '../messages/times.js';
 
-export interface Changed {
+export interface BulkActionResult {
   count: number;
   /** Audit ids of the bulk actions, used to query their outcome. */
   actions: string[];
@@ -41,64 +41,65 @@ export interface BulkOptions {
 }
 
 /** Also true if the server reached its scan limit before it found a remaining job. */
-const mayRemain = ({ remaining, remaining_at_least }: BulkAnswer): boolean => remaining > 0 || remaining_at_least;
+const mayRemain = ({ remaining, remaining_at_least }: BulkResult): boolean => remaining > 0 || remaining_at_least;
 
 /** True if jobs may remain and the last request, which started at `cursor`, made progress. */
-const madeProgress = (response: BulkAnswer, cursor: string | undefined): boolean =>
+const madeProgress = (response: BulkResult, cursor: string | undefined): boolean =>
   mayRemain(response) && (response.changed > 0 || response.next_cursor !== cursor);
 
-export const frozenFilter = ({ filter, seen_at }: SelectionItem): BulkFilter => ({
+export const filterWithCutoff = ({ filter, seen_at }: SelectionItem): BulkFilter => ({
   ...filter,
   to: new Date(seen_at).toISOString(),
 });
 
 /** Fetches the newest jobs of a selected group, or the selected job itself. */
-export async function newestOf(item: SelectionItem, limit: number, status: Status = 'DEAD'): Promise<Job[]> {
-  if (!item.filter) return [await read<Job>(`jobs/${encodeURIComponent(item.id)}`)];
-  const { ids: _, to, ...filter } = frozenFilter(item);
-  return (await read<List<Job>>(query('jobs', { ...filter, status, limit, ...(status === 'DEAD' && { to }) }))).data;
+export async function fetchNewestJobs(item: SelectionItem, limit: number, status: Status = 'DEAD'): Promise<Job[]> {
+  if (!item.filter) return [await getJson<Job>(`jobs/${encodeURIComponent(item.id)}`)];
+  const { ids: _, to, ...filter } = filterWithCutoff(item);
+  return (await getJson<List<Job>>(withQuery('jobs', { ...filter, status, limit, ...(status === 'DEAD' && { to }) })))
+    .data;
 }
 
 /** Builds the bulk filter for waiting jobs: a target with a cutoff time, or a list of ids. */
 function waitingFilter(selection: readonly SelectionItem[]): BulkFilter {
   const group = selection.find(({ filter }) => filter);
-  return group ? frozenFilter(group) : { ids: selection.map(({ id }) => id) };
+  return group ? filterWithCutoff(group) : { ids: selection.map(({ id }) => id) };
 }
 
 /** Counts with a dry run of the cancel request, so that counting and cancelling use the same filter. */
 export async function countWaiting(selection: readonly SelectionItem[]): Promise<Count> {
   const body = { filter: waitingFilter(selection), dry_run: true };
-  const { remaining, remaining_at_least } = await change<BulkAnswer>('POST', 'jobs/bulk/cancel', body);
+  const { remaining, remaining_at_least } = await sendAction<BulkResult>('POST', 'jobs/bulk/cancel', body);
   return { count: remaining, at_least: remaining_at_least };
 }
 
 /** The API accepts at most this many ids per request. */
 const MAX_IDS = 1_000;
 
-export interface Cancelled {
+export interface BulkCancelResult {
   count: number;
   /** Ids of jobs that were in flight and therefore not cancelled. */
-  left: string[];
+  in_flight_ids: string[];
   /** Matching jobs that are still waiting, because the user stopped the action or the scan did not reach them. */
   remaining: Count;
 }
 
-export async function cancelWaiting({ selection, reason, progress }: BulkOptions): Promise<Cancelled> {
+export async function cancelWaiting({ selection, reason, progress }: BulkOptions): Promise<BulkCancelResult> {
   const filter = waitingFilter(selection);
   const left = new Set<string>();
   let count = 0;
   let cursor: string | undefined;
   for (;;) {
     const body = { filter, reason, cursor };
-    const response = await change<BulkAnswer>('POST', 'jobs/bulk/cancel', body).catch((error: unknown) => {
-      throw error instanceof ApiError ? error.after(count) : error;
+    const response = await sendAction<BulkResult>('POST', 'jobs/bulk/cancel', body).catch((error: unknown) => {
+      throw error instanceof ApiError ? error.withChangedCount(count) : error;
     });
     count += response.changed;
     for (const id of response.in_flight_ids ?? []) if (left.size < MAX_IDS) left.add(id);
     if (progress?.(count) === false || !madeProgress(response, cursor))
       return {
         count,
-        left: [...left],
+        in_flight_ids: [...left],
         remaining: { count: response.remaining, at_least: response.remaining_at_least },
       };
     cursor = response.next_cursor;
@@ -106,9 +107,9 @@ export async function cancelWaiting({ selection, reason, progress }: BulkOptions
 }
 
 /** Retries or skips the selected dead jobs. Throws if no job was changed. */
-export async function changeSelected(action: 'retry' | 'skip', options: BulkOptions): Promise<Changed> {
+export async function changeSelected(action: 'retry' | 'skip', options: BulkOptions): Promise<BulkActionResult> {
   const { selection, limit = Infinity, reason, progress } = options;
-  const changed: Changed = { count: 0, actions: [], ids: [], missed: 0, late: exactly(0), slow: exactly(0) };
+  const changed: BulkActionResult = { count: 0, actions: [], ids: [], missed: 0, late: exactly(0), slow: exactly(0) };
   let lastConflict = new ApiError(409, 'invalid_status', 'the selected jobs are no longer dead');
   try {
     for (const item of selection) {
@@ -124,7 +125,7 @@ export async function changeSelected(action: 'retry' | 'skip', options: BulkOpti
     }
   } catch (error) {
     if (!(error instanceof ApiError) || changed.count === 0) throw error;
-    changed.error = error.after(changed.count);
+    changed.error = error.withChangedCount(changed.count);
   }
   if (changed.count === 0) throw lastConflict;
   return changed;
@@ -137,7 +138,7 @@ async function changeOne(
   reason: string | undefined,
 ): Promise<ApiError | undefined> {
   try {
-    await change('POST', `jobs/${encodeURIComponent(id)}/${action}`, { reason, closed_at });
+    await sendAction('POST', `jobs/${encodeURIComponent(id)}/${action}`, { reason, closed_at });
     return undefined;
   } catch (error) {
     if (error instanceof ApiError && [404, 409].includes(error.status)) return error;
@@ -150,10 +151,10 @@ async function changeGroup(
   action: string,
   item: SelectionItem,
   options: BulkOptions,
-  changed: Changed,
+  changed: BulkActionResult,
 ): Promise<ApiError | undefined> {
   const { limit = Infinity, reason, rate_per_s, progress } = options;
-  const filter = frozenFilter(item);
+  const filter = filterWithCutoff(item);
   const before = changed.count;
   let cursor: string | undefined;
   for (;;) {
@@ -166,7 +167,7 @@ async function changeGroup(
       cursor,
       ...(Number.isFinite(left) && { limit: left }),
     };
-    const response = await change<BulkAnswer>('POST', `jobs/bulk/${action}`, body);
+    const response = await sendAction<BulkResult>('POST', `jobs/bulk/${action}`, body);
     changed.count += response.changed;
     if (response.until) changed.next_at = new Date(msOf(response.until) + SECOND).toISOString();
     if (response.action_id) changed.actions.push(response.action_id);

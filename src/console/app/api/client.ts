@@ -17,7 +17,7 @@ export class ApiError extends Error {
     super(message);
   }
 
-  after(done: number): ApiError {
+  withChangedCount(done: number): ApiError {
     return new ApiError(this.status, this.code, this.message, done);
   }
 
@@ -28,12 +28,12 @@ export class ApiError extends Error {
   }
 
   /** True if the API as a whole is unavailable. A 500 affects only one request. */
-  get away(): boolean {
+  get unavailable(): boolean {
     return this.status === 0 || this.status > 501;
   }
 }
 
-export interface Call {
+export interface RequestOptions {
   method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
   body?: object;
   signal?: AbortSignal;
@@ -41,7 +41,7 @@ export interface Call {
   max_age_s?: number;
 }
 
-export async function request(path: string, options: Call = {}): Promise<Response> {
+export async function request(path: string, options: RequestOptions = {}): Promise<Response> {
   const { method = 'GET', body, signal, max_age_s } = options;
   const headers: Record<string, string> = { accept: 'application/json', ...settings.headers };
   const sentToken = token.get();
@@ -85,13 +85,13 @@ async function errorOf(response: Response): Promise<ApiError> {
   return new ApiError(response.status, code, [message].flat().join('; '));
 }
 
-export interface Aged<T> {
+export interface JsonResponse<T> {
   data: T;
   /** Age of the response in the server's cache; 0 if the data was read for this request. */
   age_ms: number;
 }
 
-export async function answer<T>(path: string, options: Call = {}): Promise<Aged<T>> {
+export async function requestJson<T>(path: string, options: RequestOptions = {}): Promise<JsonResponse<T>> {
   const response = await request(path, { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...options });
   try {
     return { data: (await response.json()) as T, age_ms: Number(response.headers.get('sidelane-age-ms')) };
@@ -100,12 +100,12 @@ export async function answer<T>(path: string, options: Call = {}): Promise<Aged<
   }
 }
 
-export const read = async <T>(path: string): Promise<T> => (await answer<T>(path)).data;
-export const change = async <T>(method: 'POST' | 'PUT' | 'DELETE', path: string, body: object): Promise<T> =>
-  (await answer<T>(path, { method, body })).data;
+export const getJson = async <T>(path: string): Promise<T> => (await requestJson<T>(path)).data;
+export const sendAction = async <T>(method: 'POST' | 'PUT' | 'DELETE', path: string, body: object): Promise<T> =>
+  (await requestJson<T>(path, { method, body })).data;
 
 /** Appends the parameters to `path` as a query string, omitting undefined and empty values. */
-export function query(path: string, params: Readonly<Record<string, string | number | undefined>>): string {
+export function withQuery(path: string, params: Readonly<Record<string, string | number | undefined>>): string {
   const given = Object.entries(params).filter(([, value]) => value !== undefined && value !== '');
   const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();
   return text ? `${path}?${text}` : path;

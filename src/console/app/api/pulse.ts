@@ -2,31 +2,31 @@
  * Client for the change feed (server-sent events). Each visible tab keeps one stream open. It uses `fetch` because
  * `EventSource` cannot send a bearer token.
  */
-import { ageOf, machineTime } from '../state/clock.js';
+import { ageOf, browserTime } from '../state/clock.js';
 import { isLive, onLive } from '../state/preferences.js';
 import { request } from './client.js';
-import type { Pulse } from '../../../admin/contract/index.js';
-import { isKnown, isLost, onReturn, onSession } from './session.js';
+import type { ChangeNotification } from '../../../admin/contract/index.js';
+import { isSignedIn, isDisconnected, onReconnect, onSession } from './session.js';
 
 export type Topic = 'jobs' | 'dead' | 'changes';
 const TOPICS: readonly Topic[] = ['jobs', 'dead', 'changes'];
 const RETRY_MS = 5_000;
 
 const listeners = new Set<() => void>();
-export function onPulse(listener: () => void): () => void {
+export function onFeedEvent(listener: () => void): () => void {
   listeners.add(listener);
   return () => listeners.delete(listener);
 }
 
-let last: Partial<Pulse> = {};
+let last: Partial<ChangeNotification> = {};
 const changedAt = new Map<string, number>();
 /** Milliseconds since the last change in any of the topics, including changes from before the current view opened. */
-export const sinceTold = (topics: readonly string[]): number =>
+export const msSinceTopicChange = (topics: readonly string[]): number =>
   Math.min(...topics.map((topic) => ageOf(changedAt.get(topic) ?? 0)));
 
-function handleEvent(event: Pulse): void {
+function handleEvent(event: ChangeNotification): void {
   for (const topic of TOPICS) {
-    if (event[topic] !== undefined && event[topic] !== last[topic]) changedAt.set(topic, machineTime());
+    if (event[topic] !== undefined && event[topic] !== last[topic]) changedAt.set(topic, browserTime());
   }
   last = { ...last, ...event };
   for (const listener of listeners) listener();
@@ -35,7 +35,7 @@ function handleEvent(event: Pulse): void {
 let controller: AbortController | undefined;
 let timer: ReturnType<typeof setTimeout> | undefined;
 
-const shouldStream = (): boolean => !document.hidden && isLive() && isKnown() && !isLost();
+const shouldStream = (): boolean => !document.hidden && isLive() && isSignedIn() && !isDisconnected();
 
 /** Opens or closes the stream to match `shouldStream()`. */
 function syncStream(): void {
@@ -68,7 +68,7 @@ async function listen(signal: AbortSignal): Promise<void> {
     buffer = events.pop()!;
     for (const event of events) {
       const data = /^data: ?(.+)$/m.exec(event)?.[1];
-      if (data && /^event: ?pulse$/m.test(event)) handleEvent(JSON.parse(data) as Pulse);
+      if (data && /^event: ?pulse$/m.test(event)) handleEvent(JSON.parse(data) as ChangeNotification);
     }
   }
 }
@@ -76,4 +76,4 @@ async function listen(signal: AbortSignal): Promise<void> {
 document.addEventListener('visibilitychange', syncStream);
 onLive(syncStream);
 onSession(syncStream);
-onReturn(syncStream);
+onReconnect(syncStream);

@@ -1,8 +1,8 @@
 /** Tracks the signed-in user, the user's role, and whether the API is reachable. */
-import { onClockSet, setClock } from '../state/clock.js';
+import { onClockJump, setClock } from '../state/clock.js';
 import { token } from '../state/preferences.js';
 import { store, useStore } from '../state/store.js';
-import { ApiError, read, SIGN_IN_PAGE } from './client.js';
+import { ApiError, getJson, SIGN_IN_PAGE } from './client.js';
 import { ROLES, type Me, type Role } from '../../../admin/contract/index.js';
 
 export interface Session {
@@ -22,20 +22,20 @@ const session = store<Session>({ state: 'unknown' });
 const connectionError = store<ApiError | undefined>(undefined);
 
 export const useSession = (): Session => useStore(session);
-export const useLost = (): ApiError | undefined => useStore(connectionError);
-export const isLost = (): boolean => connectionError.get() !== undefined;
-export const isKnown = (): boolean => session.get().state === 'signed_in';
+export const useConnectionError = (): ApiError | undefined => useStore(connectionError);
+export const isDisconnected = (): boolean => connectionError.get() !== undefined;
+export const isSignedIn = (): boolean => session.get().state === 'signed_in';
 export const onSession = session.subscribe;
 
 /** True if the user has this role or a higher one. */
-export const useMay = (role: Role): boolean => {
+export const useHasRole = (role: Role): boolean => {
   const { me } = useSession();
   return me !== undefined && ROLES.indexOf(me.role) >= ROLES.indexOf(role);
 };
 
 let timer: ReturnType<typeof setTimeout> | undefined;
 function scheduleReconnect(ms = RETRY_MS): void {
-  timer ??= setTimeout(askAgain, ms);
+  timer ??= setTimeout(reconnect, ms);
 }
 function stopTimer(): void {
   clearTimeout(timer);
@@ -44,26 +44,26 @@ function stopTimer(): void {
 
 const reconnectListeners = new Set<() => void>();
 /** Calls the listener after a reconnect or sign-in, when the visible data may be out of date. */
-export const onReturn = (listener: () => void): void => void reconnectListeners.add(listener);
+export const onReconnect = (listener: () => void): void => void reconnectListeners.add(listener);
 
 /** Clears the connection error. Call it only for responses that needed the database, so not for `me` or `events`. */
-export function heard(): void {
-  if (!isLost() || !isKnown()) return; // keep polling until `GET me` succeeds
+export function markConnected(): void {
+  if (!isDisconnected() || !isSignedIn()) return; // keep polling until `GET me` succeeds
   stopTimer();
   connectionError.set(undefined);
   for (const listener of reconnectListeners) listener();
 }
 
 /** Updates the session and connection state after a failed query. */
-export function missed(error: unknown): void {
+export function handleQueryError(error: unknown): void {
   if (!(error instanceof ApiError)) return;
   if (error.status === 401) {
     const message = token.get() === '' ? '' : error.message;
     session.set({ state: 'signed_out', message, page: error.code === SIGN_IN_PAGE });
     connectionError.set(undefined);
-  } else if (error.status === 403 && isKnown())
+  } else if (error.status === 403 && isSignedIn())
     void signIn(); // check whether all access was revoked
-  else if (error.away) markDisconnected(error);
+  else if (error.unavailable) markDisconnected(error);
 }
 
 function markDisconnected(error: ApiError): void {
@@ -71,24 +71,24 @@ function markDisconnected(error: ApiError): void {
   scheduleReconnect();
 }
 
-export function askAgain(): void {
+export function reconnect(): void {
   stopTimer();
   if (document.hidden) scheduleReconnect();
   else void signIn();
 }
 
-onClockSet(askAgain); // `GET me` returns the database time
+onClockJump(reconnect); // `GET me` returns the database time
 
 export async function signIn(): Promise<void> {
   stopTimer();
   try {
-    const me = await read<Me>('me');
+    const me = await getJson<Me>('me');
     setClock(me.at);
-    if (!isKnown()) for (const listener of reconnectListeners) listener(); // repeat the queries that were rejected
+    if (!isSignedIn()) for (const listener of reconnectListeners) listener(); // repeat the queries that were rejected
     session.set({ state: 'signed_in', me });
-    if (isLost()) scheduleReconnect();
+    if (isDisconnected()) scheduleReconnect();
   } catch (error) {
-    if (!(error instanceof ApiError) || error.status === 401) return missed(error);
+    if (!(error instanceof ApiError) || error.status === 401) return handleQueryError(error);
     if (error.status !== 403) return markDisconnected(error); // retry: the views cannot load without a session
     session.set({ state: 'forbidden', message: error.message });
     connectionError.set(undefined);
@@ -107,7 +107,7 @@ export function signInWithToken(text: string): void {
   void signIn();
 }
 
-export function forgetToken(): void {
+export function clearToken(): void {
   token.set('');
   session.set({ state: 'unknown' });
   void signIn();

@@ -1,16 +1,16 @@
 /** The Retry and Skip buttons for dead jobs. */
 import type { ReactNode } from 'react';
-import { ask } from '../state/question.js';
+import { openDialog } from '../state/question.js';
 import type { SelectionItem } from '../state/selection.js';
-import { Change } from './small.js';
+import { ActionButton } from './small.js';
 
-export const Decide = ({ selection }: { selection: readonly SelectionItem[] }): ReactNode => (
+export const DeadJobActions = ({ selection }: { selection: readonly SelectionItem[] }): ReactNode => (
   <>
-    <Change variant="main" data-key="r" onClick={() => ask({ kind: 'retry', selection })}>
+    <ActionButton variant="main" data-key="r" onClick={() => openDialog({ kind: 'retry', selection })}>
       Retry…
-    </Change>
-    <Change minRole="admin" onClick={() => ask({ kind: 'skip', selection })}>
+    </ActionButton>
+    <ActionButton minRole="admin" onClick={() => openDialog({ kind: 'skip', selection })}>
       Skip…
-    </Change>
+    </ActionButton>
   </>
 );

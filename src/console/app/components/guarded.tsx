@@ -1,6 +1,6 @@
 /** Error boundary: if a view throws while rendering, the rest of the page keeps working. */
 import { Component, type ReactNode } from 'react';
-import { Nothing } from './small.js';
+import { EmptyState } from './small.js';
 
 interface ErrorBoundaryState {
   error?: Error;
@@ -12,7 +12,7 @@ interface ErrorBoundaryProps {
   children: ReactNode;
 }
 
-export class Guarded extends Component<ErrorBoundaryProps, ErrorBoundaryState> {
+export class ErrorBoundary extends Component<ErrorBoundaryProps, ErrorBoundaryState> {
   override state: ErrorBoundaryState = {};
 
   static getDerivedStateFromError(error: Error): ErrorBoundaryState {
@@ -27,12 +27,12 @@ export class Guarded extends Component<ErrorBoundaryProps, ErrorBoundaryState> {
     const { error } = this.state;
     if (!error) return this.props.children;
     return (
-      <Nothing title="This view failed to render.">
+      <EmptyState title="This view failed to render.">
         <p>
           This is a console error and does not affect your jobs: <span className="error">{error.message}</span>.{' '}
           <a href="#/">Overview</a>
         </p>
-      </Nothing>
+      </EmptyState>
     );
   }
 }

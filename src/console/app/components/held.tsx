@@ -3,12 +3,12 @@
  * extra pages, added and removed rows appear only after the user clicks a notice. Other changes appear immediately.
  */
 import { useRef, useState, type ReactNode, type RefObject } from 'react';
-import type { Answer } from '../api/answers.js';
+import type { QueryResult } from '../api/answers.js';
 import type { Count } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { newText } from '../messages/jobs.js';
+import { pendingUpdateText } from '../messages/jobs.js';
 
-export interface Held<T> extends Answer<T> {
+export interface StableList<T> extends QueryResult<T> {
   region: RefObject<HTMLDivElement | null>;
   /** The "N more since …" notice that applies the deferred update. Undefined if no update is pending. */
   notice?: ReactNode;
@@ -16,10 +16,10 @@ export interface Held<T> extends Answer<T> {
 
 interface Shown<T> {
   path: string;
-  result: Answer<T>;
+  result: QueryResult<T>;
 }
 
-export interface HeldOptions<T> {
+export interface StableListOptions<T> {
   path: string;
   rows(data: T): readonly string[];
   total(data: T): Count;
@@ -30,7 +30,10 @@ export interface HeldOptions<T> {
 const isInUse = (list: Element | null): boolean =>
   list !== null && (list.matches(':hover, :focus-within') || list.querySelector('.next-page') !== null);
 
-export function useHeld<T>(result: Answer<T>, { path, rows, total, frozen = false }: HeldOptions<T>): Held<T> {
+export function useStableList<T>(
+  result: QueryResult<T>,
+  { path, rows, total, frozen = false }: StableListOptions<T>,
+): StableList<T> {
   const region = useRef<HTMLDivElement>(null);
   const times = useTimes();
   const [, rerender] = useState(0);
@@ -49,7 +52,7 @@ export function useHeld<T>(result: Answer<T>, { path, rows, total, frozen = fals
   const notice = isDeferred && (
     <p className="pending-update" role="status">
       <button type="button" className="quiet" onClick={applyUpdate}>
-        {newText(total(old), total(fresh), times.clock(at, true))}
+        {pendingUpdateText(total(old), total(fresh), times.clock(at, true))}
       </button>
     </p>
   );

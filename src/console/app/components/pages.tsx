@@ -3,10 +3,10 @@
  * defers updates to the first page while they are open.
  */
 import type { ReactNode } from 'react';
-import { useAnswer } from '../api/answers.js';
-import { query } from '../api/client.js';
+import { useQuery } from '../api/answers.js';
+import { withQuery } from '../api/client.js';
 import type { List } from '../../../admin/contract/index.js';
-import { useKept } from '../state/kept.js';
+import { useExpandedState } from '../state/kept.js';
 
 interface ShowMoreProps<T> {
   /** API path of the list, without the cursor parameter. */
@@ -17,8 +17,8 @@ interface ShowMoreProps<T> {
 }
 
 /** A button that loads the next page and is then replaced by it. */
-export function More<T>({ path, cursor, text = 'Show more', children }: ShowMoreProps<T>): ReactNode {
-  const [open, setOpen] = useKept(`${path} ${cursor}`, () => false);
+export function ShowMore<T>({ path, cursor, text = 'Show more', children }: ShowMoreProps<T>): ReactNode {
+  const [open, setOpen] = useExpandedState(`${path} ${cursor}`, () => false);
   if (cursor === undefined) return null;
   if (open) return <Page path={path} cursor={cursor} text={text} children={children} />;
   return (
@@ -29,15 +29,15 @@ export function More<T>({ path, cursor, text = 'Show more', children }: ShowMore
 }
 
 function Page<T>({ path, cursor, text, children }: ShowMoreProps<T> & { cursor: string }): ReactNode {
-  const pagePath = `${path}${path.includes('?') ? '&' : '?'}${query('', { cursor }).slice(1)}`;
+  const pagePath = `${path}${path.includes('?') ? '&' : '?'}${withQuery('', { cursor }).slice(1)}`;
   // Later pages are not polled, so their rows do not move while the user reads them.
-  const { data, error } = useAnswer<List<T>>(pagePath, { every_ms: Infinity });
+  const { data, error } = useQuery<List<T>>(pagePath, { every_ms: Infinity });
   return (
     <div className="next-page">
       {data ? (
         <>
           {children(data.data)}
-          <More path={path} cursor={data.next_cursor} text={text} children={children} />
+          <ShowMore path={path} cursor={data.next_cursor} text={text} children={children} />
         </>
       ) : (
         <p className="muted">{error ? `Failed to load: ${error.message}` : 'Loading…'}</p>

@@ -1,13 +1,19 @@
 /** Shows the number of waiting jobs for each wait reason. */
 import type { ReactNode } from 'react';
 import type { WaitReasonCounts } from '../../../admin/contract/index.js';
-import { reasonWords } from '../messages/jobs.js';
+import { waitReasonLabels } from '../messages/jobs.js';
 import { countText } from '../messages/numbers.js';
 import { Icon } from './icon.js';
 
-export const Reasons = ({ reasons, target }: { reasons: Partial<WaitReasonCounts>; target?: string }): ReactNode => (
+export const WaitReasonTotals = ({
+  reasons,
+  target,
+}: {
+  reasons: Partial<WaitReasonCounts>;
+  target?: string;
+}): ReactNode => (
   <ul className="reasons">
-    {reasonWords(reasons, target).map(({ reason, icon, count, text }) => (
+    {waitReasonLabels(reasons, target).map(({ reason, icon, count, text }) => (
       <li key={reason}>
         <Icon name={icon} />
         <b>{countText(count)}</b> {text}

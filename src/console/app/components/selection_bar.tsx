@@ -1,11 +1,11 @@
 /** Bar that shows the number of selected jobs and the actions available for them. */
 import type { ReactNode } from 'react';
 import type { Status } from '../../../admin/contract/index.js';
-import { ask } from '../state/question.js';
-import { selectNothing, totalOf, useSelection } from '../state/selection.js';
+import { openDialog } from '../state/question.js';
+import { clearSelection, totalOf, useSelection } from '../state/selection.js';
 import { countText } from '../messages/numbers.js';
-import { Decide } from './decide.js';
-import { Change } from './small.js';
+import { DeadJobActions } from './decide.js';
+import { ActionButton } from './small.js';
 
 export function SelectionBar({ status }: { status: Status }): ReactNode {
   const selection = useSelection();
@@ -19,13 +19,13 @@ export function SelectionBar({ status }: { status: Status }): ReactNode {
         {selection.length === 1 && only!.filter && <span>{`all ${isWaiting ? '' : 'with '}${only!.name}`}</span>}
       </p>
       {isWaiting ? (
-        <Change minRole="admin" variant="main" onClick={() => ask({ kind: 'cancel_waiting', selection })}>
+        <ActionButton minRole="admin" variant="main" onClick={() => openDialog({ kind: 'cancel_waiting', selection })}>
           Cancel…
-        </Change>
+        </ActionButton>
       ) : (
-        <Decide selection={selection} />
+        <DeadJobActions selection={selection} />
       )}
-      <button type="button" className="quiet" onClick={selectNothing}>
+      <button type="button" className="quiet" onClick={clearSelection}>
         Clear <kbd>esc</kbd>
       </button>
     </div>

@@ -1,6 +1,6 @@
 /** Small components shared by all views. */
 import { useEffect, useState, type ButtonHTMLAttributes, type ReactNode } from 'react';
-import { useLost, useMay } from '../api/session.js';
+import { useConnectionError, useHasRole } from '../api/session.js';
 import type { Role } from '../../../admin/contract/index.js';
 import { settings } from '../settings.js';
 import { useTimes } from '../state/times.js';
@@ -8,7 +8,7 @@ import { msOf } from '../messages/times.js';
 import { Icon, type IconName } from './icon.js';
 
 /** Shows an absolute time and, unless `short` is set, the relative time. */
-export function When({ at, short }: { at: string; short?: boolean }): ReactNode {
+export function Timestamp({ at, short }: { at: string; short?: boolean }): ReactNode {
   const times = useTimes();
   return (
     <time dateTime={at} title={new Date(msOf(at)).toISOString()}>
@@ -24,9 +24,9 @@ interface ActionButtonProps extends ButtonHTMLAttributes<HTMLButtonElement> {
 }
 
 /** Button for an admin action. Disabled while the API is unreachable. */
-export function Change({ minRole = 'operate', variant = '', children, ...rest }: ActionButtonProps): ReactNode {
-  const allowed = useMay(minRole);
-  const disconnected = useLost() !== undefined;
+export function ActionButton({ minRole = 'operate', variant = '', children, ...rest }: ActionButtonProps): ReactNode {
+  const allowed = useHasRole(minRole);
+  const disconnected = useConnectionError() !== undefined;
   if (!allowed) return null;
   return (
     <button type="button" className={`button ${variant}`} disabled={disconnected} {...rest}>
@@ -60,7 +60,7 @@ export function CopyButton({
   );
 }
 
-export function Nothing({ title, children }: { title: string; children?: ReactNode }): ReactNode {
+export function EmptyState({ title, children }: { title: string; children?: ReactNode }): ReactNode {
   useTitle(title);
   return (
     <div className="empty-state">
@@ -84,11 +84,11 @@ export function Loading(): ReactNode {
 }
 
 /** Replaces a view whose data has not loaded. During an outage, the banner above it shows the cause. */
-export function Failed({ error }: { error?: Error }): ReactNode {
-  const disconnected = useLost() !== undefined;
+export function LoadingOrError({ error }: { error?: Error }): ReactNode {
+  const disconnected = useConnectionError() !== undefined;
   if (!error) return <Loading />;
   return (
-    <Nothing title="Failed to load.">
+    <EmptyState title="Failed to load.">
       <p>
         {disconnected ? (
           'This view loads automatically when the connection is restored.'
@@ -98,7 +98,7 @@ export function Failed({ error }: { error?: Error }): ReactNode {
           </>
         )}
       </p>
-    </Nothing>
+    </EmptyState>
   );
 }
 

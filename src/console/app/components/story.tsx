@@ -3,17 +3,17 @@ import type { ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
 import { jobLink } from '../state/links.js';
-import { troubleFirst } from '../messages/find.js';
+import { sortBySeverity } from '../messages/find.js';
 import { stateText } from '../messages/job.js';
 import { Icon } from './icon.js';
 
 const ICONS = { DONE: 'success', DEAD: 'dead', RUNNING: 'running', PENDING: 'late' } as const;
 
-export function Story({ jobs, currentId }: { jobs: readonly Job[]; currentId?: string }): ReactNode {
+export function KeyHistory({ jobs, currentId }: { jobs: readonly Job[]; currentId?: string }): ReactNode {
   const times = useTimes();
   return (
     <ul className="key-history">
-      {troubleFirst(jobs).map((job) => (
+      {sortBySeverity(jobs).map((job) => (
         <li
           key={job._id}
           className={[job.status.toLowerCase(), job._id === currentId && 'current'].filter(Boolean).join(' ')}

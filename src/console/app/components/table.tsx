@@ -1,7 +1,7 @@
 /** A table laid out with CSS grid. On narrow screens each row wraps to two or three lines. */
 import type { MouseEvent, ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
-import { go } from '../state/address.js';
+import { navigate } from '../state/address.js';
 import { jobLink } from '../state/links.js';
 
 export function Table({ name, heads, children }: { name: string; heads: ReactNode[]; children: ReactNode }): ReactNode {
@@ -25,7 +25,7 @@ export function Table({ name, heads, children }: { name: string; heads: ReactNod
 export function Row({ cells, href, kind }: { cells: ReactNode[]; href?: string; kind?: string }): ReactNode {
   const open = ({ target }: MouseEvent): void => {
     const control = (target as Element).closest('a, button, input, label');
-    if (href && !control && !getSelection()?.toString()) go(href);
+    if (href && !control && !getSelection()?.toString()) navigate(href);
   };
   return (
     <tr role="row" className={[kind, href && 'link'].filter(Boolean).join(' ') || undefined} onClick={open}>

@@ -1,21 +1,21 @@
 /** Shows the progress and result of the user's last action until the user closes the bar. */
 import type { ReactNode } from 'react';
-import { ask } from '../state/question.js';
+import { openDialog } from '../state/question.js';
 import { totalOf } from '../state/selection.js';
-import { stopWatching, useWatched, type Said, type Watched } from '../state/watch.js';
+import { stopTracking, useTrackedAction, type Notice, type TrackedAction } from '../state/watch.js';
 import { countText } from '../messages/numbers.js';
-import { cancelledWords } from '../messages/cancel.js';
-import { jobsOf, watchWords } from '../messages/retry.js';
+import { cancelResultMessage } from '../messages/cancel.js';
+import { totalJobs, retryProgressMessage } from '../messages/retry.js';
 import { Icon } from './icon.js';
 
-export function WatchBar(): ReactNode {
-  const tracked = useWatched();
+export function ActionProgressBar(): ReactNode {
+  const tracked = useTrackedAction();
   return (
     <div className="action-progress" role="status">
       {tracked && (
         <div>
           {'change' in tracked ? <Progress {...tracked} /> : <Message {...tracked} />}
-          <button type="button" className="quiet" aria-label="Close" onClick={stopWatching}>
+          <button type="button" className="quiet" aria-label="Close" onClick={stopTracking}>
             <Icon name="close" />
           </button>
         </div>
@@ -24,25 +24,25 @@ export function WatchBar(): ReactNode {
   );
 }
 
-const Message = ({ title, text }: Said): ReactNode => (
+const Message = ({ title, text }: Notice): ReactNode => (
   <p>
     <b>{title}</b> <span>{text}</span>
   </p>
 );
 
-function Progress({ change, count, outcome, rest = [], left, remaining }: Watched): ReactNode {
+function Progress({ change, count, outcome, rest = [], left, remaining }: TrackedAction): ReactNode {
   const retried = change === 'retry';
-  const message = retried ? watchWords(outcome, count, left) : cancelledWords(outcome, count, remaining);
+  const message = retried ? retryProgressMessage(outcome, count, left) : cancelResultMessage(outcome, count, remaining);
   const { finished, success } = message;
   const openDialogForRest = (): void =>
-    ask(retried ? { kind: 'retry', selection: rest, rest: true } : { kind: 'cancel_waiting', selection: rest });
+    openDialog(retried ? { kind: 'retry', selection: rest, rest: true } : { kind: 'cancel_waiting', selection: rest });
   return (
     <>
       <Message {...message} />
       {retried && !finished && (
         <progress
-          max={jobsOf(outcome)}
-          value={jobsOf(outcome) - outcome.waiting - outcome.running}
+          max={totalJobs(outcome)}
+          value={totalJobs(outcome) - outcome.waiting - outcome.running}
           aria-label="Finished jobs"
         />
       )}

@@ -1,33 +1,33 @@
 /** Dialog for cancelling waiting jobs. It counts them again, because some may have run since the list was loaded. */
 import type { ReactNode } from 'react';
-import { useAnswer } from '../api/answers.js';
+import { useQuery } from '../api/answers.js';
 import type { Target } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { selectNothing, totalOf, type SelectionItem } from '../state/selection.js';
-import { watchCancelled } from '../state/watch.js';
+import { clearSelection, totalOf, type SelectionItem } from '../state/selection.js';
+import { trackCancel } from '../state/watch.js';
 import { cancelChecks } from '../messages/cancel.js';
 import { selectedText } from '../messages/jobs.js';
-import { countText, numberOf, plural, verb } from '../messages/numbers.js';
+import { countText, numberOf, plural, singularOrPlural } from '../messages/numbers.js';
 import { cancelWaiting, countWaiting } from '../api/bulk.js';
 import { Checks } from './checks.js';
-import { Confirm, type Say } from './confirm.js';
-import { useOnce } from './once.js';
-import { Save, useTypedNumber } from './remove.js';
+import { Confirm, type ReportProgress } from './confirm.js';
+import { useFetchOnce } from './once.js';
+import { DownloadJobs, useCountConfirmation } from './remove.js';
 
 export function CancelWaiting({ selection }: { selection: readonly SelectionItem[] }): ReactNode {
   const times = useTimes();
-  const { data: counted, error } = useOnce(selection, () => countWaiting(selection));
+  const { data: counted, error } = useFetchOnce(selection, () => countWaiting(selection));
   const [{ target: name }] = selection as [SelectionItem];
   const hasOneTarget = selection.every((item) => item.target === name);
-  const { data: target } = useAnswer<Target>(hasOneTarget ? `targets/${encodeURIComponent(name)}` : undefined);
+  const { data: target } = useQuery<Target>(hasOneTarget ? `targets/${encodeURIComponent(name)}` : undefined);
   const total = counted ?? totalOf(selection);
-  const [confirmed, countField] = useTypedNumber(total);
+  const [confirmed, countField] = useCountConfirmation(total);
   const jobs = plural(total, 'job');
-  const onConfirm = async (reason: string | undefined, reportProgress: Say): Promise<void> => {
+  const onConfirm = async (reason: string | undefined, reportProgress: ReportProgress): Promise<void> => {
     const progress = (count: number): boolean => reportProgress(`Cancelled ${countText(count)}…`);
     const cancelled = await cancelWaiting({ selection, reason, progress });
-    selectNothing();
-    watchCancelled(cancelled, name);
+    clearSelection();
+    trackCancel(cancelled, name);
   };
   return (
     <Confirm
@@ -35,12 +35,12 @@ export function CancelWaiting({ selection }: { selection: readonly SelectionItem
       ready={counted !== undefined && confirmed && numberOf(total) > 0}
       title={`Cancel ${jobs}?`}
       confirmLabel={`Cancel ${jobs}`}
-      dismissLabel={verb(total, 'Keep job', 'Keep jobs')}
+      dismissLabel={singularOrPlural(total, 'Keep job', 'Keep jobs')}
       onConfirm={onConfirm}
     >
       <p>{selectedText(selection, times, 'waiting')}</p>
       <Checks checks={cancelChecks(error ?? counted, target)} />
-      <Save selection={selection} of={total} status="PENDING" />
+      <DownloadJobs selection={selection} of={total} status="PENDING" />
       {countField}
     </Confirm>
   );

@@ -1,17 +1,17 @@
 /** Confirmation dialogs for actions on a single job, target, schedule or pod. */
 import { useState, type ReactNode } from 'react';
-import { useAnswer } from '../api/answers.js';
-import { change, read } from '../api/client.js';
+import { useQuery } from '../api/answers.js';
+import { sendAction, getJson } from '../api/client.js';
 import type { Job, Overview, Schedule, TargetDetail } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { tell } from '../state/watch.js';
+import { showNotice } from '../state/watch.js';
 import { cronText } from '../messages/cron.js';
-import { whyItWaits } from '../messages/jobs.js';
-import { capital } from '../messages/numbers.js';
+import { explainWait } from '../messages/jobs.js';
+import { capitalize } from '../messages/numbers.js';
 import { podName } from '../messages/pods.js';
-import { resumeText, whyPaused } from '../messages/targets.js';
+import { resumeText, pauseReasonText } from '../messages/targets.js';
 import { Confirm } from './confirm.js';
-import { useOnce } from './once.js';
+import { useFetchOnce } from './once.js';
 
 const path = (...parts: string[]): string => parts.map(encodeURIComponent).join('/');
 type JobRef = Pick<Job, '_id' | 'key' | 'target'>;
@@ -24,7 +24,7 @@ export function Cancel({ job }: { job: JobRef }): ReactNode {
       confirmLabel="Cancel job"
       dismissLabel="Keep job"
       danger
-      onConfirm={(reason) => change('POST', path('jobs', job._id, 'cancel'), { reason })}
+      onConfirm={(reason) => sendAction('POST', path('jobs', job._id, 'cancel'), { reason })}
     >
       <p>
         If the job is running, its handler receives an abort signal within a few seconds. The job is then deleted
@@ -37,9 +37,9 @@ export function Cancel({ job }: { job: JobRef }): ReactNode {
 export function RunNow({ job }: { job: JobRef }): ReactNode {
   const times = useTimes();
   const onConfirm = async (reason: string | undefined): Promise<void> => {
-    const after = await change<Job>('POST', path('jobs', job._id, 'run_now'), { reason });
+    const after = await sendAction<Job>('POST', path('jobs', job._id, 'run_now'), { reason });
     if (after.status !== 'PENDING' || !after.wait_reason || after.wait_reason === 'due') return;
-    tell({ title: `${capital(nameOf(job))} has not started:`, text: `${whyItWaits(after, times).text}.` });
+    showNotice({ title: `${capitalize(nameOf(job))} has not started:`, text: `${explainWait(after, times).text}.` });
   };
   return (
     <Confirm title={`Run ${nameOf(job)} now?`} confirmLabel="Run now" onConfirm={onConfirm}>
@@ -54,7 +54,7 @@ export function Pause({ target }: { target: string }): ReactNode {
       title={`Pause ${target}?`}
       confirmLabel="Pause"
       reason={{ label: 'Reason and expected duration', placeholder: 'Broker upgrade until 04:00', required: true }}
-      onConfirm={(reason) => change('POST', path('targets', target, 'pause'), { reason })}
+      onConfirm={(reason) => sendAction('POST', path('targets', target, 'pause'), { reason })}
     >
       <p>
         The pause takes effect within 15 seconds and lasts until the target is resumed. Running jobs continue. Waiting
@@ -65,7 +65,7 @@ export function Pause({ target }: { target: string }): ReactNode {
 }
 
 export function Resume({ target }: { target: string }): ReactNode {
-  const { data, error } = useOnce(target, () => read<TargetDetail>(path('targets', target)));
+  const { data, error } = useFetchOnce(target, () => getJson<TargetDetail>(path('targets', target)));
   const times = useTimes();
   return (
     <Confirm
@@ -73,11 +73,11 @@ export function Resume({ target }: { target: string }): ReactNode {
       confirmLabel="Resume"
       ready={data?.state === 'paused'}
       reason={{ label: 'Reason', placeholder: 'The broker is back', required: true }}
-      onConfirm={(reason) => change('POST', path('targets', target, 'resume'), { reason, since: data?.since })}
+      onConfirm={(reason) => sendAction('POST', path('targets', target, 'resume'), { reason, since: data?.since })}
     >
       {data ? (
         <>
-          <p>{whyPaused(data, times)}</p>
+          <p>{pauseReasonText(data, times)}</p>
           {data.state === 'paused' && <p>{resumeText(data, times)}</p>}
         </>
       ) : (
@@ -108,7 +108,7 @@ const SCHEDULE_ACTIONS = {
   },
 } as const;
 
-export function ScheduleChange({
+export function ScheduleActionDialog({
   kind,
   schedule: { code },
 }: {
@@ -120,7 +120,7 @@ export function ScheduleChange({
     <Confirm
       title={title(code)}
       confirmLabel={confirmLabel}
-      onConfirm={(reason) => change('POST', path('schedules', code, action), { reason })}
+      onConfirm={(reason) => sendAction('POST', path('schedules', code, action), { reason })}
     >
       <p>{text}</p>
     </Confirm>
@@ -128,7 +128,7 @@ export function ScheduleChange({
 }
 
 /** Overrides a schedule's cron expression. Submitting an empty field or the default expression clears the override. */
-export function ScheduleTime({ schedule }: { schedule: Schedule }): ReactNode {
+export function CronOverrideDialog({ schedule }: { schedule: Schedule }): ReactNode {
   const { code, cron, cron_override, timezone, override_timezone = timezone } = schedule;
   const [expression, setExpression] = useState(cron_override ?? cron);
   const usesDefault = expression.trim() === '' || expression.trim() === cron;
@@ -140,8 +140,8 @@ export function ScheduleTime({ schedule }: { schedule: Schedule }): ReactNode {
       ready={usesDefault ? cron_override !== undefined : expression.trim() !== cron_override}
       onConfirm={(reason) =>
         usesDefault
-          ? change('DELETE', path('schedules', code, 'cron_override'), { reason })
-          : change('PUT', path('schedules', code, 'cron_override'), { cron_override: expression.trim(), reason })
+          ? sendAction('DELETE', path('schedules', code, 'cron_override'), { reason })
+          : sendAction('PUT', path('schedules', code, 'cron_override'), { cron_override: expression.trim(), reason })
       }
     >
       <p>
@@ -165,15 +165,15 @@ export function ScheduleTime({ schedule }: { schedule: Schedule }): ReactNode {
   );
 }
 
-export function PodChange({ pod, undrain }: { pod: string; undrain: boolean }): ReactNode {
+export function DrainPodDialog({ pod, undrain }: { pod: string; undrain: boolean }): ReactNode {
   const name = podName(pod);
-  const { data } = useAnswer<Pick<Overview, 'pods'>>('overview');
+  const { data } = useQuery<Pick<Overview, 'pods'>>('overview');
   const hasOtherPods = data?.pods.some((other) => other.live && !other.quiet && other.pod !== pod) ?? true;
   return (
     <Confirm
       title={undrain ? `Undrain ${name}?` : `Drain ${name}?`}
       confirmLabel={undrain ? 'Undrain' : 'Drain'}
-      onConfirm={(reason) => change('POST', path('pods', pod, 'quiet'), { quiet: !undrain, reason })}
+      onConfirm={(reason) => sendAction('POST', path('pods', pod, 'quiet'), { quiet: !undrain, reason })}
     >
       <p>
         {undrain

@@ -1,14 +1,14 @@
 /** Generic confirmation dialog: describes an action, asks for a reason, runs the action and shows any error. */
 import { useEffect, useRef, useState, type FormEvent, type ReactNode } from 'react';
-import { refreshChanged } from '../api/answers.js';
+import { refetchAfterAction } from '../api/answers.js';
 import { ApiError } from '../api/client.js';
-import { close } from '../state/question.js';
-import { tell } from '../state/watch.js';
-import { refusalOf, type Refusal } from '../messages/refusal.js';
+import { closeDialog } from '../state/question.js';
+import { showNotice } from '../state/watch.js';
+import { describeActionError, type ActionErrorMessage } from '../messages/refusal.js';
 import { Dialog } from './dialog.js';
 
 /** Shows a progress message. Returns false if the user has closed the dialog, which means the action should stop. */
-export type Say = (progress: string) => boolean;
+export type ReportProgress = (progress: string) => boolean;
 
 interface ConfirmProps {
   title: string;
@@ -19,7 +19,7 @@ interface ConfirmProps {
   /** The confirm button is disabled while this is false. */
   ready?: boolean;
   reason?: { label: string; placeholder: string; required: boolean };
-  onConfirm(reason: string | undefined, reportProgress: Say): Promise<unknown>;
+  onConfirm(reason: string | undefined, reportProgress: ReportProgress): Promise<unknown>;
   children: ReactNode;
 }
 
@@ -35,13 +35,13 @@ export function Confirm({
   onConfirm,
   children,
 }: ConfirmProps): ReactNode {
-  const [failure, setFailure] = useState<Refusal>();
+  const [failure, setFailure] = useState<ActionErrorMessage>();
   const [progressText, setProgressText] = useState<string>();
   const [isDirty, setDirty] = useState(false);
   const field = useRef<HTMLInputElement>(null);
   const open = useRef(true);
   useEffect(() => () => void (open.current = false), []);
-  const reportProgress: Say = (progress) => {
+  const reportProgress: ReportProgress = (progress) => {
     setProgressText(progress);
     return open.current;
   };
@@ -53,14 +53,16 @@ export function Confirm({
     setFailure(undefined);
     try {
       await onConfirm(field.current?.value.trim() || undefined, reportProgress);
-      if (open.current) close(); // if this dialog is closed, `close()` could close a different one
+      if (open.current) closeDialog(); // if this dialog is closed, `close()` could close a different one
     } catch (error) {
-      const failure = refusalOf(error instanceof ApiError ? error : new ApiError(400, 'failed', String(error)));
+      const failure = describeActionError(
+        error instanceof ApiError ? error : new ApiError(400, 'failed', String(error)),
+      );
       if (open.current) setFailure(failure);
-      else tell({ ...failure, title: `${title} ${failure.title}` });
+      else showNotice({ ...failure, title: `${title} ${failure.title}` });
     }
     setProgressText(undefined);
-    refreshChanged();
+    refetchAfterAction();
   };
 
   return (
@@ -93,7 +95,7 @@ export function Confirm({
               {progressText || confirmLabel}
             </button>
           )}
-          <button type="button" className="button" onClick={close}>
+          <button type="button" className="button" onClick={closeDialog}>
             {failure?.final || progressText === '' ? 'Close' : progressText ? 'Stop' : dismissLabel}
           </button>
         </footer>

@@ -1,6 +1,6 @@
 /** Wraps the native modal `<dialog>`, which traps the focus and closes on Esc. */
 import { useEffect, useRef, type ReactNode } from 'react';
-import { close } from '../state/question.js';
+import { closeDialog } from '../state/question.js';
 
 interface DialogProps {
   name: string;
@@ -33,9 +33,9 @@ export function Dialog({ name, label, keepOpen = false, children }: DialogProps)
       ref={dialog}
       className={name}
       {...labelled}
-      onClose={close}
+      onClose={closeDialog}
       onPointerDown={({ target }) => (outside.current = target === dialog.current)}
-      onClick={({ target }) => !keepOpen && outside.current && target === dialog.current && close()}
+      onClick={({ target }) => !keepOpen && outside.current && target === dialog.current && closeDialog()}
     >
       {children}
     </dialog>

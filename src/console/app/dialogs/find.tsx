@@ -9,16 +9,16 @@ import {
   type KeyboardEvent,
   type ReactNode,
 } from 'react';
-import { useAnswer, useNeeded } from '../api/answers.js';
-import { query } from '../api/client.js';
-import type { Found, List, Overview, Schedule } from '../../../admin/contract/index.js';
+import { useQuery, useSuspenseQuery } from '../api/answers.js';
+import { withQuery } from '../api/client.js';
+import type { SearchResult, List, Overview, Schedule } from '../../../admin/contract/index.js';
 import { Icon } from '../components/icon.js';
-import { Story } from '../components/story.js';
+import { KeyHistory } from '../components/story.js';
 import { settings } from '../settings.js';
 import { useTimes } from '../state/times.js';
 import { jobLink, jobsLink, scheduleLink, targetLink } from '../state/links.js';
-import { close } from '../state/question.js';
-import { formsOf, nothingText, oneStory, storyText } from '../messages/find.js';
+import { closeDialog } from '../state/question.js';
+import { searchVariants, noResultsText, commonKey, keySummary } from '../messages/find.js';
 import { jobName, stateText } from '../messages/job.js';
 import { countText } from '../messages/numbers.js';
 import { Dialog } from './dialog.js';
@@ -26,7 +26,7 @@ import { Dialog } from './dialog.js';
 const DEBOUNCE_MS = 200;
 const MAX_LINKS = 6;
 
-export function Find({ text = '' }: { text?: string }): ReactNode {
+export function SearchDialog({ text = '' }: { text?: string }): ReactNode {
   const [typed, setTyped] = useState(text);
   const term = typed.trim();
   const [debounced, setDebounced] = useState(term);
@@ -65,7 +65,7 @@ export function Find({ text = '' }: { text?: string }): ReactNode {
 
   return (
     <Dialog name="find" label="Search">
-      <div onKeyDown={onKeyDown} onClick={({ target }) => (target as Element).closest('a') && close()}>
+      <div onKeyDown={onKeyDown} onClick={({ target }) => (target as Element).closest('a') && closeDialog()}>
         <label>
           <Icon name="find" />
           <input
@@ -85,7 +85,7 @@ export function Find({ text = '' }: { text?: string }): ReactNode {
         </label>
         <div ref={region} className={isStale ? 'found old' : 'found'} aria-live="polite">
           <Suspense fallback={<p className="muted">Searching…</p>}>
-            {shown === '' ? <Hint /> : <Results text={shown} variants={formsOf(shown)} links={links} />}
+            {shown === '' ? <Hint /> : <Results text={shown} variants={searchVariants(shown)} links={links} />}
           </Suspense>
         </div>
       </div>
@@ -105,10 +105,10 @@ interface ResultsProps {
 }
 
 function Results({ text, variants: [variant = text, ...others], links }: ResultsProps): ReactNode {
-  const { data, error } = useNeeded<Found>(query('search', { q: variant }));
+  const { data, error } = useSuspenseQuery<SearchResult>(withQuery('search', { q: variant }));
   const jobs = data?.data ?? [];
   if (data && jobs.length === 0 && others.length > 0) return <Results text={text} variants={others} links={links} />;
-  const key = oneStory(jobs);
+  const key = commonKey(jobs);
   const named = links.filter(({ name }) => name.toLowerCase() === text.toLowerCase());
   return (
     <>
@@ -118,11 +118,11 @@ function Results({ text, variants: [variant = text, ...others], links }: Results
       <ResultLinks links={links.filter((link) => !named.includes(link))} />
       {data && jobs.length === 0 && links.length === 0 && (
         <>
-          <h3>{nothingText(text, data)}</h3>
+          <h3>{noResultsText(text, data)}</h3>
           {data.only_newest !== undefined && (
             <p>
               More jobs are waiting. Before you enqueue the job again, search older jobs for the key{' '}
-              {formsOf(text).map((key, index) => (
+              {searchVariants(text).map((key, index) => (
                 <Fragment key={key}>
                   {index > 0 && ' or '}
                   <OlderJobsLink of={key}>{key}</OlderJobsLink>
@@ -157,15 +157,15 @@ const OlderJobsLink = ({ of, children = 'Search older jobs' }: { of: string; chi
   <a href={jobsLink({ key: of, status: 'PENDING' })}>{children}</a>
 );
 
-function KeyResult({ found, name }: { found: Found; name: string }): ReactNode {
+function KeyResult({ found, name }: { found: SearchResult; name: string }): ReactNode {
   const { data: jobs } = found;
   const times = useTimes();
   const mainJob = jobs.find(({ status }) => status === 'DEAD') ?? jobs[0]!;
   return (
     <>
       <h3>{name}</h3>
-      <p className="key-summary">{storyText(jobs, settings.names, times)}</p>
-      <Story jobs={jobs} />
+      <p className="key-summary">{keySummary(jobs, settings.names, times)}</p>
+      <KeyHistory jobs={jobs} />
       <IncompleteNotice found={found} of={name} />
       <a className="button main" href={jobLink(mainJob._id)}>
         Open {mainJob.status === 'DEAD' ? 'the dead job' : 'the newest job'}
@@ -174,7 +174,7 @@ function KeyResult({ found, name }: { found: Found; name: string }): ReactNode {
   );
 }
 
-function Jobs({ found }: { found: Found }): ReactNode {
+function Jobs({ found }: { found: SearchResult }): ReactNode {
   const times = useTimes();
   const links = found.data.map((job) => {
     const name = job.key ?? jobName(job, settings.names);
@@ -189,7 +189,13 @@ function Jobs({ found }: { found: Found }): ReactNode {
 }
 
 /** Warns that the results may be incomplete. `of` is the key that all results share, if any. */
-const IncompleteNotice = ({ found: { data, more, only_newest }, of }: { found: Found; of?: string }): ReactNode => (
+const IncompleteNotice = ({
+  found: { data, more, only_newest },
+  of,
+}: {
+  found: SearchResult;
+  of?: string;
+}): ReactNode => (
   <>
     {more && <p className="muted">Not all results are shown.</p>}
     {data.length > 0 && only_newest !== undefined && (
@@ -210,10 +216,10 @@ interface ResultLink {
 
 /** Finds the targets, schedules and views whose name contains the text. */
 function useNameMatches(text: string): ResultLink[] {
-  const { data: overview } = useAnswer<Overview>('overview');
-  const { data: schedules } = useAnswer<List<Schedule>>('schedules');
+  const { data: overview } = useQuery<Overview>('overview');
+  const { data: schedules } = useQuery<List<Schedule>>('schedules');
   // The list omits dynamic schedules, because there may be millions. Fetch such a schedule by its full name.
-  const { data: named } = useAnswer<Schedule>(text.includes('/') ? `schedules/${encodeURIComponent(text)}` : undefined);
+  const { data: named } = useQuery<Schedule>(text.includes('/') ? `schedules/${encodeURIComponent(text)}` : undefined);
   const term = text.toLowerCase();
   const targets = (overview?.targets ?? []).map(({ name, state }) => ({
     name,

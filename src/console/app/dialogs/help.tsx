@@ -1,8 +1,8 @@
 /** Help dialog: keyboard shortcuts and the signed-in user. */
 import type { ReactNode } from 'react';
-import { forgetToken, useSession } from '../api/session.js';
+import { clearToken, useSession } from '../api/session.js';
 import { token } from '../state/preferences.js';
-import { close } from '../state/question.js';
+import { closeDialog } from '../state/question.js';
 import { Dialog } from './dialog.js';
 
 const SHORTCUTS: readonly (readonly [keys: string, description: string])[] = [
@@ -47,7 +47,7 @@ export function Help(): ReactNode {
           <p>
             Signed in as <b>{me.actor}</b> with the role <b>{me.role}</b>.{' '}
             {token.get() !== '' && (
-              <button type="button" className="quiet" onClick={() => (close(), forgetToken())}>
+              <button type="button" className="quiet" onClick={() => (closeDialog(), clearToken())}>
                 Clear token
               </button>
             )}

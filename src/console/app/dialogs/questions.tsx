@@ -1,21 +1,21 @@
 /** Renders the open dialog, if any. */
 import type { ReactNode } from 'react';
-import { useQuestion } from '../state/question.js';
+import { useActiveDialog } from '../state/question.js';
 import { CancelWaiting } from './cancel_waiting.js';
-import { Cancel, Pause, PodChange, Resume, RunNow, ScheduleChange, ScheduleTime } from './changes.js';
-import { Find } from './find.js';
+import { Cancel, Pause, DrainPodDialog, Resume, RunNow, ScheduleActionDialog, CronOverrideDialog } from './changes.js';
+import { SearchDialog } from './find.js';
 import { Help } from './help.js';
-import { Remove } from './remove.js';
+import { SkipDialog } from './remove.js';
 import { Retry } from './retry.js';
 
-export function Questions(): ReactNode {
-  const dialog = useQuestion();
+export function ActiveDialog(): ReactNode {
+  const dialog = useActiveDialog();
   if (!dialog) return null;
   switch (dialog.kind) {
     case 'retry':
       return <Retry selection={dialog.selection} rest={dialog.rest} />;
     case 'skip':
-      return <Remove selection={dialog.selection} />;
+      return <SkipDialog selection={dialog.selection} />;
     case 'cancel_waiting':
       return <CancelWaiting selection={dialog.selection} />;
     case 'cancel':
@@ -27,15 +27,15 @@ export function Questions(): ReactNode {
     case 'resume':
       return <Resume target={dialog.target} />;
     case 'schedule_override':
-      return <ScheduleTime schedule={dialog.schedule} />;
+      return <CronOverrideDialog schedule={dialog.schedule} />;
     case 'pod_drain':
     case 'pod_undrain':
-      return <PodChange pod={dialog.pod} undrain={dialog.kind === 'pod_undrain'} />;
+      return <DrainPodDialog pod={dialog.pod} undrain={dialog.kind === 'pod_undrain'} />;
     case 'search':
-      return <Find text={dialog.text} />;
+      return <SearchDialog text={dialog.text} />;
     case 'help':
       return <Help />;
     default:
-      return <ScheduleChange kind={dialog.kind} schedule={dialog.schedule} />;
+      return <ScheduleActionDialog kind={dialog.kind} schedule={dialog.schedule} />;
   }
 }

@@ -1,26 +1,26 @@
 /** Dialog for skipping (deleting) dead jobs. The user must type the number of jobs to confirm. */
 import { useState, type ReactNode } from 'react';
-import { ApiError, read } from '../api/client.js';
+import { ApiError, getJson } from '../api/client.js';
 import type { Count, Status } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { selectNothing, totalOf, type SelectionItem } from '../state/selection.js';
-import { tell } from '../state/watch.js';
+import { clearSelection, totalOf, type SelectionItem } from '../state/selection.js';
+import { showNotice } from '../state/watch.js';
 import { selectedText } from '../messages/jobs.js';
 import { countText, plural } from '../messages/numbers.js';
-import { removedWords } from '../messages/retry.js';
-import { changeSelected, newestOf } from '../api/bulk.js';
-import { Confirm, type Say } from './confirm.js';
+import { skipResultMessage } from '../messages/retry.js';
+import { changeSelected, fetchNewestJobs } from '../api/bulk.js';
+import { Confirm, type ReportProgress } from './confirm.js';
 
-export function Remove({ selection }: { selection: readonly SelectionItem[] }): ReactNode {
+export function SkipDialog({ selection }: { selection: readonly SelectionItem[] }): ReactNode {
   const times = useTimes();
   const total = totalOf(selection);
   const many = total.count > 1;
-  const [confirmed, countField] = useTypedNumber(total);
-  const onConfirm = async (reason: string | undefined, reportProgress: Say): Promise<void> => {
+  const [confirmed, countField] = useCountConfirmation(total);
+  const onConfirm = async (reason: string | undefined, reportProgress: ReportProgress): Promise<void> => {
     const progress = (count: number): boolean => reportProgress(`Skipped ${countText(count)}…`);
     const { count, missed, error } = await changeSelected('skip', { selection, reason, progress });
-    selectNothing();
-    tell(removedWords(count, missed));
+    clearSelection();
+    showNotice(skipResultMessage(count, missed));
     if (error) throw error;
   };
   return (
@@ -38,7 +38,7 @@ export function Remove({ selection }: { selection: readonly SelectionItem[] }): 
           ? 'Skipping deletes these jobs permanently. They cannot be retried afterwards.'
           : 'Skipping deletes this job permanently. It cannot be retried afterwards.'}
       </p>
-      <Save selection={selection} of={total} />
+      <DownloadJobs selection={selection} of={total} />
       {countField}
     </Confirm>
   );
@@ -48,7 +48,7 @@ export function Remove({ selection }: { selection: readonly SelectionItem[] }): 
  * Makes the user type the job count to confirm a destructive action. The input is compared with the current count on
  * every render, so the user must confirm again if the count changes.
  */
-export function useTypedNumber({ count }: Count): [confirmed: boolean, field: ReactNode] {
+export function useCountConfirmation({ count }: Count): [confirmed: boolean, field: ReactNode] {
   const [typed, setTyped] = useState('');
   const field = (
     <label className="field">
@@ -76,16 +76,16 @@ interface DownloadJobsProps {
   status?: Status;
 }
 
-export function Save({ selection, of: { count }, status }: DownloadJobsProps): ReactNode {
+export function DownloadJobs({ selection, of: { count }, status }: DownloadJobsProps): ReactNode {
   const subject = count === 1 ? 'the job' : count > MAX_DOWNLOADED ? `the newest ${MAX_DOWNLOADED}` : 'the jobs';
   const [statusText, setStatusText] = useState<string>();
   const save = async (): Promise<void> => {
     setStatusText('Loading…');
     try {
-      const found = await Promise.all(selection.map((item) => newestOf(item, MAX_DOWNLOADED, status)));
+      const found = await Promise.all(selection.map((item) => fetchNewestJobs(item, MAX_DOWNLOADED, status)));
       const jobs: unknown[] = [];
       for (const { _id } of found.flat()) {
-        const job = await read(`jobs/${_id}`).catch((error: unknown) => {
+        const job = await getJson(`jobs/${_id}`).catch((error: unknown) => {
           // 404: the job has finished in the meantime
           if (!(error instanceof ApiError && error.status === 404)) throw error;
         });

@@ -1,19 +1,19 @@
 /** Dialog for retrying dead jobs. Warns about duplicate delivery and offers to retry five jobs first as a trial. */
 import { useState, type ReactNode } from 'react';
-import { useAnswer } from '../api/answers.js';
-import { query, read } from '../api/client.js';
-import type { Found, TargetDetail } from '../../../admin/contract/index.js';
+import { useQuery } from '../api/answers.js';
+import { withQuery, getJson } from '../api/client.js';
+import type { SearchResult, TargetDetail } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/times.js';
-import { selectNothing, totalOf, type SelectionItem } from '../state/selection.js';
-import { watchRetried } from '../state/watch.js';
-import { inDoubt, selectedText } from '../messages/jobs.js';
+import { clearSelection, totalOf, type SelectionItem } from '../state/selection.js';
+import { trackRetry } from '../state/watch.js';
+import { isOutcomeUnknown, selectedText } from '../messages/jobs.js';
 import { countText, exactly, plural } from '../messages/numbers.js';
-import { FIRST, retryChecks, type Newer } from '../messages/retry.js';
+import { TRIAL_SIZE, retryChecks, type NewerVersionCheck } from '../messages/retry.js';
 import { msOf } from '../messages/times.js';
-import { changeSelected, newestOf } from '../api/bulk.js';
+import { changeSelected, fetchNewestJobs } from '../api/bulk.js';
 import { Checks } from './checks.js';
-import { Confirm, type Say } from './confirm.js';
-import { useOnce } from './once.js';
+import { Confirm, type ReportProgress } from './confirm.js';
+import { useFetchOnce } from './once.js';
 
 /** Retries of this many jobs or more are throttled by default, to protect a receiver that has just recovered. */
 const THROTTLE_THRESHOLD = 1_000;
@@ -23,19 +23,19 @@ const THROTTLED_RATE_PER_S = 50;
 const MAX_CHECKED = 20;
 
 /** Used if the check fails. It makes the dialog warn that a newer version may have been sent. */
-const NOT_CHECKED: Newer = { count: 0, checked: 0, keyed: true, more: true, died_at: 0 };
+const NOT_CHECKED: NewerVersionCheck = { count: 0, checked: 0, keyed: true, more: true, died_at: 0 };
 
 const SENT = ['RUNNING', 'DONE'];
 
 /** Counts how many of the newest selected jobs have a newer version of their key that was already sent. */
-async function checkNewerVersions(selection: readonly SelectionItem[]): Promise<Newer> {
-  const jobs = (await Promise.all(selection.slice(0, MAX_CHECKED).map((item) => newestOf(item, MAX_CHECKED))))
+async function checkNewerVersions(selection: readonly SelectionItem[]): Promise<NewerVersionCheck> {
+  const jobs = (await Promise.all(selection.slice(0, MAX_CHECKED).map((item) => fetchNewestJobs(item, MAX_CHECKED))))
     .flat()
     .slice(0, MAX_CHECKED);
   const results = await Promise.all(
     jobs.map(async ({ key, target, version }) => {
       if (key === undefined) return { newer: false, more: false };
-      const { data, more } = await read<Found>(query('search', { q: key }));
+      const { data, more } = await getJson<SearchResult>(withQuery('search', { q: key }));
       const others = data.filter((other) => other.key === key && other.target === target);
       const newer = others.some((other) => other.version > version && SENT.includes(other.status));
       return { newer, more: more && !newer };
@@ -64,28 +64,28 @@ export function Retry({ selection, rest = false }: { selection: readonly Selecti
   const times = useTimes();
   const total = totalOf(selection);
   const targets = [...new Set(selection.map(({ target }) => target))];
-  const { data: target } = useAnswer<TargetDetail>(
+  const { data: target } = useQuery<TargetDetail>(
     targets.length === 1 ? `targets/${encodeURIComponent(targets[0]!)}` : undefined,
   );
-  const { data: newer, error } = useOnce(selection, () => checkNewerVersions(selection));
-  const maybe_delivered = totalOf(selection.filter(({ death }) => inDoubt(death)));
+  const { data: newer, error } = useFetchOnce(selection, () => checkNewerVersions(selection));
+  const maybe_delivered = totalOf(selection.filter(({ death }) => isOutcomeUnknown(death)));
   const checks = retryChecks({ total, maybe_delivered, newer: error ? NOT_CHECKED : newer, target, now: times.now });
-  const offersTrial = !rest && total.count > FIRST;
+  const offersTrial = !rest && total.count > TRIAL_SIZE;
   const [isTrial, setTrial] = useState(offersTrial);
   const [throttled, setThrottled] = useState(total.count >= THROTTLE_THRESHOLD);
-  const number = isTrial ? exactly(FIRST) : total;
+  const number = isTrial ? exactly(TRIAL_SIZE) : total;
   const subject = total.count === 1 && !total.at_least ? 'job' : plural(number, 'job');
 
-  const onConfirm = async (reason: string | undefined, reportProgress: Say): Promise<void> => {
+  const onConfirm = async (reason: string | undefined, reportProgress: ReportProgress): Promise<void> => {
     const changed = await changeSelected('retry', {
       selection,
       reason,
-      ...(isTrial && { limit: FIRST }),
+      ...(isTrial && { limit: TRIAL_SIZE }),
       ...(throttled && !isTrial && { rate_per_s: THROTTLED_RATE_PER_S }),
       progress: (count) => reportProgress(`Retried ${countText(count)}…`),
     });
-    selectNothing();
-    watchRetried(changed, isTrial ? withoutTrialJobs(selection, changed.count + changed.missed) : undefined);
+    clearSelection();
+    trackRetry(changed, isTrial ? withoutTrialJobs(selection, changed.count + changed.missed) : undefined);
     if (changed.error) throw changed.error;
   };
 
@@ -105,8 +105,8 @@ export function Retry({ selection, rest = false }: { selection: readonly Selecti
         <fieldset>
           <legend className="sr-only">Jobs to retry</legend>
           <label>
-            <input type="radio" name="limit" checked={isTrial} onChange={() => setTrial(true)} /> Retry {FIRST} first
-            and check the result
+            <input type="radio" name="limit" checked={isTrial} onChange={() => setTrial(true)} /> Retry {TRIAL_SIZE}{' '}
+            first and check the result
           </label>
           <label>
             <input type="radio" name="limit" checked={!isTrial} onChange={() => setTrial(false)} /> All{' '}

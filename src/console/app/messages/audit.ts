@@ -1,16 +1,18 @@
 /** Display texts for the audit log. */
-import type { AuditRow } from '../../../admin/contract/index.js';
+import type { AuditEntry } from '../../../admin/contract/index.js';
 import { cronText } from './cron.js';
 import { countText, plural } from './numbers.js';
-import { when } from './matters.js';
-import type { Times } from './times.js';
+import { withPreposition } from './matters.js';
+import type { TimeFormatter } from './times.js';
 
 /** A fragment of a sentence: plain text, a name in bold, or an id or key in monospace. */
-export type Part = string | { strong: string } | { code: string };
+export type TextPart = string | { strong: string } | { code: string };
 
-export function auditTitle(entries: readonly AuditRow[], times: Times): string {
+export function auditTitle(entries: readonly AuditEntry[], times: TimeFormatter): string {
   const last = entries[0];
-  return last ? `The last change was ${when(times.date(last.at))}, by ${last.actor}.` : 'No changes recorded yet.';
+  return last
+    ? `The last change was ${withPreposition(times.date(last.at))}, by ${last.actor}.`
+    : 'No changes recorded yet.';
 }
 
 const VERBS: Readonly<Record<string, string>> = {
@@ -23,7 +25,7 @@ const VERBS: Readonly<Record<string, string>> = {
   'jobs.cancel': 'cancelled',
 };
 
-export function auditParts({ action, subject, count, detail, jobs = [] }: AuditRow): Part[] {
+export function auditParts({ action, subject, count, detail, jobs = [] }: AuditEntry): TextPart[] {
   const verb = VERBS[action];
   if (verb && action.startsWith('jobs.')) {
     const { target = sameTarget(jobs), error } = filterOf(subject);
@@ -39,7 +41,7 @@ export function auditParts({ action, subject, count, detail, jobs = [] }: AuditR
     return [`${verb} `, ...parts, ...(job?.key ? [' with key ', { code: job.key }] : [])];
   }
   const name = { strong: subject };
-  const others: Readonly<Record<string, Part[]>> = {
+  const others: Readonly<Record<string, TextPart[]>> = {
     'target.pause': ['paused ', name],
     'target.resume': ['resumed ', name],
     'schedule.enable': ['enabled ', name],
@@ -64,13 +66,13 @@ function filterOf(subject: string): { target?: string; error?: string } {
   }
 }
 
-function sameTarget(jobs: NonNullable<AuditRow['jobs']>): string | undefined {
+function sameTarget(jobs: NonNullable<AuditEntry['jobs']>): string | undefined {
   const [first] = jobs;
   return first?.target !== undefined && jobs.every(({ target }) => target === first.target) ? first.target : undefined;
 }
 
 /** Formats a day heading: `Today`, `Yesterday` or `10 Mar`. */
-export function dayTitle(at: string, times: Times): string {
+export function dayTitle(at: string, times: TimeFormatter): string {
   const day = times.day(at);
   return day === times.day(times.now) ? 'Today' : day === times.day(times.now - 86_400_000) ? 'Yesterday' : day;
 }

@@ -1,9 +1,9 @@
 /** Groups per-minute run counts into five-minute bins for the chart. The API omits minutes without activity. */
-import type { HistoryBin, Matter, Overview } from '../../../admin/contract/index.js';
+import type { HistoryBin, Issue, Overview } from '../../../admin/contract/index.js';
 import { HOUR, MINUTE, msOf } from './times.js';
 
 export const BIN_MS = 5 * MINUTE;
-export const SHOWN_MS = 6 * HOUR;
+export const CHART_RANGE_MS = 6 * HOUR;
 
 export interface Bin {
   from: number;
@@ -13,7 +13,7 @@ export interface Bin {
   dead: number;
 }
 
-export interface Mark {
+export interface ChartAnnotation {
   at: number;
   text: string;
 }
@@ -22,16 +22,19 @@ export interface Mark {
 const LABEL_WIDTH_MS = 25 * MINUTE;
 
 /** Chart annotations for the first dead job and the last lost pod. If their labels overlap, the earlier one is kept. */
-export function marksOf({ needs, handled }: Pick<Overview, 'needs' | 'handled'>, now: number): Mark[] {
+export function chartAnnotations(
+  { needs, handled }: Pick<Overview, 'needs' | 'handled'>,
+  now: number,
+): ChartAnnotation[] {
   const issues = [...needs, ...handled];
-  const times = (kind: Matter['kind']): number[] =>
+  const times = (kind: Issue['kind']): number[] =>
     issues.flatMap((issue) => (issue.kind === kind && 'since' in issue ? [msOf(issue.since)] : []));
   const annotations = [
     { at: Math.min(...times('dead_jobs')), text: 'first dead' },
     { at: Math.max(...times('pod_lost')), text: 'pod lost' },
   ];
   return annotations
-    .filter(({ at }) => Number.isFinite(at) && at > now - SHOWN_MS + LABEL_WIDTH_MS)
+    .filter(({ at }) => Number.isFinite(at) && at > now - CHART_RANGE_MS + LABEL_WIDTH_MS)
     .sort((a, b) => a.at - b.at)
     .filter(({ at }, i, all) => i === 0 || at - all[i - 1]!.at > LABEL_WIDTH_MS);
 }
@@ -41,8 +44,8 @@ const binOf = (at: number): number => Math.floor(at / BIN_MS) * BIN_MS;
 /** Returns the bins of the last six hours, oldest first. The last bin is still incomplete. */
 export function binsOf(minutes: readonly HistoryBin[], now: number): Bin[] {
   const last = binOf(now);
-  const bins = Array.from({ length: SHOWN_MS / BIN_MS }, (_, i): Bin => {
-    return { from: last - SHOWN_MS + (i + 1) * BIN_MS, success: 0, retry: 0, dead: 0 };
+  const bins = Array.from({ length: CHART_RANGE_MS / BIN_MS }, (_, i): Bin => {
+    return { from: last - CHART_RANGE_MS + (i + 1) * BIN_MS, success: 0, retry: 0, dead: 0 };
   });
   const byStart = new Map(bins.map((bin) => [bin.from, bin]));
   for (const { at, succeeded, failed, dead } of minutes) {

@@ -1,7 +1,7 @@
 /** Texts shown before and after waiting jobs are cancelled. */
 import type { Count, Target } from '../../../admin/contract/index.js';
-import { countText, numberOf, plural, verb } from './numbers.js';
-import type { Check, Outcome, WatchWords } from './retry.js';
+import { countText, numberOf, plural, singularOrPlural } from './numbers.js';
+import type { Check, Outcome, ProgressMessage } from './retry.js';
 
 /**
  * Builds the dialog's checklist. `waiting` is the job count, the error if counting failed, or undefined while loading.
@@ -26,7 +26,7 @@ export function cancelChecks(
   }
   if (numberOf(waiting) === 0)
     return [{ icon: 'success', warning: false, text: 'None of these jobs is still waiting.' }];
-  const [subject, them] = [verb(waiting, 'The job', 'The jobs'), verb(waiting, 'it', 'them')];
+  const [subject, them] = [singularOrPlural(waiting, 'The job', 'The jobs'), singularOrPlural(waiting, 'it', 'them')];
   return [
     {
       icon: 'dead',
@@ -51,7 +51,7 @@ const pauseSuggestion = ({ name, state }: Pick<Target, 'name' | 'state'>, them: 
  * Describes the result of a bulk cancel. `done` and `waiting` count the jobs that were in flight during the cancel and
  * have or have not finished since. `remaining` counts the other jobs that were not cancelled.
  */
-export function cancelledWords({ done, waiting }: Outcome, count: number, remaining?: Count): WatchWords {
+export function cancelResultMessage({ done, waiting }: Outcome, count: number, remaining?: Count): ProgressMessage {
   const inFlight = done + waiting;
   const inFlightText = `${countText(inFlight)} ${inFlight === 1 ? 'was' : 'were'} in flight and not cancelled`;
   const statusText = waiting === 0 ? 'now finished' : waiting === inFlight ? '' : `${countText(waiting)} still waiting`;

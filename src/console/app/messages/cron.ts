@@ -1,5 +1,5 @@
 /** Describes common cron expressions in English. Other expressions are returned unchanged. */
-import { listed } from './numbers.js';
+import { joinWithAnd } from './numbers.js';
 
 const DAYS = ['Sunday', 'Monday', 'Tuesday', 'Wednesday', 'Thursday', 'Friday', 'Saturday'];
 const NAMES = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
@@ -44,7 +44,7 @@ function timeText(minute: string, hour: string): string | undefined {
   }
   const each = hour.split(',');
   return each.length <= 3 && each.every((item) => NUMBER.test(item))
-    ? `at ${listed(each.map((item) => `${padTwo(item)}:${padTwo(minute)}`))}`
+    ? `at ${joinWithAnd(each.map((item) => `${padTwo(item)}:${padTwo(minute)}`))}`
     : undefined;
 }
 
@@ -56,7 +56,7 @@ function dayText(date: string, month: string, day: string): string | undefined {
   if (more !== undefined) return undefined;
   if (day.includes('-')) return from && to ? `${from} to ${to}` : undefined;
   const days = day.split(',').map(dayName);
-  return days.includes(undefined) ? undefined : `every ${listed(days as string[])}`;
+  return days.includes(undefined) ? undefined : `every ${joinWithAnd(days as string[])}`;
 }
 
 const dayName = (text: string): string | undefined =>

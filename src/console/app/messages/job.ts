@@ -1,16 +1,16 @@
 /** Headline and summary texts for the job detail page. */
 import type { Job, JobDetail } from '../../../admin/contract/index.js';
-import { fateOf, inDoubt, whyItWaits } from './jobs.js';
-import { when } from './matters.js';
-import { capital, exactly, plural } from './numbers.js';
+import { explainFailure, isOutcomeUnknown, explainWait } from './jobs.js';
+import { withPreposition } from './matters.js';
+import { capitalize, exactly, plural } from './numbers.js';
 import { podName } from './pods.js';
-import { msOf, span, type Times } from './times.js';
+import { msOf, formatDuration, type TimeFormatter } from './times.js';
 
 /**
  * Counts a dead job's runs. `attempts` counts only definite failures, so a last run with an unknown outcome is added.
  */
-export const triesOf = ({ attempts, death }: Pick<Job, 'attempts' | 'death'>): number =>
-  attempts + (inDoubt(death?.class) ? 1 : 0);
+export const countRuns = ({ attempts, death }: Pick<Job, 'attempts' | 'death'>): number =>
+  attempts + (isOutcomeUnknown(death?.class) ? 1 : 0);
 
 /** Returns the code of the schedule that created the job, if any. */
 export function scheduleOf({ target, headers }: Pick<JobDetail, 'target' | 'headers'>): string | undefined {
@@ -30,31 +30,32 @@ export function jobName({ target, key }: Pick<Job, 'target' | 'key'>, names: Rea
   return key === undefined ? `This ${name}` : `The ${name} for ${key}`;
 }
 
-export function jobHeadline(job: JobDetail, names: Readonly<Record<string, string>>, times: Times): Headline {
+export function jobHeadline(job: JobDetail, names: Readonly<Record<string, string>>, times: TimeFormatter): Headline {
   const name = jobName(job, names);
   if (job.status === 'DEAD') return deadHeadline(job, name, times);
   if (job.status === 'RUNNING') return runningHeadline(job, name, times);
   if (job.status === 'DONE') {
     const kept = job.expire_at ? ` Retained until ${times.date(job.expire_at)}.` : '';
-    const done = job.closed_at ? ` ${when(times.date(job.closed_at))}` : '';
+    const done = job.closed_at ? ` ${withPreposition(times.date(job.closed_at))}` : '';
     const attemptsText = job.attempts > 0 ? ` on attempt ${job.attempts + 1}` : '';
     return { icon: 'success', title: `${name} succeeded.`, lead: `Completed${done}${attemptsText}.${kept}` };
   }
-  const { icon, text, advice } = whyItWaits(job, times);
-  const lead = `${capital(text)}.${advice ? ` ${capital(advice)}.` : ''}`;
+  const { icon, text, advice } = explainWait(job, times);
+  const lead = `${capitalize(text)}.${advice ? ` ${capitalize(advice)}.` : ''}`;
   const attemptsSoFar = job.attempts > 0 ? ` ${plural(job.attempts, 'attempt')} so far.` : '';
   return { icon, title: `${name} is waiting.`, lead: `${lead}${attemptsSoFar}` };
 }
 
-function deadHeadline(job: JobDetail, name: string, times: Times): Headline {
+function deadHeadline(job: JobDetail, name: string, times: TimeFormatter): Headline {
   const death = job.death?.class ?? 'unknown';
   const error = job.last_error ?? job.death?.error; // in `death.error`, numbers are replaced with `#`
-  const { delivery } = fateOf(death, exactly(1));
+  const { delivery } = explainFailure(death, exactly(1));
   const title = { answered: 'failed', rejected: 'was rejected', lease_expired: 'may be partly done' }[death as string];
-  const attemptsText = triesOf(job) > 1 ? ` after ${plural(triesOf(job), 'attempt')}` : '';
-  const within = job.closed_at && triesOf(job) > 1 ? ` in ${span(msOf(job.closed_at) - msOf(job.created_at))}` : '';
+  const attemptsText = countRuns(job) > 1 ? ` after ${plural(countRuns(job), 'attempt')}` : '';
+  const within =
+    job.closed_at && countRuns(job) > 1 ? ` in ${formatDuration(msOf(job.closed_at) - msOf(job.created_at))}` : '';
   const errorText = error ? `Last error: “${error}”${attemptsText}${within}.` : '';
-  const deliveryText = inDoubt(death)
+  const deliveryText = isOutcomeUnknown(death)
     ? `Delivery status unknown. Dead${job.closed_at ? ` since ${times.date(job.closed_at)}` : ''}.`
     : delivery;
   const blockingText = job.holds_key ? ' It blocks later jobs with the same key.' : '';
@@ -66,11 +67,11 @@ function deadHeadline(job: JobDetail, name: string, times: Times): Headline {
   };
 }
 
-function runningHeadline(job: JobDetail, name: string, times: Times): Headline {
+function runningHeadline(job: JobDetail, name: string, times: TimeFormatter): Headline {
   const since = job.started_at ? ` since ${times.date(job.started_at)}` : '';
   const { cancel_requested: cancel, progress } = job;
   if (cancel) {
-    const lead = `Cancelled by ${cancel.actor} ${when(times.date(cancel.at))}. Waiting for the handler to stop.`;
+    const lead = `Cancelled by ${cancel.actor} ${withPreposition(times.date(cancel.at))}. Waiting for the handler to stop.`;
     return { icon: 'running', title: `${name} is being cancelled.`, lead };
   }
   const progressText = progress
@@ -81,11 +82,11 @@ function runningHeadline(job: JobDetail, name: string, times: Times): Headline {
 }
 
 /** A short status text for a job in the key history or in search results. */
-export function stateText(job: Job, times: Times): string {
+export function stateText(job: Job, times: TimeFormatter): string {
   if (job.status === 'DONE') return `done ${times.date(job.closed_at ?? job.updated_at)}`;
   if (job.status === 'RUNNING') return job.started_at ? `running since ${times.date(job.started_at)}` : 'running';
-  if (job.status === 'PENDING') return whyItWaits({ ...job, last_error: undefined }, times).text;
-  const outcome = inDoubt(job.death?.class)
+  if (job.status === 'PENDING') return explainWait({ ...job, last_error: undefined }, times).text;
+  const outcome = isOutcomeUnknown(job.death?.class)
     ? 'may have been delivered'
     : job.death?.class === 'rejected'
       ? 'rejected'

@@ -1,8 +1,8 @@
 /** Display texts for the job lists. */
 import type { Count, DeadGroup, DeathClass, Job, WaitReason } from '../../../admin/contract/index.js';
-import { capital, countText, numberOf, plural, sumOf, verb } from './numbers.js';
-import { when } from './matters.js';
-import { msOf, type Times } from './times.js';
+import { capitalize, countText, numberOf, plural, sumOf, singularOrPlural } from './numbers.js';
+import { withPreposition } from './matters.js';
+import { msOf, type TimeFormatter } from './times.js';
 
 interface ListFilter {
   readonly target?: string;
@@ -22,7 +22,7 @@ const scanLimitText = ({ at_least }: Count): string => (at_least ? ' (only the n
 export function deadTitle(count: Count, reasons: Count | undefined, listFilter?: ListFilter): string {
   if (count.count === 0) return `No dead jobs${filterText(listFilter)}${scanLimitText(count)}.`;
   const reasonText = reasons && reasons.count > 0 ? ` (${plural(reasons, 'cause')})` : '';
-  return `${plural(count, 'job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} dead${reasonText}.`;
+  return `${plural(count, 'job')}${filterText(listFilter)} ${singularOrPlural(count, 'is', 'are')} dead${reasonText}.`;
 }
 
 /** Headline phrases for a wait reason that applies to more than half of the jobs. */
@@ -49,7 +49,7 @@ export function waitingTitle(
   listFilter?: ListFilter,
 ): string {
   if (count.count === 0) return `No waiting jobs${filterText(listFilter)}${scanLimitText(count)}.`;
-  const start = `${plural(count, 'job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} waiting`;
+  const start = `${plural(count, 'job')}${filterText(listFilter)} ${singularOrPlural(count, 'is', 'are')} waiting`;
   const counted = Object.entries(reasons) as [WaitReason, Count][];
   const all = counted.reduce((sum, [, { count: n }]) => sum + n, 0);
   const [reason, largest] = counted.reduce<[WaitReason, Count] | []>(
@@ -65,12 +65,12 @@ export function waitingTitle(
 
 export function runningTitle(count: Count, listFilter?: ListFilter): string {
   if (count.count === 0) return `No running jobs${filterText(listFilter)}.`;
-  return `${plural(count, 'job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} running.`;
+  return `${plural(count, 'job')}${filterText(listFilter)} ${singularOrPlural(count, 'is', 'are')} running.`;
 }
 
 export function doneTitle(count: Count, listFilter?: ListFilter): string {
   if (count.count === 0) return `No completed jobs${filterText(listFilter)} are retained.`;
-  return `${plural(count, 'completed job')}${filterText(listFilter)} ${verb(count, 'is', 'are')} retained.`;
+  return `${plural(count, 'completed job')}${filterText(listFilter)} ${singularOrPlural(count, 'is', 'are')} retained.`;
 }
 
 interface FailureExplanation {
@@ -108,11 +108,11 @@ const FAILURE_EXPLANATIONS: Record<DeathClass, (them: string) => FailureExplanat
 };
 
 /** True if a dead job with this failure class may still have been delivered. */
-export const inDoubt = (death: string | undefined): boolean =>
+export const isOutcomeUnknown = (death: string | undefined): boolean =>
   death !== undefined && death !== 'answered' && death !== 'rejected';
 
-export function fateOf(death: DeathClass, count: Count): FailureExplanation {
-  const them = verb(count, 'it', 'them');
+export function explainFailure(death: DeathClass, count: Count): FailureExplanation {
+  const them = singularOrPlural(count, 'it', 'them');
   return (
     (FAILURE_EXPLANATIONS[death] as ((them: string) => FailureExplanation) | undefined)?.(them) ??
     FAILURE_EXPLANATIONS.unknown(them)
@@ -134,17 +134,21 @@ interface Selected extends Count {
 }
 
 /** Describes the selection. For groups, it also states the cutoff time after which jobs are not affected. */
-export function selectedText(selection: readonly Selected[], times: Times, state: 'dead' | 'waiting' = 'dead'): string {
+export function selectedText(
+  selection: readonly Selected[],
+  times: TimeFormatter,
+  state: 'dead' | 'waiting' = 'dead',
+): string {
   const [only] = selection;
   const subject = selection.length === 1 ? only!.name : `the ${plural(sumOf(selection), 'job')} you selected`;
-  if (!selection.some(({ filter }) => filter)) return `${capital(subject)}.`;
+  if (!selection.some(({ filter }) => filter)) return `${capitalize(subject)}.`;
   const cutoff = times.clock(Math.min(...selection.map(({ seen_at }) => seen_at)), true);
   return state === 'dead'
-    ? `${capital(subject)}, failed before ${cutoff}. Jobs that fail later are not affected.`
+    ? `${capitalize(subject)}, failed before ${cutoff}. Jobs that fail later are not affected.`
     : `All ${subject} that were waiting at ${cutoff}. Jobs enqueued later are not affected.`;
 }
 
-export interface Why {
+export interface WaitExplanation {
   icon: 'retry' | 'late' | 'limit' | 'paused' | 'behind' | 'slot' | 'dead';
   /** A phrase that completes "The job is …". */
   text: string;
@@ -154,13 +158,16 @@ export interface Why {
 
 type Waiting = Pick<Job, 'run_at' | 'next_run_at' | 'last_error' | 'wait_reason' | 'attempts'>;
 
-const WAIT_EXPLANATIONS: Record<WaitReason, (job: Waiting, times: Times) => Why> = {
+const WAIT_EXPLANATIONS: Record<WaitReason, (job: Waiting, times: TimeFormatter) => WaitExplanation> = {
   due: () => ({ icon: 'slot', text: 'about to start' }),
   retry: ({ next_run_at, last_error }, { date }) => ({
     icon: 'retry',
-    text: `waiting to retry ${when(date(next_run_at))}${last_error ? ` after “${last_error}”` : ''}`,
+    text: `waiting to retry ${withPreposition(date(next_run_at))}${last_error ? ` after “${last_error}”` : ''}`,
   }),
-  scheduled: ({ next_run_at }, { date }) => ({ icon: 'late', text: `scheduled to start ${when(date(next_run_at))}` }),
+  scheduled: ({ next_run_at }, { date }) => ({
+    icon: 'late',
+    text: `scheduled to start ${withPreposition(date(next_run_at))}`,
+  }),
   rate_limited: () => ({ icon: 'limit', text: 'rate limited' }),
   target_paused: () => ({ icon: 'paused', text: 'waiting for a paused target' }),
   behind_key: () => ({ icon: 'behind', text: 'blocked by an older job with the same key' }),
@@ -174,21 +181,24 @@ const WAIT_EXPLANATIONS: Record<WaitReason, (job: Waiting, times: Times) => Why>
 };
 
 /** Infers the wait reason from the job's fields if the server did not supply one, as in search results. */
-function likelyReason({ run_at, next_run_at, attempts, last_error }: Waiting, { now }: Times): WaitReason | undefined {
+function likelyReason(
+  { run_at, next_run_at, attempts, last_error }: Waiting,
+  { now }: TimeFormatter,
+): WaitReason | undefined {
   if (msOf(next_run_at) <= now) return undefined;
   if (attempts > 0 || last_error) return 'retry';
   // A job that is due but was deferred is waiting for the first job of its key.
   return msOf(run_at) > now ? 'scheduled' : 'behind_key';
 }
 
-export function whyItWaits(job: Waiting, times: Times): Why {
+export function explainWait(job: Waiting, times: TimeFormatter): WaitExplanation {
   const reason = job.wait_reason ?? likelyReason(job, times);
   const explain = reason && (WAIT_EXPLANATIONS[reason] as (typeof WAIT_EXPLANATIONS)[WaitReason] | undefined);
   return explain ? explain(job, times) : { icon: 'late', text: 'queued' };
 }
 
 /** Labels for the counts above the list, such as `96 rate limited`. The optional second label is the singular. */
-const REASONS: readonly (readonly [WaitReason, Why['icon'], string, string?])[] = [
+const REASONS: readonly (readonly [WaitReason, WaitExplanation['icon'], string, string?])[] = [
   ['no_owner', 'dead', 'without a partition owner'],
   ['target_paused', 'paused', 'in paused targets', 'in a paused target'],
   ['rate_limited', 'limit', 'rate limited'],
@@ -200,21 +210,21 @@ const REASONS: readonly (readonly [WaitReason, Why['icon'], string, string?])[] 
   ['due', 'slot', 'about to start'],
 ];
 
-interface WaitReasonLabel extends Pick<Why, 'icon' | 'text'> {
+interface WaitReasonLabel extends Pick<WaitExplanation, 'icon' | 'text'> {
   reason: WaitReason;
   count: Count;
 }
 
-export const reasonWords = (reasons: Partial<Record<WaitReason, Count>>, target?: string): WaitReasonLabel[] =>
+export const waitReasonLabels = (reasons: Partial<Record<WaitReason, Count>>, target?: string): WaitReasonLabel[] =>
   REASONS.flatMap(([reason, icon, many, one = many]) => {
     const count = reasons[reason];
     return count && count.count > 0
-      ? [{ reason, icon, count, text: (target && SINGLE_TARGET_REASONS[reason]) ?? verb(count, one, many) }]
+      ? [{ reason, icon, count, text: (target && SINGLE_TARGET_REASONS[reason]) ?? singularOrPlural(count, one, many) }]
       : [];
   });
 
 /** Text of the notice that a list shows while its updates are deferred. */
-export function newText(before: Count, after: Count, since: string): string {
+export function pendingUpdateText(before: Count, after: Count, since: string): string {
   const more = numberOf(after) - numberOf(before);
   return more > 0 && !after.at_least ? `${countText(more)} more since ${since}` : `Changed since ${since}`;
 }

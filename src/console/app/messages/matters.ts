@@ -1,11 +1,11 @@
 /** Texts for the issues on the overview: a card if the issue needs attention, one line if the engine handles it. */
-import type { Matter } from '../../../admin/contract/index.js';
+import type { Issue } from '../../../admin/contract/index.js';
 import { jobsLink, scheduleLink } from '../state/links.js';
 import { podName } from './pods.js';
-import { countText, exactly, isOne, numberOf, plural, verb } from './numbers.js';
-import type { Times } from './times.js';
+import { countText, exactly, isOne, numberOf, plural, singularOrPlural } from './numbers.js';
+import type { TimeFormatter } from './times.js';
 
-export interface MatterWords {
+export interface IssueMessage {
   icon: 'dead' | 'late' | 'paused' | 'pod' | 'retry' | 'limit';
   subject: string;
   title: string;
@@ -17,17 +17,17 @@ export interface MatterWords {
   href: string;
 }
 
-type IssueOfKind<Kind extends Matter['kind']> = Extract<Matter, { kind: Kind }>;
-type PartialMessage = Omit<MatterWords, 'action' | 'href'> & Partial<Pick<MatterWords, 'action' | 'href'>>;
+type IssueOfKind<Kind extends Issue['kind']> = Extract<Issue, { kind: Kind }>;
+type PartialMessage = Omit<IssueMessage, 'action' | 'href'> & Partial<Pick<IssueMessage, 'action' | 'href'>>;
 
 const VIEW_JOBS = 'View jobs';
 
-const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: Times) => PartialMessage } = {
+const FORMATTERS: { [Kind in Issue['kind']]: (issue: IssueOfKind<Kind>, times: TimeFormatter) => PartialMessage } = {
   dead_jobs: ({ target, since, count, may_have_arrived, error, error_count }) => {
     const allUnknown = numberOf(may_have_arrived) > 0 && numberOf(may_have_arrived) >= numberOf(count);
     const title = allUnknown
       ? `${plural(count, 'job')} may have been delivered`
-      : `${plural(count, 'job')} ${verb(count, 'is', 'are')} dead`;
+      : `${plural(count, 'job')} ${singularOrPlural(count, 'is', 'are')} dead`;
     const all = numberOf(error_count) >= numberOf(count);
     const errorPrefix = isOne(count)
       ? 'Failed with'
@@ -35,7 +35,7 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
         ? 'All failed with'
         : `${countText(error_count)} failed with`;
     const deliveryWarning = allUnknown
-      ? `Check the receiver first: a retry may duplicate ${verb(count, 'it', 'them')}.`
+      ? `Check the receiver first: a retry may duplicate ${singularOrPlural(count, 'it', 'them')}.`
       : numberOf(may_have_arrived) > 0
         ? `${countText(may_have_arrived)} may have been delivered.`
         : '';
@@ -52,13 +52,13 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
   },
   schedule_failed: ({ code, slot, since, error, runs, next_run_at }, { date }) => {
     const runsText = runs > 1 ? `${plural(runs, 'run')}, the last with ` : '';
-    const next = next_run_at ? `The next run is ${when(date(next_run_at))}.` : 'No next run is scheduled.';
+    const next = next_run_at ? `The next run is ${withPreposition(date(next_run_at))}.` : 'No next run is scheduled.';
     return {
       icon: 'late',
       subject: code,
-      title: `The run due ${when(date(slot))} failed`,
+      title: `The run due ${withPreposition(date(slot))} failed`,
       text: `${error ? `${runsText}“${error}”. ` : ''}${next}`,
-      line: `failed ${when(date(slot))}. ${next}`,
+      line: `failed ${withPreposition(date(slot))}. ${next}`,
       since,
       action: 'View runs',
       href: scheduleLink(code),
@@ -78,7 +78,7 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
     subject: target,
     title: 'Still paused by an admin',
     text: `${actor ? `${actor}: ` : ''}${reason ? `“${reason}”. ` : ''}${waitingText(waiting)}`,
-    line: `was paused ${when(date(since))}${actor ? ` by ${actor}` : ''}. ${waitingText(waiting)}`,
+    line: `was paused ${withPreposition(date(since))}${actor ? ` by ${actor}` : ''}. ${waitingText(waiting)}`,
     since,
     action: 'Resume…',
   }),
@@ -102,9 +102,9 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
     return {
       icon: 'dead',
       subject: '',
-      title: `${plural(count, 'partition')} ${verb(count, 'has', 'have')} no owner`,
+      title: `${plural(count, 'partition')} ${singularOrPlural(count, 'has', 'have')} no owner`,
       text: 'Jobs in unowned partitions do not run. Check that enough pods are live and not drained.',
-      line: `${plural(count, 'partition')} ${verb(count, 'is', 'are')} being taken over.`,
+      line: `${plural(count, 'partition')} ${singularOrPlural(count, 'is', 'are')} being taken over.`,
       action: VIEW_JOBS,
       href: jobsLink({ status: 'PENDING' }),
     };
@@ -115,7 +115,7 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
     title: 'Target not registered',
     text: `${waitingText(waiting)} Deploy the code that registers the target. If the target is no longer used, cancel its jobs.`,
     line: `is not registered on any live pod. ${waitingText(waiting)}`,
-    action: verb(waiting, 'View job', VIEW_JOBS),
+    action: singularOrPlural(waiting, 'View job', VIEW_JOBS),
     href: jobsLink({ status: 'PENDING', target }),
   }),
   no_pods: () => ({
@@ -134,7 +134,7 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
     text: `${waitingText(waiting)} The oldest was due ${relative(oldest_due_at)}, and the target is not paused.`,
     line: `has a backlog. ${waitingText(waiting)}`,
     since: oldest_due_at,
-    action: verb(waiting, 'View job', VIEW_JOBS),
+    action: singularOrPlural(waiting, 'View job', VIEW_JOBS),
     href: jobsLink({ status: 'PENDING', target }),
   }),
   pod_lost: ({ pod, since }, { date }) => ({
@@ -142,7 +142,7 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
     subject: podName(pod),
     title: 'Pod lost',
     text: 'Other pods take over its work within a minute.',
-    line: `stopped sending heartbeats ${when(date(since))}. Other pods take over its work.`,
+    line: `stopped sending heartbeats ${withPreposition(date(since))}. Other pods take over its work.`,
     since,
     action: 'View pods',
     href: '#/',
@@ -153,7 +153,7 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
     title: `Waiting to retry`,
     text: 'The last attempt failed.',
     line: `failed and will be retried.`,
-    action: verb(waiting, 'View job', VIEW_JOBS),
+    action: singularOrPlural(waiting, 'View job', VIEW_JOBS),
     href: jobsLink({ status: 'PENDING' }),
   }),
   rate_limited: ({ target, waiting }) => ({
@@ -162,13 +162,13 @@ const FORMATTERS: { [Kind in Matter['kind']]: (issue: IssueOfKind<Kind>, times: 
     title: 'Rate limited',
     text: waitingText(waiting),
     line: `is rate limited. ${waitingText(waiting)}`,
-    action: verb(waiting, 'View job', VIEW_JOBS),
+    action: singularOrPlural(waiting, 'View job', VIEW_JOBS),
     href: jobsLink({ status: 'PENDING', target }),
   }),
 };
 
-export function matterWords(issue: Matter, times: Times): MatterWords {
-  const format = FORMATTERS[issue.kind] as ((issue: Matter, times: Times) => PartialMessage) | undefined;
+export function describeIssue(issue: Issue, times: TimeFormatter): IssueMessage {
+  const format = FORMATTERS[issue.kind] as ((issue: Issue, times: TimeFormatter) => PartialMessage) | undefined;
   const message = format?.(issue, times) ?? describeUnknownIssue(issue);
   return { action: 'View', href: '#/', ...message };
 }
@@ -186,8 +186,10 @@ const describeUnknownIssue = ({ kind }: { kind: string }): PartialMessage => {
 };
 
 const waitingText = (waiting: { count: number; at_least: boolean }): string =>
-  waiting.count === 0 ? 'No jobs are waiting.' : `${plural(waiting, 'job')} ${verb(waiting, 'is', 'are')} waiting.`;
+  waiting.count === 0
+    ? 'No jobs are waiting.'
+    : `${plural(waiting, 'job')} ${singularOrPlural(waiting, 'is', 'are')} waiting.`;
 
 /** Adds the right preposition to a formatted date: "at 02:00", "yesterday 18:04", "on 1 Apr, 04:00". */
-export const when = (date: string): string =>
+export const withPreposition = (date: string): string =>
   /^\d\d:/.test(date) ? `at ${date}` : /^\d/.test(date) ? `on ${date}` : date;

@@ -22,12 +22,12 @@ export const plural = (amount: Amount, one: string, many = `${one}s`): string =>
   `${countText(amount)} ${isOne(amount) ? one : many}`;
 
 /** Chooses the singular or plural form of a word, such as `is` or `are`. */
-export const verb = (amount: Amount, one: string, many: string): string => (isOne(amount) ? one : many);
+export const singularOrPlural = (amount: Amount, one: string, many: string): string => (isOne(amount) ? one : many);
 
 /** Spells out numbers up to ten, for headlines. */
 export const numberWord = (count: number): string => WORDS[count] ?? countText(count);
 
-export const capital = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+export const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
 export function sumOf(amounts: readonly Count[]): Count {
   return {
@@ -37,5 +37,5 @@ export function sumOf(amounts: readonly Count[]): Count {
 }
 
 /** Joins items as `a`, `a and b` or `a, b and c`. */
-export const listed = (items: readonly string[]): string =>
+export const joinWithAnd = (items: readonly string[]): string =>
   items.length < 2 ? (items[0] ?? '') : `${items.slice(0, -1).join(', ')} and ${items.at(-1)}`;

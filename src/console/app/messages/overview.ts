@@ -1,16 +1,16 @@
 /** Headline and summary texts for the overview page. */
 import type { Overview } from '../../../admin/contract/index.js';
-import { matterWords } from './matters.js';
-import { capital, countText, numberWord, plural } from './numbers.js';
-import { MINUTE, msOf, span, type Times } from './times.js';
+import { describeIssue } from './matters.js';
+import { capitalize, countText, numberWord, plural } from './numbers.js';
+import { MINUTE, msOf, formatDuration, type TimeFormatter } from './times.js';
 
 export function overviewTitle(needs: number): string {
   if (needs === 0) return 'Nothing needs attention.';
-  return `${capital(numberWord(needs))} ${needs === 1 ? 'issue needs' : 'issues need'} attention.`;
+  return `${capitalize(numberWord(needs))} ${needs === 1 ? 'issue needs' : 'issues need'} attention.`;
 }
 
 /** The summary below the headline. `at` is when the data was read: the night-time all-clear requires fresh data. */
-export function overviewLead(overview: Overview, times: Times, at = times.now): string {
+export function overviewLead(overview: Overview, times: TimeFormatter, at = times.now): string {
   const { needs, handled, last_hour } = overview;
   const done = last_hour.succeeded;
   const throughput =
@@ -23,16 +23,18 @@ export function overviewLead(overview: Overview, times: Times, at = times.now): 
   return `${waitingText(overview, times)} ${throughput}${sleep}`;
 }
 
-function waitingText({ targets }: Overview, { now }: Times): string {
+function waitingText({ targets }: Overview, { now }: TimeFormatter): string {
   const oldest = targets.filter(({ state }) => state === 'open').flatMap(({ oldest_due_at }) => oldest_due_at ?? []);
   const longest = Math.max(0, ...oldest.map((at) => now - msOf(at)));
-  return longest < MINUTE ? 'Active targets have no backlog.' : `The longest wait is under ${span(longest + MINUTE)}.`;
+  return longest < MINUTE
+    ? 'Active targets have no backlog.'
+    : `The longest wait is under ${formatDuration(longest + MINUTE)}.`;
 }
 
 /** A plain-text summary that the on-call engineer can paste into a chat. */
-export function overviewForChat({ needs, last_hour }: Overview, times: Times, environment: string): string {
+export function overviewForChat({ needs, last_hour }: Overview, times: TimeFormatter, environment: string): string {
   const lines = needs.map((issue) => {
-    const { subject, title, text } = matterWords(issue, times);
+    const { subject, title, text } = describeIssue(issue, times);
     return `- ${subject ? `${subject}: ` : ''}${title}. ${text}`;
   });
   const head = `${environment ? `${environment}, ` : ''}${times.day(times.now)} ${times.clock(times.now)}`;

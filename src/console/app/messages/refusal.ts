@@ -1,7 +1,7 @@
 /** Error messages for admin actions that failed or whose outcome is unknown. */
-import { capital, plural, verb } from './numbers.js';
+import { capitalize, plural, singularOrPlural } from './numbers.js';
 
-export interface Refusal {
+export interface ActionErrorMessage {
   title: string;
   text: string;
   /** True if the dialog must not offer to repeat the action, because that would fail again or apply it twice. */
@@ -17,9 +17,17 @@ interface ErrorDetails {
   done?: number;
 }
 
-export function refusalOf({ status, code, message, outcome_unknown, done = 0 }: ErrorDetails): Refusal {
+export function describeActionError({
+  status,
+  code,
+  message,
+  outcome_unknown,
+  done = 0,
+}: ErrorDetails): ActionErrorMessage {
   const changed =
-    done === 0 ? 'Nothing was changed' : `${plural(done, 'job')} ${verb(done, 'was', 'were')} changed before the error`;
+    done === 0
+      ? 'Nothing was changed'
+      : `${plural(done, 'job')} ${singularOrPlural(done, 'was', 'were')} changed before the error`;
   if (outcome_unknown) {
     const text = 'No confirmation was received. Close this dialog and check the current state before you try again.';
     return { title: 'The action may have been applied.', text, final: true };
@@ -38,7 +46,7 @@ export function refusalOf({ status, code, message, outcome_unknown, done = 0 }: 
   if (code === 'other_pod') {
     return { title: 'This pod cannot perform the action.', text: `${changed}: ${message}.`, final: false };
   }
-  if (code === 'too_late') return { title: 'Deadline passed.', text: `${capital(message)}.`, final: true };
+  if (code === 'too_late') return { title: 'Deadline passed.', text: `${capitalize(message)}.`, final: true };
   if (status === 409) return { title: 'The state has changed.', text: `${changed}: ${message}.`, final: true };
   if (status === 404) {
     const text = `It has completed or was deleted. ${changed}.`;

@@ -1,6 +1,6 @@
 /** Warnings shown before a retry, and the progress and result texts shown after it. */
 import type { Count, Target, TargetDetail } from '../../../admin/contract/index.js';
-import { countText, numberOf, plural, verb } from './numbers.js';
+import { countText, numberOf, plural, singularOrPlural } from './numbers.js';
 import { msOf } from './times.js';
 
 export interface Check {
@@ -15,7 +15,7 @@ export interface Check {
 /**
  * Result of the newer-version check: for `count` of the `checked` jobs, a newer version of the key was already sent.
  */
-export interface Newer {
+export interface NewerVersionCheck {
   count: number;
   checked: number;
   /** True if at least one checked job has a key. */
@@ -30,17 +30,17 @@ interface RetryContext {
   total: Count;
   /** Selected jobs that may already have been delivered. */
   maybe_delivered: Count;
-  newer?: Newer;
+  newer?: NewerVersionCheck;
   target?: Target & Pick<TargetDetail, 'settings'>;
   now: number;
 }
 
 export function retryChecks({ total, maybe_delivered, newer, target, now }: RetryContext): Check[] {
-  const them = verb(maybe_delivered, 'it', 'them');
+  const them = singularOrPlural(maybe_delivered, 'it', 'them');
   const subject =
     numberOf(maybe_delivered) < numberOf(total)
       ? `${countText(maybe_delivered)} of them`
-      : verb(total, 'This job', 'These jobs');
+      : singularOrPlural(total, 'This job', 'These jobs');
   const checks: Check[] = [
     numberOf(maybe_delivered) > 0
       ? {
@@ -70,7 +70,7 @@ export function retryChecks({ total, maybe_delivered, newer, target, now }: Retr
   return targetStatus ? [...checks, targetStatus] : checks;
 }
 
-const checkedAll = ({ checked, more }: Newer, total: Count): boolean => checked >= numberOf(total) && !more;
+const checkedAll = ({ checked, more }: NewerVersionCheck, total: Count): boolean => checked >= numberOf(total) && !more;
 
 /** How long the target retains completed jobs. A newer version that was sent before that period cannot be detected. */
 const retentionMs = (target: RetryContext['target']): number => target?.settings?.keep_done_ms ?? 0;
@@ -86,7 +86,7 @@ const PAUSE_PROPAGATION_MS = 15_000;
 
 function targetCheck({ name, state, since, last_hour }: Target, total: Count, now: number): Check | undefined {
   if (state === 'paused') {
-    const waits = verb(total, 'the job will wait', 'the jobs will wait');
+    const waits = singularOrPlural(total, 'the job will wait', 'the jobs will wait');
     const justPaused = since !== undefined && now - msOf(since) < PAUSE_PROPAGATION_MS;
     const text = justPaused
       ? `${name} was just paused. Wait 15 seconds, or some jobs may still be sent.`
@@ -110,7 +110,7 @@ function targetCheck({ name, state, since, last_hour }: Target, total: Count, no
 }
 
 /** Number of jobs in a trial retry. */
-export const FIRST = 5;
+export const TRIAL_SIZE = 5;
 
 export interface Outcome {
   done: number;
@@ -123,7 +123,7 @@ export interface Outcome {
   gone: number;
 }
 
-export interface WatchWords {
+export interface ProgressMessage {
   title: string;
   text: string;
   finished: boolean;
@@ -131,7 +131,7 @@ export interface WatchWords {
 }
 
 /** Counts of selected jobs that were not retried, by reason. */
-export interface LeftOut {
+export interface ExcludedJobs {
   /** Jobs that another user changed first, or that became DEAD after the selection's cutoff time. */
   missed: number;
   /** Jobs whose start deadline has passed. */
@@ -140,13 +140,13 @@ export interface LeftOut {
   slow: Count;
 }
 
-export const jobsOf = ({ done, waiting, running, dead, removed, gone }: Outcome): number =>
+export const totalJobs = ({ done, waiting, running, dead, removed, gone }: Outcome): number =>
   done + waiting + running + dead + removed + gone;
 
 /** Describes the progress of `count` retried jobs. For a large retry, `outcome` covers only the first jobs. */
-export function watchWords(outcome: Outcome, count: number, excluded?: LeftOut): WatchWords {
+export function retryProgressMessage(outcome: Outcome, count: number, excluded?: ExcludedJobs): ProgressMessage {
   const { done, waiting, running, dead, removed, gone } = outcome;
-  const total = jobsOf(outcome);
+  const total = totalJobs(outcome);
   const inProgress = waiting + running;
   const finished = inProgress === 0;
   const parts = [
@@ -162,9 +162,9 @@ export function watchWords(outcome: Outcome, count: number, excluded?: LeftOut):
   return { title, text, finished, success: finished && dead + gone === 0 };
 }
 
-const excludedTexts = ({ missed, late, slow }: LeftOut): (string | false)[] => [
+const excludedTexts = ({ missed, late, slow }: ExcludedJobs): (string | false)[] => [
   missed > 0 && missedText(missed),
-  numberOf(late) > 0 && `${countText(late)} past the start deadline: skip ${verb(late, 'it', 'them')}`,
+  numberOf(late) > 0 && `${countText(late)} past the start deadline: skip ${singularOrPlural(late, 'it', 'them')}`,
   numberOf(slow) > 0 && `${countText(slow)} excluded: would miss the start deadline at this rate`,
 ];
 
@@ -177,18 +177,18 @@ function resultTitle({ done, dead, removed, gone }: Outcome): string {
   if (gone > 0) return `${subject} finished.`;
   if (done === total) return `${subject} succeeded.`;
   if (dead === total) return `${subject} failed again.`;
-  if (removed === total) return `${subject} ${verb(total, 'was', 'were')} deleted.`;
+  if (removed === total) return `${subject} ${singularOrPlural(total, 'was', 'were')} deleted.`;
   return `${countText(done)} of ${countText(total)} succeeded.`;
 }
 
-export const removedWords = (count: number, missed: number): { title: string; text: string } => ({
+export const skipResultMessage = (count: number, missed: number): { title: string; text: string } => ({
   title: `Skipped ${plural(count, 'job')}.`,
   text: missed > 0 ? `${missedText(missed)}.` : '',
 });
 
 /** The outcome of a retry as a short phrase, shown after the reason in the audit log. */
 export function outcomeText(outcome: Outcome, count: number): string {
-  const { title, text, finished } = watchWords(outcome, count);
+  const { title, text, finished } = retryProgressMessage(outcome, count);
   return finished && outcome.gone === 0 && !title.startsWith('Retried')
     ? `${title.charAt(0).toLowerCase()}${title.slice(1, -1)}`
     : text;

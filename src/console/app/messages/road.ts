@@ -1,11 +1,11 @@
 /** Builds a job's timeline (runs, waits and current state) from its first failure and its most recent failures. */
 import type { JobDetail, Run } from '../../../admin/contract/index.js';
-import { triesOf } from './job.js';
+import { countRuns } from './job.js';
 import { podName } from './pods.js';
 import { plural } from './numbers.js';
-import { msOf, SECOND, span, type Times } from './times.js';
+import { msOf, SECOND, formatDuration, type TimeFormatter } from './times.js';
 
-export interface Stop {
+export interface TimelineEvent {
   kind: 'start' | 'run' | 'gap' | 'retry' | 'end' | 'dead' | 'now';
   at?: string;
   title: string;
@@ -16,10 +16,12 @@ export interface Stop {
   wait_ms?: number;
 }
 
-export function roadOf(job: JobDetail, times: Times): Stop[] {
+export function buildTimeline(job: JobDetail, times: TimeFormatter): TimelineEvent[] {
   const runs = runsOf(job);
   const numbered = numberRuns(runs, job);
-  const events: Stop[] = [{ kind: 'start', at: job.created_at, title: 'Enqueued', note: actorText(job.actor) }];
+  const events: TimelineEvent[] = [
+    { kind: 'start', at: job.created_at, title: 'Enqueued', note: actorText(job.actor) },
+  ];
   numbered.forEach(({ run, number }, i) => {
     const before = numbered[i - 1];
     const omitted = number - (before?.number ?? 0) - 1;
@@ -29,7 +31,7 @@ export function roadOf(job: JobDetail, times: Times): Stop[] {
       at: run.at,
       title: `Run ${number}`,
       error: run.error ?? run.class,
-      note: `took ${span(run.ms)} on ${podName(run.pod)}`,
+      note: `took ${formatDuration(run.ms)} on ${podName(run.pod)}`,
     });
   });
   if (job.retried_at) insertByTime(events, { kind: 'retry', at: job.retried_at, title: 'Retried manually' });
@@ -48,16 +50,16 @@ function runsOf({ history = [], first_failure: first }: JobDetail): Run[] {
 
 /** Numbers the runs backwards from the total, because runs after the first may be missing from the history. */
 function numberRuns(runs: readonly Run[], job: JobDetail): { run: Run; number: number }[] {
-  const ended = Math.max(runs.length, triesOf(job));
+  const ended = Math.max(runs.length, countRuns(job));
   return runs.map((run, i) => ({ run, number: i === 0 ? 1 : ended - (runs.length - 1 - i) }));
 }
 
-function insertByTime(events: Stop[], event: Stop): void {
+function insertByTime(events: TimelineEvent[], event: TimelineEvent): void {
   const next = events.findIndex(({ at }) => at !== undefined && msOf(at) > msOf(event.at!));
   events.splice(next < 0 ? events.length : next, 0, event);
 }
 
-function finalEvent(job: JobDetail, next: number, { now }: Times): Stop {
+function finalEvent(job: JobDetail, next: number, { now }: TimeFormatter): TimelineEvent {
   if (job.status === 'DEAD') {
     const exhausted = job.max_attempts !== undefined && job.attempts >= job.max_attempts;
     const note = exhausted ? `all ${plural(job.attempts, 'attempt')} used` : 'needs a manual retry or skip';
@@ -80,8 +82,8 @@ function finalEvent(job: JobDetail, next: number, { now }: Times): Stop {
 }
 
 /** Sets each event's `wait_ms` to the time between its end and the start of the next event. */
-function withWaits(events: Stop[], runs: readonly Run[]): Stop[] {
-  const startTime = ({ at, kind }: Stop): number | undefined => {
+function withWaits(events: TimelineEvent[], runs: readonly Run[]): TimelineEvent[] {
+  const startTime = ({ at, kind }: TimelineEvent): number | undefined => {
     if (at === undefined) return undefined;
     return msOf(at) - (kind === 'run' ? (runs.find((run) => run.at === at)?.ms ?? 0) : 0);
   };

@@ -1,8 +1,8 @@
 /** Display texts for the target list and the target detail page. */
 import type { BlockedKey, Target, TargetDetail } from '../../../admin/contract/index.js';
-import { capital, countText, listed, numberWord, plural, verb } from './numbers.js';
-import type { Trouble } from './runbook.js';
-import { HOUR, MINUTE, SECOND, span, type Times } from './times.js';
+import { capitalize, countText, joinWithAnd, numberWord, plural, singularOrPlural } from './numbers.js';
+import type { RunbookTopic } from './runbook.js';
+import { HOUR, MINUTE, SECOND, formatDuration, type TimeFormatter } from './times.js';
 
 /** A target that is not paused, but that no live pod has registered, has the state `unknown`. */
 export const stateOf = ({ state, known }: Pick<Target, 'state' | 'known'>): 'open' | 'paused' | 'unknown' =>
@@ -19,7 +19,7 @@ export function targetsTitle(targets: readonly Target[]): string {
   if (problems.length === 0) return all === 1 ? 'The target is active.' : `All ${all} targets are active.`;
   const phrases = problems.map(({ count, label }, i) => {
     const subject = all === 1 ? 'The target' : i === 0 ? `${count} of ${all} targets` : count;
-    return `${subject} ${verb(count, 'is', 'are')} ${label}`;
+    return `${subject} ${singularOrPlural(count, 'is', 'are')} ${label}`;
   });
   return `${phrases.join(', ')}.`;
 }
@@ -33,7 +33,7 @@ export function targetsLead(targets: readonly Target[]): string {
     unreachable > 0 && `${numberWord(unreachable)} paused automatically (unreachable)`,
   ].filter((part) => part !== false);
   const phrases = [
-    parts.length > 0 && `${capital(listed(parts))}. Waiting jobs use no attempts.`,
+    parts.length > 0 && `${capitalize(joinWithAnd(parts))}. Waiting jobs use no attempts.`,
     targets.some((target) => stateOf(target) === 'unknown') &&
       'Jobs for an unregistered target wait until a pod registers it.',
   ].filter((part) => part !== false);
@@ -46,7 +46,7 @@ export interface TargetState {
   note?: string;
 }
 
-export function targetState(target: Target, times: Times): TargetState {
+export function targetState(target: Target, times: TimeFormatter): TargetState {
   const { paused_by, actor, reason, since, next_probe_at } = target;
   const state = stateOf(target);
   if (state === 'open') return { paused: false, text: 'Active' };
@@ -64,14 +64,14 @@ export function targetState(target: Target, times: Times): TargetState {
 }
 
 /** Returns the runbook topic for a target that is paused or not registered. */
-export const troubleOf = ({ state, paused_by }: Pick<Target, 'state' | 'paused_by'>): Trouble =>
+export const targetRunbookTopic = ({ state, paused_by }: Pick<Target, 'state' | 'paused_by'>): RunbookTopic =>
   state === 'open' ? 'unknown_target' : paused_by === 'admin' ? 'target_paused' : 'target_down';
 
 /** Formats the lane and delivery mode, for example `fast, at most once`. */
 export const targetKind = ({ lane, delivery_mode }: Pick<Target, 'lane' | 'delivery_mode'>): string =>
   [lane, delivery_mode?.replaceAll('_', ' ')].filter(Boolean).join(', ');
 
-export function heldWhy({ reason, head, last_error }: BlockedKey): {
+export function explainBlockedKey({ reason, head, last_error }: BlockedKey): {
   icon: 'retry' | 'late' | 'paused' | 'slot' | 'dead' | 'limit';
   text: string;
   error?: string;
@@ -88,7 +88,7 @@ export function heldWhy({ reason, head, last_error }: BlockedKey): {
 type Settings = NonNullable<TargetDetail['settings']>;
 
 /** Formats a target's settings as label and value pairs. */
-export function settingsWords(settings: Settings): [name: string, value: string][] {
+export function describeSettings(settings: Settings): [name: string, value: string][] {
   const {
     max_attempts,
     retry_delays_ms,
@@ -101,12 +101,12 @@ export function settingsWords(settings: Settings): [name: string, value: string]
   } = settings;
   const entries: [string, string | undefined | false][] = [
     ['Attempts', max_attempts === 1 ? '1' : `${countText(max_attempts)}${delaysText(retry_delays_ms)}`],
-    ['Timeout', span(timeout_ms)],
+    ['Timeout', formatDuration(timeout_ms)],
     ['Rate limit', rate_limit && rateText(rate_limit)],
     ['Max running', max_running !== undefined && plural(max_running, 'job')],
     ['Max in flight', max_in_flight !== undefined && plural(max_in_flight, 'job')],
-    ['Keep done jobs', keep_done_ms ? span(keep_done_ms) : 'no'],
-    ['Keep dead jobs', keep_dead_ms ? span(keep_dead_ms) : 'until retried or skipped'],
+    ['Keep done jobs', keep_done_ms ? formatDuration(keep_done_ms) : 'no'],
+    ['Keep dead jobs', keep_dead_ms ? formatDuration(keep_dead_ms) : 'until retried or skipped'],
   ];
   return entries.filter((entry): entry is [string, string] => typeof entry[1] === 'string');
 }
@@ -116,8 +116,10 @@ function delaysText(delays: readonly number[]): string {
   const last = delays.at(-1);
   if (last === undefined) return '';
   const first = delays.slice(0, delays.findLastIndex((delay) => delay !== last) + 1);
-  const then = `every ${span(last)}`;
-  return first.length === 0 ? `, retry ${then}` : `, retry after ${listed(first.map(span))}, then ${then}`;
+  const then = `every ${formatDuration(last)}`;
+  return first.length === 0
+    ? `, retry ${then}`
+    : `, retry after ${joinWithAnd(first.map(formatDuration))}, then ${then}`;
 }
 
 const UNITS: readonly (readonly [number, string])[] = [
@@ -129,19 +131,23 @@ const UNITS: readonly (readonly [number, string])[] = [
 /** Formats a rate limit: `50 per minute per key` or `5 per 10 s per key`. */
 export function rateText({ limit, window_ms }: { limit: number; window_ms: number }): string {
   const unit = UNITS.find(([ms]) => ms === window_ms)?.[1];
-  return unit ? `${countText(limit)} per ${unit} per key` : `${countText(limit)} per ${span(window_ms)} per key`;
+  return unit
+    ? `${countText(limit)} per ${unit} per key`
+    : `${countText(limit)} per ${formatDuration(window_ms)} per key`;
 }
 
 /** Shown in the Resume dialog, so that the user sees who paused the target and why. */
-export function whyPaused(target: Target, times: Times): string {
+export function pauseReasonText(target: Target, times: TimeFormatter): string {
   const { paused, text, note } = targetState(target, times);
   return paused ? `${text}, ${note}.` : 'The target is no longer paused.';
 }
 
-export function resumeText({ counts, oldest_due_at, paused_by }: Target, times: Times): string {
+export function resumeText({ counts, oldest_due_at, paused_by }: Target, times: TimeFormatter): string {
   const { PENDING: waiting } = counts;
-  const from = oldest_due_at ? `, ${verb(waiting, '', 'the oldest ')}since ${times.date(oldest_due_at)}` : '';
-  const then = verb(
+  const from = oldest_due_at
+    ? `, ${singularOrPlural(waiting, '', 'the oldest ')}since ${times.date(oldest_due_at)}`
+    : '';
+  const then = singularOrPlural(
     waiting,
     'If it is due, it starts immediately.',
     'Due jobs start immediately, in order within each key.',
@@ -149,7 +155,7 @@ export function resumeText({ counts, oldest_due_at, paused_by }: Target, times: 
   const waitingText =
     waiting.count === 0
       ? 'No jobs are waiting. New jobs start immediately.'
-      : `${plural(waiting, 'job')} ${verb(waiting, 'is', 'are')} waiting${from}. ${then}`;
+      : `${plural(waiting, 'job')} ${singularOrPlural(waiting, 'is', 'are')} waiting${from}. ${then}`;
   const engine =
     paused_by === 'engine'
       ? ' If the target is still unreachable, the engine pauses it again without using any attempts.'
@@ -165,7 +171,7 @@ export function targetTitle({ name, state, paused_by, counts, known }: Target): 
   return `${name} is active.`;
 }
 
-export function targetLead(target: Target, times: Times): string {
+export function targetLead(target: Target, times: TimeFormatter): string {
   const { text, note } = targetState(target, times);
   const state = target.state === 'open' && target.known ? '' : `${text}${note ? `, ${note}` : ''}. `;
   const { succeeded, failed } = target.last_hour;

@@ -8,7 +8,7 @@ export const DAY = 24 * HOUR;
 
 export type Instant = string | number;
 
-export interface Times {
+export interface TimeFormatter {
   readonly now: number;
   readonly zone: string;
   /** Time of day: `03:14`, or `03:14:20` with `seconds`. */
@@ -28,7 +28,7 @@ export const msOf = (at: Instant): number => (typeof at === 'number' ? at : Date
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec'];
 
 /** Creates a formatter. `zone` is an offset such as `+07:00`, an IANA name, or `UTC`. */
-export function times(now: number, zone: string): Times {
+export function createTimeFormatter(now: number, zone: string): TimeFormatter {
   /** Shifts a time so that its UTC fields hold the local time in `zone`. */
   const wall = (at: Instant): Date => new Date(msOf(at) + offsetOf(msOf(at), zone));
   const clock = (at: Instant, seconds = false): string =>
@@ -49,7 +49,7 @@ export function times(now: number, zone: string): Times {
   const relative = (at: Instant): string => {
     const distance = msOf(at) - now;
     if (Math.abs(distance) < SECOND) return 'now';
-    return distance > 0 ? `in ${span(distance)}` : `${span(-distance)} ago`;
+    return distance > 0 ? `in ${formatDuration(distance)}` : `${formatDuration(-distance)} ago`;
   };
   return { now, zone, clock, day, date, relative, hour: (at) => wall(at).getUTCHours() };
 }
@@ -58,7 +58,7 @@ export function times(now: number, zone: string): Times {
 const withUnit = (amount: number, unit: string): string => `${amount}\u00a0${unit}`;
 
 /** Formats a duration: `87 ms`, `4 min`, `9 h 10 min`, `3 days`. */
-export function span(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < SECOND) return withUnit(Math.round(ms), 'ms');
   if (ms < MINUTE) return withUnit(Math.floor(ms / SECOND), 's');
   if (ms < HOUR) return withUnit(Math.floor(ms / MINUTE), 'min');

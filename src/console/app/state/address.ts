@@ -1,15 +1,15 @@
 /** Hash router. The view and its filters are stored in the URL fragment, so a shared link opens the same view. */
 import { createContext, useContext, useDeferredValue, useLayoutEffect, useRef } from 'react';
-import { selectNothing } from './selection.js';
+import { clearSelection } from './selection.js';
 import { store, useStore } from './store.js';
 
-export interface Address {
+export interface Route {
   /** Path segments, for example `['jobs', '65f0…']`. */
   path: readonly string[];
   params: Readonly<Record<string, string>>;
 }
 
-export function parseAddress(hash: string): Address {
+export function parseRoute(hash: string): Route {
   const [path = '', query = ''] = hash.replace(/^#?\/?/, '').split('?');
   const parts = path.split('/').filter(Boolean);
   return { path: parts.map(decode), params: Object.fromEntries(new URLSearchParams(query)) };
@@ -24,17 +24,17 @@ function decode(part: string): string {
   }
 }
 
-const route = store(parseAddress(location.hash));
+const route = store(parseRoute(location.hash));
 /** Reads the route directly from the URL, so it is current even before `hashchange` fires. */
-export const goal = (): Address => parseAddress(location.hash);
-export const useGoal = (): Address => useStore(route);
+export const requestedRoute = (): Route => parseRoute(location.hash);
+export const useRequestedRoute = (): Route => useStore(route);
 
 /** The route of the visible view. It lags behind the URL until the next view's data has loaded. */
-export const Shown = createContext(route.get());
-export const useAddress = (): Address => useContext(Shown);
+export const VisibleRouteContext = createContext(route.get());
+export const useVisibleRoute = (): Route => useContext(VisibleRouteContext);
 
 let forward = false;
-export function go(link: string): void {
+export function navigate(link: string): void {
   forward = true;
   location.hash = link;
 }
@@ -43,13 +43,13 @@ export function go(link: string): void {
  * The filters to use when building links. They come from the URL, because the visible view still shows a removed filter
  * until the next list has loaded.
  */
-export function useFilters(): Address['params'] {
-  const [shown, requested] = [useAddress(), useGoal()];
+export function useFilters(): Route['params'] {
+  const [shown, requested] = [useVisibleRoute(), useRequestedRoute()];
   return linkOf(shown) === linkOf(requested) ? requested.params : shown.params;
 }
 
-const linkOf = ({ path }: Address): string => `#/${path.map(encodeURIComponent).join('/')}`;
-const routeKey = (route: Address): string => JSON.stringify(route);
+const linkOf = ({ path }: Route): string => `#/${path.map(encodeURIComponent).join('/')}`;
+const routeKey = (route: Route): string => JSON.stringify(route);
 /** Scroll position of each route when the user left it. */
 const scrollPositions = new Map<string, number>();
 let followedLink = false;
@@ -66,19 +66,19 @@ addEventListener('hashchange', () => {
   focusedLabel = document.activeElement?.getAttribute('aria-label');
   followedLink = forward;
   forward = false;
-  route.set(parseAddress(location.hash));
+  route.set(parseRoute(location.hash));
 });
 
 /**
  * Returns the route to display, and manages scroll and focus. Following a link scrolls to the top. Going back restores
  * the scroll position and focuses the row that the user had opened.
  */
-export function useArrival(): Address {
-  const shown = useDeferredValue(useGoal());
+export function useRouteTransition(): Route {
+  const shown = useDeferredValue(useRequestedRoute());
   const before = useRef(shown);
   useLayoutEffect(() => {
     const [from, to] = [linkOf(before.current), linkOf(shown)];
-    if (before.current !== shown) selectNothing();
+    if (before.current !== shown) clearSelection();
     before.current = shown;
     const focus = (selector: string): boolean => {
       const element = document.querySelector<HTMLElement>(selector);

@@ -16,23 +16,23 @@ export function setClock(at: string): void {
   tick.set(now());
 }
 
-export const machineTime = (): number => Date.now();
+export const browserTime = (): number => Date.now();
 /** Converts a browser timestamp to database time. */
 export const databaseTime = (browser_time: number): number => browser_time + offsetMs;
-export const now = (): number => databaseTime(machineTime());
+export const now = (): number => databaseTime(browserTime());
 
 /**
  * Age of a browser timestamp in ms. A future timestamp means the clock was set back, so it counts as infinitely old.
  */
 export function ageOf(browser_time: number): number {
-  const age = machineTime() - browser_time;
+  const age = browserTime() - browser_time;
   return age < 0 ? Infinity : age;
 }
 
 /** This value changes only if the system clock is adjusted or the computer sleeps. */
-const readTimeOrigin = (): number => machineTime() - performance.now();
+const readTimeOrigin = (): number => browserTime() - performance.now();
 const timeOrigin = store(readTimeOrigin());
-export const onClockSet = timeOrigin.subscribe;
+export const onClockJump = timeOrigin.subscribe;
 
 setInterval(() => {
   if (Math.abs(readTimeOrigin() - timeOrigin.get()) > 1_000) timeOrigin.set(readTimeOrigin());

@@ -3,7 +3,7 @@ import { useState } from 'react';
 
 const savedValues = new Map<string, boolean>();
 
-export function useKept(name: string, initial: () => boolean): [boolean, (value: boolean) => void] {
+export function useExpandedState(name: string, initial: () => boolean): [boolean, (value: boolean) => void] {
   const [value, set] = useState(() => savedValues.get(name) ?? initial());
   const save = (next: boolean): void => {
     savedValues.set(name, next);

@@ -1,8 +1,8 @@
 /** Keyboard shortcuts. Destructive actions deliberately have no shortcut. */
-import { go } from './address.js';
+import { navigate } from './address.js';
 import { switchLive, switchTheme, switchZone } from './preferences.js';
-import { ask, asked } from './question.js';
-import { selectNothing } from './selection.js';
+import { openDialog, isDialogOpen } from './question.js';
+import { clearSelection } from './selection.js';
 
 const VIEWS: Readonly<Record<string, string>> = {
   o: '#/',
@@ -30,8 +30,8 @@ const SHORTCUTS: Readonly<Record<string, () => void>> = {
   k: () => step(-1),
   x: () => document.activeElement?.closest('li, tr')?.querySelector<HTMLElement>('input[type=checkbox]')?.click(),
   r: () => click('.selection [data-key=r], .actions [data-key=r]'),
-  Escape: selectNothing,
-  '?': () => ask({ kind: 'help' }),
+  Escape: clearSelection,
+  '?': () => openDialog({ kind: 'help' }),
   l: switchLive,
   u: switchZone,
   t: switchTheme,
@@ -43,13 +43,13 @@ function onKey(event: KeyboardEvent): void {
   const typing = (target as Element).matches('input:not([type=checkbox]), textarea');
   if ((key === 'k' && (metaKey || ctrlKey)) || (key === '/' && !typing)) {
     event.preventDefault();
-    if (!asked()) ask({ kind: 'search' }); // do not replace an open dialog and lose its input
+    if (!isDialogOpen()) openDialog({ kind: 'search' }); // do not replace an open dialog and lose its input
     return;
   }
-  if (metaKey || ctrlKey || altKey || typing || asked()) return;
+  if (metaKey || ctrlKey || altKey || typing || isDialogOpen()) return;
   const view = previousKey === 'g' ? VIEWS[key] : undefined;
   previousKey = key;
-  if (view) go(view);
+  if (view) navigate(view);
   else SHORTCUTS[key]?.();
 }
 

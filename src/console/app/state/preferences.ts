@@ -2,7 +2,7 @@
 import { store, useStore, type Store } from './store.js';
 
 /** A store backed by browser storage. Falls back to memory if storage is disabled. */
-export function remembered(storage: 'localStorage' | 'sessionStorage', name: string): Store<string> {
+export function persistedStore(storage: 'localStorage' | 'sessionStorage', name: string): Store<string> {
   const key = `sidelane.${name}`;
   const read = (): string => {
     try {
@@ -27,11 +27,11 @@ export function remembered(storage: 'localStorage' | 'sessionStorage', name: str
 }
 
 /** `light`, `dark`, or empty to follow the system theme. */
-const theme = remembered('localStorage', 'theme');
+const theme = persistedStore('localStorage', 'theme');
 /** `utc`, or empty for the console's default time zone. */
-export const zoneChoice = remembered('localStorage', 'zone');
+export const zoneChoice = persistedStore('localStorage', 'zone');
 /** The bearer token that the user entered. It is discarded when the tab closes. */
-export const token = remembered('sessionStorage', 'token');
+export const token = persistedStore('sessionStorage', 'token');
 
 const applyTheme = (): void => {
   const { dataset } = document.documentElement;

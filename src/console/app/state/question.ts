@@ -3,7 +3,7 @@ import type { Job, Schedule } from '../../../admin/contract/index.js';
 import type { SelectionItem } from './selection.js';
 import { store, useStore } from './store.js';
 
-export type Question =
+export type DialogRequest =
   | {
       kind: 'retry' | 'skip';
       selection: readonly SelectionItem[];
@@ -19,8 +19,8 @@ export type Question =
 
 type Subset<T, K extends keyof T> = { [P in K]: T[P] };
 
-const activeDialog = store<Question | undefined>(undefined);
-export const useQuestion = (): Question | undefined => useStore(activeDialog);
-export const ask = (next: Question): void => activeDialog.set(next);
-export const asked = (): boolean => activeDialog.get() !== undefined;
-export const close = (): void => activeDialog.set(undefined);
+const activeDialog = store<DialogRequest | undefined>(undefined);
+export const useActiveDialog = (): DialogRequest | undefined => useStore(activeDialog);
+export const openDialog = (next: DialogRequest): void => activeDialog.set(next);
+export const isDialogOpen = (): boolean => activeDialog.get() !== undefined;
+export const closeDialog = (): void => activeDialog.set(undefined);

@@ -25,11 +25,15 @@ export const totalOf = (chosen: readonly SelectionItem[]): Count => sumOf(chosen
 const selection = store<readonly SelectionItem[]>([]);
 export const useSelection = (): readonly SelectionItem[] => useStore(selection);
 export const isSelected = (id: string): boolean => selection.get().some((item) => item.id === id);
-export const selectNothing = (): void => selection.set([]);
+export const clearSelection = (): void => selection.set([]);
 export const unselect = (id: string): void => selection.set(selection.get().filter((item) => item.id !== id));
 
 /** Creates the selection item for a single job. */
-export const pickOf = ({ _id: id, target, death, closed_at }: Job, name: string, seen_at: number): SelectionItem => ({
+export const toSelectionItem = (
+  { _id: id, target, death, closed_at }: Job,
+  name: string,
+  seen_at: number,
+): SelectionItem => ({
   id,
   ...exactly(1),
   name,

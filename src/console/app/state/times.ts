@@ -4,15 +4,15 @@
  */
 import { useMemo } from 'react';
 import { settings } from '../settings.js';
-import { times, type Times } from '../messages/times.js';
+import { createTimeFormatter, type TimeFormatter } from '../messages/times.js';
 import { tick } from './clock.js';
 import { zoneChoice } from './preferences.js';
 import { useStore } from './store.js';
 
 const DEFAULT_ZONE = settings.zone || Intl.DateTimeFormat().resolvedOptions().timeZone;
 
-export function useTimes(): Times {
+export function useTimes(): TimeFormatter {
   const at = useStore(tick);
   const choice = useStore(zoneChoice);
-  return useMemo(() => times(at, choice === 'utc' ? 'UTC' : DEFAULT_ZONE), [at, choice]);
+  return useMemo(() => createTimeFormatter(at, choice === 'utc' ? 'UTC' : DEFAULT_ZONE), [at, choice]);
 }

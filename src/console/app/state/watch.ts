@@ -1,14 +1,14 @@
 /** Tracks a retry or cancel after its request returns, by polling until the affected jobs have finished. */
-import { ApiError, query, read } from '../api/client.js';
-import type { AuditRow, Count, Job, List } from '../../../admin/contract/index.js';
-import { countWaiting, type Cancelled } from '../api/bulk.js';
+import { ApiError, withQuery, getJson } from '../api/client.js';
+import type { AuditEntry, Count, Job, List } from '../../../admin/contract/index.js';
+import { countWaiting, type BulkCancelResult } from '../api/bulk.js';
 import { exactly, numberOf } from '../messages/numbers.js';
-import type { LeftOut, Outcome } from '../messages/retry.js';
+import type { ExcludedJobs, Outcome } from '../messages/retry.js';
 import { now } from './clock.js';
 import type { SelectionItem } from './selection.js';
 import { store, useStore } from './store.js';
 
-export interface Watched {
+export interface TrackedAction {
   change: 'retry' | 'cancel';
   /** Number of jobs that were retried or cancelled. */
   count: number;
@@ -19,13 +19,13 @@ export interface Watched {
   /** Selected jobs that the action has not been applied to yet. */
   rest?: readonly SelectionItem[];
   /** For a retry: selected jobs that could not be retried. */
-  left?: LeftOut;
+  left?: ExcludedJobs;
   /** For a cancel: matching jobs that it did not reach. */
   remaining?: Count;
 }
 
 /** A result or error message to show after its dialog has closed. */
-export interface Said {
+export interface Notice {
   title: string;
   text: string;
 }
@@ -34,26 +34,26 @@ export interface Said {
 const INITIAL_POLL_MS = 1_500;
 const MAX_POLL_MS = 30_000;
 
-const tracked = store<Watched | Said | undefined>(undefined);
-export const useWatched = (): Watched | Said | undefined => useStore(tracked);
+const tracked = store<TrackedAction | Notice | undefined>(undefined);
+export const useTrackedAction = (): TrackedAction | Notice | undefined => useStore(tracked);
 
 let timer: ReturnType<typeof setTimeout> | undefined;
-export function stopWatching(): void {
+export function stopTracking(): void {
   clearTimeout(timer);
   tracked.set(undefined);
 }
 
-export function tell(notice: Said): void {
+export function showNotice(notice: Notice): void {
   clearTimeout(timer);
   tracked.set(notice);
 }
 
 /** Polls the outcome until no job is waiting or running. */
-function track(first: Watched, fetchOutcome: () => Promise<Outcome>): void {
+function track(first: TrackedAction, fetchOutcome: () => Promise<Outcome>): void {
   clearTimeout(timer);
   tracked.set(first);
   const poll = async (): Promise<void> => {
-    const before = tracked.get() as Watched;
+    const before = tracked.get() as TrackedAction;
     // If the tab is hidden or the request fails, keep the previous outcome and poll again later.
     const outcome = document.hidden ? before.outcome : await fetchOutcome().catch(() => before.outcome);
     if (tracked.get() !== before) return; // the user closed the bar or started another action
@@ -68,13 +68,13 @@ function track(first: Watched, fetchOutcome: () => Promise<Outcome>): void {
   scheduleNextPoll(first.outcome);
 }
 
-interface Retried extends LeftOut {
+interface Retried extends ExcludedJobs {
   count: number;
   actions: readonly string[];
   ids: readonly string[];
 }
 
-export function watchRetried(retried: Retried, rest?: readonly SelectionItem[]): void {
+export function trackRetry(retried: Retried, rest?: readonly SelectionItem[]): void {
   const { count, missed, late, slow } = retried;
   const ended = new Map<string, Outcome>();
   const left = { missed, late, slow };
@@ -85,7 +85,7 @@ export function watchRetried(retried: Retried, rest?: readonly SelectionItem[]):
 /**
  * Tracks the jobs that were in flight during a cancel. If they fail and wait for a retry, they can be cancelled then.
  */
-export function watchCancelled({ count, left, remaining }: Cancelled, target: string): void {
+export function trackCancel({ count, in_flight_ids: left, remaining }: BulkCancelResult, target: string): void {
   const rest = left.map((id) => ({ id, ...exactly(1), name: 'the job that was in flight', target, seen_at: now() }));
   const outcome = { ...NONE, waiting: left.length };
   track({ change: 'cancel', count, outcome, rest, remaining }, async () => {
@@ -104,7 +104,7 @@ async function outcomeOf({ actions, ids }: Retried, ended: Map<string, Outcome>)
     return outcome;
   };
   const parts = await Promise.all([
-    ...actions.map((id) => read<Outcome>(`audit/${id}/outcome`)),
+    ...actions.map((id) => getJson<Outcome>(`audit/${id}/outcome`)),
     ...ids.map(cachedOutcome),
   ]);
   const sum = (name: keyof Outcome): number => parts.reduce((total, part) => total + part[name], 0);
@@ -123,12 +123,12 @@ const OUTCOME_FIELDS = { DONE: 'done', PENDING: 'waiting', RUNNING: 'running', D
 /** Fetches the outcome of one retried job. A 404 is ambiguous: the job either succeeded or was deleted. */
 async function outcomeOfOne(id: string): Promise<Outcome> {
   try {
-    const { status } = await read<Job>(`jobs/${encodeURIComponent(id)}`);
+    const { status } = await getJson<Job>(`jobs/${encodeURIComponent(id)}`);
     return { ...NONE, [OUTCOME_FIELDS[status]]: 1 };
   } catch (error) {
     if (!(error instanceof ApiError && error.status === 404)) throw error;
     // The job's latest audit entry may show which of the two happened.
-    const [last] = (await read<List<AuditRow>>(query('audit', { subject: id, limit: 1 }))).data;
-    return last ? read<Outcome>(`audit/${last._id}/outcome`) : { ...NONE, gone: 1 };
+    const [last] = (await getJson<List<AuditEntry>>(withQuery('audit', { subject: id, limit: 1 }))).data;
+    return last ? getJson<Outcome>(`audit/${last._id}/outcome`) : { ...NONE, gone: 1 };
   }
 }

@@ -1,13 +1,13 @@
 /** The audit log page: who changed what, why, and with what result. */
 import type { ReactNode } from 'react';
-import { useAnswer, useNeeded } from '../api/answers.js';
-import { query } from '../api/client.js';
-import type { AuditRow, List } from '../../../admin/contract/index.js';
+import { useQuery, useSuspenseQuery } from '../api/answers.js';
+import { withQuery } from '../api/client.js';
+import type { AuditEntry, List } from '../../../admin/contract/index.js';
 import { Filters } from '../components/filters.js';
-import { useHeld } from '../components/held.js';
-import { More } from '../components/pages.js';
-import { Failed, Nothing, PageHead } from '../components/small.js';
-import { go, goal, useAddress, useFilters } from '../state/address.js';
+import { useStableList } from '../components/held.js';
+import { ShowMore } from '../components/pages.js';
+import { LoadingOrError, EmptyState, PageHead } from '../components/small.js';
+import { navigate, requestedRoute, useVisibleRoute, useFilters } from '../state/address.js';
 import { useTimes } from '../state/times.js';
 import { linkTo } from '../state/links.js';
 import { auditParts, auditTitle, dayTitle } from '../messages/audit.js';
@@ -17,15 +17,15 @@ export function Audit(): ReactNode {
   const times = useTimes();
   const {
     params: { actor, about },
-  } = useAddress();
-  const path = query('audit', { actor, about, limit: 50 });
-  const result = useNeeded<List<AuditRow>>(path, { topics: ['changes'] });
-  const { data, error, region, notice } = useHeld(result, {
+  } = useVisibleRoute();
+  const path = withQuery('audit', { actor, about, limit: 50 });
+  const result = useSuspenseQuery<List<AuditEntry>>(path, { topics: ['changes'] });
+  const { data, error, region, notice } = useStableList(result, {
     path,
     rows: (list) => list.data.map(({ _id }) => _id),
     total: ({ total, total_at_least }) => ({ count: total, at_least: total_at_least }),
   });
-  if (!data) return <Failed error={error} />;
+  if (!data) return <LoadingOrError error={error} />;
   const isFiltered = Boolean(actor ?? about);
   return (
     <>
@@ -37,14 +37,14 @@ export function Audit(): ReactNode {
       {notice}
       <div ref={region}>
         {data.data.length === 0 && (
-          <Nothing title={isFiltered ? 'No matching changes.' : 'The audit log is empty.'}>
+          <EmptyState title={isFiltered ? 'No matching changes.' : 'The audit log is empty.'}>
             {isFiltered && <a href="#/audit">Show all changes</a>}
-          </Nothing>
+          </EmptyState>
         )}
         <Days rows={data.data} />
-        <More<AuditRow> path={path} cursor={data.next_cursor}>
+        <ShowMore<AuditEntry> path={path} cursor={data.next_cursor}>
           {(rows) => <Days rows={rows} />}
-        </More>
+        </ShowMore>
       </div>
     </>
   );
@@ -59,14 +59,16 @@ function AuditFilters({
   actor,
   about,
 }: {
-  entries: readonly AuditRow[];
+  entries: readonly AuditEntry[];
   actor?: string;
   about?: string;
 }): ReactNode {
   const filters = useFilters();
   const actors = [...new Set(entries.map((entry) => entry.actor))];
   const applyFilter = (text: string): void =>
-    go(linkTo('audit', { ...goal().params, ...(actors.includes(text) ? { actor: text } : { about: text }) }));
+    navigate(
+      linkTo('audit', { ...requestedRoute().params, ...(actors.includes(text) ? { actor: text } : { about: text }) }),
+    );
   const chips = [
     { name: 'by', value: actor, without: linkTo('audit', { ...filters, actor: undefined }) },
     { name: 'matching', value: about, without: linkTo('audit', { ...filters, about: undefined }) },
@@ -81,7 +83,7 @@ function AuditFilters({
   );
 }
 
-function Days({ rows }: { rows: readonly AuditRow[] }): ReactNode {
+function Days({ rows }: { rows: readonly AuditEntry[] }): ReactNode {
   const times = useTimes();
   const idsWithOutcome = new Set(
     rows
@@ -89,7 +91,7 @@ function Days({ rows }: { rows: readonly AuditRow[] }): ReactNode {
       .slice(0, MAX_OUTCOMES)
       .map(({ _id }) => _id),
   );
-  const days = new Map<string, AuditRow[]>();
+  const days = new Map<string, AuditEntry[]>();
   for (const entry of rows) {
     const day = dayTitle(entry.at, times);
     days.set(day, [...(days.get(day) ?? []), entry]);
@@ -127,7 +129,7 @@ function Days({ rows }: { rows: readonly AuditRow[] }): ReactNode {
 /** Only this many retries per page show their outcome, because each outcome costs one request. */
 const MAX_OUTCOMES = 5;
 
-function Outcome({ of: { _id, count } }: { of: AuditRow }): ReactNode {
-  const { data } = useAnswer<ActionOutcome>(`audit/${_id}/outcome`);
+function Outcome({ of: { _id, count } }: { of: AuditEntry }): ReactNode {
+  const { data } = useQuery<ActionOutcome>(`audit/${_id}/outcome`);
   return data && <> · {outcomeText(data, count)}</>;
 }

@@ -1,7 +1,7 @@
 /** The sign-in (401) and access denied (403) pages. */
 import { useState, type FormEvent, type ReactNode } from 'react';
-import { forgetToken, signIn, signInWithToken, type Session } from '../api/session.js';
-import { Nothing } from '../components/small.js';
+import { clearToken, signIn, signInWithToken, type Session } from '../api/session.js';
+import { EmptyState } from '../components/small.js';
 import { token } from '../state/preferences.js';
 
 export function SignIn({ session: { message, page } }: { session: Session }): ReactNode {
@@ -62,7 +62,7 @@ export function SignIn({ session: { message, page } }: { session: Session }): Re
 }
 
 export const Forbidden = ({ session: { message } }: { session: Session }): ReactNode => (
-  <Nothing title="Access denied.">
+  <EmptyState title="Access denied.">
     <p>
       You do not have permission to view these jobs{message ? <>: “{message}”</> : ''}. Ask an administrator for access.
     </p>
@@ -72,10 +72,10 @@ export const Forbidden = ({ session: { message } }: { session: Session }): React
     </p>
     {token.get() !== '' && (
       <p>
-        <button type="button" className="button" onClick={forgetToken}>
+        <button type="button" className="button" onClick={clearToken}>
           Use another token
         </button>
       </p>
     )}
-  </Nothing>
+  </EmptyState>
 );

@@ -14,7 +14,7 @@ import type { Connection } from 'mongoose';
 import { once } from 'node:events';
 import { CLOCK, type Clock } from '../../../index.js';
 import { ProviderError, type Message, type Provider } from '../providers.js';
-import { called, deliveredOnce, isAway } from './partners.store.js';
+import { recordCall, recordDelivery, isChannelDown } from './partners.store.js';
 
 @Injectable()
 export class MockProvider implements Provider {
@@ -24,15 +24,15 @@ export class MockProvider implements Provider {
   ) {}
 
   async send({ delivery_key: key, channel, recipient, payload }: Message, signal: AbortSignal): Promise<void> {
-    if (await isAway(this.connection, channel)) throw new ProviderError('away', 'provider_away');
-    const calls = await called(this.connection, key, { recipient, channel, no: payload['no'] });
+    if (await isChannelDown(this.connection, channel)) throw new ProviderError('away', 'provider_away');
+    const calls = await recordCall(this.connection, key, { recipient, channel, no: payload['no'] });
     const [, scenario, times = Infinity] = /^([a-z]+)(?:-(\d+))?@/.exec(recipient) ?? [];
     const shouldFail = calls <= Number(times);
     if (scenario === 'refused') throw new ProviderError('refused', 'unknown_recipient');
     if ((scenario === 'flaky' || scenario === 'broken') && shouldFail)
       throw new ProviderError('failed', 'provider_busy');
     if (scenario === 'hang' && shouldFail) await once(signal, 'abort');
-    else await deliveredOnce(this.connection, key, this.clock.now());
+    else await recordDelivery(this.connection, key, this.clock.now());
     if (scenario === 'crash' && shouldFail) process.kill(process.pid, 'SIGKILL');
   }
 

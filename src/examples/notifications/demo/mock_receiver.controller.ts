@@ -9,7 +9,7 @@ import { timingSafeEqual } from 'node:crypto';
 import { CLOCK, type Clock } from '../../../index.js';
 import { SETTINGS_TOKEN, type Settings } from '../settings.js';
 import { signatureOf } from '../webhooks.service.js';
-import { received } from './partners.store.js';
+import { recordReceipt } from './partners.store.js';
 
 /** Older webhooks are rejected to prevent replay attacks. */
 const MAX_AGE_SECONDS = 300;
@@ -37,6 +37,6 @@ export class MockReceiverController {
     if (given.length !== expected.length || !timingSafeEqual(given, expected) || !(seconds < MAX_AGE_SECONDS)) {
       throw new UnauthorizedException();
     }
-    await received(this.connection, _id, (body as { status: string }).status);
+    await recordReceipt(this.connection, _id, (body as { status: string }).status);
   }
 }

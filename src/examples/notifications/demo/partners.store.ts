@@ -25,11 +25,11 @@ export interface MockReceipt {
 const deliveriesOf = (connection: Connection) => connection.collection<MockDelivery>('mock_provider_deliveries');
 
 /** To simulate an outage, insert a document with the channel name as `_id` into `mock_provider_outages`. */
-export const isAway = async (connection: Connection, channel: string): Promise<boolean> =>
+export const isChannelDown = async (connection: Connection, channel: string): Promise<boolean> =>
   (await connection.collection<{ _id: string }>('mock_provider_outages').findOne({ _id: channel })) !== null;
 
 /** Returns the number of calls for this delivery key, including this one. */
-export async function called(
+export async function recordCall(
   connection: Connection,
   _id: string,
   initialFields: Partial<MockDelivery>,
@@ -42,11 +42,11 @@ export async function called(
   return delivery!.calls;
 }
 
-export async function deliveredOnce(connection: Connection, _id: string, delivered_at: Date): Promise<void> {
+export async function recordDelivery(connection: Connection, _id: string, delivered_at: Date): Promise<void> {
   await deliveriesOf(connection).updateOne({ _id, delivered_at: { $exists: false } }, { $set: { delivered_at } });
 }
 
-export async function received(connection: Connection, _id: string, status: string): Promise<void> {
+export async function recordReceipt(connection: Connection, _id: string, status: string): Promise<void> {
   const receipts = connection.collection<MockReceipt>('mock_webhook_receipts');
   await receipts.updateOne({ _id }, { $inc: { times: 1 }, $setOnInsert: { status } }, { upsert: true });
 }

@@ -1,21 +1,21 @@
 /** Tests the texts for admin actions: confirmations, results, errors and audit entries. */
 import { describe, expect, it } from '@jest/globals';
-import type { AuditRow, Target } from '../../../../src/admin/contract/index.js';
+import type { AuditEntry, Target } from '../../../../src/admin/contract/index.js';
 import { auditParts, auditTitle, dayTitle } from '../../../../src/console/app/messages/audit.js';
-import { cancelChecks, cancelledWords } from '../../../../src/console/app/messages/cancel.js';
+import { cancelChecks, cancelResultMessage } from '../../../../src/console/app/messages/cancel.js';
 import { selectedText, waitingName } from '../../../../src/console/app/messages/jobs.js';
-import { refusalOf } from '../../../../src/console/app/messages/refusal.js';
+import { describeActionError } from '../../../../src/console/app/messages/refusal.js';
 import {
-  jobsOf,
+  totalJobs,
   outcomeText,
-  removedWords,
+  skipResultMessage,
   retryChecks,
-  watchWords,
+  retryProgressMessage,
 } from '../../../../src/console/app/messages/retry.js';
-import { DAY, HOUR, times } from '../../../../src/console/app/messages/times.js';
+import { DAY, HOUR, createTimeFormatter } from '../../../../src/console/app/messages/times.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
-const at = times(NOW, '+07:00');
+const at = createTimeFormatter(NOW, '+07:00');
 const countOf = (count: number, at_least = false): { count: number; at_least: boolean } => ({ count, at_least });
 
 describe('the retry dialog', () => {
@@ -142,7 +142,7 @@ it.each([
     false,
   ],
 ])('describes the retry outcome %j', (outcome, title, text, finished, success) =>
-  expect(watchWords(outcome, jobsOf(outcome))).toEqual({
+  expect(retryProgressMessage(outcome, totalJobs(outcome))).toEqual({
     title,
     text,
     finished,
@@ -196,7 +196,7 @@ it.each([
 ])(
   'reports %i cancelled jobs with %i finished and %i unfinished in-flight jobs: %s %s',
   (count, done, waiting, title, text) =>
-    expect(cancelledWords({ done, waiting, running: 0, dead: 0, removed: 0, gone: 0 }, count)).toMatchObject({
+    expect(cancelResultMessage({ done, waiting, running: 0, dead: 0, removed: 0, gone: 0 }, count)).toMatchObject({
       title,
       text,
       finished: waiting === 0,
@@ -211,7 +211,7 @@ it.each([
   [2, countOf(12), '2 were in flight and not cancelled · 12 others still waiting'],
 ])('reports an incomplete cancel with %i in flight and %j remaining', (waiting, remaining, text) => {
   const outcome = { done: 0, waiting, running: 0, dead: 0, removed: 0, gone: 0 };
-  expect(cancelledWords(outcome, 0, remaining).text).toBe(text);
+  expect(cancelResultMessage(outcome, 0, remaining).text).toBe(text);
 });
 
 it('formats a retry outcome as a short phrase for the audit log', () => {
@@ -240,7 +240,9 @@ it.each([
   ],
 ])('reports a retry with concurrent changes: %j, %i excluded', (more, missed, title, text) => {
   const outcome = { done: 0, waiting: 0, running: 0, dead: 0, removed: 0, gone: 0, ...more };
-  expect(watchWords(outcome, jobsOf(outcome), { missed, late: countOf(0), slow: countOf(0) })).toMatchObject({
+  expect(
+    retryProgressMessage(outcome, totalJobs(outcome), { missed, late: countOf(0), slow: countOf(0) }),
+  ).toMatchObject({
     title,
     text,
   });
@@ -254,24 +256,24 @@ it.each([
   [{ slow: countOf(9_000) }, '9,000 excluded: would miss the start deadline at this rate'],
 ])('reports jobs that a retry excluded because of their deadline: %j', (left, text) => {
   const outcome = { done: 2, waiting: 0, running: 0, dead: 0, removed: 0, gone: 0 };
-  const message = watchWords(outcome, 2, { missed: 0, late: countOf(0), slow: countOf(0), ...left });
+  const message = retryProgressMessage(outcome, 2, { missed: 0, late: countOf(0), slow: countOf(0), ...left });
   expect(message.text).toBe(`2 succeeded · 0 dead again · ${text}`);
 });
 
 it('reports jobs that a skip excluded because of a concurrent change', () => {
-  expect(removedWords(12, 0)).toEqual({ title: 'Skipped 12 jobs.', text: '' });
-  expect(removedWords(10, 2).text).toBe('2 excluded: changed or failed again since you selected them.');
+  expect(skipResultMessage(12, 0)).toEqual({ title: 'Skipped 12 jobs.', text: '' });
+  expect(skipResultMessage(10, 2).text).toBe('2 excluded: changed or failed again since you selected them.');
 });
 
 it('reports how many jobs were changed before an error', () => {
   const error = { status: 503, code: 'unavailable', message: '', outcome_unknown: false };
-  expect(refusalOf(error).text).toContain('Nothing was changed; try again');
-  expect(refusalOf({ ...error, done: 1 }).final).toBe(true);
-  expect(refusalOf({ ...error, done: 1 }).text).toContain('1 job was changed before the error; try again');
+  expect(describeActionError(error).text).toContain('Nothing was changed; try again');
+  expect(describeActionError({ ...error, done: 1 }).final).toBe(true);
+  expect(describeActionError({ ...error, done: 1 }).text).toContain('1 job was changed before the error; try again');
 });
 
 it('states that the outcome of a large retry covers only the first jobs', () => {
-  const message = watchWords({ done: 18, waiting: 0, running: 0, dead: 2, removed: 0, gone: 0 }, 400);
+  const message = retryProgressMessage({ done: 18, waiting: 0, running: 0, dead: 2, removed: 0, gone: 0 }, 400);
   expect(message).toMatchObject({
     title: 'Retried 400 jobs.',
     text: 'First 20: 18 succeeded · 2 dead again',
@@ -293,12 +295,12 @@ it.each([
 ])(
   'describes the error %i %s and whether the action can be repeated',
   (status, code, outcome_unknown, title, final) => {
-    expect(refusalOf({ status, code, outcome_unknown, message: 'because' })).toMatchObject({ title, final });
+    expect(describeActionError({ status, code, outcome_unknown, message: 'because' })).toMatchObject({ title, final });
   },
 );
 
 describe('the audit log', () => {
-  const entry = (action: string, more: Partial<AuditRow> = {}): AuditRow => {
+  const entry = (action: string, more: Partial<AuditEntry> = {}): AuditEntry => {
     return {
       _id: '1',
       at: new Date(NOW - 2 * HOUR).toISOString(),
@@ -309,12 +311,12 @@ describe('the audit log', () => {
       ...more,
     };
   };
-  const sentence = (item: AuditRow): string =>
+  const sentence = (item: AuditEntry): string =>
     auditParts(item)
       .map((part) => (typeof part === 'string' ? part : Object.values(part).join('')))
       .join('');
 
-  it.each<[string, AuditRow]>([
+  it.each<[string, AuditEntry]>([
     ['retried 412 dead jobs in x:y', entry('jobs.retry', { count: 412, subject: '{"target":"x:y"}' })],
     ['cancelled 4 waiting jobs in x:y', entry('jobs.cancel', { count: 4, subject: '{"target":"x:y","to":"2026"}' })],
     ['skipped 1 dead job in x:y with “422”', entry('jobs.skip', { subject: '{"target":"x:y","error":"422"}' })],

@@ -1,23 +1,29 @@
 /** Tests the texts of the job lists, the job detail page and the search. */
 import { describe, expect, it } from '@jest/globals';
 import type { Count, DeathClass, Job, JobDetail, Status } from '../../../../src/admin/contract/index.js';
-import { formsOf, narrowBy, nothingText, oneStory, storyText } from '../../../../src/console/app/messages/find.js';
+import {
+  searchVariants,
+  parseFilterInput,
+  noResultsText,
+  commonKey,
+  keySummary,
+} from '../../../../src/console/app/messages/find.js';
 import { jobHeadline, stateText } from '../../../../src/console/app/messages/job.js';
 import {
   deadTitle,
   doneTitle,
-  fateOf,
-  newText,
-  reasonWords,
+  explainFailure,
+  pendingUpdateText,
+  waitReasonLabels,
   runningTitle,
   waitingTitle,
-  whyItWaits,
+  explainWait,
 } from '../../../../src/console/app/messages/jobs.js';
-import { roadOf } from '../../../../src/console/app/messages/road.js';
-import { HOUR, MINUTE, times } from '../../../../src/console/app/messages/times.js';
+import { buildTimeline } from '../../../../src/console/app/messages/road.js';
+import { HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/messages/times.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
-const at = times(NOW, '+07:00');
+const at = createTimeFormatter(NOW, '+07:00');
 const ago = (ms: number): string => new Date(NOW - ms).toISOString();
 const countOf = (count: number, at_least = false): Count => ({ count, at_least });
 const plain = (text: string): string => text.replaceAll('\u00a0', ' ');
@@ -99,19 +105,19 @@ describe('the header of a job list', () => {
 
   it('labels the count of each wait reason', () => {
     const labels = (count: number): string[] =>
-      reasonWords({ retry: countOf(count), due: countOf(0), behind_dead: countOf(count) }).map(({ text }) => text);
+      waitReasonLabels({ retry: countOf(count), due: countOf(0), behind_dead: countOf(count) }).map(({ text }) => text);
     expect(labels(1)).toEqual(['waiting to retry', 'blocked by a dead job']);
     expect(labels(2)).toEqual(['waiting to retry', 'blocked by a dead job']);
-    expect(reasonWords({ target_paused: countOf(2) }).map(({ text }) => text)).toEqual(['in paused targets']);
-    expect(reasonWords({ target_paused: countOf(2) }, 'a:b').map(({ text }) => text)).toEqual([
+    expect(waitReasonLabels({ target_paused: countOf(2) }).map(({ text }) => text)).toEqual(['in paused targets']);
+    expect(waitReasonLabels({ target_paused: countOf(2) }, 'a:b').map(({ text }) => text)).toEqual([
       'because the target is paused',
     ]);
   });
 
   it('announces deferred updates', () => {
-    expect(newText(countOf(44), countOf(46), '03:14:20')).toBe('2 more since 03:14:20');
-    expect(newText(countOf(44), countOf(44), '03:14:20')).toBe('Changed since 03:14:20');
-    expect(newText(countOf(10_000, true), countOf(10_000, true), '03:14:20')).toBe('Changed since 03:14:20');
+    expect(pendingUpdateText(countOf(44), countOf(46), '03:14:20')).toBe('2 more since 03:14:20');
+    expect(pendingUpdateText(countOf(44), countOf(44), '03:14:20')).toBe('Changed since 03:14:20');
+    expect(pendingUpdateText(countOf(10_000, true), countOf(10_000, true), '03:14:20')).toBe('Changed since 03:14:20');
   });
 });
 
@@ -123,8 +129,8 @@ it.each<[DeathClass, string]>([
   ['taken_over', 'May have been delivered.'],
   ['lease_expired', 'May be partly done.'],
 ])('states the delivery status for failure class "%s": %s', (death, delivery) => {
-  expect(fateOf(death, countOf(2)).delivery).toBe(delivery);
-  expect(fateOf(death, countOf(1)).advice).not.toContain('them');
+  expect(explainFailure(death, countOf(2)).delivery).toBe(delivery);
+  expect(explainFailure(death, countOf(1)).advice).not.toContain('them');
 });
 
 describe('the job detail page', () => {
@@ -221,7 +227,7 @@ describe('the job detail page', () => {
   });
 
   it('shows a generic text for an unknown wait reason', () => {
-    expect(whyItWaits(job('PENDING', { wait_reason: 'moon' as never }), at).text).toBe('queued');
+    expect(explainWait(job('PENDING', { wait_reason: 'moon' as never }), at).text).toBe('queued');
   });
 
   it("infers a missing wait reason from the job's fields", () => {
@@ -232,7 +238,7 @@ describe('the job detail page', () => {
       job('PENDING', later),
       job('PENDING', { ...later, attempts: 2 }),
     ];
-    expect(found.map((item) => whyItWaits(item, at).text)).toEqual([
+    expect(found.map((item) => explainWait(item, at).text)).toEqual([
       'queued',
       'scheduled to start at 03:16',
       'blocked by an older job with the same key',
@@ -246,10 +252,10 @@ describe('the job timeline', () => {
     return { at: ago(ms), pod: 'jobs-1:1:3', ms: 100, class: 'answered', error };
   };
   const eventTexts = (item: JobDetail): string[] =>
-    roadOf(item, at).map(({ title, note = '' }) => plain(`${title} ${note}`).trim());
+    buildTimeline(item, at).map(({ title, note = '' }) => plain(`${title} ${note}`).trim());
 
   it('lists each run and the wait after it', () => {
-    const timeline = roadOf(
+    const timeline = buildTimeline(
       job('DEAD', {
         created_at: ago(10 * MINUTE),
         closed_at: ago(5 * MINUTE),
@@ -305,7 +311,7 @@ describe('the search', () => {
 
   it('summarizes the newest version per target, failures first', () => {
     const names = { 'http:invoices': 'invoice', 'kafka:orders': 'order' };
-    expect(storyText(jobs, names, at)).toBe(
+    expect(keySummary(jobs, names, at)).toBe(
       'The invoice was rejected, dead since 02:41; email:customers is rate limited; the order succeeded.',
     );
   });
@@ -314,7 +320,7 @@ describe('the search', () => {
     const many = ['a', 'b', 'c', 'd', 'e', 'f'].map((target) =>
       job('PENDING', { target, wait_reason: 'target_paused' }),
     );
-    expect(storyText(many, {}, at)).toMatch(
+    expect(keySummary(many, {}, at)).toMatch(
       /^a is waiting.*; b is waiting.*; c is waiting.*; three others are waiting or running\.$/,
     );
   });
@@ -325,33 +331,33 @@ describe('the search', () => {
       job('DEAD', { version: 7, death: { class: 'answered', error: '500' }, closed_at: ago(33 * MINUTE) }),
       job('PENDING', { version: 9, wait_reason: 'behind_dead' }),
     ];
-    expect(storyText(blocked, {}, at)).toBe('http:invoices failed, dead since 02:41.');
+    expect(keySummary(blocked, {}, at)).toBe('http:invoices failed, dead since 02:41.');
   });
 
   it('reports the dead job unless a newer version succeeded', () => {
     const dead = job('DEAD', { version: 1, death: { class: 'answered', error: '500' }, closed_at: ago(33 * MINUTE) });
     const paused = job('PENDING', { version: 2, wait_reason: 'target_paused' });
-    expect(storyText([paused, dead], {}, at)).toBe('http:invoices failed, dead since 02:41.');
-    expect(storyText([job('DONE', { version: 3 }), dead], {}, at)).toBe('http:invoices succeeded.');
+    expect(keySummary([paused, dead], {}, at)).toBe('http:invoices failed, dead since 02:41.');
+    expect(keySummary([job('DONE', { version: 3 }), dead], {}, at)).toBe('http:invoices succeeded.');
   });
 
   it('detects whether all results have the same key', () => {
-    expect(oneStory(jobs)).toBe('DO-1');
-    expect(oneStory([...jobs, job('DONE', { key: 'DO-2' })])).toBeUndefined();
-    expect(oneStory([])).toBeUndefined();
+    expect(commonKey(jobs)).toBe('DO-1');
+    expect(commonKey([...jobs, job('DONE', { key: 'DO-2' })])).toBeUndefined();
+    expect(commonKey([])).toBeUndefined();
   });
 
   it('rules out a waiting job only if all waiting jobs were searched', () => {
-    expect(nothingText('DO-1', {})).toBe('No waiting, running or dead jobs match “DO-1”.');
-    expect(nothingText('DO-1', { only_newest: 10_000 })).toBe(
+    expect(noResultsText('DO-1', {})).toBe('No waiting, running or dead jobs match “DO-1”.');
+    expect(noResultsText('DO-1', { only_newest: 10_000 })).toBe(
       'No match for “DO-1” in running jobs, dead jobs or the newest 10,000 waiting jobs.',
     );
   });
 
   it('treats input as a target if one has that name, and otherwise as a key', () => {
-    expect(narrowBy('HTTP:invoices', ['http:invoices'])).toEqual({ target: 'http:invoices' });
-    expect(narrowBy('DO-1', ['http:invoices'])).toEqual({ key: 'DO-1' });
-    expect(narrowBy('2', ['crm_v2'])).toEqual({ key: '2' });
+    expect(parseFilterInput('HTTP:invoices', ['http:invoices'])).toEqual({ target: 'http:invoices' });
+    expect(parseFilterInput('DO-1', ['http:invoices'])).toEqual({ key: 'DO-1' });
+    expect(parseFilterInput('2', ['crm_v2'])).toEqual({ key: '2' });
   });
 
   it.each([
@@ -360,7 +366,7 @@ describe('the search', () => {
     ['„DO-1“.', ['„DO-1“.', 'DO-1']],
     ['#', ['#']],
   ])('tries the text as typed, without punctuation, and in upper case: %s', (text, forms) =>
-    expect(formsOf(text)).toEqual(forms),
+    expect(searchVariants(text)).toEqual(forms),
   );
 
   it('shows the status of each job', () => {

@@ -1,18 +1,25 @@
 import { describe, expect, it } from '@jest/globals';
-import { countText, exactly, listed, numberWord, plural, verb } from '../../../../src/console/app/messages/numbers.js';
+import {
+  countText,
+  exactly,
+  joinWithAnd,
+  numberWord,
+  plural,
+  singularOrPlural,
+} from '../../../../src/console/app/messages/numbers.js';
 import {
   DAY,
   HOUR,
   MINUTE,
   offsetOf,
   SECOND,
-  span,
-  times,
+  formatDuration,
+  createTimeFormatter,
   zoneText,
 } from '../../../../src/console/app/messages/times.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
-const at = times(NOW, '+07:00');
+const at = createTimeFormatter(NOW, '+07:00');
 const spaced = (text: string): string => text.replaceAll('\u00a0', ' ');
 
 describe('number formatting', () => {
@@ -26,8 +33,8 @@ describe('number formatting', () => {
   ])('formats %j as %s', (amount, text) => expect(plural(amount, 'job')).toBe(text));
 
   it('uses the singular only for exactly one', () => {
-    expect([0, 1, 2].map((count) => verb(count, 'is', 'are'))).toEqual(['are', 'is', 'are']);
-    expect(verb({ count: 1, at_least: true }, 'is', 'are')).toBe('are');
+    expect([0, 1, 2].map((count) => singularOrPlural(count, 'is', 'are'))).toEqual(['are', 'is', 'are']);
+    expect(singularOrPlural({ count: 1, at_least: true }, 'is', 'are')).toBe('are');
   });
 
   it('spells out numbers up to ten', () => expect([0, 1, 10, 11].map(numberWord)).toEqual(['no', 'one', 'ten', '11']));
@@ -35,7 +42,7 @@ describe('number formatting', () => {
   it('shows an exact count without a plus sign', () => expect(countText(exactly(1_204))).toBe('1,204'));
 
   it('joins names with commas and "and"', () => {
-    expect([[], ['a'], ['a', 'b'], ['a', 'b', 'c']].map(listed)).toEqual(['', 'a', 'a and b', 'a, b and c']);
+    expect([[], ['a'], ['a', 'b'], ['a', 'b', 'c']].map(joinWithAnd)).toEqual(['', 'a', 'a and b', 'a, b and c']);
   });
 });
 
@@ -50,12 +57,12 @@ describe('time formatting', () => {
     [2 * HOUR, '2 h'],
     [47 * HOUR, '47 h'],
     [49 * HOUR, '2 days'],
-  ])('formats %i ms as %s', (ms, text) => expect(spaced(span(ms))).toBe(text));
+  ])('formats %i ms as %s', (ms, text) => expect(spaced(formatDuration(ms))).toBe(text));
 
   it('includes the day if it is not today', () => {
     const dates = [0, -DAY, DAY, -3 * DAY, -90 * DAY].map((distance) => at.date(NOW + distance));
     expect(dates).toEqual(['03:14', 'yesterday 03:14', 'tomorrow 03:14', '9 Mar, 03:14', '12 Dec 2025, 03:14']);
-    const longDay = times(Date.parse('2026-10-25T00:30:00+02:00'), 'Europe/Berlin');
+    const longDay = createTimeFormatter(Date.parse('2026-10-25T00:30:00+02:00'), 'Europe/Berlin');
     expect(longDay.date('2026-10-25T00:20:00+02:00')).toBe('00:20');
   });
 
@@ -65,8 +72,8 @@ describe('time formatting', () => {
   });
 
   it('applies the time zone, including daylight saving time', () => {
-    expect(times(NOW, 'UTC').clock(NOW, true)).toBe('20:14:20');
-    expect(times(NOW, 'Asia/Bangkok').date(NOW)).toBe('03:14');
+    expect(createTimeFormatter(NOW, 'UTC').clock(NOW, true)).toBe('20:14:20');
+    expect(createTimeFormatter(NOW, 'Asia/Bangkok').date(NOW)).toBe('03:14');
     expect(offsetOf(Date.parse('2026-01-01'), 'Europe/Berlin')).toBe(HOUR);
     expect(offsetOf(Date.parse('2026-07-01'), 'Europe/Berlin')).toBe(2 * HOUR);
     expect(offsetOf(NOW + 0.5, 'Asia/Kolkata')).toBe(5.5 * HOUR);

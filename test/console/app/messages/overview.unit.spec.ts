@@ -1,12 +1,12 @@
 /** Tests the overview's headline, summary and issue texts. */
 import { describe, expect, it } from '@jest/globals';
-import type { Count, Matter, Overview } from '../../../../src/admin/contract/index.js';
-import { matterWords } from '../../../../src/console/app/messages/matters.js';
+import type { Count, Issue, Overview } from '../../../../src/admin/contract/index.js';
+import { describeIssue } from '../../../../src/console/app/messages/matters.js';
 import { overviewForChat, overviewLead, overviewTitle } from '../../../../src/console/app/messages/overview.js';
-import { DAY, HOUR, MINUTE, times } from '../../../../src/console/app/messages/times.js';
+import { DAY, HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/messages/times.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
-const night = times(NOW, '+07:00');
+const night = createTimeFormatter(NOW, '+07:00');
 const ago = (ms: number): string => new Date(NOW - ms).toISOString();
 const countOf = (count: number, at_least = false): Count => ({ count, at_least });
 const plain = (text: string): string => text.replaceAll('\u00a0', ' ');
@@ -30,13 +30,13 @@ it.each([
 ])('shows the headline for %i issues: %s', (needs, title) => expect(overviewTitle(needs)).toBe(title));
 
 describe('the overview summary', () => {
-  const NO_PODS: Matter = { kind: 'no_pods' };
+  const NO_PODS: Issue = { kind: 'no_pods' };
 
   it('gives the all-clear only at night, with no issues and fresh data', () => {
     expect(overviewLead(overview(), night)).toBe(
       'Active targets have no backlog. 3,912 jobs succeeded in the last hour. You can go back to sleep.',
     );
-    expect(overviewLead(overview(), times(NOW + 8 * HOUR, '+07:00'))).not.toContain('sleep');
+    expect(overviewLead(overview(), createTimeFormatter(NOW + 8 * HOUR, '+07:00'))).not.toContain('sleep');
     expect(overviewLead(overview({ needs: [NO_PODS] }), night)).not.toContain('sleep');
     expect(overviewLead(overview(), night, NOW - HOUR)).not.toContain('sleep');
     expect(overviewLead(overview(), night, NOW + HOUR)).not.toContain('sleep'); // the clock was set back
@@ -60,7 +60,7 @@ describe('the overview summary', () => {
   });
 
   it('can be copied as plain text', () => {
-    const needs: Matter[] = [
+    const needs: Issue[] = [
       {
         kind: 'target_paused',
         target: 'kafka:stock',
@@ -82,7 +82,7 @@ describe('the overview summary', () => {
 
 describe('issue texts', () => {
   const dead = { kind: 'dead_jobs', target: 'http:invoices', since: ago(33 * MINUTE), error: '422' } as const;
-  const cases: [string, Matter, string, string][] = [
+  const cases: [string, Issue, string, string][] = [
     [
       'dead jobs with several causes',
       { ...dead, count: countOf(41), may_have_arrived: countOf(3), error_count: countOf(38) },
@@ -156,7 +156,7 @@ describe('issue texts', () => {
   ];
 
   it.each(cases)('describes %s', (_, issue, title, text) => {
-    const message = matterWords(issue, night);
+    const message = describeIssue(issue, night);
     expect(message.title).toBe(title);
     expect(plain(message.text).startsWith(text)).toBe(true);
   });
@@ -175,8 +175,8 @@ describe('issue texts', () => {
         { kind: 'pod_lost', pod: 'jobs-x7t4m', since: ago(5 * MINUTE) },
         { kind: 'retries', waiting: countOf(1) },
         { kind: 'rate_limited', target: 'email:customers', waiting: countOf(0) },
-      ] satisfies Matter[]
-    ).map((issue) => matterWords(issue, night));
+      ] satisfies Issue[]
+    ).map((issue) => describeIssue(issue, night));
     expect(lines.map(({ subject, line }) => `${subject} ${line}`)).toEqual([
       'webhook:partners has been unreachable since 03:02. Next probe at 03:14:39; no attempts are used. 318 jobs are waiting.',
       'jobs-x7t4m stopped sending heartbeats at 03:09. Other pods take over its work.',
@@ -186,6 +186,6 @@ describe('issue texts', () => {
   });
 
   it('uses the kind as the title of an unknown issue', () => {
-    expect(matterWords({ kind: 'moon_phase' } as never, night).title).toBe('moon phase');
+    expect(describeIssue({ kind: 'moon_phase' } as never, night).title).toBe('moon phase');
   });
 });

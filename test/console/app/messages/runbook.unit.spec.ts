@@ -1,8 +1,8 @@
 /** Checks that every issue kind links to a runbook section that exists. */
 import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
-import type { Matter } from '../../../../src/admin/contract/index.js';
-import { nameIn, runbookOf } from '../../../../src/console/app/messages/runbook.js';
+import type { Issue } from '../../../../src/admin/contract/index.js';
+import { issueSubject, runbookUrl } from '../../../../src/console/app/messages/runbook.js';
 import { SECTIONS } from '../../../../src/jobs/policy/runbook.js';
 import { anchorOf, runbookHtml } from '../../../../scripts/runbook.js';
 
@@ -17,10 +17,10 @@ describe('the runbook link', () => {
   const runbook = { dead_jobs: 'runbook.html#dead-rows', 'http:invoices': 'https://wiki.example/invoices' };
 
   it("prefers the application's page for the target over the default section", () => {
-    expect(runbookOf(runbook, 'dead_jobs', 'http:invoices')).toBe('https://wiki.example/invoices');
-    expect(runbookOf(runbook, 'dead_jobs', 'kafka:orders')).toBe('runbook.html#dead-rows');
-    expect(runbookOf(runbook, 'dead_jobs')).toBe('runbook.html#dead-rows');
-    expect(runbookOf({}, 'moon_landed' as never)).toBeUndefined();
+    expect(runbookUrl(runbook, 'dead_jobs', 'http:invoices')).toBe('https://wiki.example/invoices');
+    expect(runbookUrl(runbook, 'dead_jobs', 'kafka:orders')).toBe('runbook.html#dead-rows');
+    expect(runbookUrl(runbook, 'dead_jobs')).toBe('runbook.html#dead-rows');
+    expect(runbookUrl({}, 'moon_landed' as never)).toBeUndefined();
   });
 
   it("uses the issue's target or schedule for the lookup", () => {
@@ -29,7 +29,7 @@ describe('the runbook link', () => {
       { kind: 'schedule_orphaned', code: 'x' },
       { kind: 'no_pods' },
     ];
-    expect(issues.map((issue) => nameIn(issue as Matter))).toEqual(['a:b', 'x', undefined]);
+    expect(issues.map((issue) => issueSubject(issue as Issue))).toEqual(['a:b', 'x', undefined]);
   });
 });
 

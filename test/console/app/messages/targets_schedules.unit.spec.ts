@@ -1,12 +1,12 @@
 /** Tests the texts for targets, schedules and cron expressions, and the data of the run chart. */
 import { describe, expect, it } from '@jest/globals';
-import type { Matter, Schedule, SlotRun, Target } from '../../../../src/admin/contract/index.js';
-import { binsOf, marksOf, sumBins } from '../../../../src/console/app/messages/bins.js';
+import type { Issue, Schedule, SlotRun, Target } from '../../../../src/admin/contract/index.js';
+import { binsOf, chartAnnotations, sumBins } from '../../../../src/console/app/messages/bins.js';
 import { cronText } from '../../../../src/console/app/messages/cron.js';
 import {
   hasSeconds,
-  newestRun,
-  saidOf,
+  lastRunSummary,
+  runMessage,
   scheduleLead,
   schedulesLead,
   schedulesTitle,
@@ -15,17 +15,17 @@ import {
 import {
   rateText,
   resumeText,
-  whyPaused,
-  settingsWords,
+  pauseReasonText,
+  describeSettings,
   targetsLead,
   targetState,
   targetsTitle,
   targetTitle,
 } from '../../../../src/console/app/messages/targets.js';
-import { DAY, HOUR, MINUTE, times } from '../../../../src/console/app/messages/times.js';
+import { DAY, HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/messages/times.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
-const at = times(NOW, '+07:00');
+const at = createTimeFormatter(NOW, '+07:00');
 const ago = (ms: number): string => new Date(NOW - ms).toISOString();
 const countOf = (count: number, at_least = false): { count: number; at_least: boolean } => ({ count, at_least });
 const plain = (text: string): string => text.replaceAll('\u00a0', ' ');
@@ -137,9 +137,11 @@ describe('target texts', () => {
   });
 
   it('shows who paused the target and why before a resume', () => {
-    expect(plain(whyPaused(unreachable, at))).toMatch(/^Unreachable: .*, since 03:02; next probe in 19 s\.$/);
-    expect(plain(whyPaused(adminPaused, at))).toMatch(/^Paused by mara: “.*”, since .*; must be resumed manually\.$/);
-    expect(whyPaused(target(), at)).toBe('The target is no longer paused.');
+    expect(plain(pauseReasonText(unreachable, at))).toMatch(/^Unreachable: .*, since 03:02; next probe in 19 s\.$/);
+    expect(plain(pauseReasonText(adminPaused, at))).toMatch(
+      /^Paused by mara: “.*”, since .*; must be resumed manually\.$/,
+    );
+    expect(pauseReasonText(target(), at)).toBe('The target is no longer paused.');
   });
 
   it('formats the settings', () => {
@@ -150,7 +152,7 @@ describe('target texts', () => {
       max_in_flight: 1,
       rate_limit: { limit: 50, window_ms: MINUTE },
     };
-    expect(settingsWords(settings).map(([name, value]) => `${name}: ${plain(value)}`)).toEqual([
+    expect(describeSettings(settings).map(([name, value]) => `${name}: ${plain(value)}`)).toEqual([
       'Attempts: 6, retry after 1 min, then every 2 min',
       'Timeout: 15 s',
       'Rate limit: 50 per minute per key',
@@ -221,10 +223,12 @@ describe('the schedule list', () => {
   ])('builds headline %#: %s', (schedules, title) => expect(schedulesTitle(schedules, at)).toBe(title));
 
   it('uses "last night" the next morning, but not on the same evening', () => {
-    const evening = times(Date.parse('2026-03-12T20:35:00+07:00'), '+07:00');
+    const evening = createTimeFormatter(Date.parse('2026-03-12T20:35:00+07:00'), '+07:00');
     const late = schedule('a', { runs: [{ ...run('failure', 0), slot: '2026-03-12T20:30:00+07:00' }] });
     expect(schedulesTitle([late], evening)).toBe('a failed.');
-    expect(schedulesTitle([late], times(evening.now + 10 * HOUR, '+07:00'))).toBe('Last night, a failed.');
+    expect(schedulesTitle([late], createTimeFormatter(evening.now + 10 * HOUR, '+07:00'))).toBe(
+      'Last night, a failed.',
+    );
   });
 
   it('summarizes the schedules that the headline omits', () => {
@@ -241,7 +245,7 @@ describe('the schedule list', () => {
 
   it('describes the last run of each schedule', () => {
     const texts = [succeeded, failed, busy, off, schedule('new')].map((each) => {
-      const { word, text, note = '' } = newestRun(each, at);
+      const { word, text, note = '' } = lastRunSummary(each, at);
       return plain(`${word} ${text} (${note})`);
     });
     expect(texts).toEqual([
@@ -260,7 +264,7 @@ describe('the schedule list', () => {
   });
 
   it('reports a failure until a run succeeds, even if later runs were skipped', () => {
-    expect(newestRun(failedThenSkipped, at)).toMatchObject({ kind: 'bad', note: 'ENOSPC' });
+    expect(lastRunSummary(failedThenSkipped, at)).toMatchObject({ kind: 'bad', note: 'ENOSPC' });
     expect(scheduleTitle(failedThenSkipped, at)).toBe('stock_report failed at 02:14.');
     expect(schedulesLead([succeeded, failedThenSkipped], at)).toBe('invoice_run succeeded.');
     const settled = { ...failed, runs: [...failed.runs, ...succeeded.runs.slice(-1), ...skipped.runs] };
@@ -279,7 +283,7 @@ describe('the schedule detail page', () => {
     expect(headerText(skipped)).toBe(
       'x skipped its run at 02:14. The previous run was still in progress. No next run is scheduled.',
     );
-    expect(saidOf({ slot: ago(0), result: 'skipped', skip_reason: 'full_moon' as never })).toBe('full moon');
+    expect(runMessage({ slot: ago(0), result: 'skipped', skip_reason: 'full_moon' as never })).toBe('full moon');
   });
 
   it('shows seconds for a schedule that runs every few seconds', () => {
@@ -305,7 +309,7 @@ describe('the schedule detail page', () => {
   it('reports an invalid cron expression', () => {
     const broken = makeSchedule({ error: 'whenever: no cron line' });
     expect(headerText(broken)).toMatch(/^x cannot be scheduled\. “whenever: no cron line”/);
-    expect(newestRun(broken, at)).toMatchObject({ kind: 'bad', word: 'Cannot be scheduled' });
+    expect(lastRunSummary(broken, at)).toMatchObject({ kind: 'bad', word: 'Cannot be scheduled' });
   });
 });
 
@@ -333,10 +337,10 @@ describe('the run chart', () => {
   });
 
   it('annotates the first dead job and a lost pod', () => {
-    const dead = (ms: number) => ({ kind: 'dead_jobs', since: ago(ms) }) as Matter;
-    const lost = (ms: number) => ({ kind: 'pod_lost', pod: 'a', since: ago(ms) }) as Matter;
-    const texts = (needs: Matter[], handled: Matter[]): string[] =>
-      marksOf({ needs, handled }, NOW).map(({ at, text }) => `${text} ${(NOW - at) / MINUTE}`);
+    const dead = (ms: number) => ({ kind: 'dead_jobs', since: ago(ms) }) as Issue;
+    const lost = (ms: number) => ({ kind: 'pod_lost', pod: 'a', since: ago(ms) }) as Issue;
+    const texts = (needs: Issue[], handled: Issue[]): string[] =>
+      chartAnnotations({ needs, handled }, NOW).map(({ at, text }) => `${text} ${(NOW - at) / MINUTE}`);
     expect(texts([dead(5 * MINUTE), dead(33 * MINUTE)], [lost(4 * MINUTE)])).toEqual(['first dead 33', 'pod lost 4']);
     expect(texts([dead(5 * MINUTE)], [lost(4 * MINUTE)])).toEqual(['first dead 5']);
     expect(texts([dead(7 * HOUR)], [])).toEqual([]);

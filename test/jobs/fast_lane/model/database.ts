@@ -3,8 +3,8 @@
  * fencing conditions as its counterpart in src/jobs/store. Outcomes follow the real rules in src/jobs/policy.
  */
 import type { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
-import type { RowDecision } from '../../../../src/jobs/policy/outcome.js';
-import { judgeTakeover } from '../../../../src/jobs/policy/crashes.js';
+import type { JobDecision } from '../../../../src/jobs/policy/outcome.js';
+import { decideAfterTakeover } from '../../../../src/jobs/policy/crashes.js';
 
 export const SECOND = 1_000;
 export const LEASE_MS = 30 * SECOND;
@@ -12,7 +12,7 @@ export const LEASE_MS = 30 * SECOND;
 export const PAGE = 4;
 const MAX_CRASHES = 3;
 
-export interface Row {
+export interface ModelJob {
   readonly id: number;
   readonly order_key: string;
   readonly version: number;
@@ -28,7 +28,7 @@ export interface Row {
   retried: boolean;
 }
 
-export interface Mark {
+export interface ModelMarker {
   readonly token: string;
   readonly ids: readonly number[];
 }
@@ -37,23 +37,23 @@ export interface Mark {
 export interface Term {
   readonly token: string;
   readonly rev: number;
-  readonly inflight: Mark | undefined;
+  readonly inflight: ModelMarker | undefined;
 }
 
-export interface End {
+export interface ModelOutcome {
   /** The job as the pod read it. */
-  readonly job: Row;
-  readonly decision: RowDecision;
+  readonly job: ModelJob;
+  readonly decision: JobDecision;
 }
 
-export const inOrder = (a: Row, b: Row): number => a.version - b.version || a.id - b.id;
+export const inOrder = (a: ModelJob, b: ModelJob): number => a.version - b.version || a.id - b.id;
 
 export class Database {
   now = 0;
   /** A logical clock that orders events even when `now` does not advance. */
-  turn = 0;
-  awayUntil = 0;
-  private readonly jobs = new Map<number, Row>();
+  tick = 0;
+  unavailableUntil = 0;
+  private readonly jobs = new Map<number, ModelJob>();
   private readonly enqueued: number[] = [];
   private owner: string | undefined;
   private lease_until = 0;
@@ -66,30 +66,30 @@ export class Database {
     return `t${++this.tokens}`;
   }
 
-  waiting(): Row[] {
+  waiting(): ModelJob[] {
     return [...this.jobs.values()].filter((job) => job.status === 'PENDING');
   }
 
   enqueue(order_key: string, version: number, delay_s: number): void {
     const run_at = new Date(this.now + delay_s * SECOND);
-    const job = { id: this.turn, order_key, version, bytes: 1, run_at, next_run_at: run_at, since: this.turn } as const;
+    const job = { id: this.tick, order_key, version, bytes: 1, run_at, next_run_at: run_at, since: this.tick } as const;
     const fresh = { status: 'PENDING', attempts: 0, crashes: 0, outcome_token: undefined, retried: false } as const;
     this.jobs.set(job.id, { ...job, ...fresh });
     this.enqueued.push(job.id);
   }
 
   /** Returns the ids of the jobs that were enqueued and later deleted. */
-  gone(): number[] {
+  deletedIds(): number[] {
     return this.enqueued.filter((id) => !this.jobs.has(id));
   }
 
   /** Retries a dead job, if there is one, and increments `rev` to invalidate earlier reads. */
-  retryDead(): Row | undefined {
+  retryDead(): ModelJob | undefined {
     const job = [...this.jobs.values()].find(({ status }) => status === 'DEAD');
     if (!job) return undefined;
     this.term = { ...this.term, rev: this.term.rev + 1 };
     const fresh = { status: 'PENDING', attempts: 0, crashes: 0, next_run_at: new Date(this.now) } as const;
-    return Object.assign(job, fresh, { since: this.turn, retried: true });
+    return Object.assign(job, fresh, { since: this.tick, retried: true });
   }
 
   renewLease(owner: string): Term | undefined {
@@ -108,54 +108,54 @@ export class Database {
   /**
    * Writes an in-flight marker. `rev` is the revision from before the jobs were read; undefined disables that check.
    */
-  mark(token: string, rev: number | undefined, inflight: Mark): 'marked' | 'lost' | { changed: number } {
+  mark(token: string, rev: number | undefined, inflight: ModelMarker): 'marked' | 'lost' | { changed: number } {
     if (this.term.token !== token || this.lease_until <= this.now) return 'lost';
     if (rev !== undefined && rev !== this.term.rev) return { changed: this.term.rev };
     this.term = { ...this.term, inflight };
     return 'marked';
   }
 
-  judge({ ids, token }: Mark): void {
+  recover({ ids, token }: ModelMarker): void {
     for (const id of ids) {
       const job = this.jobs.get(id);
       if (job?.status !== 'PENDING' || job.outcome_token === token) continue;
-      const verdict = judgeTakeover(this.mode, job.crashes, MAX_CRASHES);
+      const verdict = decideAfterTakeover(this.mode, job.crashes, MAX_CRASHES);
       Object.assign(job, { crashes: verdict.crashes, outcome_token: token });
       if (verdict.do === 'dead') job.status = 'DEAD';
     }
   }
 
   /** Records a marker's remaining jobs as not sent. Used by the pod that wrote the marker, which knows what it sent. */
-  stamp({ ids, token }: Mark): void {
+  recordNotSent({ ids, token }: ModelMarker): void {
     for (const job of this.waiting()) if (ids.includes(job.id)) job.outcome_token = token;
   }
 
-  pullMark(token: string): 'pulled' | 'lost' {
+  removeMarker(token: string): 'pulled' | 'lost' {
     if (this.term.token !== token) return 'lost';
     this.term = { ...this.term, inflight: undefined };
     return 'pulled';
   }
 
   /** Returns one page of due jobs, oldest first. */
-  due(): Row[] {
+  due(): ModelJob[] {
     const due = this.waiting().filter((job) => +job.next_run_at <= this.now);
     return due.sort((a, b) => +a.next_run_at - +b.next_run_at || a.id - b.id).slice(0, PAGE);
   }
 
   /** Returns one page of the selected keys' jobs, in execution order. */
-  ordered(wanted: (key: string) => boolean): Row[] {
+  ordered(wanted: (key: string) => boolean): ModelJob[] {
     const jobs = this.waiting().filter((job) => wanted(job.order_key));
     return jobs.sort((a, b) => a.order_key.localeCompare(b.order_key) || inOrder(a, b)).slice(0, PAGE);
   }
 
-  deferFollowers(heads: readonly Row[]): void {
+  deferFollowers(heads: readonly ModelJob[]): void {
     for (const head of heads)
       for (const job of this.waiting())
         if (job.order_key === head.order_key && inOrder(job, head) > 0 && +job.next_run_at <= this.now)
           job.next_run_at = head.next_run_at;
   }
 
-  releaseFollowers(heads: readonly Row[]): void {
+  releaseFollowers(heads: readonly ModelJob[]): void {
     for (const head of heads)
       for (const job of this.waiting()) {
         const deferred = job.attempts === 0 || +job.next_run_at === +head.next_run_at;
@@ -165,11 +165,11 @@ export class Database {
   }
 
   /** Returns the jobs whose outcome was written. */
-  writeOutcome(outcomes: readonly End[], token: string): Row[] {
+  writeOutcome(outcomes: readonly ModelOutcome[], token: string): ModelJob[] {
     return outcomes.filter((outcome) => this.applyOutcome(outcome, token)).map(({ job }) => job);
   }
 
-  private applyOutcome({ job: asRead, decision }: End, token: string): boolean {
+  private applyOutcome({ job: asRead, decision }: ModelOutcome, token: string): boolean {
     const job = this.jobs.get(asRead.id);
     if (job?.status === 'DEAD' && job.outcome_token === token && decision.do === 'complete') {
       return this.jobs.delete(job.id); // a late success overrides the takeover's unknown outcome

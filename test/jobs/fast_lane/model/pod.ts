@@ -4,9 +4,9 @@
  */
 import type { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
 import { planPage, takeBatch } from '../../../../src/jobs/policy/ordering.js';
-import { decideRow, targetVerdict, type RunResult } from '../../../../src/jobs/policy/outcome.js';
-import { LEASE_MS, PAGE, SECOND, type Database, type Mark, type Row } from './database.js';
-import { LONGEST_SEND_MS, type Seen, type Target } from './target.js';
+import { decideOutcome, targetVerdict, type RunResult } from '../../../../src/jobs/policy/outcome.js';
+import { LEASE_MS, PAGE, SECOND, type Database, type ModelMarker, type ModelJob } from './database.js';
+import { LONGEST_SEND_MS, type BatchTicks, type Target } from './target.js';
 
 export interface CellRules {
   readonly mode: DeliveryMode;
@@ -20,16 +20,16 @@ interface OwnedPartition {
   readonly token: string;
   deadline: number;
   rev: number;
-  unrecovered: Mark | undefined;
+  unrecovered: ModelMarker | undefined;
 }
 
 interface Page {
-  readonly jobs: readonly Row[];
+  readonly jobs: readonly ModelJob[];
   readonly full: boolean;
   readonly read: number;
 }
 
-type Batch = readonly (readonly Row[])[];
+type Batch = readonly (readonly ModelJob[])[];
 
 const HEARTBEAT_MS = 10 * SECOND;
 const RETRIES = { max_attempts: 3, retry: { delays_ms: [5 * SECOND, 20 * SECOND], jitter: 0 } };
@@ -59,7 +59,7 @@ export class Pod {
     private readonly without: Guard | undefined,
   ) {}
 
-  goOn(): void {
+  advance(): void {
     for (const loop of this.loops) loop.next();
   }
 
@@ -81,7 +81,7 @@ export class Pod {
   /** Runs a database command. Yields before and after it, to model the travel time of request and response. */
   private *execute<T>(command: () => T): Generator<void, T> {
     yield;
-    if (this.database.now < this.database.awayUntil) throw NO_RESPONSE;
+    if (this.database.now < this.database.unavailableUntil) throw NO_RESPONSE;
     const result = command();
     yield;
     if (!this.losesReply) return result;
@@ -111,9 +111,9 @@ export class Pod {
   private *recoverAcquired(owned: OwnedPartition): Generator<void> {
     const { unrecovered, token } = owned;
     if (!unrecovered || this.busy || this.unwritten.length > 0) return;
-    if (this.markerTokens.has(unrecovered.token)) yield* this.execute(() => this.database.stamp(unrecovered));
-    else if (this.without !== 'recovery') yield* this.execute(() => this.database.judge(unrecovered));
-    if ((yield* this.execute(() => this.database.pullMark(token))) === 'pulled') owned.unrecovered = undefined;
+    if (this.markerTokens.has(unrecovered.token)) yield* this.execute(() => this.database.recordNotSent(unrecovered));
+    else if (this.without !== 'recovery') yield* this.execute(() => this.database.recover(unrecovered));
+    if ((yield* this.execute(() => this.database.removeMarker(token))) === 'pulled') owned.unrecovered = undefined;
   }
 
   private mayStart(owned: OwnedPartition): boolean {
@@ -162,10 +162,10 @@ export class Pod {
     return page;
   }
 
-  private read(command: () => readonly Row[]): Generator<void, Page> {
+  private read(command: () => readonly ModelJob[]): Generator<void, Page> {
     return this.execute(() => {
       const jobs = command().map((job) => ({ ...job }));
-      return { jobs, full: jobs.length === PAGE, read: this.database.turn };
+      return { jobs, full: jobs.length === PAGE, read: this.database.tick };
     });
   }
 
@@ -177,12 +177,12 @@ export class Pod {
   ): Generator<void, Set<string> | undefined> {
     const { database, target, name } = this;
     const token = database.newToken();
-    const marked = this.without === 'marker' ? database.turn : yield* this.mark(owned, rev, token, batch);
+    const marked = this.without === 'marker' ? database.tick : yield* this.mark(owned, rev, token, batch);
     if (marked === undefined) return undefined;
-    const results = this.mayStart(owned) ? this.send(batch, { read, marked }) : new Map<Row, RunResult>();
+    const results = this.mayStart(owned) ? this.send(batch, { read, marked }) : new Map<ModelJob, RunResult>();
     for (const job of batch.flat()) if (!results.has(job)) results.set(job, { kind: 'not_started' });
     for (const began = database.now; database.now === began;) yield; // a send always takes some time
-    target.answered(name);
+    target.finishSending(name);
     this.unwritten = this.outcomeOf(results, token);
     yield* this.flushOutcome();
     return new Set([...results].filter(([, { kind }]) => kind !== 'success').map(([job]) => job.order_key));
@@ -194,14 +194,14 @@ export class Pod {
     this.markerTokens.add(token);
     const expectedRev = this.without === 'revision' ? undefined : rev;
     const { result, tick } = yield* this.execute(() => {
-      return { result: this.database.mark(owned.token, expectedRev, mark), tick: this.database.turn };
+      return { result: this.database.mark(owned.token, expectedRev, mark), tick: this.database.tick };
     });
     if (typeof result === 'object') owned.rev = result.changed;
     return result === 'marked' ? tick : undefined;
   }
 
-  private send(batch: Batch, seen: Seen): Map<Row, RunResult> {
-    const results = new Map<Row, RunResult>();
+  private send(batch: Batch, seen: BatchTicks): Map<ModelJob, RunResult> {
+    const results = new Map<ModelJob, RunResult>();
     for (const sequence of batch) {
       for (const [index, job] of sequence.entries()) {
         const result = this.target.run(this.name, job, sequence.slice(0, index), seen);
@@ -213,12 +213,12 @@ export class Pod {
     return results;
   }
 
-  private outcomeOf(results: ReadonlyMap<Row, RunResult>, token: string): (() => void)[] {
+  private outcomeOf(results: ReadonlyMap<ModelJob, RunResult>, token: string): (() => void)[] {
     const rules = { delivery_mode: this.rules.mode, ...RETRIES };
     const now = new Date(this.database.now);
     const outcomes = [...results].map(([job, result]) => ({
       job,
-      decision: decideRow(job, result, rules, now, () => 0),
+      decision: decideOutcome(job, result, rules, now, () => 0),
     }));
     const heads = outcomes.filter(({ job, decision }) => {
       return decision.do === 'dead' || (decision.do === 'complete' && job.attempts > 0);

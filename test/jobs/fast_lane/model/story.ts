@@ -23,17 +23,17 @@ export type Step =
 /** Time allowed for the remaining jobs to finish after the last step. */
 const DRAIN_MS = 600 * SECOND;
 
-export function tell(rules: CellRules, steps: readonly Step[], without?: Guard): string[] {
+export function runModelScenario(rules: CellRules, steps: readonly Step[], without?: Guard): string[] {
   const database = new Database(rules.mode);
   const target = new Target(database, rules.mode);
   let started = 0;
   const start = (): Pod => new Pod(`p${++started}`, rules, database, target, without);
   const pods = [start(), start()];
   const advance = (pod: Pod, trips: number): void => {
-    for (let trip = 0; trip < trips; trip++, database.turn++) pod.goOn();
+    for (let trip = 0; trip < trips; trip++, database.tick++) pod.advance();
   };
   for (const step of steps) {
-    database.turn++;
+    database.tick++;
     switch (step.do) {
       case 'advance':
         advance(pods[step.pod]!, step.trips);
@@ -51,7 +51,7 @@ export function tell(rules: CellRules, steps: readonly Step[], without?: Guard):
         pods[step.pod]!.loseReply();
         break;
       case 'database outage':
-        database.awayUntil = database.now + step.seconds * SECOND;
+        database.unavailableUntil = database.now + step.seconds * SECOND;
         break;
       case 'fail a run':
         target.failRun(step.after, step.kind);
@@ -66,9 +66,9 @@ export function tell(rules: CellRules, steps: readonly Step[], without?: Guard):
     for (const pod of pods) advance(pod, 4);
     database.now += SECOND;
   }
-  const lost = database.gone().filter((id) => !target.served.has(id));
+  const lost = database.deletedIds().filter((id) => !target.succeeded.has(id));
   return [
-    ...target.broken,
+    ...target.violations,
     ...lost.map((id) => `no loss: job ${id} was deleted without a successful run`),
     ...database.waiting().map(({ id }) => `no loss: job ${id} is still waiting`),
   ];

@@ -1,22 +1,22 @@
 /** A model of the job target. It sees every job start and records violations of the guarantees. */
 import { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
 import type { RunResult } from '../../../../src/jobs/policy/outcome.js';
-import { inOrder, SECOND, type Database, type Row } from './database.js';
+import { inOrder, SECOND, type Database, type ModelJob } from './database.js';
 
 export const LONGEST_SEND_MS = 12 * SECOND;
 
 export type Failure = 'answered' | 'unreachable' | 'unknown';
 
 /** The logical times at which a job was read and marked as in flight. */
-export interface Seen {
+export interface BatchTicks {
   readonly read: number;
   readonly marked: number;
 }
 
 export class Target {
-  readonly broken: string[] = [];
+  readonly violations: string[] = [];
   /** Ids of the jobs that had a successful run. */
-  readonly served = new Set<number>();
+  readonly succeeded = new Set<number>();
   /** Ids of the jobs that were started and have no recorded outcome yet. */
   private readonly unsettled = new Set<number>();
   private sending: { readonly pod: string; readonly until: number } | undefined;
@@ -33,14 +33,14 @@ export class Target {
   }
 
   /** `done` lists the earlier jobs of the same key that succeeded in this batch. */
-  run(pod: string, job: Row, done: readonly Row[], seen: Seen): RunResult {
+  run(pod: string, job: ModelJob, done: readonly ModelJob[], seen: BatchTicks): RunResult {
     this.checkAtMostOnce(job);
     this.checkOrder(job, done, seen);
     this.checkOneOwner(pod);
     this.unsettled.add(job.id);
     this.sending = { pod, until: this.database.now + LONGEST_SEND_MS };
     if (!this.failure || this.failure.after-- > 0) {
-      this.served.add(job.id);
+      this.succeeded.add(job.id);
       return { kind: 'success' };
     }
     const { kind } = this.failure;
@@ -49,21 +49,21 @@ export class Target {
   }
 
   /** Records that the pod has no more sends in progress. */
-  answered(pod: string): void {
+  finishSending(pod: string): void {
     if (this.sending?.pod === pod) this.sending = undefined;
   }
 
   /** Records that the job may run again, because its outcome was written or an admin retried it. */
-  settled(job: Row): void {
+  settled(job: ModelJob): void {
     this.unsettled.delete(job.id);
   }
 
-  private checkAtMostOnce({ id }: Row): void {
+  private checkAtMostOnce({ id }: ModelJob): void {
     if (this.mode === DeliveryMode.atMostOnce && this.unsettled.has(id))
-      this.broken.push(`at most once: job ${id} started again although its last outcome is unknown`);
+      this.violations.push(`at most once: job ${id} started again although its last outcome is unknown`);
   }
 
-  private checkOrder(job: Row, done: readonly Row[], { read, marked }: Seen): void {
+  private checkOrder(job: ModelJob, done: readonly ModelJob[], { read, marked }: BatchTicks): void {
     const before = this.database.waiting().find(
       (other) =>
         other.order_key === job.order_key &&
@@ -72,11 +72,11 @@ export class Target {
         other.since < (other.retried ? marked : read) &&
         !done.some(({ id }) => id === other.id),
     );
-    if (before) this.broken.push(`order: job ${job.id} started while the earlier job ${before.id} was waiting`);
+    if (before) this.violations.push(`order: job ${job.id} started while the earlier job ${before.id} was waiting`);
   }
 
   private checkOneOwner(pod: string): void {
     if (this.sending && this.sending.pod !== pod && this.sending.until > this.database.now)
-      this.broken.push(`one owner: pod ${pod} sent a job while pod ${this.sending.pod} may still be sending`);
+      this.violations.push(`one owner: pod ${pod} sent a job while pod ${this.sending.pod} may still be sending`);
   }
 }

@@ -9,7 +9,7 @@ import { targetKind } from '../../messages/targets.js';
 const FORMAT = new Intl.NumberFormat('en-GB', { maximumFractionDigits: 1 });
 const bytesText = (bytes: number): string => (bytes < 1_000 ? `${bytes} bytes` : `${FORMAT.format(bytes / 1_000)} kB`);
 
-export function Facts({ job }: { job: JobDetail }): ReactNode {
+export function JobDetails({ job }: { job: JobDetail }): ReactNode {
   const times = useTimes();
   const code = (text: string | undefined): ReactNode => text && <code>{text}</code>;
   const kind = targetKind(job);

@@ -1,21 +1,21 @@
 /** The job detail page: status, timeline, payload and other jobs with the same key. */
 import type { ReactNode } from 'react';
-import { useAnswer, useNeeded } from '../../api/answers.js';
-import { query } from '../../api/client.js';
-import type { Found, JobDetail } from '../../../../admin/contract/index.js';
+import { useQuery, useSuspenseQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
+import type { SearchResult, JobDetail } from '../../../../admin/contract/index.js';
 import { Json } from '../../components/json.js';
-import { CopyButton, Failed, Nothing, PageHead } from '../../components/small.js';
-import { WhatToDo } from '../../components/what_to_do.js';
-import { Story } from '../../components/story.js';
+import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
+import { RunbookLink } from '../../components/what_to_do.js';
+import { KeyHistory } from '../../components/story.js';
 import { settings } from '../../settings.js';
 import { useTimes } from '../../state/times.js';
 import { jobLink, jobsLink } from '../../state/links.js';
 import { neighboursOf } from '../../state/neighbours.js';
-import { troubleFirst } from '../../messages/find.js';
+import { sortBySeverity } from '../../messages/find.js';
 import { jobHeadline } from '../../messages/job.js';
 import { Actions } from './actions.js';
-import { Facts } from './facts.js';
-import { Road } from './road.js';
+import { JobDetails } from './facts.js';
+import { Timeline } from './road.js';
 
 const ID = /^[0-9a-f]{24}$/i;
 
@@ -24,13 +24,13 @@ export const JobView = ({ id }: { id: string }): ReactNode =>
 
 function JobPage({ id }: { id: string }): ReactNode {
   const times = useTimes();
-  const result = useNeeded<JobDetail>(`jobs/${encodeURIComponent(id)}`, {
+  const result = useSuspenseQuery<JobDetail>(`jobs/${encodeURIComponent(id)}`, {
     topics: ['dead', 'changes'],
     every_ms: 3_000,
   });
   const { data: job, error, at } = result;
   if (error?.status === 404) return <JobNotFound last={job} id={id} />;
-  if (!job) return <Failed error={error} />;
+  if (!job) return <LoadingOrError error={error} />;
   const { icon, title, lead } = jobHeadline(job, settings.names, times);
   return (
     <>
@@ -41,7 +41,7 @@ function JobPage({ id }: { id: string }): ReactNode {
         lead={
           job.status === 'DEAD' ? (
             <>
-              {lead} <WhatToDo about="dead_jobs" of={job.target} />
+              {lead} <RunbookLink about="dead_jobs" of={job.target} />
             </>
           ) : (
             lead
@@ -52,7 +52,7 @@ function JobPage({ id }: { id: string }): ReactNode {
       </PageHead>
       <div className="split job">
         <div>
-          <Road job={job} />
+          <Timeline job={job} />
           {job.key !== undefined && <RelatedJobs of={job.key} currentId={job._id} />}
         </div>
         <div>
@@ -64,7 +64,7 @@ function JobPage({ id }: { id: string }): ReactNode {
               <Json value={job.payload} />
             </pre>
           </section>
-          <Facts job={job} />
+          <JobDetails job={job} />
         </div>
       </div>
     </>
@@ -99,15 +99,18 @@ function Breadcrumbs({ job: { _id, status, target } }: { job: JobDetail }): Reac
 const MAX_RELATED_JOBS = 20;
 
 function RelatedJobs({ of, currentId }: { of: string; currentId: string }): ReactNode {
-  const { data } = useAnswer<Found>(query('search', { q: of }), { topics: ['jobs', 'dead'], every_ms: 10_000 });
-  const jobs = troubleFirst(data?.data.filter(({ key }) => key === of) ?? []);
+  const { data } = useQuery<SearchResult>(withQuery('search', { q: of }), {
+    topics: ['jobs', 'dead'],
+    every_ms: 10_000,
+  });
+  const jobs = sortBySeverity(data?.data.filter(({ key }) => key === of) ?? []);
   if (jobs.length < 2) return null;
   const more =
     data?.more || jobs.length > MAX_RELATED_JOBS ? 'Show more' : data?.only_newest && 'Search older waiting jobs';
   return (
     <section>
       <h2>Jobs with key {of}</h2>
-      <Story jobs={jobs.slice(0, MAX_RELATED_JOBS)} currentId={currentId} />
+      <KeyHistory jobs={jobs.slice(0, MAX_RELATED_JOBS)} currentId={currentId} />
       {more && <a href={jobsLink({ key: of, status: 'PENDING' })}>{more}</a>}
     </section>
   );
@@ -115,7 +118,7 @@ function RelatedJobs({ of, currentId }: { of: string; currentId: string }): Reac
 
 /** Shown if the job does not exist. This usually means success, because most jobs are deleted when they succeed. */
 const JobNotFound = ({ last, id }: { last?: JobDetail; id: string }): ReactNode => (
-  <Nothing title={last?._id === id ? 'This job has completed or was deleted.' : 'Job not found.'}>
+  <EmptyState title={last?._id === id ? 'This job has completed or was deleted.' : 'Job not found.'}>
     <p>
       Completed jobs are deleted unless their target retains them. Skipped and cancelled jobs are listed in the{' '}
       <a href="#/audit">audit log</a>.
@@ -125,5 +128,5 @@ const JobNotFound = ({ last, id }: { last?: JobDetail; id: string }): ReactNode 
         <a href={jobsLink({ key: last.key, status: 'DEAD' })}>Other jobs with key {last.key}</a>
       </p>
     )}
-  </Nothing>
+  </EmptyState>
 );

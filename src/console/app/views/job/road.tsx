@@ -2,15 +2,15 @@
 import type { ReactNode } from 'react';
 import type { JobDetail } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
-import { roadOf, type Stop } from '../../messages/road.js';
-import { MINUTE, span } from '../../messages/times.js';
+import { buildTimeline, type TimelineEvent } from '../../messages/road.js';
+import { MINUTE, formatDuration } from '../../messages/times.js';
 
 /** Height of a wait in pixels. It grows with the square root and is capped, so that long waits fit on the screen. */
 const waitHeight = (ms: number): number => Math.round(14 + 9 * Math.sqrt(Math.min(60, ms / MINUTE)));
 
-export function Road({ job }: { job: JobDetail }): ReactNode {
+export function Timeline({ job }: { job: JobDetail }): ReactNode {
   const times = useTimes();
-  const events = roadOf(job, times);
+  const events = buildTimeline(job, times);
   const oneDay = events.every(({ at }) => at === undefined || times.day(at) === times.day(events[0]!.at!));
   const clock = (at: string): string => (oneDay ? times.clock(at, true) : times.date(at));
   return (
@@ -23,7 +23,7 @@ export function Road({ job }: { job: JobDetail }): ReactNode {
             <TimelineEntry event={event} same={event.error === events[i - 1]?.error} />
             {event.wait_ms !== undefined && (
               <p className="wait" style={{ height: waitHeight(event.wait_ms) }}>
-                wait: {span(event.wait_ms)}
+                wait: {formatDuration(event.wait_ms)}
               </p>
             )}
           </li>
@@ -33,7 +33,7 @@ export function Road({ job }: { job: JobDetail }): ReactNode {
   );
 }
 
-const TimelineEntry = ({ event: { title, error, note }, same }: { event: Stop; same: boolean }): ReactNode => (
+const TimelineEntry = ({ event: { title, error, note }, same }: { event: TimelineEvent; same: boolean }): ReactNode => (
   <p>
     <b>{title}</b> {error && (same ? 'same error ' : <span className="error">{error} </span>)}
     {note && <small>{note}</small>}

@@ -1,21 +1,21 @@
 /** The Dead tab: dead jobs grouped by error or listed individually. */
 import type { ReactNode } from 'react';
-import { useNeeded } from '../../api/answers.js';
-import { query } from '../../api/client.js';
+import { useSuspenseQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
 import type { Count, DeadGroup, Job, List } from '../../../../admin/contract/index.js';
-import { useHeld } from '../../components/held.js';
-import { More } from '../../components/pages.js';
+import { useStableList } from '../../components/held.js';
+import { ShowMore } from '../../components/pages.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
-import { Failed, When } from '../../components/small.js';
+import { LoadingOrError, Timestamp } from '../../components/small.js';
 import { jobLink, jobsLink } from '../../state/links.js';
 import { useSelection } from '../../state/selection.js';
-import { triesOf } from '../../messages/job.js';
+import { countRuns } from '../../messages/job.js';
 import { deadTitle } from '../../messages/jobs.js';
 import { sumOf } from '../../messages/numbers.js';
 import { Group } from './group.js';
 import { JobList, totalOf } from './job_list.js';
 import type { TabProps } from './tab_props.js';
-import { PickJob } from './pick.js';
+import { JobCheckbox } from './pick.js';
 
 export function Dead(props: TabProps): ReactNode {
   const { together, key, code, class: death, error } = props.filter;
@@ -23,16 +23,16 @@ export function Dead(props: TabProps): ReactNode {
 }
 
 function Groups({ filter: { target }, head }: TabProps): ReactNode {
-  const path = query('jobs/dead/groups', { target });
-  const result = useNeeded<List<DeadGroup>>(path, { topics: ['dead', 'changes'], every_ms: 15_000 });
+  const path = withQuery('jobs/dead/groups', { target });
+  const result = useSuspenseQuery<List<DeadGroup>>(path, { topics: ['dead', 'changes'], every_ms: 15_000 });
   const frozen = useSelection().length > 0;
-  const { data, error, at, region, notice } = useHeld(result, {
+  const { data, error, at, region, notice } = useStableList(result, {
     path,
     rows: ({ data }) => data.map((group) => groupId(group)),
     total: countJobs,
     frozen,
   });
-  if (!data) return <Failed error={error} />;
+  if (!data) return <LoadingOrError error={error} />;
   const groups = data.data;
   return (
     <>
@@ -45,7 +45,7 @@ function Groups({ filter: { target }, head }: TabProps): ReactNode {
             <Group key={groupId(group)} group={group} seen_at={at} first={i === 0} />
           ))}
         </ul>
-        <More<DeadGroup> path={path} cursor={data.next_cursor}>
+        <ShowMore<DeadGroup> path={path} cursor={data.next_cursor}>
           {(more) => (
             <ul className="groups">
               {more.map((group) => (
@@ -53,7 +53,7 @@ function Groups({ filter: { target }, head }: TabProps): ReactNode {
               ))}
             </ul>
           )}
-        </More>
+        </ShowMore>
       </div>
     </>
   );
@@ -96,12 +96,12 @@ const DeadRow = ({ job, seen_at }: { job: Job; seen_at: number }): ReactNode => 
   <Row
     href={jobLink(job._id)}
     cells={[
-      <PickJob job={job} seen_at={seen_at} />,
+      <JobCheckbox job={job} seen_at={seen_at} />,
       <KeyLink job={job} />,
       job.target,
       <span className="error">{job.last_error ?? job.death?.error}</span>,
-      triesOf(job),
-      <When at={job.closed_at ?? job.updated_at} />,
+      countRuns(job),
+      <Timestamp at={job.closed_at ?? job.updated_at} />,
     ]}
   />
 );

@@ -1,11 +1,11 @@
 /** The Done tab: completed jobs of the targets that retain them. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../../admin/contract/index.js';
-import { When } from '../../components/small.js';
+import { Timestamp } from '../../components/small.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
 import { jobLink } from '../../state/links.js';
 import { doneTitle } from '../../messages/jobs.js';
-import { msOf, span } from '../../messages/times.js';
+import { msOf, formatDuration } from '../../messages/times.js';
 import { JobList } from './job_list.js';
 import type { TabProps } from './tab_props.js';
 
@@ -36,6 +36,6 @@ export const Done = ({ filter, head }: TabProps): ReactNode => (
 
 function DoneRow({ job }: { job: Job }): ReactNode {
   const at = job.closed_at ?? job.updated_at;
-  const took = span(Math.max(0, msOf(at) - msOf(job.run_at)));
-  return <Row href={jobLink(job._id)} cells={[<KeyLink job={job} />, job.target, took, <When at={at} />]} />;
+  const took = formatDuration(Math.max(0, msOf(at) - msOf(job.run_at)));
+  return <Row href={jobLink(job._id)} cells={[<KeyLink job={job} />, job.target, took, <Timestamp at={at} />]} />;
 }

@@ -1,11 +1,11 @@
 /** The filter bar of the Jobs page. */
 import type { ReactNode } from 'react';
-import { answerOf } from '../../api/answers.js';
+import { getOrFetch } from '../../api/answers.js';
 import type { Overview, Stats } from '../../../../admin/contract/index.js';
 import { Filters } from '../../components/filters.js';
-import { go, goal, useFilters } from '../../state/address.js';
+import { navigate, requestedRoute, useFilters } from '../../state/address.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
-import { narrowBy } from '../../messages/find.js';
+import { parseFilterInput } from '../../messages/find.js';
 
 const CHIPS = ['target', 'code', 'key', 'class', 'error'] as const;
 
@@ -13,11 +13,11 @@ export function JobsFilters({ filter, stats }: { filter: JobsFilter; stats?: Sta
   const filters = useFilters();
   const applyFilter = async (text: string): Promise<void> => {
     // Target names are needed to tell a target from a key. The stats can be slow, so fall back to the overview.
-    const { targets = [] } = stats ?? (await answerOf<Overview>('overview')) ?? {};
-    const { path, params } = goal();
+    const { targets = [] } = stats ?? (await getOrFetch<Overview>('overview')) ?? {};
+    const { path, params } = requestedRoute();
     if (path.join() !== 'jobs') return; // the user has navigated away
     const names = targets.map(({ name }) => name);
-    go(jobsLink({ status: 'DEAD', ...params, ...narrowBy(text, names) }));
+    navigate(jobsLink({ status: 'DEAD', ...params, ...parseFilterInput(text, names) }));
   };
   const chips = CHIPS.map((name) => ({
     name,
@@ -39,7 +39,7 @@ export function JobsFilters({ filter, stats }: { filter: JobsFilter; stats?: Sta
             type="checkbox"
             role="switch"
             checked={isGrouped}
-            onChange={() => go(jobsLink({ ...filters, together: isGrouped ? 'no' : undefined }))}
+            onChange={() => navigate(jobsLink({ ...filters, together: isGrouped ? 'no' : undefined }))}
           />
           Group by error
         </label>

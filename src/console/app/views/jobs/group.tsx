@@ -1,24 +1,24 @@
 /** A group of dead jobs with the same error, with its delivery status and the suggested action. */
 import { useState, type ReactNode } from 'react';
-import { useAnswer } from '../../api/answers.js';
-import { query } from '../../api/client.js';
+import { useQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
 import type { DeadGroup, Job, List } from '../../../../admin/contract/index.js';
-import { useMay } from '../../api/session.js';
-import { useHeld } from '../../components/held.js';
+import { useHasRole } from '../../api/session.js';
+import { useStableList } from '../../components/held.js';
 import { Icon } from '../../components/icon.js';
-import { More } from '../../components/pages.js';
+import { ShowMore } from '../../components/pages.js';
 import { KeyLink } from '../../components/table.js';
-import { When } from '../../components/small.js';
-import { WhatToDo } from '../../components/what_to_do.js';
+import { Timestamp } from '../../components/small.js';
+import { RunbookLink } from '../../components/what_to_do.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
-import { useKept } from '../../state/kept.js';
+import { useExpandedState } from '../../state/kept.js';
 import { rememberList } from '../../state/neighbours.js';
 import { useSelection, type SelectionItem } from '../../state/selection.js';
-import { fateOf, groupName } from '../../messages/jobs.js';
+import { explainFailure, groupName } from '../../messages/jobs.js';
 import { countText, isOne } from '../../messages/numbers.js';
 import { totalOf } from './job_list.js';
-import { PickBox, PickJob } from './pick.js';
+import { SelectionCheckbox, JobCheckbox } from './pick.js';
 
 const PAGE_SIZE = 40;
 const WIDE = '(min-width: 861px)';
@@ -29,10 +29,10 @@ export function Group({ group, seen_at, first }: { group: DeadGroup; seen_at: nu
   const errorText = group.last_error ?? error;
   const times = useTimes();
   const [members, setMembers] = useState<readonly string[]>([]);
-  const { delivery, advice } = fateOf(death, count);
+  const { delivery, advice } = explainFailure(death, count);
   const id = [target, code, death, error].join('\n');
-  const [open, setOpen] = useKept(id, () => first && matchMedia(WIDE).matches);
-  const canSelectGroup = useMay('admin');
+  const [open, setOpen] = useExpandedState(id, () => first && matchMedia(WIDE).matches);
+  const canSelectGroup = useHasRole('admin');
   const selected = useSelection().some((item) => item.id === id);
   const item: SelectionItem = {
     id,
@@ -46,17 +46,17 @@ export function Group({ group, seen_at, first }: { group: DeadGroup; seen_at: nu
   return (
     <li>
       <div className="group">
-        {canSelectGroup && <PickBox item={item} covered={(each) => members.includes(each)} />}
+        {canSelectGroup && <SelectionCheckbox item={item} covered={(each) => members.includes(each)} />}
         <b className="group-count">{countText(count)}</b>
         <div>
           <h2 className="error">{errorText}</h2>
           <p>
             <a href={jobsLink({ status: 'DEAD', target })}>{target}</a> <b>{delivery}</b> {advice}{' '}
-            <WhatToDo about="dead_jobs" of={target} />
+            <RunbookLink about="dead_jobs" of={target} />
           </p>
         </div>
         <p className="group-time">
-          <When at={group.last} />
+          <Timestamp at={group.last} />
           {group.first !== group.last && <small>first seen {times.date(group.first)}</small>}
         </p>
       </div>
@@ -80,8 +80,8 @@ interface MembersProps {
 
 function Members({ group, seen_at, selected, onMembers }: MembersProps): ReactNode {
   const { target, code, class: death, error: kind, last_error: error = kind } = group;
-  const path = query('jobs', { status: 'DEAD', target, code, class: death, error, limit: PAGE_SIZE });
-  const { data, region, notice } = useHeld<List<Job>>(useAnswer(path, { topics: ['changes'] }), {
+  const path = withQuery('jobs', { status: 'DEAD', target, code, class: death, error, limit: PAGE_SIZE });
+  const { data, region, notice } = useStableList<List<Job>>(useQuery(path, { topics: ['changes'] }), {
     path,
     rows: (list) => list.data.map(({ _id }) => _id),
     total: totalOf,
@@ -102,9 +102,9 @@ function Members({ group, seen_at, selected, onMembers }: MembersProps): ReactNo
     <div ref={region} onFocusCapture={remember} onPointerDownCapture={remember}>
       {notice}
       {list(data.data)}
-      <More<Job> path={path} cursor={data.next_cursor}>
+      <ShowMore<Job> path={path} cursor={data.next_cursor}>
         {list}
-      </More>
+      </ShowMore>
     </div>
   );
 }
@@ -113,11 +113,11 @@ function Member({ job, seen_at, inSelectedGroup }: { job: Job; seen_at: number; 
   const at = job.closed_at ?? job.updated_at;
   return (
     <li>
-      <PickJob job={job} seen_at={seen_at} inSelectedGroup={inSelectedGroup} />
+      <JobCheckbox job={job} seen_at={seen_at} inSelectedGroup={inSelectedGroup} />
       <span>
         <KeyLink job={job} />
       </span>
-      <When at={at} short />
+      <Timestamp at={at} short />
     </li>
   );
 }

@@ -1,11 +1,11 @@
 /** A paginated job list, newest first. New rows are deferred while the user works with the list. */
 import type { ReactNode } from 'react';
-import { type Following, useNeeded } from '../../api/answers.js';
-import { query } from '../../api/client.js';
+import { type RefetchOptions, useSuspenseQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
 import type { Count, Job, List, Status } from '../../../../admin/contract/index.js';
-import { useHeld } from '../../components/held.js';
-import { More } from '../../components/pages.js';
-import { Failed } from '../../components/small.js';
+import { useStableList } from '../../components/held.js';
+import { ShowMore } from '../../components/pages.js';
+import { LoadingOrError } from '../../components/small.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
 import { rememberList } from '../../state/neighbours.js';
 
@@ -16,7 +16,7 @@ export const totalOf = ({ total, total_at_least }: List<unknown>): Count => ({
   at_least: total_at_least,
 });
 
-interface JobListProps extends Following {
+interface JobListProps extends RefetchOptions {
   status: Status;
   filter: JobsFilter;
   /** Defers list updates. Set while jobs are selected. */
@@ -31,14 +31,14 @@ interface JobListProps extends Following {
 export function JobList({ status, filter, frozen, head, empty, table, ...refetchOptions }: JobListProps): ReactNode {
   const { target, code, key, class: death, error: failure } = filter;
   const params = { status, target, code, key, class: death, error: failure };
-  const path = query('jobs', { ...params, limit: PAGE_SIZE });
-  const { data, error, at, region, notice } = useHeld<List<Job>>(useNeeded(path, refetchOptions), {
+  const path = withQuery('jobs', { ...params, limit: PAGE_SIZE });
+  const { data, error, at, region, notice } = useStableList<List<Job>>(useSuspenseQuery(path, refetchOptions), {
     path,
     rows: (list) => list.data.map(({ _id }) => _id),
     total: totalOf,
     frozen,
   });
-  if (!data) return <Failed error={error} />;
+  if (!data) return <LoadingOrError error={error} />;
   rememberList(data.data, jobsLink({ ...params, together: filter.together }));
   return (
     <>
@@ -46,13 +46,13 @@ export function JobList({ status, filter, frozen, head, empty, table, ...refetch
       {notice}
       <div ref={region}>
         {data.data.length === 0 ? empty : table(data.data, at)}
-        <More<Job>
+        <ShowMore<Job>
           path={path}
           cursor={data.next_cursor}
           text={data.data.length === 0 ? 'Search older jobs' : undefined}
         >
           {(jobs) => table(jobs, at)}
-        </More>
+        </ShowMore>
       </div>
     </>
   );

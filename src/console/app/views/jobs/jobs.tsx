@@ -1,10 +1,10 @@
 /** The Jobs page, with one tab per job status. */
 import type { ReactNode } from 'react';
-import { useAnswer } from '../../api/answers.js';
+import { useQuery } from '../../api/answers.js';
 import { STATUSES, type Stats, type Status } from '../../../../admin/contract/index.js';
 import { PageHead } from '../../components/small.js';
 import { SelectionBar } from '../../components/selection_bar.js';
-import { useAddress, useFilters } from '../../state/address.js';
+import { useVisibleRoute, useFilters } from '../../state/address.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
 import { countText } from '../../messages/numbers.js';
 import { Dead } from './dead.js';
@@ -17,11 +17,11 @@ const NAMES: Readonly<Record<Status, string>> = { DEAD: 'Dead', PENDING: 'Waitin
 const VIEWS = { DEAD: Dead, PENDING: Waiting, RUNNING: Running, DONE: Done } as const;
 
 export function Jobs(): ReactNode {
-  const { params } = useAddress();
+  const { params } = useVisibleRoute();
   const filters = useFilters();
   const status = STATUSES.find((each) => each === params['status']) ?? 'DEAD';
   const filter: JobsFilter = { ...params, status };
-  const { data: stats } = useAnswer<Stats>('jobs/stats', { topics: ['jobs', 'dead'], every_ms: 10_000 });
+  const { data: stats } = useQuery<Stats>('jobs/stats', { topics: ['jobs', 'dead'], every_ms: 10_000 });
   const hasCounts = !filter.key && !filter.code; // the server has no counts by key or code
   const List = VIEWS[status];
   const head = (title: string): ReactNode => (

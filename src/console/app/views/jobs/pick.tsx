@@ -1,8 +1,8 @@
 /** Checkboxes for selecting a job or a group. They are hidden from users whose role allows no action on the job. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../../admin/contract/index.js';
-import { useMay } from '../../api/session.js';
-import { pickOf, toggle, useSelection, type SelectionItem } from '../../state/selection.js';
+import { useHasRole } from '../../api/session.js';
+import { toSelectionItem, toggle, useSelection, type SelectionItem } from '../../state/selection.js';
 
 interface CheckboxProps {
   item: SelectionItem;
@@ -13,7 +13,7 @@ interface CheckboxProps {
   children?: ReactNode;
 }
 
-export function PickBox({ item, covered, inSelectedGroup, children }: CheckboxProps): ReactNode {
+export function SelectionCheckbox({ item, covered, inSelectedGroup, children }: CheckboxProps): ReactNode {
   const selected = useSelection().some(({ id }) => id === item.id);
   const box = (
     <input
@@ -33,7 +33,7 @@ export function PickBox({ item, covered, inSelectedGroup, children }: CheckboxPr
   );
 }
 
-export function PickJob({
+export function JobCheckbox({
   job,
   seen_at,
   inSelectedGroup,
@@ -43,7 +43,7 @@ export function PickJob({
   inSelectedGroup?: boolean;
 }): ReactNode {
   const { _id, key, target, status } = job;
-  const allowed = useMay(status === 'PENDING' ? 'admin' : 'operate');
+  const allowed = useHasRole(status === 'PENDING' ? 'admin' : 'operate');
   const name = `${key ?? _id} in ${target}`;
-  return allowed && <PickBox item={pickOf(job, name, seen_at)} inSelectedGroup={inSelectedGroup} />;
+  return allowed && <SelectionCheckbox item={toSelectionItem(job, name, seen_at)} inSelectedGroup={inSelectedGroup} />;
 }

@@ -1,12 +1,12 @@
 /** The Running tab: running jobs with their progress, longest-running first. */
 import type { ReactNode } from 'react';
-import { useNeeded } from '../../api/answers.js';
-import { query } from '../../api/client.js';
+import { useSuspenseQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
 import type { List, RunningJob } from '../../../../admin/contract/index.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
-import { Change, Failed, When } from '../../components/small.js';
+import { ActionButton, LoadingOrError, Timestamp } from '../../components/small.js';
 import { jobLink } from '../../state/links.js';
-import { ask } from '../../state/question.js';
+import { openDialog } from '../../state/question.js';
 import { countText, exactly } from '../../messages/numbers.js';
 import { podName } from '../../messages/pods.js';
 import { runningTitle } from '../../messages/jobs.js';
@@ -16,9 +16,9 @@ import type { TabProps } from './tab_props.js';
 export function Running({ filter, head }: TabProps): ReactNode {
   const { target, code, key } = filter;
   // The route filters only by target. To filter by code or key, fetch the maximum and filter in the browser.
-  const path = query('jobs/running', { target, ...((code || key) && { limit: 1_000 }) });
-  const { data, error } = useNeeded<List<RunningJob>>(path, { topics: ['jobs', 'changes'], every_ms: 3_000 });
-  if (!data) return <Failed error={error} />;
+  const path = withQuery('jobs/running', { target, ...((code || key) && { limit: 1_000 }) });
+  const { data, error } = useSuspenseQuery<List<RunningJob>>(path, { topics: ['jobs', 'changes'], every_ms: 3_000 });
+  if (!data) return <LoadingOrError error={error} />;
   const matches = (job: RunningJob): boolean => (!code || job.code === code) && (!key || job.key === key);
   const jobs = data.data.filter(matches);
   const all = jobs.length === data.data.length;
@@ -33,11 +33,11 @@ export function Running({ filter, head }: TabProps): ReactNode {
             job.target,
             <Progress job={job} />,
             job.pod === null ? <small>pod lost</small> : <code>{podName(job.pod)}</code>,
-            <When at={job.since} />,
+            <Timestamp at={job.since} />,
             job.lane === 'long' && !job.cancel_requested && (
-              <Change minRole="admin" variant="quiet" onClick={() => ask({ kind: 'cancel', job })}>
+              <ActionButton minRole="admin" variant="quiet" onClick={() => openDialog({ kind: 'cancel', job })}>
                 Cancel…
-              </Change>
+              </ActionButton>
             ),
           ]}
         />

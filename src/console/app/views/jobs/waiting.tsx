@@ -1,21 +1,21 @@
 /** The Waiting tab: pending jobs with their wait reasons. The jobs of one target can be cancelled in bulk. */
 import type { ReactNode } from 'react';
-import { useAnswer } from '../../api/answers.js';
-import { query } from '../../api/client.js';
+import { useQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
 import type { Count, Job, WaitReasons } from '../../../../admin/contract/index.js';
-import { useMay } from '../../api/session.js';
+import { useHasRole } from '../../api/session.js';
 import { Icon } from '../../components/icon.js';
-import { Reasons } from '../../components/reasons.js';
+import { WaitReasonTotals } from '../../components/reasons.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
 import { useTimes } from '../../state/times.js';
 import { jobLink, type JobsFilter } from '../../state/links.js';
 import { useSelection, type SelectionItem } from '../../state/selection.js';
-import { waitingName, waitingTitle, whyItWaits } from '../../messages/jobs.js';
+import { waitingName, waitingTitle, explainWait } from '../../messages/jobs.js';
 import { countText } from '../../messages/numbers.js';
-import { msOf, span } from '../../messages/times.js';
+import { msOf, formatDuration } from '../../messages/times.js';
 import { JobList } from './job_list.js';
 import type { TabProps } from './tab_props.js';
-import { PickBox, PickJob } from './pick.js';
+import { SelectionCheckbox, JobCheckbox } from './pick.js';
 
 const POLL_MS = 10_000;
 
@@ -24,8 +24,8 @@ export function Waiting({ filter, head }: TabProps): ReactNode {
   const selection = useSelection();
   const allSelected = selection.some((item) => item.filter);
   // The server counts wait reasons overall or by target, but not by code or key.
-  const path = code || key ? undefined : query('jobs/wait_reasons', { target });
-  const { data } = useAnswer<WaitReasons>(path, { every_ms: POLL_MS });
+  const path = code || key ? undefined : withQuery('jobs/wait_reasons', { target });
+  const { data } = useQuery<WaitReasons>(path, { every_ms: POLL_MS });
   const reasons = (path && data?.reasons) || {};
   return (
     <JobList
@@ -37,7 +37,7 @@ export function Waiting({ filter, head }: TabProps): ReactNode {
       head={(total, seen_at) => (
         <>
           {head(waitingTitle(total, reasons, filter))}
-          <Reasons reasons={reasons} target={target} />
+          <WaitReasonTotals reasons={reasons} target={target} />
           <SelectAll filter={filter} total={total} seen_at={seen_at} />
         </>
       )}
@@ -61,15 +61,15 @@ interface SelectAllProps {
 
 /** The "Select all" checkbox. It needs a target filter, because the server does not cancel across all targets. */
 function SelectAll({ filter: { target, code, key }, total, seen_at }: SelectAllProps): ReactNode {
-  const allowed = useMay('admin');
+  const allowed = useHasRole('admin');
   if (!allowed || !target || total.count < 2) return null;
   const name = waitingName({ target, code, key });
   const item: SelectionItem = { id: name, ...total, name, target, filter: { target, code, key }, seen_at };
   return (
     <div className="select-all">
-      <PickBox item={item} covered={() => true}>
+      <SelectionCheckbox item={item} covered={() => true}>
         Select all {countText(total)}
-      </PickBox>
+      </SelectionCheckbox>
     </div>
   );
 }
@@ -84,13 +84,13 @@ function WaitingRow({
   inSelectedGroup: boolean;
 }): ReactNode {
   const times = useTimes();
-  const { icon, text, advice } = whyItWaits(job, times);
+  const { icon, text, advice } = explainWait(job, times);
   return (
     <Row
       href={jobLink(job._id)}
       cells={[
         <>
-          <PickJob job={job} seen_at={seen_at} inSelectedGroup={inSelectedGroup} />
+          <JobCheckbox job={job} seen_at={seen_at} inSelectedGroup={inSelectedGroup} />
           <KeyLink job={job} />
         </>,
         job.target,
@@ -100,7 +100,7 @@ function WaitingRow({
           {advice && `: ${advice}`}
         </>,
         <time dateTime={job.created_at} title={`Enqueued ${times.date(job.created_at)}`}>
-          {span(Math.max(0, times.now - msOf(job.created_at)))}
+          {formatDuration(Math.max(0, times.now - msOf(job.created_at)))}
         </time>,
       ]}
     />

@@ -4,7 +4,7 @@ import type { Overview } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
 import { countText } from '../../messages/numbers.js';
-import { DAY, HOUR, MINUTE, msOf, SECOND, span } from '../../messages/times.js';
+import { DAY, HOUR, MINUTE, msOf, SECOND, formatDuration } from '../../messages/times.js';
 
 /** Same threshold as the backlog alert. */
 const LATE_MS = 5 * MINUTE;
@@ -39,7 +39,7 @@ export function Backlog({ targets }: { targets: Overview['targets'] }): ReactNod
             <span className={`age ${age >= LATE_MS ? 'late' : ''}`}>
               <i style={{ width: width(age) }} />
             </span>
-            <span>{span(age)}</span>
+            <span>{formatDuration(age)}</span>
             <span className="muted" title="Waiting jobs">
               {countText(waiting)}
             </span>

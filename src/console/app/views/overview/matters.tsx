@@ -1,28 +1,28 @@
 /** The overview's two issue lists: issues that need attention, and issues that the engine handles automatically. */
 import type { ReactNode } from 'react';
-import type { Matter } from '../../../../admin/contract/index.js';
+import type { Issue } from '../../../../admin/contract/index.js';
 import { Icon } from '../../components/icon.js';
-import { Change, When } from '../../components/small.js';
-import { WhatToDo } from '../../components/what_to_do.js';
+import { ActionButton, Timestamp } from '../../components/small.js';
+import { RunbookLink } from '../../components/what_to_do.js';
 import { useTimes } from '../../state/times.js';
-import { ask } from '../../state/question.js';
-import { matterWords } from '../../messages/matters.js';
-import { nameIn } from '../../messages/runbook.js';
+import { openDialog } from '../../state/question.js';
+import { describeIssue } from '../../messages/matters.js';
+import { issueSubject } from '../../messages/runbook.js';
 
 /** Identifies an issue across refreshes, even if its counts change. */
-export const matterId = (issue: Matter): string =>
+export const issueId = (issue: Issue): string =>
   [issue.kind, 'target' in issue && issue.target, 'code' in issue && issue.code, 'pod' in issue && issue.pod].join();
 
-export const Needs = ({ issues }: { issues: readonly Matter[] }): ReactNode => (
+export const OpenIssues = ({ issues }: { issues: readonly Issue[] }): ReactNode => (
   <ol className="issues">
     {issues.map((issue) => (
-      <IssueCard key={matterId(issue)} issue={issue} />
+      <IssueCard key={issueId(issue)} issue={issue} />
     ))}
   </ol>
 );
 
-function IssueCard({ issue }: { issue: Matter }): ReactNode {
-  const { icon, subject, title, text, since, action, href } = matterWords(issue, useTimes());
+function IssueCard({ issue }: { issue: Issue }): ReactNode {
+  const { icon, subject, title, text, since, action, href } = describeIssue(issue, useTimes());
   return (
     <li>
       <Icon name={icon} />
@@ -31,13 +31,13 @@ function IssueCard({ issue }: { issue: Matter }): ReactNode {
           {title} {subject && <span>{subject}</span>}
         </h2>
         <p>
-          {text} <WhatToDo about={issue.kind} of={nameIn(issue)} />
+          {text} <RunbookLink about={issue.kind} of={issueSubject(issue)} />
         </p>
       </div>
       <div className="issue-side">
-        {since && <When at={since} />}
+        {since && <Timestamp at={since} />}
         {issue.kind === 'target_paused' ? (
-          <Change onClick={() => ask({ kind: 'resume', target: issue.target })}>{action}</Change>
+          <ActionButton onClick={() => openDialog({ kind: 'resume', target: issue.target })}>{action}</ActionButton>
         ) : (
           <a className="button" href={href}>
             {action}
@@ -48,19 +48,19 @@ function IssueCard({ issue }: { issue: Matter }): ReactNode {
   );
 }
 
-export const Handled = ({ issues }: { issues: readonly Matter[] }): ReactNode => (
+export const HandledIssues = ({ issues }: { issues: readonly Issue[] }): ReactNode => (
   <section className="handled">
     <h2>Handled automatically</h2>
     <ul>
       {issues.map((issue) => (
-        <IssueLine key={matterId(issue)} issue={issue} />
+        <IssueLine key={issueId(issue)} issue={issue} />
       ))}
     </ul>
   </section>
 );
 
-function IssueLine({ issue }: { issue: Matter }): ReactNode {
-  const { icon, subject, line, href } = matterWords(issue, useTimes());
+function IssueLine({ issue }: { issue: Issue }): ReactNode {
+  const { icon, subject, line, href } = describeIssue(issue, useTimes());
   return (
     <li>
       <Icon name={icon} />

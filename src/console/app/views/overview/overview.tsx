@@ -1,32 +1,32 @@
 /** The overview page for the on-call engineer: current issues, throughput, backlog, pods and partitions. */
 import type { ReactNode } from 'react';
-import { useNeeded } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/answers.js';
 import type { Overview as OverviewData } from '../../../../admin/contract/index.js';
-import { useHeld } from '../../components/held.js';
-import { CopyButton, Failed, Nothing, PageHead } from '../../components/small.js';
+import { useStableList } from '../../components/held.js';
+import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
 import { settings } from '../../settings.js';
 import { useTimes } from '../../state/times.js';
-import { marksOf } from '../../messages/bins.js';
+import { chartAnnotations } from '../../messages/bins.js';
 import { exactly } from '../../messages/numbers.js';
 import { overviewForChat, overviewLead, overviewTitle } from '../../messages/overview.js';
 import { Backlog } from './backlog.js';
-import { Handled, Needs, matterId } from './matters.js';
+import { HandledIssues, OpenIssues, issueId } from './matters.js';
 import { Partitions, Pods } from './pods.js';
-import { Runs } from './runs.js';
+import { RunChart } from './runs.js';
 
 const POLL_MS = 5_000;
 
 export function Overview(): ReactNode {
   const times = useTimes();
-  const result = useNeeded<OverviewData>('overview', { topics: ['jobs', 'dead', 'changes'], every_ms: POLL_MS });
+  const result = useSuspenseQuery<OverviewData>('overview', { topics: ['jobs', 'dead', 'changes'], every_ms: POLL_MS });
   const { data, error, at } = result;
   // Defer updates to the list only. The headline must stay current, or it could hide a new issue.
-  const list = useHeld(result, {
+  const list = useStableList(result, {
     path: 'overview',
-    rows: ({ needs }) => needs.map(matterId),
+    rows: ({ needs }) => needs.map(issueId),
     total: ({ needs }) => exactly(needs.length),
   });
-  if (!data || !list.data) return <Failed error={error} />;
+  if (!data || !list.data) return <LoadingOrError error={error} />;
   if (data.targets.length === 0 && data.pods.length === 0) return <GettingStarted />;
   const { targets, pods, partitions } = data;
   const { needs, handled } = list.data;
@@ -45,10 +45,10 @@ export function Overview(): ReactNode {
       />
       {list.notice}
       <div className={needs.length > 0 && handled.length > 0 ? 'split' : undefined} ref={list.region}>
-        {needs.length > 0 && <Needs issues={needs} />}
-        {handled.length > 0 && <Handled issues={handled} />}
+        {needs.length > 0 && <OpenIssues issues={needs} />}
+        {handled.length > 0 && <HandledIssues issues={handled} />}
       </div>
-      <Runs annotations={marksOf(data, times.now)} />
+      <RunChart annotations={chartAnnotations(data, times.now)} />
       <div className="halves">
         <Backlog targets={targets} />
         <Pods pods={pods} />
@@ -59,10 +59,10 @@ export function Overview(): ReactNode {
 }
 
 const GettingStarted = (): ReactNode => (
-  <Nothing title="No jobs yet.">
+  <EmptyState title="No jobs yet.">
     <p>Targets appear here when a pod that registers them starts. Jobs appear when your application enqueues them.</p>
     <p>
       <code>{"await sideEffect.enqueue('orders:announce', { no }, { key: no }, tx)"}</code>
     </p>
-  </Nothing>
+  </EmptyState>
 );

@@ -1,9 +1,9 @@
 /** The pod list and partition map. Each pod gets a letter that identifies its partitions on the map. */
 import { useState, type ReactNode } from 'react';
-import type { Overview, Pod } from '../../../../admin/contract/index.js';
-import { Change } from '../../components/small.js';
+import type { Overview, PodSummary } from '../../../../admin/contract/index.js';
+import { ActionButton } from '../../components/small.js';
 import { useTimes } from '../../state/times.js';
-import { ask } from '../../state/question.js';
+import { openDialog } from '../../state/question.js';
 import { podName } from '../../messages/pods.js';
 import { plural } from '../../messages/numbers.js';
 import { msOf } from '../../messages/times.js';
@@ -11,17 +11,17 @@ import { msOf } from '../../messages/times.js';
 const SHADES = 5;
 
 /** Sorts live pods first, then by id. */
-const byName = (a: Pod, b: Pod): number => Number(b.live) - Number(a.live) || (a.pod < b.pod ? -1 : 1);
+const byName = (a: PodSummary, b: PodSummary): number => Number(b.live) - Number(a.live) || (a.pod < b.pod ? -1 : 1);
 
 /** Assigns each pod a shade and a letter: `a` to `z`, then `aa`, `ab` and so on. */
-function assignBadges(pods: readonly Pod[]): Map<string, { letter: string; shade: string }> {
+function assignBadges(pods: readonly PodSummary[]): Map<string, { letter: string; shade: string }> {
   const text = (i: number): string =>
     i < 26 ? String.fromCharCode(97 + i) : `${text(Math.floor(i / 26) - 1)}${text(i % 26)}`;
   const ids = pods.toSorted(byName).map(({ pod }) => pod);
   return new Map(ids.map((id, i) => [id, { letter: text(i), shade: `shade-${i % SHADES}` }]));
 }
 
-export function Pods({ pods }: { pods: readonly Pod[] }): ReactNode {
+export function Pods({ pods }: { pods: readonly PodSummary[] }): ReactNode {
   const badges = assignBadges(pods);
   return (
     <section className="pods">
@@ -41,7 +41,7 @@ function PodRow({
   letter,
   shade,
 }: {
-  pod: Pod;
+  pod: PodSummary;
   letter: string;
   shade: string;
 }): ReactNode {
@@ -63,9 +63,9 @@ function PodRow({
       <span>{quiet ? 'draining' : plural(partitions, 'partition')}</span>
       <span>{plural(running, 'long job')}</span>
       {heartbeat}
-      <Change variant="quiet" onClick={() => ask({ kind: quiet ? 'pod_undrain' : 'pod_drain', pod })}>
+      <ActionButton variant="quiet" onClick={() => openDialog({ kind: quiet ? 'pod_undrain' : 'pod_drain', pod })}>
         {quiet ? 'Undrain…' : 'Drain…'}
-      </Change>
+      </ActionButton>
     </li>
   );
 }

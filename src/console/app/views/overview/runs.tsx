@@ -1,10 +1,10 @@
 /** Bar chart of recent runs. Failures use a separate scale, so that they stay visible next to many successes. */
 import { useState, type ReactNode } from 'react';
-import { useAnswer } from '../../api/answers.js';
-import { query } from '../../api/client.js';
+import { useQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
 import type { History } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/times.js';
-import { BIN_MS, binsOf, SHOWN_MS, sumBins, type Bin, type Mark } from '../../messages/bins.js';
+import { BIN_MS, binsOf, CHART_RANGE_MS, sumBins, type Bin, type ChartAnnotation } from '../../messages/bins.js';
 import { countText, plural } from '../../messages/numbers.js';
 import { HOUR, MINUTE } from '../../messages/times.js';
 
@@ -14,17 +14,23 @@ const MIN_FAILURE_SCALE = 20;
 /** Half the width of an hour label, measured on the time axis. Labels closer than this to an edge are omitted. */
 const LABEL_MS = 15 * MINUTE;
 
-export function Runs({ target, annotations = [] }: { target?: string; annotations?: readonly Mark[] }): ReactNode {
+export function RunChart({
+  target,
+  annotations = [],
+}: {
+  target?: string;
+  annotations?: readonly ChartAnnotation[];
+}): ReactNode {
   const times = useTimes();
   const [hovered, setHovered] = useState<Bin>();
   // The route's default time range matches the chart's range.
-  const { data } = useAnswer<History>(query('stats/history', { target, step: 'minute' }), { every_ms: POLL_MS });
+  const { data } = useQuery<History>(withQuery('stats/history', { target, step: 'minute' }), { every_ms: POLL_MS });
   const bins = binsOf(data?.data ?? [], times.now);
   const successScale = Math.max(1, ...bins.map(({ success }) => success));
   const failureScale = Math.max(MIN_FAILURE_SCALE, ...bins.map(({ retry, dead }) => retry + dead));
   const start = bins[0]!.from;
   const hours = Array.from({ length: 6 }, (_, i) => Math.ceil(start / HOUR) * HOUR + i * HOUR);
-  const leftOffset = (at: number): string => `${(((at - start) / SHOWN_MS) * 100).toFixed(2)}%`;
+  const leftOffset = (at: number): string => `${(((at - start) / CHART_RANGE_MS) * 100).toFixed(2)}%`;
   const height = (part: number, whole: number): string => `${((part / whole) * 100).toFixed(1)}%`;
   const highest = successScale > 1 ? `, peak ${plural(successScale, 'run')}` : '';
   return (
@@ -57,7 +63,7 @@ export function Runs({ target, annotations = [] }: { target?: string; annotation
       </div>
       <div className="axis" aria-hidden="true">
         {hours
-          .filter((hour) => hour > start + LABEL_MS && hour < start + SHOWN_MS - LABEL_MS)
+          .filter((hour) => hour > start + LABEL_MS && hour < start + CHART_RANGE_MS - LABEL_MS)
           .map((hour) => (
             <span key={hour} style={{ left: leftOffset(hour) }}>
               {times.clock(hour)}

@@ -1,44 +1,44 @@
 /** The schedule detail page: recent runs, upcoming runs and actions. */
 import type { ReactNode } from 'react';
-import { useNeeded } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/answers.js';
 import type { Schedule, SlotRun } from '../../../../admin/contract/index.js';
-import { Change, Failed, Nothing, PageHead } from '../../components/small.js';
+import { ActionButton, LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
 import { Row, Table } from '../../components/table.js';
-import { WhatToDo } from '../../components/what_to_do.js';
+import { RunbookLink } from '../../components/what_to_do.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
-import { ask } from '../../state/question.js';
+import { openDialog } from '../../state/question.js';
 import { cronText } from '../../messages/cron.js';
 import {
   hasSeconds,
-  saidOf,
+  runMessage,
   scheduleLead,
   scheduleTimes,
   scheduleTitle,
-  tellingRun,
+  statusRun,
 } from '../../messages/schedules.js';
-import { span } from '../../messages/times.js';
+import { formatDuration } from '../../messages/times.js';
 
 const MAX_NEXT_RUNS = 8;
 
 export function ScheduleView({ code }: { code: string }): ReactNode {
   const times = useTimes();
   const path = `schedules/${encodeURIComponent(code)}`;
-  const { data: schedule, error } = useNeeded<Schedule>(path, { topics: ['changes'], every_ms: 5_000 });
+  const { data: schedule, error } = useSuspenseQuery<Schedule>(path, { topics: ['changes'], every_ms: 5_000 });
   if (error?.status === 404) {
     return (
-      <Nothing title="Schedule not found.">
+      <EmptyState title="Schedule not found.">
         <a href="#/schedules">All schedules</a>
-      </Nothing>
+      </EmptyState>
     );
   }
-  if (!schedule) return <Failed error={error} />;
+  if (!schedule) return <LoadingOrError error={error} />;
   const { enabled, cron_override, cron, timezone, runs, next_slots } = schedule;
   const isDynamic = schedule.name !== undefined;
-  const hasIssue = schedule.orphaned || tellingRun(schedule)?.result === 'failure' || schedule.error !== undefined;
+  const hasIssue = schedule.orphaned || statusRun(schedule)?.result === 'failure' || schedule.error !== undefined;
   const lead = (
     <>
-      {scheduleLead(schedule, times)} {enabled && hasIssue && <WhatToDo about="schedule_failed" of={code} />}
+      {scheduleLead(schedule, times)} {enabled && hasIssue && <RunbookLink about="schedule_failed" of={code} />}
     </>
   );
   const seconds = hasSeconds(schedule);
@@ -50,19 +50,22 @@ export function ScheduleView({ code }: { code: string }): ReactNode {
       <PageHead title={scheduleTitle(schedule, times)} lead={lead}>
         <div className="actions">
           {enabled && !schedule.orphaned && (
-            <Change variant={hasIssue ? 'main' : ''} onClick={() => ask({ kind: 'schedule_run', schedule })}>
+            <ActionButton
+              variant={hasIssue ? 'main' : ''}
+              onClick={() => openDialog({ kind: 'schedule_run', schedule })}
+            >
               Run now…
-            </Change>
+            </ActionButton>
           )}
-          <Change minRole="admin" onClick={() => ask({ kind: 'schedule_override', schedule })}>
+          <ActionButton minRole="admin" onClick={() => openDialog({ kind: 'schedule_override', schedule })}>
             Override cron…
-          </Change>
-          <Change
+          </ActionButton>
+          <ActionButton
             variant={enabled ? 'quiet' : 'main'}
-            onClick={() => ask({ kind: enabled ? 'schedule_disable' : 'schedule_enable', schedule })}
+            onClick={() => openDialog({ kind: enabled ? 'schedule_disable' : 'schedule_enable', schedule })}
           >
             {enabled ? 'Disable…' : 'Enable…'}
-          </Change>
+          </ActionButton>
         </div>
       </PageHead>
       <div className="split schedule">
@@ -128,8 +131,8 @@ function Runs({ runs, seconds }: { runs: readonly SlotRun[]; seconds: boolean })
               {times.date(run.slot, seconds)} {run.run_now && <small>manual</small>}
             </>,
             run.result === 'success' ? 'Succeeded' : <b className={KINDS[run.result]}>{RESULTS[run.result]}</b>,
-            run.ms !== undefined && span(run.ms),
-            run.error ? <span className="error">{run.error}</span> : saidOf(run),
+            run.ms !== undefined && formatDuration(run.ms),
+            run.error ? <span className="error">{run.error}</span> : runMessage(run),
           ]}
         />
       ))}

@@ -1,20 +1,20 @@
 /** The schedule list, with each schedule's recent results and upcoming runs. */
 import type { ReactNode } from 'react';
-import { useNeeded } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/answers.js';
 import type { List, Schedule } from '../../../../admin/contract/index.js';
-import { Squares } from '../../components/squares.js';
+import { RunHistory } from '../../components/squares.js';
 import { Row, Table } from '../../components/table.js';
-import { Change, Failed, PageHead, When } from '../../components/small.js';
+import { ActionButton, LoadingOrError, PageHead, Timestamp } from '../../components/small.js';
 import { useTimes } from '../../state/times.js';
 import { scheduleLink } from '../../state/links.js';
-import { ask } from '../../state/question.js';
+import { openDialog } from '../../state/question.js';
 import {
-  newestRun,
+  lastRunSummary,
   scheduleTimes,
   schedulesLead,
   schedulesTitle,
-  tellingRun,
-  type Newest,
+  statusRun,
+  type LastRunSummary,
 } from '../../messages/schedules.js';
 import { DAY, HOUR, msOf } from '../../messages/times.js';
 
@@ -25,7 +25,7 @@ const MAX_TICKS = 24;
 const rank = (schedule: Schedule): number =>
   !schedule.enabled
     ? 3
-    : schedule.orphaned || schedule.error || tellingRun(schedule)?.result === 'failure'
+    : schedule.orphaned || schedule.error || statusRun(schedule)?.result === 'failure'
       ? 0
       : schedule.running_since
         ? 1
@@ -33,8 +33,8 @@ const rank = (schedule: Schedule): number =>
 
 export function Schedules(): ReactNode {
   const times = useTimes();
-  const { data, error } = useNeeded<List<Schedule>>('schedules', { topics: ['changes'], every_ms: 5_000 });
-  if (!data) return <Failed error={error} />;
+  const { data, error } = useSuspenseQuery<List<Schedule>>('schedules', { topics: ['changes'], every_ms: 5_000 });
+  if (!data) return <LoadingOrError error={error} />;
   const schedules = data.data.toSorted((a, b) => rank(a) - rank(b) || a.code.localeCompare(b.code));
   return (
     <>
@@ -100,7 +100,7 @@ function UpcomingRuns({ slots }: { slots: readonly string[] }): ReactNode {
   );
 }
 
-const LastRun = ({ newest: { kind, word, text, note } }: { newest: Newest }): ReactNode => (
+const LastRun = ({ newest: { kind, word, text, note } }: { newest: LastRunSummary }): ReactNode => (
   <>
     {word && (kind === 'success' || kind === 'off' ? word : <b className={kind}>{word}</b>)} {text}
     {note && <small>{note}</small>}
@@ -121,13 +121,16 @@ function ScheduleRow({ schedule }: { schedule: Schedule }): ReactNode {
           </a>{' '}
           <small title={schedule.cron_override ?? schedule.cron}>{scheduleTimes(schedule)}</small>
         </>,
-        <Squares runs={runs} running={running_since !== undefined} />,
-        <LastRun newest={newestRun(schedule, times)} />,
+        <RunHistory runs={runs} running={running_since !== undefined} />,
+        <LastRun newest={lastRunSummary(schedule, times)} />,
         <UpcomingRuns slots={enabled ? next_slots : []} />,
-        enabled && next_run_at ? <When at={next_run_at} /> : <small>never</small>,
-        <Change variant="quiet" onClick={() => ask({ kind: enabled ? 'schedule_run' : 'schedule_enable', schedule })}>
+        enabled && next_run_at ? <Timestamp at={next_run_at} /> : <small>never</small>,
+        <ActionButton
+          variant="quiet"
+          onClick={() => openDialog({ kind: enabled ? 'schedule_run' : 'schedule_enable', schedule })}
+        >
           {enabled ? 'Run now…' : 'Enable…'}
-        </Change>,
+        </ActionButton>,
       ]}
     />
   );

@@ -1,25 +1,25 @@
 /** Lists the keys whose first job blocks later jobs. Jobs with the same key run in order. */
 import type { ReactNode } from 'react';
-import { useAnswer } from '../../api/answers.js';
-import { query } from '../../api/client.js';
+import { useQuery } from '../../api/answers.js';
+import { withQuery } from '../../api/client.js';
 import type { BlockedKey, List } from '../../../../admin/contract/index.js';
-import { useHeld } from '../../components/held.js';
+import { useStableList } from '../../components/held.js';
 import { Icon } from '../../components/icon.js';
-import { More } from '../../components/pages.js';
+import { ShowMore } from '../../components/pages.js';
 import { Row, Table } from '../../components/table.js';
-import { Change, When } from '../../components/small.js';
-import { WhatToDo } from '../../components/what_to_do.js';
+import { ActionButton, Timestamp } from '../../components/small.js';
+import { RunbookLink } from '../../components/what_to_do.js';
 import { jobLink } from '../../state/links.js';
-import { ask } from '../../state/question.js';
+import { openDialog } from '../../state/question.js';
 import { plural } from '../../messages/numbers.js';
-import { heldWhy } from '../../messages/targets.js';
+import { explainBlockedKey } from '../../messages/targets.js';
 
 const blocksJobs = ({ followers }: BlockedKey): boolean => followers.count > 0;
 
-export function HeldKeys({ target }: { target?: string }): ReactNode {
-  const path = query('jobs/blocked', { target, limit: 20 });
-  const result = useAnswer<List<BlockedKey>>(path, { topics: ['changes'], every_ms: 15_000 });
-  const { data, region, notice } = useHeld(result, {
+export function BlockedKeyList({ target }: { target?: string }): ReactNode {
+  const path = withQuery('jobs/blocked', { target, limit: 20 });
+  const result = useQuery<List<BlockedKey>>(path, { topics: ['changes'], every_ms: 15_000 });
+  const { data, region, notice } = useStableList(result, {
     path,
     rows: (list) => list.data.map(({ head }) => head._id),
     total: ({ total, total_at_least }) => ({ count: total, at_least: total_at_least }),
@@ -36,14 +36,15 @@ export function HeldKeys({ target }: { target?: string }): ReactNode {
     <section className="blocked">
       <h2>Blocked keys</h2>
       <p>
-        Jobs with the same key run in order. These keys are blocked by their first job. <WhatToDo about="stuck_key" />
+        Jobs with the same key run in order. These keys are blocked by their first job.{' '}
+        <RunbookLink about="stuck_key" />
       </p>
       {notice}
       <div ref={region}>
         {table(data.data)}
-        <More<BlockedKey> path={path} cursor={data.next_cursor}>
+        <ShowMore<BlockedKey> path={path} cursor={data.next_cursor}>
           {table}
-        </More>
+        </ShowMore>
       </div>
     </section>
   );
@@ -51,7 +52,7 @@ export function HeldKeys({ target }: { target?: string }): ReactNode {
 
 function BlockedKeyRow({ blocked }: { blocked: BlockedKey }): ReactNode {
   const { target, key, head, until, followers } = blocked;
-  const { icon, text, error } = heldWhy(blocked);
+  const { icon, text, error } = explainBlockedKey(blocked);
   return (
     <Row
       href={jobLink(head._id)}
@@ -69,16 +70,16 @@ function BlockedKeyRow({ blocked }: { blocked: BlockedKey }): ReactNode {
             </>
           )}
         </>,
-        until ? <When at={until} /> : 'retried or skipped',
+        until ? <Timestamp at={until} /> : 'retried or skipped',
         plural(followers, 'job'),
         until ? (
-          <Change
+          <ActionButton
             minRole="admin"
             variant="quiet"
-            onClick={() => ask({ kind: 'cancel', job: { _id: head._id, key, target } })}
+            onClick={() => openDialog({ kind: 'cancel', job: { _id: head._id, key, target } })}
           >
             Cancel first job…
-          </Change>
+          </ActionButton>
         ) : (
           <a className="button quiet" href={jobLink(head._id)}>
             View job

@@ -1,38 +1,41 @@
 /** The target detail page: state, run chart, waiting jobs and settings. */
 import type { ReactNode } from 'react';
-import { useNeeded } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/answers.js';
 import type { TargetDetail } from '../../../../admin/contract/index.js';
-import { Reasons } from '../../components/reasons.js';
-import { Failed, Nothing, PageHead } from '../../components/small.js';
-import { WhatToDo } from '../../components/what_to_do.js';
+import { WaitReasonTotals } from '../../components/reasons.js';
+import { LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
+import { RunbookLink } from '../../components/what_to_do.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink } from '../../state/links.js';
 import { podName } from '../../messages/pods.js';
-import { listed, plural, verb } from '../../messages/numbers.js';
-import { settingsWords, targetKind, targetLead, targetTitle, troubleOf } from '../../messages/targets.js';
-import { Runs } from '../overview/runs.js';
-import { HeldKeys } from './held_keys.js';
-import { Switch } from './targets.js';
+import { joinWithAnd, plural, singularOrPlural } from '../../messages/numbers.js';
+import { describeSettings, targetKind, targetLead, targetTitle, targetRunbookTopic } from '../../messages/targets.js';
+import { RunChart } from '../overview/runs.js';
+import { BlockedKeyList } from './held_keys.js';
+import { PauseResumeButton } from './targets.js';
 
 export function TargetView({ name }: { name: string }): ReactNode {
   const times = useTimes();
   const path = `targets/${encodeURIComponent(name)}`;
-  const { data: target, error } = useNeeded<TargetDetail>(path, { topics: ['dead', 'changes'], every_ms: 5_000 });
+  const { data: target, error } = useSuspenseQuery<TargetDetail>(path, {
+    topics: ['dead', 'changes'],
+    every_ms: 5_000,
+  });
   if (error?.status === 404) {
     return (
-      <Nothing title="Target not found.">
+      <EmptyState title="Target not found.">
         <p>
           No pod has registered {name}, and it has no jobs. <a href="#/targets">All targets</a>
         </p>
-      </Nothing>
+      </EmptyState>
     );
   }
-  if (!target) return <Failed error={error} />;
+  if (!target) return <LoadingOrError error={error} />;
   const { counts, settings, pods } = target;
   const hasIssue = target.state === 'paused' || !target.known;
   const lead = (
     <>
-      {targetLead(target, times)} {hasIssue && <WhatToDo about={troubleOf(target)} of={name} />}
+      {targetLead(target, times)} {hasIssue && <RunbookLink about={targetRunbookTopic(target)} of={name} />}
     </>
   );
   return (
@@ -42,7 +45,7 @@ export function TargetView({ name }: { name: string }): ReactNode {
       </nav>
       <PageHead title={targetTitle(target)} lead={lead}>
         <div className="actions">
-          <Switch target={target} variant="" />
+          <PauseResumeButton target={target} variant="" />
           {counts.DEAD.count > 0 && (
             <a className="button" href={jobsLink({ status: 'DEAD', target: name })}>
               View {plural(counts.DEAD, 'dead job')}
@@ -50,21 +53,23 @@ export function TargetView({ name }: { name: string }): ReactNode {
           )}
         </div>
       </PageHead>
-      <Runs target={name} />
+      <RunChart target={name} />
       <div className="halves">
         <section className="details">
           <h2>Waiting jobs</h2>
           {counts.PENDING.count === 0 && <p className="muted">None.</p>}
-          <Reasons reasons={target.wait_reasons} target={name} />
+          <WaitReasonTotals reasons={target.wait_reasons} target={name} />
           {counts.PENDING.count > 0 && (
-            <a href={jobsLink({ status: 'PENDING', target: name })}>{verb(counts.PENDING, 'View job', 'View jobs')}</a>
+            <a href={jobsLink({ status: 'PENDING', target: name })}>
+              {singularOrPlural(counts.PENDING, 'View job', 'View jobs')}
+            </a>
           )}
         </section>
         <section className="details">
           <h2>Settings</h2>
           <dl>
             {settings &&
-              settingsWords(settings).map(([label, value]) => (
+              describeSettings(settings).map(([label, value]) => (
                 <div key={label}>
                   <dt>{label}</dt>
                   <dd>{value}</dd>
@@ -76,12 +81,12 @@ export function TargetView({ name }: { name: string }): ReactNode {
             </div>
             <div>
               <dt>Registered on</dt>
-              <dd>{pods.length === 0 ? 'no live pod' : listed(pods.map(podName))}</dd>
+              <dd>{pods.length === 0 ? 'no live pod' : joinWithAnd(pods.map(podName))}</dd>
             </div>
           </dl>
         </section>
       </div>
-      <HeldKeys target={name} />
+      <BlockedKeyList target={name} />
     </>
   );
 }

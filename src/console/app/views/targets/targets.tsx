@@ -1,18 +1,25 @@
 /** The target list, with each target's state, backlog and throughput. */
 import type { ReactNode } from 'react';
-import { useNeeded } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/answers.js';
 import type { List, Target } from '../../../../admin/contract/index.js';
 import { Icon } from '../../components/icon.js';
 import { Row, Table } from '../../components/table.js';
-import { WhatToDo } from '../../components/what_to_do.js';
-import { Change, Failed, PageHead } from '../../components/small.js';
+import { RunbookLink } from '../../components/what_to_do.js';
+import { ActionButton, LoadingOrError, PageHead } from '../../components/small.js';
 import { useTimes } from '../../state/times.js';
 import { jobsLink, targetLink } from '../../state/links.js';
-import { ask } from '../../state/question.js';
+import { openDialog } from '../../state/question.js';
 import { countText, type Amount, numberOf } from '../../messages/numbers.js';
-import { stateOf, targetKind, targetsLead, targetState, targetsTitle, troubleOf } from '../../messages/targets.js';
-import { msOf, span } from '../../messages/times.js';
-import { HeldKeys } from './held_keys.js';
+import {
+  stateOf,
+  targetKind,
+  targetsLead,
+  targetState,
+  targetsTitle,
+  targetRunbookTopic,
+} from '../../messages/targets.js';
+import { msOf, formatDuration } from '../../messages/times.js';
+import { BlockedKeyList } from './held_keys.js';
 
 /**
  * Sort order: paused or unregistered targets, targets with dead jobs, other targets, and last the schedules' targets.
@@ -21,8 +28,8 @@ const rank = (target: Target): number =>
   stateOf(target) !== 'open' ? 0 : target.counts.DEAD.count > 0 ? 1 : target.name.startsWith('schedule:') ? 3 : 2;
 
 export function Targets(): ReactNode {
-  const { data, error } = useNeeded<List<Target>>('targets', { topics: ['dead', 'changes'], every_ms: 10_000 });
-  if (!data) return <Failed error={error} />;
+  const { data, error } = useSuspenseQuery<List<Target>>('targets', { topics: ['dead', 'changes'], every_ms: 10_000 });
+  if (!data) return <LoadingOrError error={error} />;
   const targets = data.data.toSorted((a, b) => rank(a) - rank(b) || a.name.localeCompare(b.name));
   return (
     <>
@@ -34,7 +41,7 @@ export function Targets(): ReactNode {
           ))}
         </Table>
       )}
-      <HeldKeys />
+      <BlockedKeyList />
     </>
   );
 }
@@ -73,21 +80,21 @@ function TargetRow({ target }: { target: Target }): ReactNode {
           </p>
           {note && (
             <small>
-              {note}. <WhatToDo about={troubleOf(target)} of={name} />
+              {note}. <RunbookLink about={targetRunbookTopic(target)} of={name} />
             </small>
           )}
         </>,
         countCell(counts.PENDING, jobsLink({ status: 'PENDING', target: name })),
-        oldest_due_at && span(Math.max(0, times.now - msOf(oldest_due_at))),
+        oldest_due_at && formatDuration(Math.max(0, times.now - msOf(oldest_due_at))),
         countCell(counts.DEAD, jobsLink({ status: 'DEAD', target: name }), 'dead-count'),
         countCell(last_hour.succeeded),
-        <Switch target={target} />,
+        <PauseResumeButton target={target} />,
       ]}
     />
   );
 }
 
-export const Switch = ({
+export const PauseResumeButton = ({
   target: { name, state },
   variant = 'quiet',
 }: {
@@ -95,9 +102,9 @@ export const Switch = ({
   variant?: 'quiet' | '';
 }): ReactNode =>
   state === 'paused' ? (
-    <Change onClick={() => ask({ kind: 'resume', target: name })}>Resume…</Change>
+    <ActionButton onClick={() => openDialog({ kind: 'resume', target: name })}>Resume…</ActionButton>
   ) : (
-    <Change variant={variant} onClick={() => ask({ kind: 'pause', target: name })}>
+    <ActionButton variant={variant} onClick={() => openDialog({ kind: 'pause', target: name })}>
       Pause…
-    </Change>
+    </ActionButton>
   );
