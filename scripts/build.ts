@@ -4,7 +4,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { withLock } from './services/state.lock.js';
+import { withLock } from './services/file_lock.js';
 
 const INPUT_HASH_FILE = 'dist/.inputs';
 const SETTINGS = ['package.json', 'tsconfig.json', 'scripts/tsconfig.build.json', 'scripts/build.ts'];
@@ -29,6 +29,6 @@ await withLock(
       writeFileSync('dist/package.json', '{ "type": "commonjs" }\n');
       writeFileSync(INPUT_HASH_FILE, inputs);
     }
-    execFileSync('tsx', ['scripts/console.ts'], { stdio: 'inherit' });
+    execFileSync('tsx', ['scripts/build_console.ts'], { stdio: 'inherit' });
   },
 );

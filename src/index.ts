@@ -20,7 +20,7 @@ export {
   type InTransactionOptions,
 } from './common/transactions/transaction.js';
 export { JobsModule } from './jobs/jobs.module.js';
-export { endOnSignals } from './jobs/pod/end_on_signals.js';
+export { endOnSignals } from './jobs/pod/app_shutdown.js';
 export { JOBS_DEFAULTS, type JobsConfig, type JobsModuleOptions, type WorkersMode } from './jobs/jobs.options.js';
 export {
   JobsEvents,
@@ -30,9 +30,9 @@ export {
   type LossyDropReason,
 } from './jobs/jobs.events.js';
 export * from './jobs/jobs.types.js';
-export type { EnqueueOptions } from './jobs/enqueue/enqueue_row.js';
+export type { EnqueueOptions } from './jobs/enqueue/build_job.js';
 export { SideEffectService, type EnqueueItem, type EnqueueResult } from './jobs/enqueue/side_effect.service.js';
-export type { TxArgument } from './common/transactions/callers_transaction.js';
+export type { TxArgument } from './common/transactions/resolve_transaction.js';
 export { JobControl } from './jobs/control/job_control.service.js';
 export type { FoundJob, JobCount, JobPage, JobState } from './jobs/control/job_lists.service.js';
 export { JobTargetsRegistry } from './jobs/targets/job_targets.registry.js';
@@ -48,7 +48,7 @@ export {
   type JobTargetDeclaration,
   type JobTargetRef,
   type PayloadOf,
-} from './jobs/targets/target_ref.js';
+} from './jobs/targets/define_target.js';
 export type { PayloadSchema } from './jobs/targets/payload_schema.js';
 export { JobsHealthModule } from './jobs/observability/health.module.js';
 export { JobsHealthIndicator, type JobsHealthResult } from './jobs/observability/health_indicator.js';

@@ -41,7 +41,7 @@ const BELOW_RUNS = [...JOBS_TYPES, 'jobs/policy', 'jobs/store', 'jobs/targets', 
 const BELOW_LANES = [...BELOW_RUNS, 'jobs/runs', 'jobs/gates', 'jobs/wake_up'];
 const BELOW_ADMIN_SERVICES = [
   ...BELOW_LANES,
-  'jobs/enqueue/enqueue_row.ts',
+  'jobs/enqueue/build_job.ts',
   'schedules',
   'admin/contract',
   'admin/http',
@@ -54,7 +54,7 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   jobs: ['compat', 'migrations'],
   'jobs/policy': ['jobs/jobs.types.ts'],
   'jobs/store': [...JOBS_TYPES, 'jobs/policy'],
-  'jobs/targets': [...JOBS_TYPES, 'jobs/policy', 'compat/class_target.ts', 'compat/on_dead.ts'],
+  'jobs/targets': [...JOBS_TYPES, 'jobs/policy', 'compat/class_target.ts', 'compat/on_dead_hook.ts'],
   'jobs/pod': [...JOBS_TYPES, 'jobs/policy', 'jobs/store'],
   'jobs/runs': BELOW_RUNS,
   'jobs/gates': [...BELOW_RUNS, 'jobs/runs'],
@@ -63,7 +63,7 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   'jobs/lossy': [...BELOW_RUNS, 'jobs/runs'],
   'jobs/wake_up': [...BELOW_RUNS, 'jobs/runs'],
   'jobs/enqueue': [...BELOW_RUNS, 'jobs/runs', 'jobs/lossy', 'jobs/wake_up'],
-  'jobs/control': [...BELOW_LANES, 'jobs/enqueue/enqueue_row.ts'],
+  'jobs/control': [...BELOW_LANES, 'jobs/enqueue/build_job.ts'],
   'jobs/observability': [...BELOW_LANES, 'jobs/fast_lane', 'jobs/long_lane', 'compat/metrics.ts'],
   kafka: [...JOBS_TYPES, 'jobs/targets'],
   schedules: [
@@ -74,7 +74,7 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
     'jobs/enqueue',
     'jobs/observability',
     'jobs/pod/engine_loops.ts',
-    'jobs/policy/failure_text.ts',
+    'jobs/policy/stored_error_text.ts',
     'jobs/pod/retention.worker.ts',
     'jobs/jobs.module.ts',
     'jobs/boot.ts',
@@ -98,7 +98,7 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
     'migrations',
     'jobs/policy',
     'jobs/store',
-    'jobs/enqueue/enqueue_row.ts',
+    'jobs/enqueue/build_job.ts',
     'schedules',
   ],
 };
@@ -173,13 +173,13 @@ const CODE_RULES: CodeRule[] = [
   },
   {
     name: "the application's logger, which may throw, is called in one place",
-    allowed: /^src\/(common\/host_log\.ts$|main\.ts$|examples\/)/,
+    allowed: /^src\/(common\/safe_log\.ts$|main\.ts$|examples\/)/,
     found: /\bnew Logger\(|\bLogger\.(log|warn|error|debug|verbose|fatal)\(|\bconsole\.(log|info|warn|error|debug)\(/,
   },
   {
     name: 'only the stores for outcomes, admin actions and retention delete jobs',
     allowed:
-      /^src\/(testing|(jobs|admin)\/store)\/(testing\.store|outcome\.store|outcome_update|(job_change|bulk)\.store|long_lane\.store|retention\.store|by_target\.store)\.ts$/,
+      /^src\/(testing|(jobs|admin)\/store)\/(testing\.store|outcome\.store|outcome_update|(job_actions|bulk)\.store|long_lane\.store|retention\.store|shard_targeted_writes\.store)\.ts$/,
     found: /\bjobs\.(delete|findOneAndDelete|drop\b)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
   },
   {
@@ -300,7 +300,7 @@ describe('the checker', () => {
     ['src/jobs/policy/x.ts', '@nestjs/common'],
     ['src/jobs/policy/x.ts', 'mongoose'],
     ['src/jobs/policy/x.ts', '../../common/ports/clock.js'],
-    ['src/index.ts', '../test/support/pod.js'],
+    ['src/index.ts', './support/test_pod.js'],
     ['src/index.ts', './testing/index.js'],
   ])('catches that %s imports %s', (path, name) => {
     const files = [parse(path, `import { x } from '${name}';`)];

@@ -6,7 +6,7 @@ import { backlog } from './benches/backlog.bench.js';
 import { bullmq } from './benches/bullmq.bench.js';
 import { enqueue } from './benches/enqueue.bench.js';
 import { fastLane, fastLaneNetwork } from './benches/fast_lane.bench.js';
-import { fastLaneOnce } from './benches/fast_lane_once.bench.js';
+import { fastLaneOnce } from './benches/at_most_once.bench.js';
 import { idle } from './benches/idle.bench.js';
 import { indexes } from './benches/indexes.bench.js';
 import { latency } from './benches/latency.bench.js';

@@ -1,6 +1,6 @@
 // The child process of the `memory` benchmark. It drains the stored jobs and prints its memory usage as JSON lines. The
 // parent enqueues the jobs, so that enqueueing does not affect the measurement.
-import { EnginePod } from './engine.js';
+import { EnginePod } from './engine_pod.js';
 
 const [uri, database, target] = process.argv.slice(2) as [string, string, string];
 const SAMPLE_MS = 100;

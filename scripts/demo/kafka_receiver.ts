@@ -2,7 +2,7 @@
 import { Kafka, logLevel } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startKafka } from '../services/kafka/kafka.handle.js';
+import { startKafka } from '../services/kafka/dedicated_broker.js';
 import { createTopics } from '../services/kafka/kafka_topics.js';
 import type { Log } from '../services/services.js';
 import { parseArrival, TOPICS, type OnArrival, type Receiver } from './receiver.js';

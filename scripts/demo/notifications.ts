@@ -4,7 +4,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as wait } from 'node:timers/promises';
 import type { Connection } from 'mongoose';
-import type { MockDelivery, MockReceipt } from '../../src/examples/notifications/demo/partners.store.js';
+import type { MockDelivery, MockReceipt } from '../../src/examples/notifications/demo/mocks.store.js';
 import { freePort } from '../services/loopback.port.js';
 import { Pod } from './pod.js';
 

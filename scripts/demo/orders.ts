@@ -5,13 +5,13 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { upIfAvailable } from '../services/services.js';
 import type { OrdersOptions } from './arguments.js';
-import { Customers } from './customers.js';
+import { Customers } from './simulated_customers.js';
 import { startHttpReceiver } from './http_receiver.js';
 import { consumeTopics, startKafkaReceiver } from './kafka_receiver.js';
 import { scrape } from './metrics.js';
 import { Pod } from './pod.js';
 import type { Arrival, Receiver } from './receiver.js';
-import { countEvents, violations, type Counts, type DemoJob } from './verdict.js';
+import { countEvents, violations, type Counts, type DemoJob } from './delivery_checks.js';
 
 const CUSTOMERS = 8;
 /** Another pod takes over a killed pod's partitions within this time. */

@@ -5,7 +5,7 @@ import { ApiTags } from '@nestjs/swagger';
 import { AppModule } from '../../src/app.module.js';
 import { JobTargetsRegistry, SideEffectService } from '../../src/index.js';
 import { Schedule, SchedulesService } from '../../src/entries/schedules.js';
-import { EXAMPLE_TARGETS, exampleJobs } from './partners.js';
+import { EXAMPLE_TARGETS, exampleJobs } from './example_targets.js';
 
 @Injectable()
 class ExampleTargets implements OnModuleInit {

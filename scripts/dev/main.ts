@@ -11,10 +11,10 @@ import { promisify } from 'node:util';
 import { freePort } from '../services/loopback.port.js';
 import { ServiceMissingError } from '../services/services.js';
 import { devEnvironment } from './environment.js';
-import { startupMessage } from './guide.js';
+import { startupMessage } from './startup_message.js';
 import { DevPod } from './pod.process.js';
 import { seed } from './seed.js';
-import { waitForExamples } from './sights.js';
+import { waitForExamples } from './example_urls.js';
 import { nextChange } from './source.watch.js';
 
 const SOURCES = (process.env['DEV_SOURCES'] ?? 'src,scripts/dev').split(',').filter(Boolean);
@@ -31,7 +31,7 @@ const pods: DevPod[] = [];
 
 /** Rebuilds the web console if its sources have changed. */
 const buildConsole = (): Promise<unknown> =>
-  promisify(execFile)(process.execPath, ['--import', 'tsx', 'scripts/console.ts']);
+  promisify(execFile)(process.execPath, ['--import', 'tsx', 'scripts/build_console.ts']);
 
 async function serve(): Promise<never> {
   log('starting the services and the pods');

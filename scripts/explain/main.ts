@@ -1,9 +1,9 @@
 // `npm run explain`: prints the plan of every engine query, using a temporary database with a large backlog. Takes
 // about 30 s. Exits with code 1 if a plan violates its budget.
-import { TestDatabase } from '../../test/support/pod.js';
+import { TestDatabase } from '../../test/support/test_pod.js';
 import { connect, dropAndClose } from '../bench/database.js';
 import { asEnvironment, up } from '../services/services.js';
-import { explainEngine } from './explain.js';
+import { explainEngine } from './check_query_plans.js';
 
 Object.assign(process.env, asEnvironment(await up(['mongo'], console.error)));
 const database = new TestDatabase();

@@ -1,6 +1,6 @@
 // Parses the arguments of `npm run faults`.
 import type { Scenario } from '../../test/faults/harness/scenario.types.js';
-import { TOPOLOGIES, topologiesOf, type Topology } from '../../test/faults/harness/topology.js';
+import { TOPOLOGIES, topologiesOf, type Topology } from '../../test/faults/harness/mongo_topologies.js';
 
 export const USAGE =
   'usage: npm run faults -- <scenario…> | all [--seed N] [--rounds N] [--length N] [--parallel N] [--into FILE] [--markdown | --json]\n' +

@@ -1,10 +1,10 @@
 // Implements `npm run faults`: selects the rounds, prints their reports and returns the exit code. The functions that
 // run a round, start services and print are injected, so that tests can replace them.
 import type { RoundReport, Scenario } from '../../test/faults/harness/scenario.types.js';
-import { topologiesOf, type Topology } from '../../test/faults/harness/topology.js';
+import { topologiesOf, type Topology } from '../../test/faults/harness/mongo_topologies.js';
 import { parseArguments, USAGE, type FaultsOptions } from './arguments.js';
 import { formatTable, formatReport } from './report.js';
-import { ReportFile, type RoundKey } from './rounds_file.js';
+import { ReportFile, type RoundKey } from './report_file.js';
 
 export interface CommandDeps {
   readonly scenarios: readonly Scenario[];

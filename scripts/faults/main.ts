@@ -7,8 +7,8 @@
 //
 // `npm run faults -- large` runs the race and model suites at their large sizes instead.
 import { cpus, totalmem } from 'node:os';
-import { hashCodeUnderTest } from '../../test/support/program.js';
-import { runRound } from '../../test/faults/harness/run_round.js';
+import { hashCodeUnderTest } from '../../test/support/compile_cache.js';
+import { runRound } from '../../test/faults/harness/run_scenario.js';
 import { SCENARIOS } from '../../test/faults/scenarios/index.js';
 import { asEnvironment, up } from '../services/services.js';
 import { runSuites } from '../test/run.js';

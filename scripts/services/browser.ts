@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { ensureProgram, onPath } from './debian.packages.js';
 import type { Log } from './services.types.js';
-import { withLock } from './state.lock.js';
+import { withLock } from './file_lock.js';
 import { cacheFolder } from './state.store.js';
 
 const PROGRAMS = ['chromium', 'chromium-browser', 'google-chrome'];

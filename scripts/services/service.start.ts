@@ -1,8 +1,8 @@
 // Starts and stops one development service. Tries each provider in order, and reports all reasons if none works. Only
 // processes recorded in the state folder are reused or stopped.
-import { rememberFailures, recentFailure } from './failure.memo.js';
+import { rememberFailures, recentFailure } from './startup_failure_cache.js';
 import { isPortOpen, portOf } from './loopback.port.js';
-import { terminateProcess, isAlive, identifyProcess, signal } from './process.birth.js';
+import { terminateProcess, isAlive, identifyProcess, signal } from './process_identity.js';
 import type { ProcessRecord, Provider, Service, ServiceRecord, ProviderContext } from './services.types.js';
 import { readRecord, removeRecord, writeRecord } from './state.store.js';
 

@@ -1,10 +1,10 @@
 // Starts and stops MongoDB, Kafka and Redis for tests, demos and `npm run services`. `up` reuses running services and
 // returns their addresses. A lock ensures that concurrent calls start each service only once.
-import { forgetFailures } from './failure.memo.js';
+import { forgetFailures } from './startup_failure_cache.js';
 import { findRunningService, ServiceMissingError, start, stop } from './service.start.js';
 import { CATALOG, SERVICE_NAMES } from './services.catalog.js';
 import type { Log, Service, ServiceAddresses, ServiceName } from './services.types.js';
-import { withLock } from './state.lock.js';
+import { withLock } from './file_lock.js';
 import { readRecord, stateFolder } from './state.store.js';
 
 export { ServiceMissingError };

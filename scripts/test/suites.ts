@@ -8,17 +8,17 @@ export const QUICK = [
   // Engine
   'common/transactions/transaction',
   'jobs/enqueue/enqueue',
-  'jobs/enqueue/enqueue_ends',
+  'jobs/enqueue/transaction_races',
   'jobs/fast_lane/ownership',
   'jobs/fast_lane/batch_runner',
   'jobs/long_lane/long_lane',
   'jobs/gates/target_pause',
-  'jobs/runs/completion',
+  'jobs/runs/transactional_completion',
   'jobs/runs/on_end',
   // Model, query plans, races between processes, fault injection, signals
   'jobs/engine_model',
   'jobs/store/explain',
-  'jobs/long_lane/exclusive_codes',
+  'jobs/long_lane/exclusive_jobs',
   'faults/scenarios_quick',
   'jobs/pod/stop_on_signals',
   // Interfaces
@@ -32,9 +32,9 @@ export const QUICK = [
   // Kafka, Redis, a browser
   'kafka/kafka_module',
   'jobs/lossy/lossy',
-  'console/ways',
+  'console/navigation',
   // The package, the demo, upgrades
-  'hosts/tarball',
+  'hosts/tarball_install',
   'demo/demo',
   'compat/api_report',
   'compat/surface',
@@ -50,7 +50,7 @@ export const ALONE = [
   'faults/scenarios_quick',
   'faults/scenarios_redis',
   'jobs/control/control_races',
-  'jobs/late_majority',
+  'jobs/replication_lag',
   'jobs/pod/shutdown',
   'jobs/pod/stop_on_signals',
 ];
@@ -59,7 +59,7 @@ export const ALONE = [
 export const SIZED = [
   'jobs/control/control_races',
   'jobs/engine_model',
-  'jobs/long_lane/exclusive_codes',
+  'jobs/long_lane/exclusive_jobs',
   'schedules/schedules_multi_process',
 ];
 
@@ -69,14 +69,16 @@ export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
   kcat: ['services/kafka_broker'],
   Redis: [
     'bench/bench_smoke',
-    'common/redis/redis_link',
+    'common/redis/redis_connection',
     'faults/scenarios_redis',
     'jobs/lossy/lossy',
     'jobs/lossy/lossy_faults',
     'jobs/wake_up/wake_up',
     'services/redis_server',
   ],
-  'a browser': ['changes', 'others', 'real', 'session', 'views', 'watching', 'ways'].map((name) => `console/${name}`),
+  'a browser': ['admin_actions', 'end_to_end', 'navigation', 'polling', 'race_conditions', 'session', 'views'].map(
+    (name) => `console/${name}`,
+  ),
   'the git history': ['compat/app_3b865df', 'compat/rolling_deploy'],
 };
 

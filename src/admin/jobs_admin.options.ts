@@ -2,7 +2,7 @@
 import type { CanActivate, Type } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
 import type { RoleChoice } from './http/config.js';
-import { checkOptions, type Rules } from '../common/setup/options_check.js';
+import { checkOptions, type Rules } from '../common/setup/validate_options.js';
 
 /** A Nest guard instance or class. A class is resolved through Nest, so it can inject your providers. */
 export type AdminGuardOption = Type<CanActivate> | CanActivate;

@@ -2,10 +2,10 @@
 import { createConnection, type Connection } from 'mongoose';
 import { errorText, fieldOf, SidelaneError } from '../common/errors.js';
 import { adopt } from './adopt/adopt.js';
-import { runApiCommand, isTopic } from './api/api.js';
+import { runApiCommand, isTopic } from './api/run_api_command.js';
 import { parseCliArguments, USAGE, type CliArguments } from './arguments.js';
 import { ANY_MEMBER } from './doctor/doctor.store.js';
-import { collectFacts } from './doctor/facts.js';
+import { collectFacts } from './doctor/collect_facts.js';
 import { findingsOf } from './doctor/findings.js';
 import { migrate } from './migrate/migrate.js';
 import { migrationReport } from './migrate/report.js';

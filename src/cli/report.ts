@@ -1,6 +1,6 @@
 /** Formats the output of `npx sidelane doctor` and `npx sidelane adopt`. */
 import type { Adopted } from './adopt/adopt.js';
-import type { Facts } from './doctor/facts.js';
+import type { Facts } from './doctor/collect_facts.js';
 import { formatJobCount, formatUtcTime, type Finding } from './doctor/findings.js';
 
 const WIDTH = 100;

@@ -4,7 +4,7 @@ import { DiscoveryService } from '@nestjs/core';
 import { BootError } from '../common/errors.js';
 import type { BatchAnswer, Job, JobContext } from '../jobs/jobs.types.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
-import type { JobTargetDeclaration } from '../jobs/targets/target_ref.js';
+import type { JobTargetDeclaration } from '../jobs/targets/define_target.js';
 
 /**
  * A class decorated with `@JobTarget`. It has exactly one of the two methods.

@@ -6,7 +6,7 @@ import { Module, type DynamicModule } from '@nestjs/common';
 import { createRequire } from 'node:module';
 import type * as AdminEntry from '../entries/admin.js';
 import type { JobsAdminModuleOptions } from '../admin/jobs_admin.options.js';
-import type * as LegacyAdmin from './admin/module_parts.js';
+import type * as LegacyAdmin from './admin/legacy_routes.js';
 
 /** Works in the built package only. A bundler would follow a plain `require`, and fail on peers that are not installed. */
 const load = (path: string): unknown => createRequire(__filename)(path);
@@ -15,7 +15,7 @@ const loadAdminEntry = (): typeof AdminEntry => load('../entries/admin.js') as t
 
 function loadLegacyAdmin(): typeof LegacyAdmin {
   loadAdminEntry(); // throws `package_missing` with the install command
-  return load('./admin/module_parts.js') as typeof LegacyAdmin;
+  return load('./admin/legacy_routes.js') as typeof LegacyAdmin;
 }
 
 function lazyList<Item>(items: () => Item[]): Item[] {

@@ -1,6 +1,6 @@
 /** Options of `ConsoleModule`, with their defaults and validation. */
 import { BootError } from '../common/errors.js';
-import { checkOptions, type Rules } from '../common/setup/options_check.js';
+import { checkOptions, type Rules } from '../common/setup/validate_options.js';
 
 export interface ConsoleConfig {
   /** URL path of the console, after the application's global prefix. Default: `jobs-console`. */

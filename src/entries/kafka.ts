@@ -1,5 +1,5 @@
 /** The package entry point `sidelane/kafka`. */
-import './kafka.needs.js';
+import './kafka.peers.js';
 
 export { KafkaModule } from '../kafka/kafka.module.js';
 export type { KafkaModuleOptions, KafkaSettings, KafkaTopicOptions } from '../kafka/kafka.options.js';

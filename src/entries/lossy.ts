@@ -1,4 +1,4 @@
 /** The package entry point `sidelane/lossy`. */
-import './lossy.needs.js';
+import './lossy.peers.js';
 
 export { LossyModule } from '../jobs/lossy/lossy.module.js';

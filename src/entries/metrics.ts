@@ -1,5 +1,5 @@
 /** The package entry point `sidelane/metrics`. */
-import './metrics.needs.js';
+import './metrics.peers.js';
 
 export { JobsMetrics } from '../jobs/observability/jobs.metrics.js';
 export { MetricsModule, type MetricsModuleOptions } from '../jobs/observability/metrics.module.js';

@@ -2,7 +2,7 @@
 export { SchedulesModule } from '../schedules/schedules.module.js';
 export { SchedulesService } from '../schedules/schedules.service.js';
 export { Schedule } from '../schedules/schedule.decorator.js';
-export type { DataSchedule } from '../schedules/data_schedules.js';
+export type { DataSchedule } from '../schedules/dynamic_schedules.js';
 export type { SchedulesModuleOptions } from '../schedules/schedules.options.js';
 export type {
   ScheduleDeclaration,

@@ -1,4 +1,4 @@
 /** The package entry point `sidelane/testing`. */
-import './testing.needs.js';
+import './testing.peers.js';
 
 export * from '../testing/index.js';

@@ -8,10 +8,10 @@
 import type { Connection, mongo } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { DatabaseClock, type Clock } from '../common/ports/clock.js';
-import { retryWhileUnavailable } from '../common/mongo/unavailable.js';
+import { retryWhileUnavailable } from '../common/mongo/database_unavailable.js';
 import { createEngineClient } from '../common/mongo/engine_client.js';
 import { assertNoCollectionConflicts } from '../common/mongo/collection_conflicts.store.js';
-import { watchTransactions } from '../common/transactions/host_transactions.js';
+import { watchTransactions } from '../common/transactions/application_transactions.js';
 import { openMigrationDatabase } from '../migrations/format.store.js';
 import { Migrator } from '../migrations/migrator.js';
 import type { JobsEvent, JobsEvents } from './jobs.events.js';

@@ -3,9 +3,9 @@
  * one. Internal notifications that affect behaviour use common/async/signal.ts instead.
  */
 import { Injectable } from '@nestjs/common';
-import { safeLog } from '../common/host_log.js';
+import { safeLog } from '../common/safe_log.js';
 import type { JobLane } from './jobs.types.js';
-import { logText } from './policy/log_text.js';
+import { logText } from './policy/logged_error_text.js';
 import type { JobDoc } from './store/jobs.schema.js';
 
 /** Identifies a job in events and logs. It never includes the payload. */

@@ -9,7 +9,7 @@ import {
   type DeprecatedDefaults,
   type DeprecatedLongLaneOptions,
 } from '../compat/options.js';
-import { checkOptions, type Rules } from '../common/setup/options_check.js';
+import { checkOptions, type Rules } from '../common/setup/validate_options.js';
 
 /**
  * `on`: this pod runs jobs. `off`: it only enqueues. `manual` (for tests): nothing runs until `runOnce()` is called.

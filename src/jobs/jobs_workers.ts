@@ -17,9 +17,9 @@ import { JOBS_CONFIG, type JobsConfig } from './jobs.options.js';
 import { LongLaneWorker } from './long_lane/long_lane.worker.js';
 import { LossyLane } from './lossy/lossy_lane.js';
 import { EngineHealth } from './observability/engine_health.js';
-import { History } from './observability/history.js';
+import { History } from './observability/history_recorder.js';
 import { RetentionWorker } from './pod/retention.worker.js';
-import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from './pod/shutdown.js';
+import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from './pod/shutdown_timeouts.js';
 import { StopOnSignals } from './pod/stop_on_signals.js';
 import { WakeUp } from './wake_up/wake_up.service.js';
 
@@ -66,7 +66,7 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
 
   /**
    * Graceful shutdown: starts no new jobs, waits for running handlers, writes their outcomes, and releases the
-   * partitions. Finishes within `shutdown_grace_ms` + 3 s even if a step hangs (pod/shutdown.ts).
+   * partitions. Finishes within `shutdown_grace_ms` + 3 s even if a step hangs (pod/shutdown_timeouts.ts).
    */
   private stop(): Promise<void> {
     return (this.stopping ??= this.stopOnce());

@@ -4,7 +4,7 @@
  */
 import { kafkajs, type Producer, type RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
-import { toClientSecurity } from './access.js';
+import { toClientSecurity } from './connection_settings.js';
 import { rejectOnTimeout, withTimeout } from '../common/async/timeout.js';
 import {
   kafkaTimeout,
@@ -18,9 +18,9 @@ import {
 } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 import type { KafkaConfig } from './kafka.options.js';
-import { assertAcknowledged, groupBy, toMessages, type KafkaParcel, type KafkaSent } from './parcels.js';
-import { createPartitioner, createRecordPartitioner, MetadataProbe, type RecordPartitioner } from './partitions.js';
-import { ProduceTracker, type TrackedSend } from './produce_watch.js';
+import { assertAcknowledged, groupBy, toMessages, type KafkaParcel, type KafkaSent } from './record_batches.js';
+import { createPartitioner, createRecordPartitioner, MetadataProbe, type RecordPartitioner } from './partitioner.js';
+import { ProduceTracker, type TrackedSend } from './produce_tracker.js';
 
 const ALL_REPLICAS = -1;
 /** Our timeout fires this long after the kafkajs timeout, in case kafkajs fails to end the request. */

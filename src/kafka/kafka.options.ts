@@ -4,7 +4,7 @@
  */
 import { BootError } from '../common/errors.js';
 import { DeliveryMode } from '../jobs/jobs.types.js';
-import { validateAccess, type KafkaAccess } from './access.js';
+import { validateAccess, type KafkaAccess } from './connection_settings.js';
 
 /** Maps an event to a topic. Events that share a `default_topic` must have the same delivery and retention options. */
 export interface KafkaTopicOptions {

@@ -9,13 +9,13 @@
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import type { RecordMetadata } from './kafkajs.js';
 import { machineTimers } from '../common/ports/clock.js';
-import { isSameAccess, type KafkaAccess } from './access.js';
+import { isSameAccess, type KafkaAccess } from './connection_settings.js';
 import { rejectOnTimeout } from '../common/async/timeout.js';
 import { KafkaConnection } from './kafka.connection.js';
 import { kafkaTimeout, isLoginFailure, KafkaSendFailure, classifyKafkaFailure } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 import { KAFKA_CONFIG, type KafkaConfig } from './kafka.options.js';
-import { groupBy, type KafkaParcel, type KafkaSent } from './parcels.js';
+import { groupBy, type KafkaParcel, type KafkaSent } from './record_batches.js';
 
 /** Timeout for disconnecting. The lanes have already stopped, and an unresponsive broker must not delay the exit. */
 const SHUTDOWN_MS = 1_000;

@@ -15,7 +15,7 @@ import {
   TargetOutcomeUnknown,
   TargetUnreachable,
 } from '../jobs/targets/target_errors.js';
-import { validateAccess } from './access.js';
+import { validateAccess } from './connection_settings.js';
 import { rejectOnTimeout } from '../common/async/timeout.js';
 import { machineTimers } from '../common/ports/clock.js';
 import { DEADLINE_GRACE_MS } from './kafka.connection.js';
@@ -29,7 +29,7 @@ import {
   type KafkaTopic,
 } from './kafka.options.js';
 import { KafkaProducer } from './kafka.producer.js';
-import { groupBy } from './parcels.js';
+import { groupBy } from './record_batches.js';
 
 /** By default a broker accepts 1 MiB per batch (`message.max.bytes`), including keys, headers and framing. */
 const BATCH_BYTES = 900 * 1024;

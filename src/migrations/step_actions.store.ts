@@ -2,7 +2,7 @@
 import type { mongo } from 'mongoose';
 import { fieldOf } from '../common/errors.js';
 import { readIndexes } from '../common/mongo/indexes.js';
-import { oneBatch } from '../common/mongo/one_batch.js';
+import { oneBatch } from '../common/mongo/single_batch.js';
 import { MAX_COUNT, type MigrationDatabase, type StepAction } from './migration.types.js';
 
 export const BATCH_SIZE = 500;

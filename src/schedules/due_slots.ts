@@ -10,11 +10,11 @@ import { Inject, Injectable } from '@nestjs/common';
 import { fieldOf, InvalidInputError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { crashPoint } from '../common/ports/crash_points.js';
-import { isCausedByUnavailableDatabase } from '../common/mongo/unavailable.js';
+import { isCausedByUnavailableDatabase } from '../common/mongo/database_unavailable.js';
 import { SideEffectService } from '../jobs/enqueue/side_effect.service.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { RetentionWorker } from '../jobs/pod/retention.worker.js';
-import { expressionOf, slotsOf } from './effective_slots.js';
+import { expressionOf, slotsOf } from './next_slot.js';
 import { planTick, SkipReason, skipDueSlots, type TickPlan } from './schedule_rules.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import {

@@ -20,7 +20,7 @@ import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONNECTION } from '../jobs/jobs.module.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
 import { OwnershipCheck } from '../jobs/observability/ownership_check.js';
-import { DynamicSchedules } from './data_schedules.js';
+import { DynamicSchedules } from './dynamic_schedules.js';
 import { DueSlots } from './due_slots.js';
 import { SchedulesExplorer } from './schedules.explorer.js';
 import { resolveSchedulesOptions, SCHEDULES_CONFIG, type SchedulesModuleOptions } from './schedules.options.js';

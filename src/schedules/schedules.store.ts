@@ -9,7 +9,7 @@ import { createIndexes } from '../common/mongo/indexes.js';
 import { engineDatabase, type EngineDatabase } from '../common/mongo/engine_database.js';
 import type { EngineTransaction } from '../common/mongo/engine_transaction.js';
 import { assertNoCollectionConflicts, type OwnCollection } from '../common/mongo/collection_conflicts.store.js';
-import { oneBatch } from '../common/mongo/one_batch.js';
+import { oneBatch } from '../common/mongo/single_batch.js';
 import { isDuplicateKey, labelTransient } from '../common/mongo/write_errors.js';
 import type { JobsConfig } from '../jobs/jobs.options.js';
 import { targetOf, type DeclaredFields } from './schedule_declaration.js';

@@ -6,7 +6,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import type { RunLoop } from '../common/async/run_loop.js';
 import { EngineLoops } from '../jobs/pod/engine_loops.js';
-import { DynamicSchedules } from './data_schedules.js';
+import { DynamicSchedules } from './dynamic_schedules.js';
 import { DueSlots } from './due_slots.js';
 import { TICK_MS, tickDelayMs } from './schedule_rules.js';
 import type { ScheduleDoc } from './schedules.schema.js';

@@ -8,7 +8,7 @@ import { fieldOf } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { DeliveryMode, type Job, type JobContext } from '../jobs/jobs.types.js';
-import { historyErrorText } from '../jobs/policy/failure_text.js';
+import { historyErrorText } from '../jobs/policy/stored_error_text.js';
 import { classifyError } from '../jobs/policy/outcome.js';
 import { JobPostponed, SlotSkipped } from '../jobs/targets/target_errors.js';
 import { targetOf, type DeclaredFields, type ScheduleHandler } from './schedule_declaration.js';

@@ -13,15 +13,15 @@ import { toJob } from '../jobs/runs/job_runner.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collections.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../jobs/targets/target_options.js';
-import type { JobTargetRef } from '../jobs/targets/target_ref.js';
+import type { JobTargetRef } from '../jobs/targets/define_target.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS } from '../schedules/schedules.store.js';
-import { ManualRunner, type DrainControl } from './by_hand.js';
-import { FailureTracker } from './failures.js';
-import { ManualScheduler } from './slots.js';
+import { ManualRunner, type DrainControl } from './manual_runner.js';
+import { FailureTracker } from './failure_tracker.js';
+import { ManualScheduler } from './manual_scheduler.js';
 import { overrideClock, TestClock } from './test_clock.js';
 import { findJobs, resetJobs } from './testing.store.js';
-import { parseDuration, parseTime, type Duration } from './times.js';
+import { parseDuration, parseTime, type Duration } from './parse_time.js';
 
 /** Options for `testJobs`. */
 export interface TestJobsOptions<App extends INestApplicationContext> {

@@ -1,5 +1,5 @@
 /** Database queries and resets that only the testing helpers use. */
-import { nextSlot } from '../schedules/effective_slots.js';
+import { nextSlot } from '../schedules/next_slot.js';
 import type { ScheduleDoc } from '../schedules/schedules.schema.js';
 import type { SchedulesCollections } from '../schedules/schedules.store.js';
 import type { JobsCollections } from '../jobs/store/collections.js';

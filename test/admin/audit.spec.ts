@@ -9,7 +9,7 @@ import { TargetStates } from '../../src/admin/services/status/target_states.serv
 import type { AuditDoc, JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { AdminApp } from '../support/admin_app.js';
 import { FakeClock } from '../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const database = new TestDatabase();
 afterEach(() => database.reset());

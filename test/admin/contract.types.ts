@@ -15,8 +15,8 @@ import type * as targets from '../../src/admin/dto/targets.dto.js';
 import type { AdminErrorBody } from '../../src/admin/http/error.dto.js';
 import type { AdminRole } from '../../src/admin/http/role.js';
 import type { JobLane, JobStatus } from '../../src/jobs/jobs.types.js';
-import type { DeathClass } from '../../src/jobs/policy/deaths.js';
-import type { Issue as EngineIssue } from '../../src/jobs/policy/needs.js';
+import type { DeathClass } from '../../src/jobs/policy/dead_job_causes.js';
+import type { Issue as EngineIssue } from '../../src/jobs/policy/alert_rules.js';
 import type { SkipReason } from '../../src/schedules/schedule_rules.js';
 
 /** The dotted paths of all fields of `T`, such as `'head' | 'head.code'`. */

@@ -4,11 +4,11 @@ import { request, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { JobControl } from '../../src/jobs/control/job_control.service.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
-import { deathOf } from '../../src/jobs/policy/deaths.js';
+import { deathOf } from '../../src/jobs/policy/dead_job_causes.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { openAfterProbe, pauseByEngine } from '../../src/jobs/store/target_pause.store.js';
 import { ADMIN_PATH, AdminApp } from '../support/admin_app.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
 import { waitFor } from '../support/wait_for.js';
 

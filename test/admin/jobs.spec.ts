@@ -1,11 +1,11 @@
 /** The admin routes that list, show, retry, skip and cancel jobs, tested with a real server, guard and database. */
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
-import { partitionOf } from '../../src/jobs/enqueue/enqueue_row.js';
-import { deleteJobInStatus, retryDeadJob } from '../../src/jobs/store/job_change.store.js';
+import { partitionOf } from '../../src/jobs/enqueue/build_job.js';
+import { deleteJobInStatus, retryDeadJob } from '../../src/jobs/store/job_actions.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { AdminApp } from '../support/admin_app.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 
 const database = new TestDatabase();
 const sent: string[] = [];

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { DocumentBuilder, SwaggerModule, type OpenAPIObject } from '@nestjs/swagger';
 import { ADMIN_SECURITY } from '../../src/entries/admin.js';
 import { ADMIN_PATH, AdminApp } from '../support/admin_app.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 
 type Operation = NonNullable<OpenAPIObject['paths'][string]['get']>;
 interface ResponseObject {

@@ -10,7 +10,7 @@ import { listWaitingByKey, readKeysAfter } from '../../src/admin/store/blocked_k
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import mongoose from 'mongoose';
 import { plansOf, recordCommands, type Command } from '../../scripts/bench/query_plans.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const LIMIT = 20;
 /** Large enough that the query planner prefers an index to a collection scan and sort. */

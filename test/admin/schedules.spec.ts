@@ -3,7 +3,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import { z } from 'zod';
 import type { List } from '../../src/admin/contract/index.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
-import { POD, type Pod } from '../../src/jobs/pod/pod.js';
+import { POD, type Pod } from '../../src/jobs/pod/pod_identity.js';
 import { JobPostponed } from '../../src/jobs/targets/target_errors.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import {
@@ -14,7 +14,7 @@ import {
 } from '../../src/schedules/schedules.store.js';
 import { SchedulesTick } from '../../src/schedules/schedules_tick.js';
 import { AdminApp } from '../support/admin_app.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 import { provideSchedules, schedulePod, SlotRecorder } from '../support/schedule_pod.js';
 
 const HOUR = 3_600_000;

@@ -8,7 +8,7 @@ import { Test } from '@nestjs/testing';
 import { of } from 'rxjs';
 import { AdminTokensGuard, roleOfToken } from '../../src/examples/admin_auth/admin_tokens.guard.js';
 import { ADMIN_PATH, AdminApp, type AdminAppOptions } from '../support/admin_app.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 
 type Method = Parameters<AdminApp['call']>[0];
 

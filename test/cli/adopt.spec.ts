@@ -4,9 +4,9 @@ import mongoose, { type Connection } from 'mongoose';
 import { adopt, type Adopted } from '../../src/cli/adopt/adopt.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
-import { legacyPartitionOf, legacyJobIds, createLegacyDatabase } from '../support/earlier_database.js';
+import { legacyPartitionOf, legacyJobIds, createLegacyDatabase } from '../support/legacy_database.js';
 import { FakeClock } from '../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
 import { schedulePod, SlotRecorder } from '../support/schedule_pod.js';
 
 const MINUTE = 60_000;

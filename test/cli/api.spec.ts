@@ -5,7 +5,7 @@ import { runCli } from '../../src/cli/command.js';
 import { AdminTokensGuard, roleOfToken } from '../../src/examples/admin_auth/admin_tokens.guard.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import { ADMIN_PATH, AdminApp, type AdminAppOptions } from '../support/admin_app.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 import { provideSchedules, SlotRecorder } from '../support/schedule_pod.js';
 
 const ADA = 'token-of-ada-0001';

@@ -8,8 +8,8 @@ import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
 import { openAfterProbe, pauseByAdmin, pauseByEngine, resumeByAdmin } from '../../src/jobs/store/target_pause.store.js';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
-import { createLegacyDatabase } from '../support/earlier_database.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
+import { createLegacyDatabase } from '../support/legacy_database.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const TARGET = { name: 'orders:announce', lane: 'fast', handler: async () => undefined } as const;
 /** All tests share one engine. Tests that need a database without an engine use `other`. */

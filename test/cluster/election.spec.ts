@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job, JobContext } from '../../src/jobs/jobs.types.js';
-import { doctorFindings } from '../support/cli.js';
+import { doctorFindings } from '../support/run_cli.js';
 import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const sent: unknown[] = [];
 let set: ReplicaSet;

@@ -9,10 +9,10 @@ import { resolveJobsOptions } from '../../src/jobs/jobs.options.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { EngineHealth } from '../../src/jobs/observability/engine_health.js';
 import { createConnection } from 'mongoose';
-import { doctorFindings } from '../support/cli.js';
+import { doctorFindings } from '../support/run_cli.js';
 import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set.js';
 import { FakeClock } from '../support/fake_clock.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 
 let set: ReplicaSet;
 let db: TestDatabase;

@@ -4,13 +4,13 @@
  */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { createConnection } from 'mongoose';
-import { runApplication } from '../../scripts/explain/application.js';
+import { runApplication } from '../../scripts/explain/exercise_queries.js';
 import type { Command } from '../../scripts/bench/query_plans.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
-import { cli, doctorFindings } from '../support/cli.js';
+import { cli, doctorFindings } from '../support/run_cli.js';
 import { startShardedCluster, type ShardedCluster } from '../support/cluster/sharded_cluster.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 let cluster: ShardedCluster;
 let db: TestDatabase;

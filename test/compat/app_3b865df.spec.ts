@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { testDatabase } from '../../src/testing/test_database.js';
-import { startNode } from '../support/child.js';
+import { startNode } from '../support/child_process.js';
 import { waitFor } from '../support/wait_for.js';
 import type { Json } from './support/json.js';
 import { createApp, removeApps, tsc } from './support/releases.js';

@@ -3,7 +3,7 @@ import { afterAll, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
 import { testDatabase } from '../../src/testing/test_database.js';
-import { startNode, type Child } from '../support/child.js';
+import { startNode, type Child } from '../support/child_process.js';
 import { waitFor } from '../support/wait_for.js';
 import { createApp, removeApps } from './support/releases.js';
 

@@ -9,7 +9,7 @@ import { gzipSync } from 'node:zlib';
 import request from 'supertest';
 import { ADMIN_HTTP } from '../../src/admin/http/config.js';
 import { ConsoleModule, type ConsoleModuleOptions } from '../../src/entries/console.js';
-import { ensureConsoleBuilt } from './support/built_page.js';
+import { ensureConsoleBuilt } from './support/build_console.js';
 
 const ASSETS = 'dist/console/app/assets';
 

@@ -4,8 +4,8 @@ import type { ServerResponse } from 'node:http';
 import type { Page } from 'playwright-core';
 import { setTimeout as pause } from 'node:timers/promises';
 import { waitFor } from '../support/wait_for.js';
-import { setUpBrowserTests } from './support/stage.js';
-import { findAccessibilityIssues, takePageErrors } from './support/visit.js';
+import { setUpBrowserTests } from './support/browser_test_setup.js';
+import { findAccessibilityIssues, takePageErrors } from './support/page_helpers.js';
 
 const ctx = setUpBrowserTests();
 const waitForTitle = (page: Page, title: string | RegExp): Promise<void> =>

@@ -1,7 +1,7 @@
 /** Checks that every view renders and is accessible, in both themes and on a small phone. */
 import { expect, it } from '@jest/globals';
-import { setUpBrowserTests } from './support/stage.js';
-import { findAccessibilityIssues } from './support/visit.js';
+import { setUpBrowserTests } from './support/browser_test_setup.js';
+import { findAccessibilityIssues } from './support/page_helpers.js';
 
 const ctx = setUpBrowserTests();
 const idOf = (key: string): string => ctx.api.data.jobs.find((job) => job.key === key)!._id;

@@ -1,8 +1,8 @@
 /** The README's demo, at a small size. CI also runs it with Kafka (`npm run test:demos`). */
 import { afterAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { createMinimalEnv } from '../support/bare_machine.js';
-import { startNode, type Child } from '../support/child.js';
+import { createMinimalEnv } from '../support/minimal_env.js';
+import { startNode, type Child } from '../support/child_process.js';
 
 const env = createMinimalEnv();
 let demo: Child | undefined;

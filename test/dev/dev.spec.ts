@@ -4,11 +4,11 @@ import mongoose from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { utimesSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { startNode, type Child } from '../support/child.js';
+import { startNode, type Child } from '../support/child_process.js';
 import { waitFor } from '../support/wait_for.js';
 import { runbookCommands } from './runbook_commands.js';
 
-const SOURCE = fileURLToPath(new URL('../../scripts/dev/partners.ts', import.meta.url));
+const SOURCE = fileURLToPath(new URL('../../scripts/dev/example_targets.ts', import.meta.url));
 const DATABASE = `dev_${randomUUID().slice(0, 8)}`;
 /** The startup timeout. Allows for a busy CI server. */
 const START_MS = 200_000;

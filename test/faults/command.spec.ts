@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { parseArguments } from '../../scripts/faults/arguments.js';
 import { command, type CommandDeps } from '../../scripts/faults/command.js';
 import { formatTable, formatReport } from '../../scripts/faults/report.js';
-import { ReportFile } from '../../scripts/faults/rounds_file.js';
-import { hashSources } from '../support/program.js';
+import { ReportFile } from '../../scripts/faults/report_file.js';
+import { hashSources } from '../support/compile_cache.js';
 import type { RoundReport, Scenario } from './harness/scenario.types.js';
 
 const report = (change: Partial<RoundReport> = {}): RoundReport => ({

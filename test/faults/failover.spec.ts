@@ -7,13 +7,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CRASH_POINTS } from '../../src/common/ports/crash_points.js';
-import { compiledPathOf } from '../support/program.js';
+import { compiledPathOf } from '../support/compile_cache.js';
 import { Breakpoint, pauseIfArmed } from './harness/breakpoint.js';
-import { findUnsentDeadJobs } from './harness/dead_unsent.js';
-import { kindOf, KINDS } from './harness/kinds.js';
-import type { RunResult, LogLine } from './harness/ledger.js';
-import { SeededRandom } from './harness/random.js';
-import { isHit } from './failover/aims.js';
+import { findUnsentDeadJobs } from './harness/unsent_dead_jobs.js';
+import { kindOf, KINDS } from './harness/lane_coverage.js';
+import type { RunResult, LogLine } from './harness/event_log.js';
+import { SeededRandom } from './harness/seeded_random.js';
+import { isHit } from './failover/injection_points.js';
 import { mixed } from './scenarios/failovers.scenario.js';
 
 describe('a plan of 100 failovers at crash points', () => {

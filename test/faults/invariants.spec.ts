@@ -7,9 +7,9 @@ import {
   type ScheduleHistory,
   type SlotJob,
 } from './harness/invariants.js';
-import type { LogLine, RunStart } from './harness/ledger.js';
-import { findRetriedLossyJobs, findUnreportedDrops } from './harness/lossy_account.js';
-import { quantile, startLatencies } from './harness/waits.js';
+import type { LogLine, RunStart } from './harness/event_log.js';
+import { findRetriedLossyJobs, findUnreportedDrops } from './harness/lossy_invariants.js';
+import { quantile, startLatencies } from './harness/job_latency.js';
 
 let now = 0;
 const start = (n: string, change: Partial<RunStart> & { pod?: string } = {}): LogLine => ({

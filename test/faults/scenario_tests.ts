@@ -1,8 +1,8 @@
 /** A short round of each single-member scenario and of two cluster scenarios. For more: `npm run faults` (docs/faults.md). */
 import { expect, it } from '@jest/globals';
-import { runRound } from './harness/run_round.js';
+import { runRound } from './harness/run_scenario.js';
 import type { Scenario } from './harness/scenario.types.js';
-import { topologiesOf } from './harness/topology.js';
+import { topologiesOf } from './harness/mongo_topologies.js';
 import { SCENARIOS } from './scenarios/index.js';
 
 type Group = 'quick' | 'redis' | 'cluster' | 'rest';

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import net from 'node:net';
-import { monotonicMs } from './harness/ledger.js';
+import { monotonicMs } from './harness/event_log.js';
 import { TcpProxy } from './harness/tcp_proxy.js';
 
 /** Resolves when the socket closes, with or without an error. */

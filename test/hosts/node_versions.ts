@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { cacheFolder } from '../../scripts/services/state.store.js';
-import { npm } from './npm.js';
+import { npm } from './run_npm.js';
 
 /** Returns the folder that contains the `node` binary of this major version. */
 export async function installNode(major: number): Promise<string> {

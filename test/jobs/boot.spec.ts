@@ -19,12 +19,12 @@ import {
 } from '../../src/index.js';
 import { SchedulesModule } from '../../src/entries/schedules.js';
 import { DatabaseClock } from '../../src/common/ports/clock.js';
-import { isDatabaseUnavailable, retryWhileUnavailable } from '../../src/common/mongo/unavailable.js';
+import { isDatabaseUnavailable, retryWhileUnavailable } from '../../src/common/mongo/database_unavailable.js';
 import { unregisterEngine, openClient, prepareDatabase } from '../../src/jobs/boot.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
 import { testJobs } from '../../src/testing/index.js';
-import { AppProcess } from '../support/host/host.js';
+import { AppProcess } from '../support/app_process/app_process.js';
 import { realClock } from '../support/real_clock.js';
 import { TcpProxy } from '../support/tcp_proxy.js';
 import { waitFor } from '../support/wait_for.js';

@@ -9,8 +9,8 @@ import { JobControl } from '../../src/jobs/control/job_control.service.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import { AdminApp } from '../support/admin_app.js';
-import { TestDatabase } from '../support/pod.js';
-import { sized } from '../support/size.js';
+import { TestDatabase } from '../support/test_pod.js';
+import { sized } from '../support/test_size.js';
 
 const T = 'model:send';
 const BACKOFF_MS = 5_000;

@@ -5,7 +5,7 @@ import { MongooseModule } from '@nestjs/mongoose';
 import { JobsModule } from '../../src/index.js';
 import { SchedulesModule } from '../../src/entries/schedules.js';
 import { JobsWorkers, startLast, WorkersModule } from '../../src/jobs/jobs_workers.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 
 const db = new TestDatabase();
 const log: string[] = [];

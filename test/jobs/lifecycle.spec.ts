@@ -14,7 +14,7 @@ import {
 } from '../../src/index.js';
 import mongoose from 'mongoose';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../../src/jobs/store/collections.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 
 const db = new TestDatabase();
 

@@ -1,7 +1,7 @@
 /** Tests the defaults, validation and error messages of the module options. */
 import { describe, expect, it } from '@jest/globals';
 import { BootError } from '../../src/common/errors.js';
-import { checkOptions } from '../../src/common/setup/options_check.js';
+import { checkOptions } from '../../src/common/setup/validate_options.js';
 import { resolveAdminOptions, type JobsAdminModuleOptions } from '../../src/admin/jobs_admin.options.js';
 import { JOBS_DEFAULTS, resolveJobsOptions, type JobsModuleOptions } from '../../src/jobs/jobs.options.js';
 

@@ -6,7 +6,7 @@ import { classifyKafkaFailure, type KafkaSendFailure } from '../../src/kafka/kaf
 import type { KafkaRecord } from '../../src/kafka/kafka.message.js';
 import { resolveKafkaOptions, type KafkaConfig } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { FakeBrokers } from './partition_brokers.js';
+import { FakeBrokers } from './fake_brokers.js';
 
 const record = (id: string, topic = 'orders', key: string | null = 'DO-1'): KafkaRecord => ({
   topic,

@@ -16,7 +16,7 @@ import {
   TargetUnreachable,
 } from '../../src/jobs/targets/target_errors.js';
 import type { KafkaModuleOptions } from '../../src/kafka/kafka.options.js';
-import { FakeBrokers, type PartitionFault } from './partition_brokers.js';
+import { FakeBrokers, type PartitionFault } from './fake_brokers.js';
 import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
 
 // kafkajs reads NODE_ENV on import and has different defaults for "test". Use the production defaults.

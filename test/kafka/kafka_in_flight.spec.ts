@@ -2,8 +2,8 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { FakeClock } from '../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
-import { FakeBrokers } from './partition_brokers.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
+import { FakeBrokers } from './fake_brokers.js';
 
 const T = 'kafka:orders';
 const KEYS = ['DO-1', 'DO-2', 'DO-3', 'DO-4', 'DO-5'];

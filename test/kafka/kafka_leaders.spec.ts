@@ -8,10 +8,10 @@ import { classifyKafkaFailure, type KafkaSendFailure } from '../../src/kafka/kaf
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { resolveKafkaOptions } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
-import { FakeKafkaCluster } from '../faults/harness/kafka_stand_in.js';
+import { FakeKafkaCluster } from '../faults/harness/fake_kafka_cluster.js';
 import { FakeClock } from '../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
-import { FakeBrokers } from './partition_brokers.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
+import { FakeBrokers } from './fake_brokers.js';
 
 const timeouts = { connect_timeout_ms: 6_000, request_timeout_ms: 5_000 };
 const NOT_LEADER = 6;

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { hash } from 'node:crypto';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { toRecord } from '../../src/kafka/kafka.message.js';
-import { createPartitioner, createRecordPartitioner } from '../../src/kafka/partitions.js';
+import { createPartitioner, createRecordPartitioner } from '../../src/kafka/partitioner.js';
 
 const TRACE = '4bf92f3577b34da6a3ce929d0e0e4736';
 const md5 = (text: string): string => hash('md5', text, 'hex');

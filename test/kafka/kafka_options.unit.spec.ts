@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { isSameAccess } from '../../src/kafka/access.js';
+import { isSameAccess } from '../../src/kafka/connection_settings.js';
 import { BootError } from '../../src/common/errors.js';
 import { DeliveryMode } from '../../src/jobs/jobs.types.js';
 import { resolveKafkaOptions, type KafkaModuleOptions } from '../../src/kafka/kafka.options.js';

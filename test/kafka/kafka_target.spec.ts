@@ -3,7 +3,7 @@ import type { Admin, KafkaMessage } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
-import { startKafka } from '../../scripts/services/kafka/kafka.handle.js';
+import { startKafka } from '../../scripts/services/kafka/dedicated_broker.js';
 import type { KafkaHandle } from '../../scripts/services/kafka/kafka.types.js';
 import { machineTimers } from '../../src/common/ports/clock.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';

@@ -7,8 +7,8 @@ import { resolveKafkaOptions } from '../../src/kafka/kafka.options.js';
 import { KafkaProducer } from '../../src/kafka/kafka.producer.js';
 import { toLogLines } from '../../src/jobs/observability/jobs.log.js';
 import { FakeClock } from '../support/fake_clock.js';
-import { TestDatabase } from '../support/pod.js';
-import { FakeBrokers } from './partition_brokers.js';
+import { TestDatabase } from '../support/test_pod.js';
+import { FakeBrokers } from './fake_brokers.js';
 
 /** The error code in the metadata response, and the expected failure class for the records of that topic. */
 const BAD_TOPICS: [what: string, code: number, expected: string][] = [

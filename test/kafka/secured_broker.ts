@@ -12,7 +12,7 @@ import { createBrokerConfig, prepareKafka, runBroker } from '../../scripts/servi
 import { classpath } from '../../scripts/services/kafka/kafka_jars.maven.js';
 import { propertiesFile, writeProperties } from '../../scripts/services/kafka/kafka_storage.files.js';
 import { freePort } from '../../scripts/services/loopback.port.js';
-import { terminateProcess, identifyProcess } from '../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../scripts/services/process_identity.js';
 
 const run = promisify(execFile);
 const SECURITY = 'org.apache.kafka.common.security';

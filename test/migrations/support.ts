@@ -8,7 +8,7 @@ import { openMigrationDatabase } from '../../src/migrations/format.store.js';
 import type { MigrationCatalog, MigrationDatabase } from '../../src/migrations/migration.types.js';
 import { Migrator, type MigrateOptions } from '../../src/migrations/migrator.js';
 import { readCollections, restoreDump } from '../compat/support/dumps.js';
-import { TestDatabase } from '../support/pod.js';
+import { TestDatabase } from '../support/test_pod.js';
 
 /** Gives each test of a file an empty database. */
 export function useDatabase() {

@@ -1,7 +1,7 @@
 /** Tests the rules for enqueueing due slots and skipping late ones. */
 import { describe, expect, it } from '@jest/globals';
 import { parseCron } from '../../src/schedules/cron.js';
-import { nextSlot, slotsOf } from '../../src/schedules/effective_slots.js';
+import { nextSlot, slotsOf } from '../../src/schedules/next_slot.js';
 import { checkDeclaration } from '../../src/schedules/schedule_declaration.js';
 import {
   defaultPolicy,

@@ -6,10 +6,10 @@ import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@je
 import { Injectable, Scope } from '@nestjs/common';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
 import { retryDeadBatch } from '../../src/admin/store/bulk.store.js';
-import { retryDeadJob } from '../../src/jobs/store/job_change.store.js';
+import { retryDeadJob } from '../../src/jobs/store/job_actions.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
-import { ABORT_TIMEOUT_MS } from '../../src/jobs/pod/shutdown.js';
+import { ABORT_TIMEOUT_MS } from '../../src/jobs/pod/shutdown_timeouts.js';
 import {
   JobPostponed,
   JobRejected,
@@ -31,7 +31,7 @@ import {
 import { systemTime } from '../../src/common/ports/clock.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { FakeClock } from '../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../support/pod.js';
+import { TestDatabase, type TestPod } from '../support/test_pod.js';
 import { schedulePod, SlotRecorder, type SchedulePod } from '../support/schedule_pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
 

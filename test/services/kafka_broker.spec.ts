@@ -4,11 +4,11 @@ import type { Producer } from 'kafkajs';
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { ensureProgram } from '../../scripts/services/debian.packages.js';
-import { startKafka, startKafkaMock } from '../../scripts/services/kafka/kafka.handle.js';
+import { startKafka, startKafkaMock } from '../../scripts/services/kafka/dedicated_broker.js';
 import { createTopics } from '../../scripts/services/kafka/kafka_topics.js';
 import type { KafkaHandle } from '../../scripts/services/kafka/kafka.types.js';
 import { isPortOpen, portOf } from '../../scripts/services/loopback.port.js';
-import { processStartTime } from '../../scripts/services/process.birth.js';
+import { processStartTime } from '../../scripts/services/process_identity.js';
 
 const client = (brokers: string, requestTimeout = 5_000): Kafka =>
   new Kafka({ brokers: [brokers], logLevel: logLevel.NOTHING, requestTimeout, enforceRequestTimeout: true });

@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { LOOPBACK, portOf } from '../../scripts/services/loopback.port.js';
-import { terminateProcess, identifyProcess } from '../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../scripts/services/process_identity.js';
 import { redisServer } from '../../scripts/services/redis/redis.provider.js';
 
 async function sendCommand(port: number, command: string): Promise<string> {

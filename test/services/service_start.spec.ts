@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { isAlive, identifyProcess } from '../../scripts/services/process.birth.js';
+import { isAlive, identifyProcess } from '../../scripts/services/process_identity.js';
 import type { Provider, Service, ServiceName } from '../../scripts/services/services.types.js';
 import { down, ServiceMissingError, status, up } from '../../scripts/services/services.js';
 import { readRecord, writeRecord } from '../../scripts/services/state.store.js';

@@ -11,12 +11,12 @@ import { CLOCK } from '../../src/common/ports/clock.js';
 import { RANDOM } from '../../src/common/ports/random.js';
 import { JobsAdminModule, type JobsAdminModuleOptions } from '../../src/entries/admin.js';
 import { JobsModule, type JobsModuleOptions } from '../../src/index.js';
-import { deathOf } from '../../src/jobs/policy/deaths.js';
+import { deathOf } from '../../src/jobs/policy/dead_job_causes.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import { FakeClock } from './fake_clock.js';
-import { TestPod, type TestDatabase } from './pod.js';
+import { TestPod, type TestDatabase } from './test_pod.js';
 
 /** Base path of the admin routes, including the test application's global prefix and API version. */
 export const ADMIN_PATH = '/api/v1/sidelane';

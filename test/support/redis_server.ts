@@ -8,7 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePort, LOOPBACK } from '../../scripts/services/loopback.port.js';
-import { terminateProcess, identifyProcess } from '../../scripts/services/process.birth.js';
+import { terminateProcess, identifyProcess } from '../../scripts/services/process_identity.js';
 import { launch } from '../../scripts/services/process.launch.js';
 
 export class TestRedis {

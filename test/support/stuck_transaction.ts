@@ -3,7 +3,7 @@
  * keeps the locks for a minute, or until the test calls `end`.
  */
 import mongoose, { type mongo } from 'mongoose';
-import type { TestDatabase } from './pod.js';
+import type { TestDatabase } from './test_pod.js';
 
 export class StuckTransactions {
   private readonly clients: mongo.MongoClient[] = [];

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { createMinimalEnv } from '../support/bare_machine.js';
-import { startNode } from '../support/child.js';
+import { createMinimalEnv } from '../support/minimal_env.js';
+import { startNode } from '../support/child_process.js';
 
 const env = createMinimalEnv();
 

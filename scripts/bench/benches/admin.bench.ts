@@ -9,13 +9,13 @@ import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
 import { ensureIndexes } from '../../../src/jobs/store/boot.store.js';
 import { openHostCollections } from '../../../src/jobs/store/collections.js';
 import { startBrowser } from '../../../test/console/support/browser.js';
-import { ensureConsoleBuilt } from '../../../test/console/support/built_page.js';
-import { listAdminRequests } from '../admin_questions.js';
+import { ensureConsoleBuilt } from '../../../test/console/support/build_console.js';
+import { listAdminRequests } from '../admin_requests.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose } from '../database.js';
-import { EnginePod } from '../engine.js';
+import { EnginePod } from '../engine_pod.js';
 import { boundOf, caseOf } from '../measure.js';
-import { loadAdminFixtures, FIXTURE_TARGETS } from '../night_rows.js';
+import { loadAdminFixtures, FIXTURE_TARGETS } from '../admin_fixtures.js';
 import { plansOf } from '../query_plans.js';
 
 const BASE_PATH = '/sidelane';

@@ -13,7 +13,7 @@ import { CommandCount } from '../command_count.js';
 import { connect, databaseName, dropAndClose } from '../database.js';
 import { boundOf, casesOf, interleave, ratioOf, type Variant } from '../measure.js';
 import { plansOf } from '../query_plans.js';
-import { load, buildJobDoc } from '../stored_rows.js';
+import { load, buildJobDoc } from '../bulk_load_jobs.js';
 
 const BATCH = 100;
 const COLD_LIMIT = 256;

@@ -3,12 +3,12 @@
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Bench } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine.js';
-import { fastLaneVariant } from '../fast_lane.sides.js';
+import { EnginePod } from '../engine_pod.js';
+import { fastLaneVariant } from '../fast_lane.variants.js';
 import { casesOf, interleave, ratioOf, type Variant } from '../measure.js';
-import { loadPeers } from '../peers/load_peers.js';
-import { drainVariant } from '../peers/peer.sides.js';
-import { inChunks, seconds, workItem } from '../work.js';
+import { loadPeers } from '../peers/install_queue_libraries.js';
+import { drainVariant } from '../peers/measure_throughput.js';
+import { inChunks, seconds, workItem } from '../workload.js';
 
 const FAST = 'bench:fast';
 const PARTITIONS = 8;

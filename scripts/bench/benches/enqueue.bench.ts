@@ -5,9 +5,9 @@ import { mongo, type Connection } from 'mongoose';
 import { inTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine.js';
+import { EnginePod } from '../engine_pod.js';
 import { casesOf, interleave, ratioOf, type Case, type Ratio, type Variant } from '../measure.js';
-import { runConcurrently, seconds, workItem } from '../work.js';
+import { runConcurrently, seconds, workItem } from '../workload.js';
 
 const TARGET = 'bench:fast';
 const MIN_RATIO = { bare: 0.9, keyed: 0.75 };

@@ -4,11 +4,11 @@
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine.js';
-import { baselineVariant, fastLaneVariant } from '../fast_lane.sides.js';
+import { EnginePod } from '../engine_pod.js';
+import { baselineVariant, fastLaneVariant } from '../fast_lane.variants.js';
 import { BenchTopic } from '../kafka_topic.js';
 import { boundOf, casesOf, interleave, ratioOf, type BenchResult, type Case, type Ratio } from '../measure.js';
-import { withLatency } from '../round_trip.js';
+import { withLatency } from '../simulated_latency.js';
 
 const UNBATCHED_JOBS: Readonly<Record<number, number>> = { 1: 400, 8: 1_600, 64: 1_600 };
 const MIN_BATCHED_RATIO = 0.7;

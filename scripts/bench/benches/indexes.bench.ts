@@ -8,7 +8,7 @@ import { doneUpdate } from '../../../src/jobs/store/outcome_update.js';
 import type { Bench } from '../bench.types.js';
 import { connect, databaseName, dropAndClose } from '../database.js';
 import { casesOf, interleave, type Variant } from '../measure.js';
-import { buildJobDoc } from '../stored_rows.js';
+import { buildJobDoc } from '../bulk_load_jobs.js';
 
 const BATCH = 100;
 const WEEK_MS = 7 * 24 * 3_600_000;

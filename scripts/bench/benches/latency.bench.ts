@@ -6,12 +6,12 @@ import { setTimeout as wait } from 'node:timers/promises';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine.js';
+import { EnginePod } from '../engine_pod.js';
 import { caseOf, interleave, percentile, ratioOf, type Measured, type Variant } from '../measure.js';
-import { loadPeers } from '../peers/load_peers.js';
+import { loadPeers } from '../peers/install_queue_libraries.js';
 import type { Peer } from '../peers/peer.types.js';
 import { unlessFailed } from '../pod_events.js';
-import { runConcurrently, seconds, workItem } from '../work.js';
+import { runConcurrently, seconds, workItem } from '../workload.js';
 
 const TARGET = 'bench:latency';
 const LOAD = 'bench:load';

@@ -6,9 +6,9 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine.js';
+import { EnginePod } from '../engine_pod.js';
 import { boundOf, caseOf, type Case, type Ratio } from '../measure.js';
-import { runConcurrently } from '../work.js';
+import { runConcurrently } from '../workload.js';
 
 const TARGET = 'bench:memory';
 const WORKER = fileURLToPath(new URL('../memory.worker.ts', import.meta.url));

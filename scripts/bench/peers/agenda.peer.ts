@@ -3,7 +3,7 @@
 import { Agenda } from 'agenda';
 import { MongoBackend } from '@agendajs/mongo-backend';
 import type { Connection } from 'mongoose';
-import { payloadOf } from '../work.js';
+import { payloadOf } from '../workload.js';
 import type { Peer } from './peer.types.js';
 
 const NAME = 'noop';

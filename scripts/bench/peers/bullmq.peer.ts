@@ -1,7 +1,7 @@
 // Benchmark adapter for BullMQ, with its fastest settings: in-memory Redis and removal of finished jobs.
 import { Queue, Worker } from 'bullmq';
 import { randomUUID } from 'node:crypto';
-import { payloadOf } from '../work.js';
+import { payloadOf } from '../workload.js';
 import type { Peer } from './peer.types.js';
 
 const NAME = 'noop';

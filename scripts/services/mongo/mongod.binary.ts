@@ -7,7 +7,7 @@ import { DryMongoBinary } from 'mongodb-memory-server-core/lib/util/DryMongoBina
 import { MongoBinary } from 'mongodb-memory-server-core/lib/util/MongoBinary.js';
 import { onPath } from '../debian.packages.js';
 import type { Log } from '../services.types.js';
-import { withLock } from '../state.lock.js';
+import { withLock } from '../file_lock.js';
 import { cacheFolder } from '../state.store.js';
 
 const run = promisify(execFile);

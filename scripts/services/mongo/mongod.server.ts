@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import mongoose from 'mongoose';
 import { LOOPBACK } from '../loopback.port.js';
-import { terminateProcess, pause, identifyProcess } from '../process.birth.js';
+import { terminateProcess, pause, identifyProcess } from '../process_identity.js';
 import { launch } from '../process.launch.js';
 
 const REPLICA_SET = 'rs0';

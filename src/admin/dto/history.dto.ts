@@ -3,7 +3,7 @@ import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsIn, IsOptional } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
-import { HISTORY_BOUNDS_MS, emptyHistoryCounts } from '../../jobs/policy/history.js';
+import { HISTORY_BOUNDS_MS, emptyHistoryCounts } from '../../jobs/policy/history_counters.js';
 import type { HistoryStep } from '../../jobs/store/jobs.schema.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';

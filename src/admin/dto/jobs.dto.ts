@@ -8,8 +8,8 @@ import { ListOf } from '../http/list.dto.js';
 import { PagingDto } from '../http/paging.dto.js';
 import { ReasonDto } from '../http/reason.dto.js';
 import { JobLane, JobStatus } from '../../jobs/jobs.types.js';
-import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/deaths.js';
-import { LAST_ERROR_CHARS } from '../../jobs/policy/failure_text.js';
+import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/dead_job_causes.js';
+import { LAST_ERROR_CHARS } from '../../jobs/policy/stored_error_text.js';
 
 export const JOB_ID = '65f1c0ffee65f1c0ffee65f1';
 const STATUSES = Object.values(JobStatus);

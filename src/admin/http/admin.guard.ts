@@ -8,7 +8,7 @@ import type { OnModuleInit, Type } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { BootError, errorText } from '../../common/errors.js';
-import { safeLog } from '../../common/host_log.js';
+import { safeLog } from '../../common/safe_log.js';
 import { rememberActor } from './actor.js';
 import { adminError } from './error.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';

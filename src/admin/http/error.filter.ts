@@ -12,8 +12,8 @@ import {
   RowLockedError,
   stackOf,
 } from '../../common/errors.js';
-import { safeLog } from '../../common/host_log.js';
-import { isDatabaseUnavailable } from '../../common/mongo/unavailable.js';
+import { safeLog } from '../../common/safe_log.js';
+import { isDatabaseUnavailable } from '../../common/mongo/database_unavailable.js';
 import { AdminError } from './error.js';
 import type { AdminErrorBody } from './error.dto.js';
 

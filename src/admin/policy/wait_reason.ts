@@ -1,6 +1,6 @@
 /** Pure functions that determine why a waiting job is not running. */
 import type * as Api from '../contract/index.js';
-import { SUSPECT_CRASHES } from '../../jobs/policy/crashes.js';
+import { SUSPECT_CRASHES } from '../../jobs/policy/crash_recovery.js';
 
 export interface RetryState {
   readonly attempts: number;

@@ -8,7 +8,7 @@ import { invalidCursor } from '../http/paging.dto.js';
 import type { KeyPosition, JobPosition } from '../store/blocked_keys.store.js';
 import { JobLane } from '../../jobs/jobs.types.js';
 import type { LanePosition } from '../../jobs/store/job_control.store.js';
-import { parseLanePosition, formatLanePosition } from '../../jobs/store/lane_place.js';
+import { parseLanePosition, formatLanePosition } from '../../jobs/store/list_cursor.js';
 import type { ScanPosition } from '../store/bounded_scan.store.js';
 
 /** The length of a scan cursor that contains only an `_id`. Job cursors (`encodeJobCursor`) are always longer. */

@@ -13,7 +13,7 @@ import type { Tx } from '../../common/transactions/transaction.js';
 import type { JobsConfig } from '../../jobs/jobs.options.js';
 import type { AdminAudit } from './audit.service.js';
 import type { OwnershipCheck } from '../../jobs/observability/ownership_check.js';
-import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedules/effective_slots.js';
+import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedules/next_slot.js';
 import type { ScheduleDoc, SlotRunDoc } from '../../schedules/schedules.schema.js';
 import type { SchedulesService } from '../../schedules/schedules.service.js';
 import {

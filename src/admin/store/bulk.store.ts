@@ -3,11 +3,11 @@
  * its transaction, which changes only the jobs that are still DEAD with the same `closed_at`. Jobs that another admin
  * changed in between are not counted.
  */
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
-import { buildRetryUpdate } from '../../jobs/store/job_change.store.js';
+import { buildRetryUpdate } from '../../jobs/store/job_actions.store.js';
 import { countInScan, scanJobs, type ScanResult, type BoundedScan, type ScanPosition } from './bounded_scan.store.js';
-import { BY_ID, deleteJobs, filtersByTarget, updateJobs } from '../../jobs/store/by_target.store.js';
+import { BY_ID, deleteJobs, filtersByTarget, updateJobs } from '../../jobs/store/shard_targeted_writes.store.js';
 import type { HostCollections, JobsCollections } from '../../jobs/store/collections.js';
 import { conditionsOf, timeRangeFilter, type JobConditions } from '../../jobs/store/job_filter.store.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';

@@ -6,7 +6,7 @@
  */
 import type * as Api from '../contract/index.js';
 import type { JobLane, JobStatus } from '../../jobs/jobs.types.js';
-import { runCombinedQuery, type Subquery } from '../../jobs/store/ask_together.store.js';
+import { runCombinedQuery, type Subquery } from '../../jobs/store/combined_query.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import {
   findDeadTargetNames,
@@ -14,7 +14,7 @@ import {
   SORTS,
   type LikelyTarget,
   type StoredTargetNames,
-} from '../../jobs/store/names.store.js';
+} from '../../jobs/store/target_names.store.js';
 
 export interface JobCounts {
   readonly statuses: ReadonlyMap<JobStatus, Api.Count>;

@@ -3,8 +3,8 @@
  * the index `dead_by_group`. Every query has a limit, so its cost does not grow with the number of dead jobs.
  */
 import type * as Api from '../contract/index.js';
-import { oneBatch } from '../../common/mongo/one_batch.js';
-import { runCombinedQuery, type Subquery } from '../../jobs/store/ask_together.store.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
+import { runCombinedQuery, type Subquery } from '../../jobs/store/combined_query.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 

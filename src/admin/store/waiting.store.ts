@@ -1,13 +1,13 @@
 /** Queries that determine why jobs are waiting. Each one is an index seek or has a limit. */
 import { mapLimit } from '../../common/async/map_limit.js';
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { JobLane } from '../../jobs/jobs.types.js';
-import type { OrderingKeyRef } from '../../jobs/store/job_change.store.js';
+import type { OrderingKeyRef } from '../../jobs/store/job_actions.store.js';
 import { WAIT_REASON_FIELDS, type WaitingKeyJob } from './blocked_keys.store.js';
-import { runCombinedQuery, type Subquery } from '../../jobs/store/ask_together.store.js';
+import { runCombinedQuery, type Subquery } from '../../jobs/store/combined_query.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
-import { SORTS, type ByLane } from '../../jobs/store/names.store.js';
+import { SORTS, type ByLane } from '../../jobs/store/target_names.store.js';
 
 /** Returns the id of the first waiting job of each key. */
 export async function findHeadIds(

@@ -5,7 +5,7 @@
 import { mongo } from 'mongoose';
 import { createIndexes, isIndexConflict, readIndexes, type IndexSpec } from '../../common/mongo/indexes.js';
 import type { HostCollections, JobsCollections } from '../../jobs/store/collections.js';
-import type { Change, LegacyPartition, LegacyInflightJob } from './earlier_system.js';
+import type { Change, LegacyPartition, LegacyInflightJob } from './legacy_schema.js';
 
 const BATCH_SIZE = 500;
 const BATCH_BYTES = 16 * 1024 * 1024;

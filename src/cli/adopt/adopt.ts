@@ -25,7 +25,7 @@ import {
   type Change,
   type LegacyDoc,
   type LegacyJob,
-} from './earlier_system.js';
+} from './legacy_schema.js';
 
 export interface AdoptOptions {
   readonly write: boolean;

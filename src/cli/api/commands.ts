@@ -3,7 +3,7 @@
  * running application, so roles, the audit log and `on_end` hooks all apply.
  */
 import type * as Api from '../../admin/contract/index.js';
-import { formatFields, formatJob, formatTable } from './tables.js';
+import { formatFields, formatJob, formatTable } from './format_response.js';
 
 export interface Request {
   readonly method: 'GET' | 'POST';

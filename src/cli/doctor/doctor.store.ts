@@ -1,8 +1,8 @@
 /** Queries that only `npx sidelane doctor` needs. For everything else it uses the engine's queries. */
 import type { Connection, mongo } from 'mongoose';
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
-import type { SampledJob } from './unfindable.js';
+import type { SampledJob } from './malformed_jobs.js';
 
 export interface Server {
   readonly version: string;

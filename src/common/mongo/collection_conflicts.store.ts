@@ -5,7 +5,7 @@
  */
 import type { Connection, mongo } from 'mongoose';
 import { BootError } from '../errors.js';
-import { oneBatch } from './one_batch.js';
+import { oneBatch } from './single_batch.js';
 
 export interface OwnCollection {
   readonly collection: Pick<mongo.Collection, 'collectionName' | 'find'>;

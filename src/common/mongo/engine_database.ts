@@ -14,7 +14,7 @@ import { MajorityCheck } from './majority_check.store.js';
 import { PrimaryWatch } from './primary_watch.js';
 import { StoreWriter } from './store_writer.js';
 import { joinTransaction, type ForeignTx, type Tx } from '../transactions/transaction.js';
-import { findWeakCommits } from './weak_commits.js';
+import { findWeakCommits } from './write_concern_check.js';
 
 const MAJORITY: mongo.CollectionOptions = {
   writeConcern: { w: 'majority' },

@@ -8,11 +8,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import mongoose, { type ClientSession, type Connection, type mongo } from 'mongoose';
 import { errorText, InvalidInputError, stackOf, TransactionEndedError } from '../errors.js';
-import { safeLog } from '../host_log.js';
+import { safeLog } from '../safe_log.js';
 import { systemTime } from '../ports/clock.js';
 import { crashPoint } from '../ports/crash_points.js';
 import { addSessionHook, attemptOf, isSessionHookPending, type CommitHook } from './session_hooks.js';
-import { COMMIT_TIMEOUT_MS, CommitTimeout } from './transaction_end.js';
+import { COMMIT_TIMEOUT_MS, CommitTimeout } from './commit_timeout.js';
 import { translateLimitError } from './transaction_limits.js';
 import { isTransient } from '../mongo/write_errors.js';
 

@@ -1,14 +1,14 @@
 /** Root component: the header, the view for the current route, and the open dialog. */
 import { Suspense, useDeferredValue, type ReactNode } from 'react';
 import { useConnectionError, useSession } from './api/session.js';
-import { ActiveDialog } from './dialogs/questions.js';
-import { Banner, Header } from './frame.js';
-import { ErrorBoundary } from './components/guarded.js';
-import { Loading, EmptyState } from './components/small.js';
-import { ActionProgressBar } from './components/watch_bar.js';
-import { VisibleRouteContext, useRouteTransition, useRequestedRoute } from './state/address.js';
+import { ActiveDialog } from './dialogs/active_dialog.js';
+import { Banner, Header } from './header.js';
+import { ErrorBoundary } from './components/error_boundary.js';
+import { Loading, EmptyState } from './components/common.js';
+import { ActionProgressBar } from './components/action_progress_bar.js';
+import { VisibleRouteContext, useRouteTransition, useRequestedRoute } from './state/router.js';
 import { Audit } from './views/audit.js';
-import { Forbidden, SignIn } from './views/gate.js';
+import { Forbidden, SignIn } from './views/sign_in.js';
 import { JobView } from './views/job/job.js';
 import { Jobs } from './views/jobs/jobs.js';
 import { Overview } from './views/overview/overview.js';

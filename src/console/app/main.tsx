@@ -1,15 +1,15 @@
 /** Entry point. Starts the first API requests while the rest of the JavaScript is still loading. */
-import { prefetch } from './api/answers.js';
+import { prefetch } from './api/query_cache.js';
 import { signIn } from './api/session.js';
 import './styles/tokens.css';
-import './styles/frame.css';
-import './styles/parts.css';
+import './styles/header.css';
+import './styles/components.css';
 import './styles/overview.css';
 import './styles/jobs.css';
 import './styles/lists.css';
 import './styles/dialogs.css';
-import './styles/narrow.css';
+import './styles/narrow_screens.css';
 
 void signIn();
 prefetch('overview');
-void import('./page.js').then(({ renderApp: showPage }) => showPage());
+void import('./render_app.js').then(({ renderApp: showPage }) => showPage());

@@ -15,7 +15,7 @@ import {
   TargetUnreachable,
 } from '../../index.js';
 import type { Clock, ForeignTx, Job, JobContext, JobEnd, Tx } from '../../index.js';
-import { toLoggableError } from './error_place.js';
+import { toLoggableError } from './loggable_error.js';
 import {
   CHANNELS,
   STATUS_AFTER,

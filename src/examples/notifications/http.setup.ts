@@ -7,7 +7,7 @@ import helmet from 'helmet';
 import { randomUUID } from 'node:crypto';
 import { ADMIN_SECURITY } from '../../entries/admin.js';
 import { InvalidInputError } from '../../index.js';
-import { toLoggableError } from './error_place.js';
+import { toLoggableError } from './loggable_error.js';
 import { SETTINGS_TOKEN, type Settings } from './settings.js';
 
 /** `setUpHttp` installs its own size-limited body parser. Webhook signature checks need the raw body. */

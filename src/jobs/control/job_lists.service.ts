@@ -2,13 +2,13 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { isUnsettled } from '../gates/row_changes.js';
+import { isUnsettled } from '../gates/job_changes.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, type JobStatus } from '../jobs.types.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { oldestDue } from '../store/health.store.js';
 import * as store from '../store/job_control.store.js';
-import { parseLanePosition, formatLanePosition } from '../store/lane_place.js';
+import { parseLanePosition, formatLanePosition } from '../store/list_cursor.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
 /**

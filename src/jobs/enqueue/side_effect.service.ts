@@ -4,17 +4,17 @@ import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import { inSession, resolveTransaction, type TxArgument } from '../../common/transactions/callers_transaction.js';
+import { inSession, resolveTransaction, type TxArgument } from '../../common/transactions/resolve_transaction.js';
 import { afterCommit, outsideTransaction, Tx, type ForeignTx } from '../../common/transactions/transaction.js';
-import type { EnqueueOptions } from './enqueue_row.js';
-import { buildJob, type EnqueueCallContext } from './enqueue_row.js';
+import type { EnqueueOptions } from './build_job.js';
+import { buildJob, type EnqueueCallContext } from './build_job.js';
 import { cellOf, JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { inEnqueueSpan, type TraceIds } from '../runs/job_traces.js';
-import { LossyTransactionBuffer } from '../lossy/lossy_commits.js';
+import { LossyTransactionBuffer } from '../lossy/lossy_transaction_buffer.js';
 import { toLossyJob } from '../lossy/lossy_job.js';
 import { LossyLane } from '../lossy/lossy_lane.js';
-import { DedupePrecheck } from '../policy/known_keys.js';
+import { DedupePrecheck } from '../policy/dedupe_precheck.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
 import {
   bumpCounter,
@@ -26,7 +26,7 @@ import {
 import type { JobDoc } from '../store/jobs.schema.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import type { JobTargetRef } from '../targets/target_ref.js';
+import type { JobTargetRef } from '../targets/define_target.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
 /** One job for `enqueueMany`, with its options. */

@@ -19,13 +19,13 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js'
 import { findCellsWithWork } from '../store/fast_lane.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { Cell, type OwnedPartition } from './cell.js';
-import { BatchRunner, type RoundResult } from './cell_round.js';
-import { LockedJobs } from './locked_rows.js';
-import { PendingJobChanges } from './open_changes.js';
+import { Cell, type OwnedPartition } from './partition_state.js';
+import { BatchRunner, type RoundResult } from './batch_runner.js';
+import { LockedJobs } from './locked_jobs.js';
+import { PendingJobChanges } from './pending_job_changes.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { ABORT_TIMEOUT_MS } from '../pod/shutdown.js';
+import { ABORT_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 

@@ -7,8 +7,8 @@ import { TargetPause } from '../gates/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown.js';
-import { OrphanedLeases } from './held_leases.js';
+import { FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
+import { OrphanedLeases } from './orphaned_lease_warning.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
 const ERROR_DELAY_MS = 1_000;

@@ -27,9 +27,9 @@ import {
 import { knownTargets } from '../store/health.store.js';
 import type { CellId } from '../store/fast_lane.store.js';
 import * as store from '../store/lane_change.store.js';
-import { readMarkers } from '../store/row_change.store.js';
+import { readMarkers } from '../store/pending_job_changes.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import { JobChangeCoordinator } from './row_changes.js';
+import { JobChangeCoordinator } from './job_changes.js';
 import { TargetPause } from './target_pause.js';
 
 /** Only a fallback. The health check detects jobs in the wrong lane every minute and calls `wake`. */

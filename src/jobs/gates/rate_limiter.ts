@@ -43,7 +43,7 @@ export interface TicketCandidate {
   /** Monotonic time after which the job's ticket is stale. */
   startBy: number;
   /** The job has no concurrency slot. It was claimed only to postpone it if it is rate-limited (see `isThrottled`). */
-  readonly beyond: boolean;
+  readonly lookahead: boolean;
 }
 
 @Injectable()
@@ -116,21 +116,21 @@ export class RateLimiter {
         const claimed = unsorted.sort((a, b) => byUrgency(a.doc, b.doc));
         // An extra job may be a poison job. Release all and claim fewer next time, so that a crash counts for fewer
         // jobs.
-        if (claimed.some(({ doc: job, beyond }) => beyond && job.crashes > 0)) {
+        if (claimed.some(({ doc: job, lookahead }) => lookahead && job.crashes > 0)) {
           this.throttled.delete(target.name);
           for (const running of claimed) running.refusal = { kind: 'not_started' };
           return;
         }
-        const selectJobs = (beyond: boolean): JobDoc[] =>
-          claimed.flatMap((candidate) => (candidate.beyond === beyond ? [candidate.doc] : []));
+        const selectJobs = (lookahead: boolean): JobDoc[] =>
+          claimed.flatMap((candidate) => (candidate.lookahead === lookahead ? [candidate.doc] : []));
         const keys: RateKeys = new Map();
         const failures = this.computeKeys(target, [...selectJobs(false), ...selectJobs(true)], keys);
         const { results, start_by } = await this.takeTickets(target, selectJobs(false), selectJobs(true), keys);
         if (results.size > 0) this.throttled.add(target.name);
         else this.throttled.delete(target.name);
         for (const running of claimed) {
-          const { doc: job, beyond } = running;
-          running.refusal = failures.get(job) ?? results.get(job) ?? (beyond ? { kind: 'not_started' } : undefined);
+          const { doc: job, lookahead } = running;
+          running.refusal = failures.get(job) ?? results.get(job) ?? (lookahead ? { kind: 'not_started' } : undefined);
           running.startBy = start_by;
         }
       }),

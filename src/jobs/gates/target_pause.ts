@@ -22,7 +22,7 @@ import { Signal } from '../../common/async/signal.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode, JobLane } from '../jobs.types.js';
-import { historyErrorText } from '../policy/failure_text.js';
+import { historyErrorText } from '../policy/stored_error_text.js';
 import { targetVerdict, type RunResult } from '../policy/outcome.js';
 import * as rules from '../policy/pause_rules.js';
 import type { RunResults } from '../runs/job_runner.js';
@@ -31,12 +31,12 @@ import type { JobDoc, TargetDoc } from '../store/jobs.schema.js';
 import * as store from '../store/target_pause.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { FailureAttribution } from './blame.js';
-import { pauseFromDoc, PauseCache, isSamePause, type Probe } from './known_pause.js';
-import { POD, type Pod } from '../pod/pod.js';
+import { FailureAttribution } from './failure_attribution.js';
+import { pauseFromDoc, PauseCache, isSamePause, type Probe } from './pause_cache.js';
+import { POD, type Pod } from '../pod/pod_identity.js';
 
 export type Gate = rules.Gate;
-export type { Probe } from './known_pause.js';
+export type { Probe } from './pause_cache.js';
 
 /** Why a run was allowed to start: its probe permit, or the time at which the target was seen unpaused. */
 export type GatePass = Probe | Date;

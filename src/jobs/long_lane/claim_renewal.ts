@@ -18,7 +18,7 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { EngineLoops } from '../pod/engine_loops.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { claimId, findCancelRequests, findOwned, renewClaims, writeProgress } from '../store/long_lane.store.js';
-import type { RunningJob } from './long_run.js';
+import type { RunningJob } from './long_job_runner.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
 /** Minimum timeout of a command, even if a claim expires sooner. */

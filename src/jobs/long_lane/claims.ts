@@ -14,13 +14,13 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js'
 import type { JobDoc } from '../store/jobs.schema.js';
 import * as store from '../store/long_lane.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import { POD, type Pod } from '../pod/pod.js';
-import { DueJobs, type OpenTarget } from './due_rows.js';
-import { RunningJob } from './long_run.js';
+import { POD, type Pod } from '../pod/pod_identity.js';
+import { DueJobs, type OpenTarget } from './due_jobs.js';
+import { RunningJob } from './long_job_runner.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
-import { ShardedConcurrencyGuard } from './shared_codes.js';
-import { CLAIM_CHECK_MS, UnconfirmedClaims, type OpenClaim } from './unanswered_claims.js';
+import { ShardedConcurrencyGuard } from './sharded_concurrency_guard.js';
+import { CLAIM_CHECK_MS, UnconfirmedClaims, type OpenClaim } from './unconfirmed_claims.js';
 
 /** Maximum number of jobs claimed without a free concurrency slot, only to check their rate limits. */
 const MAX_LOOKAHEAD_JOBS = 100;
@@ -274,7 +274,7 @@ export class Claims {
     const deadline = this.clock.monotonic() + lease_ms;
     const now = this.clock.now();
     const token = this.ids.token();
-    const open = this.unconfirmed.add({ ids: jobs.map((job) => job._id), token, deadline, beyond: lookahead });
+    const open = this.unconfirmed.add({ ids: jobs.map((job) => job._id), token, deadline, lookahead });
     const limited = [...new Set(jobs.map(({ target }) => target))].filter((name) => this.targets.get(name)?.rate_limit);
     return { claim: { pod: this.pod.id, token, now, until: new Date(now.getTime() + lease_ms), limited }, open };
   }
@@ -298,7 +298,7 @@ export class Claims {
 
   private toRunning(
     jobs: readonly JobDoc[],
-    { deadline, beyond: lookahead }: Pick<OpenClaim, 'deadline' | 'beyond'>,
+    { deadline, lookahead }: Pick<OpenClaim, 'deadline' | 'lookahead'>,
     probes: ReadonlyMap<string, Probe> = new Map(),
   ): RunningJob[] {
     const now = this.clock.now();

@@ -14,12 +14,12 @@ import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
-import { isCausedByUnavailableDatabase } from '../../common/mongo/unavailable.js';
+import { isCausedByUnavailableDatabase } from '../../common/mongo/database_unavailable.js';
 import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
-import { decideAfterExpiry, decideAfterShutdown } from '../policy/crashes.js';
-import { CANCELLED } from '../policy/job_end.js';
+import { decideAfterExpiry, decideAfterShutdown } from '../policy/crash_recovery.js';
+import { CANCELLED } from '../policy/on_end_reasons.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { findExpired, releaseExpiredSlot } from '../store/long_lane.store.js';
@@ -32,9 +32,9 @@ import {
 } from '../store/outcome_update.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { ClaimRenewal } from './claim_renewal.js';
-import { JobFinalizer } from '../runs/ended_rows.js';
+import { JobFinalizer } from '../runs/job_finalizer.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { OutageGrace } from '../pod/outage_grace.js';
+import { OutageGrace } from '../pod/outage_grace_period.js';
 import { JobOutcome } from '../runs/outcome.service.js';
 
 /** Maximum number of jobs per sweep. If a sweep changed any job, the next sweep starts immediately. */

@@ -17,19 +17,19 @@ import type { HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
 import { idleDelayMs, untilDueMs } from '../policy/poll_delay.js';
-import { SUSPECT_CRASHES } from '../policy/crashes.js';
+import { SUSPECT_CRASHES } from '../policy/crash_recovery.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { ClaimRenewal } from './claim_renewal.js';
 import { ExpiredClaims } from './expired_claims.js';
-import { DueJobs, type OpenTarget } from './due_rows.js';
+import { DueJobs, type OpenTarget } from './due_jobs.js';
 import { Claims } from './claims.js';
 import { RateLimiter } from '../gates/rate_limiter.js';
-import { LongJobRunner, type RunningJob } from './long_run.js';
+import { LongJobRunner, type RunningJob } from './long_job_runner.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 import { EngineLoops } from '../pod/engine_loops.js';
 import { LivePods } from '../pod/live_pods.js';
-import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown.js';
+import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
 import { TargetPause, type GatePass } from '../gates/target_pause.js';
 
 /** How long a suspected poison job is delayed if another one is running on this pod. */

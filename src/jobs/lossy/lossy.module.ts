@@ -1,9 +1,9 @@
 /** Sets up the Bull queue for lossy (best-effort) jobs. */
 import { BullModule, type BullModuleOptions } from '@nestjs/bull';
 import { Inject, Module } from '@nestjs/common';
-import { RedisOomHandler } from './full_redis.js';
+import { RedisOomHandler } from './redis_out_of_memory.js';
 import { LossyConnections } from './lossy_connections.js';
-import { LossyDrops } from './lossy_drops.js';
+import { LossyDrops } from './dropped_job_counter.js';
 import { LossyLane } from './lossy_lane.js';
 import { LOSSY_QUEUE } from './lossy_job.js';
 import { LossyProcessor } from './lossy.processor.js';

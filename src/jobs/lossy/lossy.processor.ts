@@ -12,15 +12,15 @@ import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobRunner } from '../runs/job_runner.js';
 import { LazyAbort, RunCalledOff } from '../runs/job_runner.js';
-import { ABORT_TIMEOUT_MS } from '../pod/shutdown.js';
+import { ABORT_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
 import type { RunResult } from '../policy/outcome.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { RedisOomHandler } from './full_redis.js';
+import { RedisOomHandler } from './redis_out_of_memory.js';
 import { LOSSY_QUEUE, targetOf, fromLossyData } from './lossy_job.js';
 import { LossyConnections } from './lossy_connections.js';
-import { LossyDrops } from './lossy_drops.js';
+import { LossyDrops } from './dropped_job_counter.js';
 
 @Injectable()
 export class LossyProcessor {

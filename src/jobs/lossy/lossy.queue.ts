@@ -10,15 +10,15 @@ import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShut
 import type { Queue } from 'bull';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { errorText } from '../../common/errors.js';
-import type { RedisConnection } from '../../common/redis/redis_link.js';
+import type { RedisConnection } from '../../common/redis/redis_connection.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import type { LossyDropReason } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import { RedisOomHandler, isOutOfMemory } from './full_redis.js';
+import { RedisOomHandler, isOutOfMemory } from './redis_out_of_memory.js';
 import { LOSSY_QUEUE, type LossyJob } from './lossy_job.js';
 import { LossyConnections } from './lossy_connections.js';
-import { LossyDrops } from './lossy_drops.js';
+import { LossyDrops } from './dropped_job_counter.js';
 
 /** Caps the total size of unacknowledged jobs. A limit on their number alone would not bound memory use. */
 const MAX_BYTES_IN_FLIGHT = 32 * 1024 * 1024;

@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { Redis } from 'ioredis';
-import { clearSocketTimeoutOnClose, RedisConnection, BASE_REDIS_OPTIONS } from '../../common/redis/redis_link.js';
+import { clearSocketTimeoutOnClose, RedisConnection, BASE_REDIS_OPTIONS } from '../../common/redis/redis_connection.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 

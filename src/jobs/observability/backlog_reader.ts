@@ -11,7 +11,7 @@ import { JobLane, JobStatus } from '../jobs.types.js';
 import { PartitionLeaseService } from '../fast_lane/partition_lease.service.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import * as store from '../store/health.store.js';
-import { findWaitingTargetNames } from '../store/names.store.js';
+import { findWaitingTargetNames } from '../store/target_names.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 
 export interface Backlog {

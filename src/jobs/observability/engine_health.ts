@@ -4,14 +4,14 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { EventLoopWatch } from '../../common/ports/event_loop.js';
+import { EventLoopWatch } from '../../common/ports/event_loop_watch.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
 import { TIMED_OUT, withTimeout } from '../../common/async/timeout.js';
 import { JobsEvents, type HealthProblem } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { logText } from '../policy/log_text.js';
+import { logText } from '../policy/logged_error_text.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { OutageGrace } from '../pod/outage_grace.js';
+import { OutageGrace } from '../pod/outage_grace_period.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
 import { OwnershipCheck } from './ownership_check.js';
 

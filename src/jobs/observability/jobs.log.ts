@@ -1,13 +1,13 @@
 /**
  * Turns engine events into log lines: one JSON object per line, written through Nest's logger. Lines never contain a
- * payload, an ordering key, a header or a credential, and error messages are truncated and masked (policy/log_text.ts).
+ * payload, an ordering key, a header or a credential, and error messages are truncated and masked (policy/logged_error_text.ts).
  * They do contain the `dedupe_key`, which operators use to find a job, so it must not be secret.
  */
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { stackOf } from '../../common/errors.js';
-import { safeLog } from '../../common/host_log.js';
+import { safeLog } from '../../common/safe_log.js';
 import { JobsEvents, type JobsEvent, type RowRef } from '../jobs.events.js';
-import { logText } from '../policy/log_text.js';
+import { logText } from '../policy/logged_error_text.js';
 
 export interface LogLine {
   readonly level: 'log' | 'warn' | 'error';

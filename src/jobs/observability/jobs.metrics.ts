@@ -9,7 +9,7 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { BacklogReader } from './backlog_reader.js';
 import { EngineHealth, HEALTH_PROBLEMS } from './engine_health.js';
 import { EngineLoops } from '../pod/engine_loops.js';
-import { DURATION_BUCKETS, METRICS, type MetricName, type MetricSpec } from './metric_table.js';
+import { DURATION_BUCKETS, METRICS, type MetricName, type MetricSpec } from './metric_definitions.js';
 import { promClient, type Counter, type Gauge, type Histogram, type Registry } from './prom_client.js';
 import { TargetLabels } from './target_labels.js';
 

@@ -7,12 +7,12 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { LaneChange } from '../gates/lane_change.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { namedTargets, unknownTargets, type NamedTarget } from '../policy/ownership.js';
+import { namedTargets, unknownTargets, type NamedTarget } from '../policy/unknown_targets.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import * as store from '../store/health.store.js';
-import { findWaitingTargetNames } from '../store/names.store.js';
+import { findWaitingTargetNames } from '../store/target_names.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import { POD, type Pod } from '../pod/pod.js';
+import { POD, type Pod } from '../pod/pod_identity.js';
 
 /** Returns the names of targets that will get jobs later, such as the targets of enabled schedules. */
 export type TargetNameSource = () => Promise<readonly string[]>;

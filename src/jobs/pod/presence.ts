@@ -8,7 +8,7 @@ import { JobLane } from '../jobs.types.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { DATA_FORMAT } from '../store/jobs.schema.js';
 import { writeHeartbeat, removeWorker, clearPodLanes } from '../store/partition_lease.store.js';
-import { POD, type Pod } from './pod.js';
+import { POD, type Pod } from './pod_identity.js';
 
 /** A pod with more targets than this stores no target names, because a truncated list would look complete. */
 const MAX_LISTED_TARGETS = 500;

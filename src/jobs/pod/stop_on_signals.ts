@@ -10,11 +10,11 @@ import { Inject, Injectable } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { errorText } from '../../common/errors.js';
-import { safeLog } from '../../common/host_log.js';
+import { safeLog } from '../../common/safe_log.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { disableKeepAlive } from './end_on_signals.js';
+import { disableKeepAlive } from './app_shutdown.js';
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 

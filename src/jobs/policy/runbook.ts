@@ -1,7 +1,7 @@
 /**
  * Maps each problem to its section in docs/operations.md. The console and `npx sidelane doctor` link to these sections.
  */
-import type { Issue } from './needs.js';
+import type { Issue } from './alert_rules.js';
 
 /** All problems that have a runbook section: those shown in the console and those that only `doctor` detects. */
 export type RunbookTopic =

@@ -11,12 +11,12 @@ import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { DeliveryMode, Job, JobContext } from '../jobs.types.js';
 import { inRunSpan } from './job_traces.js';
-import { resultAfterAbort, resultAfterTimeout, withoutTargetBlame } from '../policy/called_off.js';
+import { resultAfterAbort, resultAfterTimeout, withoutTargetBlame } from '../policy/aborted_run.js';
 import { classifyError, classifyInBatch, targetVerdict, type RunResult } from '../policy/outcome.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { TargetOutcomeUnknown } from '../targets/target_errors.js';
-import { Completion, type CompletingRun } from './completion.js';
+import { Completion, type CompletingRun } from './transactional_completion.js';
 
 /** The result of each job in a batch. */
 export type RunResults = Map<JobDoc, RunResult>;

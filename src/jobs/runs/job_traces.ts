@@ -17,7 +17,7 @@ import {
   type SpanContext,
   type SpanOptions,
 } from '@opentelemetry/api';
-import { logText } from '../policy/log_text.js';
+import { logText } from '../policy/logged_error_text.js';
 
 /** The trace context that is stored on a job. */
 export interface TraceIds {

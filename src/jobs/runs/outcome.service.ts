@@ -19,7 +19,7 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
 import { decideOutcome, rulesFor, type JobDecision, type RunResult } from '../policy/outcome.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { releaseFollowers, type KeyRef } from '../store/followers.store.js';
+import { releaseFollowers, type KeyRef } from '../store/blocked_jobs.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { claimId, findCancelRequests } from '../store/long_lane.store.js';
 import { deleteFinished, readFinalStates, writeOutcomes } from '../store/outcome.store.js';
@@ -37,11 +37,11 @@ import {
   type UpdateOne,
 } from '../store/outcome_update.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { CANCELLED, TOO_LATE, type Ended } from '../policy/job_end.js';
-import { JobFinalizer } from './ended_rows.js';
+import { CANCELLED, TOO_LATE, type Ended } from '../policy/on_end_reasons.js';
+import { JobFinalizer } from './job_finalizer.js';
 import type { RunResults } from './job_runner.js';
-import { POD, type Pod } from '../pod/pod.js';
-import { confirmDeadEvents, type PendingDeath } from './end_events.js';
+import { POD, type Pod } from '../pod/pod_identity.js';
+import { confirmDeadEvents, type PendingDeath } from './dead_job_events.js';
 
 /** The target of an outcome and, in the fast lane, its partition. */
 export interface OutcomeScope {

@@ -3,7 +3,7 @@
  * concurrently.
  */
 import { BootError, isLocked } from '../../common/errors.js';
-import { isDatabaseUnavailable } from '../../common/mongo/unavailable.js';
+import { isDatabaseUnavailable } from '../../common/mongo/database_unavailable.js';
 import {
   createIndexes,
   findIndexProblems,

@@ -1,7 +1,7 @@
 /** Queries on pods, partitions and running jobs for the admin API. */
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { ClientSession, Types } from 'mongoose';
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { JobStatus } from '../jobs.types.js';
 import { LISTED, type ListedJob } from './projections.js';
 import type { InflightMarker, JobDoc, PartitionDoc, WorkerDoc } from './jobs.schema.js';

@@ -3,10 +3,10 @@
  * of waiting, paused or dead jobs (invariant 10).
  */
 import type { JobLane, JobStatus } from '../jobs.types.js';
-import { runCombinedQuery, type Subquery } from './ask_together.store.js';
+import { runCombinedQuery, type Subquery } from './combined_query.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc, WorkerDoc } from './jobs.schema.js';
-import { SORTS, type ByLane } from './names.store.js';
+import { SORTS, type ByLane } from './target_names.store.js';
 
 /** Returns the partitions that have due jobs of these targets but no live owner. */
 export async function findUnownedWithDueJobs(

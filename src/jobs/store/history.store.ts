@@ -3,9 +3,9 @@
  * holds the totals of all targets. Pods only increment the counters.
  */
 import type { mongo } from 'mongoose';
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import { isDuplicateKey, writeErrorsOf } from '../../common/mongo/write_errors.js';
-import { emptyHistoryCounts, type HistoryCounts } from '../policy/history.js';
+import { emptyHistoryCounts, type HistoryCounts } from '../policy/history_counters.js';
 import type { JobsCollections } from './collections.js';
 import type { HistoryDoc, HistoryStep } from './jobs.schema.js';
 

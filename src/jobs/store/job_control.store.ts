@@ -1,8 +1,8 @@
 /** Queries and updates for `JobControl`, by target and key. Reads are bounded and use an index. */
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import { JobStatus, type JobLane } from '../jobs.types.js';
-import { keyOf, type JobKey } from './by_target.store.js';
+import { keyOf, type JobKey } from './shard_targeted_writes.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { InflightMarker, JobDoc } from './jobs.schema.js';
 

@@ -5,7 +5,7 @@
 import type { Types } from 'mongoose';
 import type { IndexSpec } from '../../common/mongo/indexes.js';
 import type { DeliveryMode, JobLane, JobPriority, JobStatus, JsonValue } from '../jobs.types.js';
-import type { Death } from '../policy/deaths.js';
+import type { Death } from '../policy/dead_job_causes.js';
 
 /** The format of stored data that this release writes. docs/upgrading.md lists the formats. */
 export const DATA_FORMAT = 3;

@@ -3,14 +3,14 @@
  * was claimed in the meantime stays, and two pods may move the same jobs. After a lost response, the next call moves
  * the rest.
  */
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { JobLane } from '../jobs.types.js';
-import { filtersByTarget, updateJobs, type JobKey } from './by_target.store.js';
+import { filtersByTarget, updateJobs, type JobKey } from './shard_targeted_writes.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';
 import type { JobDoc } from './jobs.schema.js';
-import { findLockedAmong, type PartitionedJobChange } from './row_change.store.js';
+import { findLockedAmong, type PartitionedJobChange } from './pending_job_changes.store.js';
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;

@@ -5,12 +5,12 @@
  * same claim token. A write that matches nothing has lost a race, which is normal. Reads must filter on `status` and
  * `lane` as their partial index does, or the index does not apply.
  */
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
 import { isDuplicateKey } from '../../common/mongo/write_errors.js';
 import type { mongo, Types } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
-import { filtersByTarget, updateJobs, type JobKey } from './by_target.store.js';
+import { filtersByTarget, updateJobs, type JobKey } from './shard_targeted_writes.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 import { fenceOf } from './outcome_update.js';

@@ -1,7 +1,7 @@
 /** Writes job outcomes. Each write is fenced (outcome_update.ts) and safe to repeat after a lost response. */
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
-import { deleteJobs, filtersByTarget, groupBy } from './by_target.store.js';
+import { deleteJobs, filtersByTarget, groupBy } from './shard_targeted_writes.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 import { JobLane, JobStatus } from '../jobs.types.js';

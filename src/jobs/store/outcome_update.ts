@@ -14,10 +14,10 @@
  */
 import type { mongo } from 'mongoose';
 import { JobLane, JobStatus } from '../jobs.types.js';
-import { deathOf, CRASH_CLASSES } from '../policy/deaths.js';
-import { historyErrorText, lastErrorText } from '../policy/failure_text.js';
+import { deathOf, CRASH_CLASSES } from '../policy/dead_job_causes.js';
+import { historyErrorText, lastErrorText } from '../policy/stored_error_text.js';
 import type { JobDecision } from '../policy/outcome.js';
-import { BY_ID, groupBy, keyOf } from './by_target.store.js';
+import { BY_ID, groupBy, keyOf } from './shard_targeted_writes.store.js';
 import type { HistoryEntry, JobDoc } from './jobs.schema.js';
 
 export interface RunRecord {

@@ -5,10 +5,10 @@
  * admin retries between the read and the delete must survive. So the delete checks `expire_at` again, which a retry
  * removes. After a crash, the next pass deletes the rest.
  */
-import { oneBatch } from '../../common/mongo/one_batch.js';
+import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { mongo } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
-import { deleteJobs, filtersByTarget, type JobKey } from './by_target.store.js';
+import { deleteJobs, filtersByTarget, type JobKey } from './shard_targeted_writes.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 

@@ -1,7 +1,7 @@
 import { setMethodMetadata, getMethodMetadata } from '../../common/setup/decorated_methods.js';
 import { alsoOnClass } from '../../compat/class_target.js';
 import type { BatchJobHandler, JobHandler, JsonValue } from '../jobs.types.js';
-import type { DefinedTarget } from './target_ref.js';
+import type { DefinedTarget } from './define_target.js';
 
 export const TARGET_METADATA = Symbol('sidelane.job_target');
 

@@ -4,9 +4,9 @@ import { callSite } from '../../common/setup/call_site.js';
 import { formatKnownNames } from '../../common/setup/did_you_mean.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { JobLane, JsonValue } from '../jobs.types.js';
-import { validateTarget, checkScope } from './target_check.js';
+import { validateTarget, checkScope } from './validate_target.js';
 import type { JobTargetOptions, RegisteredTarget } from './target_options.js';
-import type { JobTargetRef } from './target_ref.js';
+import type { JobTargetRef } from './define_target.js';
 
 /** The targets of this pod. Register them before the workers start. Jobs of other targets are left to other pods. */
 @Injectable()

@@ -8,8 +8,8 @@ import type { ValidationError } from 'class-validator';
 import { errorText, InvalidInputError, SidelaneError } from '../../common/errors.js';
 import type { JsonValue } from '../jobs.types.js';
 import { toJsonValue } from '../policy/payload.js';
-import { transformer, validator } from './class_libraries.js';
-import { findDateSchemaError } from './payload_dates.js';
+import { transformer, validator } from './class_validator_loader.js';
+import { findDateSchemaError } from './schema_date_check.js';
 
 /** A class with class-validator decorators. Use class-transformer's `@Type` for nested classes. */
 export type PayloadClass<Payload = unknown> = new (...args: never[]) => Payload;

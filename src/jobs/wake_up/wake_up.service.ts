@@ -6,12 +6,12 @@
  * while Redis is unavailable.
  */
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
-import { RedisConnection } from '../../common/redis/redis_link.js';
+import { RedisConnection } from '../../common/redis/redis_connection.js';
 import { Signal } from '../../common/async/signal.js';
 import { cellOf, JobsEvents, type HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
-import { POD, type Pod } from '../pod/pod.js';
+import { POD, type Pod } from '../pod/pod_identity.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { decodeWake, encodeWake, PendingCells, wakeChannel } from './wake_message.js';
 

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { Test } from 'supertest';
 import { AdminApp } from '../../support/admin_app.js';
-import { TestDatabase } from '../../support/pod.js';
+import { TestDatabase } from '../../support/test_pod.js';
 
 const TARGETS = [{ name: 'orders:ship', lane: 'fast' as const, handler: async () => undefined }];
 const database = new TestDatabase();

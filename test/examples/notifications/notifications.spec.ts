@@ -6,7 +6,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import type { Connection } from 'mongoose';
 import request from 'supertest';
 import { testJobs, type TestJobs } from '../../../src/entries/testing.js';
-import type { MockDelivery, MockReceipt } from '../../../src/examples/notifications/demo/partners.store.js';
+import type { MockDelivery, MockReceipt } from '../../../src/examples/notifications/demo/mocks.store.js';
 import { HTTP_OPTIONS, setUpHttp } from '../../../src/examples/notifications/http.setup.js';
 import type { NotificationDto } from '../../../src/examples/notifications/notifications.dto.js';
 import { NotificationsModule } from '../../../src/examples/notifications/notifications.module.js';
@@ -15,9 +15,9 @@ import { PROVIDERS, type Provider } from '../../../src/examples/notifications/pr
 import { SETTINGS_TOKEN, type Settings } from '../../../src/examples/notifications/settings.js';
 import { signatureOf } from '../../../src/examples/notifications/webhooks.service.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { TestDatabase } from '../../support/pod.js';
+import { TestDatabase } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
-import { settingsFor, TOKENS } from './service.js';
+import { settingsFor, TOKENS } from './helpers.js';
 
 const database = new TestDatabase();
 let jobs: TestJobs<NestExpressApplication>;

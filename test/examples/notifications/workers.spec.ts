@@ -3,12 +3,12 @@ import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import type { MockDelivery } from '../../../src/examples/notifications/demo/partners.store.js';
+import type { MockDelivery } from '../../../src/examples/notifications/demo/mocks.store.js';
 import type { NotificationDto } from '../../../src/examples/notifications/notifications.dto.js';
-import { TestDatabase } from '../../support/pod.js';
+import { TestDatabase } from '../../support/test_pod.js';
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
-import { environmentFor, ServiceProcess, TOKENS } from './service.js';
+import { environmentFor, ServiceProcess, TOKENS } from './helpers.js';
 
 const WAIT_TIMEOUT_MS = 60_000;
 /** Longer than `WAIT_TIMEOUT_MS`, so that a failing `waitFor` reports its condition before the test times out. */

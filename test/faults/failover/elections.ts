@@ -1,9 +1,9 @@
 /** Faults that replace the primary within seconds. A secondary is asked to step up, which saves the election timeout. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { poll } from '../../support/cluster/poll.js';
-import type { Server } from '../../support/cluster/server.js';
-import { MEMBER_DELAY_MS } from '../harness/cluster.js';
-import type { Fault, FaultContext } from './aimed_fault.js';
+import type { Server } from '../../support/cluster/mongo_process.js';
+import { MEMBER_DELAY_MS } from '../harness/mongo_cluster.js';
+import type { Fault, FaultContext } from './inject_fault.js';
 import { quiesce, startTraffic } from './traffic.js';
 
 const MAJORITY_DELAY_MS = 2_500;

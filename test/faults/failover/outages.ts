@@ -1,9 +1,9 @@
 /** Faults during which MongoDB does not respond for a long time. Jobs of both lanes become due meanwhile. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { monotonicMs, readEventLogs } from '../harness/ledger.js';
-import { until } from '../harness/takeover.js';
-import type { World } from '../harness/world.js';
-import type { Fault, FaultContext } from './aimed_fault.js';
+import { monotonicMs, readEventLogs } from '../harness/event_log.js';
+import { until } from '../harness/lease_takeover.js';
+import type { World } from '../harness/scenario_environment.js';
+import type { Fault, FaultContext } from './inject_fault.js';
 import { enqueue, jobsOf } from './traffic.js';
 
 const LANES = ['fast', 'long'];

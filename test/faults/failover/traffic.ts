@@ -4,10 +4,10 @@
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { WAITING } from '../harness/drain.js';
+import { WAITING } from '../harness/drain_queue.js';
 import type { PlannedJob } from '../harness/pod_settings.js';
-import { until } from '../harness/takeover.js';
-import type { World } from '../harness/world.js';
+import { until } from '../harness/lease_takeover.js';
+import type { World } from '../harness/scenario_environment.js';
 
 const TRANSACTIONS_PER_S = 2;
 const DRAIN_MS = 45_000;

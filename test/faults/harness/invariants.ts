@@ -2,12 +2,12 @@
  * Checks the invariants that must hold after every scenario, using only the collected evidence. Each violation names
  * the invariant and the affected jobs.
  */
-import { groupBy, runsOf, type Evidence, type Run, type Violation } from './evidence.js';
-import { checkHealthyPods } from './judge_calm.js';
-import { checkOrdering } from './judge_order.js';
-import { checkOwnership } from './judge_owners.js';
-import { checkJobs } from './judge_rows.js';
-import { checkSchedules } from './judge_slots.js';
+import { groupBy, runsOf, type Evidence, type Run, type Violation } from './invariant_evidence.js';
+import { checkHealthyPods } from './healthy_pod_invariants.js';
+import { checkOrdering } from './ordering_invariants.js';
+import { checkOwnership } from './ownership_invariants.js';
+import { checkJobs } from './job_invariants.js';
+import { checkSchedules } from './schedule_invariants.js';
 import { engineOptions } from './pod_settings.js';
 
 export {
@@ -19,7 +19,7 @@ export {
   type ScheduleHistory,
   type SlotJob,
   type Violation,
-} from './evidence.js';
+} from './invariant_evidence.js';
 
 const GRACE_MS = engineOptions({ max_crashes: 1 }).shutdown_grace_ms!;
 

@@ -31,7 +31,7 @@ import { PartitionLeaseService } from '../../../src/jobs/fast_lane/partition_lea
 import { observeCrashPoints } from '../../../src/common/ports/crash_points.js';
 import { SchedulesTick } from '../../../src/schedules/schedules_tick.js';
 import { pauseIfArmed } from './breakpoint.js';
-import { EventLog } from './ledger.js';
+import { EventLog } from './event_log.js';
 import { commandMs, engineOptions, type FromPod, type PodSettings, type ToPod } from './pod_settings.js';
 import { WorkloadProducer } from './pod_producer.js';
 import { TestTargets, type PodContext } from './pod_targets.js';

@@ -4,9 +4,9 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { CrashPoint } from '../../../src/common/ports/crash_points.js';
-import { monotonicMs } from './ledger.js';
+import { monotonicMs } from './event_log.js';
 import type { MongoProxy } from './mongo_proxy.js';
-import { compiledPathOf } from '../../support/program.js';
+import { compiledPathOf } from '../../support/compile_cache.js';
 import type { FromPod, PodSettings, ToPod } from './pod_settings.js';
 
 const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));

@@ -4,7 +4,7 @@
  * every target gets jobs.
  */
 import { inTransaction, type Tx } from '../../../src/index.js';
-import { monotonicMs } from './ledger.js';
+import { monotonicMs } from './event_log.js';
 import type { PodContext } from './pod_targets.js';
 import {
   commandMs,
@@ -21,7 +21,7 @@ import {
   type PlannedJob,
   type PodSettings,
 } from './pod_settings.js';
-import { Deck, SeededRandom } from './random.js';
+import { Deck, SeededRandom } from './seeded_random.js';
 
 const BEHAVIOURS: readonly (readonly [Behaviour, number])[] = [
   ['fail_once', 0.08],

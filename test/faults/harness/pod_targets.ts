@@ -13,10 +13,10 @@ import {
   type JobTargetOptions,
   type Tx,
 } from '../../../src/index.js';
-import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
+import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
 import type { ClaimRenewal } from '../../../src/jobs/long_lane/claim_renewal.js';
 import type { PartitionLeaseService } from '../../../src/jobs/fast_lane/partition_lease.service.js';
-import type { RunResult, EventLog } from './ledger.js';
+import type { RunResult, EventLog } from './event_log.js';
 import {
   fastTimeoutMs,
   isAtMostOnce,

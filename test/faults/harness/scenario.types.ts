@@ -1,8 +1,8 @@
 import type { Violation } from './invariants.js';
-import type { Kind } from './kinds.js';
-import type { LogLine } from './ledger.js';
-import type { Topology } from './topology.js';
-import type { World } from './world.js';
+import type { Kind } from './lane_coverage.js';
+import type { LogLine } from './event_log.js';
+import type { Topology } from './mongo_topologies.js';
+import type { World } from './scenario_environment.js';
 
 export interface Scenario {
   readonly name: string;

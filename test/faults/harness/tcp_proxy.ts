@@ -9,7 +9,7 @@
  */
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { monotonicMs } from './ledger.js';
+import { monotonicMs } from './event_log.js';
 
 export type Network = 'pass' | 'delay' | 'hole' | 'reset';
 

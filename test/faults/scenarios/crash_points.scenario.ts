@@ -1,11 +1,11 @@
 import { CRASH_POINTS, type CrashPoint } from '../../../src/common/ports/crash_points.js';
 import { runsOf } from '../harness/invariants.js';
-import { readEventLogs } from '../harness/ledger.js';
+import { readEventLogs } from '../harness/event_log.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { FAST_TARGETS, LEASE_MS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { waitForLeases, until } from '../harness/takeover.js';
-import type { PodOverrides, World } from '../harness/world.js';
+import { waitForLeases, until } from '../harness/lease_takeover.js';
+import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
 /** How many pods with a crash point run concurrently. */
 const CONCURRENCY = 4;

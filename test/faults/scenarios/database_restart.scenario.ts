@@ -1,7 +1,7 @@
-import { readEventLogs } from '../harness/ledger.js';
+import { readEventLogs } from '../harness/event_log.js';
 import { LEASE_MS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import type { World } from '../harness/world.js';
+import type { World } from '../harness/scenario_environment.js';
 
 const MINUTE = 60_000;
 const MIN_JOBS = 20;

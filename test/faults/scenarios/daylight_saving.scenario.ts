@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readEventLogs, type LogLine } from '../harness/ledger.js';
+import { readEventLogs, type LogLine } from '../harness/event_log.js';
 import { PodProcess } from '../harness/pod_process.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/takeover.js';
-import type { World } from '../harness/world.js';
-import { findDstTransitions, type DstTransition } from '../harness/zone_changes.js';
+import { until } from '../harness/lease_takeover.js';
+import type { World } from '../harness/scenario_environment.js';
+import { findDstTransitions, type DstTransition } from '../harness/dst_transitions.js';
 
 const MINUTE = 60_000;
 /** Berlin and New York shift by an hour, Lord Howe shifts by 30 minutes, and Santiago skips midnight. */

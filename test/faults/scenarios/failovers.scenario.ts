@@ -1,16 +1,16 @@
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
-import { findUnsentDeadJobs } from '../harness/dead_unsent.js';
-import { Deck, type SeededRandom } from '../harness/random.js';
-import { MIN_JOBS } from '../harness/run_round.js';
+import { findUnsentDeadJobs } from '../harness/unsent_dead_jobs.js';
+import { Deck, type SeededRandom } from '../harness/seeded_random.js';
+import { MIN_JOBS } from '../harness/run_scenario.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { injectAt, type Fault } from '../failover/aimed_fault.js';
+import { injectAt, type Fault } from '../failover/inject_fault.js';
 import {
   AFTER_DELETE,
   allInjectionPoints,
   BEFORE_DELETE,
   planInjectionPoints,
   type InjectionPoint,
-} from '../failover/aims.js';
+} from '../failover/injection_points.js';
 import { kill, rollback, rollingRestart, stepDown } from '../failover/elections.js';
 import { freeze, loseMajority } from '../failover/outages.js';
 import { quiesce, resumeSchedule } from '../failover/traffic.js';

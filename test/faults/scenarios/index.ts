@@ -1,26 +1,26 @@
 /** All fault-injection scenarios, in the order in which they run. */
 import type { Scenario } from '../harness/scenario.types.js';
-import { badTopic } from './bad_topic.scenario.js';
-import { chunkMoves } from './chunk_moves.scenario.js';
-import { clocks } from './clocks.scenario.js';
+import { badTopic } from './kafka_bad_topic.scenario.js';
+import { chunkMoves } from './chunk_migration.scenario.js';
+import { clocks } from './clock_skew.scenario.js';
 import { crashPoints } from './crash_points.scenario.js';
 import { databaseRestart } from './database_restart.scenario.js';
 import { daylightSaving } from './daylight_saving.scenario.js';
 import { failovers } from './failovers.scenario.js';
-import { targetFlood } from './flood.scenario.js';
-import { fullPool } from './full_pool.scenario.js';
-import { kafkaTrouble } from './kafka.scenario.js';
-import { kafkaPods } from './kafka_pods.scenario.js';
-import { limits } from './limits.scenario.js';
-import { lostReplies } from './lost_replies.scenario.js';
-import { cutPod, databaseAway } from './network.scenario.js';
-import { admins, rollingRestart } from './operations.scenario.js';
-import { ownJudgement } from './own_judgement.scenario.js';
-import { redisTrouble } from './redis.scenario.js';
-import { blockedLoop, frozenPod } from './stalls.scenario.js';
-import { deadlyHooks, poison, targetDown } from './targets.scenario.js';
-import { vanishedClient } from './vanished_client.scenario.js';
-import { versionCrash } from './version_crash.scenario.js';
+import { targetFlood } from './target_backlog.scenario.js';
+import { fullPool } from './exhausted_connection_pool.scenario.js';
+import { kafkaTrouble } from './kafka_broker_faults.scenario.js';
+import { kafkaPods } from './kafka_pod_failures.scenario.js';
+import { limits } from './timeouts_and_limits.scenario.js';
+import { lostReplies } from './lost_database_replies.scenario.js';
+import { cutPod, databaseAway } from './network_outage.scenario.js';
+import { admins, rollingRestart } from './deploys_and_admin_actions.scenario.js';
+import { ownJudgement } from './single_pod_reconnect.scenario.js';
+import { redisTrouble } from './redis_faults.scenario.js';
+import { blockedLoop, frozenPod } from './stalled_pod.scenario.js';
+import { deadlyHooks, poison, targetDown } from './failing_targets.scenario.js';
+import { vanishedClient } from './abandoned_transaction.scenario.js';
+import { versionCrash } from './crash_during_upgrade.scenario.js';
 
 export const SCENARIOS: readonly Scenario[] = [
   ...crashPoints,

@@ -1,17 +1,17 @@
 /**
  * Races `JobControl` calls in this process against three worker processes, which also race each other. The ledger
- * (racing_targets.ts) records every run. The tests check that each call's result is true and that no limit is ever
+ * (race_test_targets.ts) records every run. The tests check that each call's result is true and that no limit is ever
  * exceeded.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import type { mongo } from 'mongoose';
-import type { EnqueueOptions } from '../../../src/jobs/enqueue/enqueue_row.js';
+import type { EnqueueOptions } from '../../../src/jobs/enqueue/build_job.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
-import { startChild, type Child } from '../../support/child.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
-import * as race from '../../support/racing_targets.js';
+import { startChild, type Child } from '../../support/child_process.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
+import * as race from '../../support/race_test_targets.js';
 import { realClock } from '../../support/real_clock.js';
-import { sized } from '../../support/size.js';
+import { sized } from '../../support/test_size.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const TIMEOUT_MS = 60_000;
@@ -27,7 +27,7 @@ beforeAll(async () => {
   pod = await db.pod({ partitions: 8 }, race.racingTargets(), await realClock());
   control = pod.module.get(JobControl);
   ledger = race.ledgerOf(pod.connection);
-  children = [1, 2, 3].map(() => startChild('test/support/racing_pod.ts', { URI: db.uri, DB: db.name }));
+  children = [1, 2, 3].map(() => startChild('test/support/race_test_pod.ts', { URI: db.uri, DB: db.name }));
   await Promise.all(children.map((child) => child.waitForOutput('ready')));
 }, 2 * TIMEOUT_MS);
 afterAll(async () => {

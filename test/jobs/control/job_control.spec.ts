@@ -4,13 +4,13 @@ import mongoose, { type ClientSession } from 'mongoose';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
-import { JobChangeCoordinator } from '../../../src/jobs/gates/row_changes.js';
+import { JobChangeCoordinator } from '../../../src/jobs/gates/job_changes.js';
 import type { Job, JobEnd, JobLane } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { RowLockedError } from '../../../src/common/errors.js';
 import { JobRejected } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const T = 'orders:remind';

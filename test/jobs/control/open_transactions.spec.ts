@@ -3,7 +3,7 @@ import { afterAll, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { TestDatabase } from '../../support/pod.js';
+import { TestDatabase } from '../../support/test_pod.js';
 import { realClock } from '../../support/real_clock.js';
 import { waitFor } from '../../support/wait_for.js';
 

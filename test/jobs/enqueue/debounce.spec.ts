@@ -1,12 +1,12 @@
 /** Tests debouncing with `dedupe: { key, while: 'waiting' }`. The last enqueue must always be followed by a run. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
-import { partitionOf, type EnqueueOptions } from '../../../src/jobs/enqueue/enqueue_row.js';
+import { partitionOf, type EnqueueOptions } from '../../../src/jobs/enqueue/build_job.js';
 import type { EnqueueResult } from '../../../src/jobs/enqueue/side_effect.service.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 const T = 'search:index';
 const MINUTE = 60_000;

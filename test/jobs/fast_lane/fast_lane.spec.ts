@@ -1,10 +1,10 @@
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
+import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { JobRejected, TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 const MINUTE = 60_000;
 const T = 'test:send';

@@ -5,7 +5,7 @@
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import type { CellRules, Guard } from './model/pod.js';
-import { runModelScenario, type Step } from './model/story.js';
+import { runModelScenario, type Step } from './model/scenario.js';
 
 const pod = fc.constantFrom(0, 1);
 /** 31 s is longer than the lease. */

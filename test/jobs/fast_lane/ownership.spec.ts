@@ -2,7 +2,7 @@ import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { stubCursor } from '../../support/driver_stubs.js';
 
 const T = 'test:send';

@@ -4,9 +4,9 @@ import { DatabaseClock } from '../../../src/common/ports/clock.js';
 import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { LostCommands } from '../../support/lost_commands.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
-import { CommandTracker } from '../../support/traffic.js';
+import { LostCommands } from '../../support/lost_mongo_commands.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
+import { CommandTracker } from '../../support/mongo_command_tracker.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const database = new TestDatabase();

@@ -5,8 +5,8 @@ import { LaneChange } from '../../../src/jobs/gates/lane_change.js';
 import { OwnershipCheck } from '../../../src/jobs/observability/ownership_check.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { holdCommit } from '../../support/held_commit.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { holdCommit } from '../../support/delay_commit.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const T = 'mail:send';

@@ -8,7 +8,7 @@ import { freeRateTickets, takeRateTickets } from '../../../src/jobs/store/rate_l
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { JobPostponed, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 const T = 'test:send';
 const MINUTE = 60_000;

@@ -13,7 +13,7 @@ import {
   type PauseWriteResult,
   type TargetDownReport,
 } from '../../../src/jobs/store/target_pause.store.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 const T = 'test:send';
 const at = (seconds: number): Date => new Date(Date.UTC(2030, 0, 1) + seconds * 1000);

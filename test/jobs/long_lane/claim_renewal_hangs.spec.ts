@@ -8,7 +8,7 @@ import type { mongo } from 'mongoose';
 import type { JobContext } from '../../../src/jobs/jobs.types.js';
 import { renewClaims } from '../../../src/jobs/store/long_lane.store.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { stubCursor } from '../../support/driver_stubs.js';
 
 const MINUTE = 60_000;

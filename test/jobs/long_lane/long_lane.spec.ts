@@ -8,10 +8,10 @@ import { claimJobs, readClaimed } from '../../../src/jobs/store/long_lane.store.
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { SHUTDOWN_MARGIN_MS } from '../../../src/jobs/pod/shutdown.js';
+import { SHUTDOWN_MARGIN_MS } from '../../../src/jobs/pod/shutdown_timeouts.js';
 import { JobRejected, TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const MINUTE = 60_000;

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Types } from 'mongoose';
-import { ReadAhead } from '../../../src/jobs/long_lane/due_rows.js';
+import { ReadAhead } from '../../../src/jobs/long_lane/due_jobs.js';
 import type { DueJob } from '../../../src/jobs/store/long_lane.store.js';
 import { FakeClock } from '../../support/fake_clock.js';
 

@@ -8,7 +8,7 @@ import type { Job, JobContext } from '../../../src/jobs/jobs.types.js';
 import { LossyModule } from '../../../src/entries/lossy.js';
 import { LossyProcessor } from '../../../src/jobs/lossy/lossy.processor.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { realClock } from '../../support/real_clock.js';
 import { TestRedis } from '../../support/redis_server.js';
 import { waitFor } from '../../support/wait_for.js';

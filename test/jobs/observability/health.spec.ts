@@ -8,10 +8,10 @@ import { EngineHealth } from '../../../src/jobs/observability/engine_health.js';
 import { EngineLoops } from '../../../src/jobs/pod/engine_loops.js';
 import { OwnershipCheck } from '../../../src/jobs/observability/ownership_check.js';
 import * as store from '../../../src/jobs/store/health.store.js';
-import { findWaitingTargetNames } from '../../../src/jobs/store/names.store.js';
+import { findWaitingTargetNames } from '../../../src/jobs/store/target_names.store.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { stubCursor } from '../../support/driver_stubs.js';
 
 const db = new TestDatabase();

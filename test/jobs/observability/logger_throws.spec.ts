@@ -5,7 +5,7 @@ import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { AdminErrorFilter } from '../../../src/admin/http/error.filter.js';
 import { JobsEvents } from '../../../src/jobs/jobs.events.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { TestDatabase } from '../../support/pod.js';
+import { TestDatabase } from '../../support/test_pod.js';
 import { realClock } from '../../support/real_clock.js';
 import { waitFor } from '../../support/wait_for.js';
 

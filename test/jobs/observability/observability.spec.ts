@@ -31,13 +31,13 @@ import { LossyModule } from '../../../src/entries/lossy.js';
 import { MetricsModule } from '../../../src/entries/metrics.js';
 import { SchedulesModule } from '../../../src/entries/schedules.js';
 import { CLOCK } from '../../../src/common/ports/clock.js';
-import { METRICS } from '../../../src/jobs/observability/metric_table.js';
+import { METRICS } from '../../../src/jobs/observability/metric_definitions.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../src/jobs/store/collections.js';
 import { pauseByAdmin, resumeByAdmin, type AdminPauseRequest } from '../../../src/jobs/store/target_pause.store.js';
 import { toRecord } from '../../../src/kafka/kafka.message.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { WakeUp } from '../../../src/jobs/wake_up/wake_up.service.js';
-import { TestDatabase, TestPod } from '../../support/pod.js';
+import { TestDatabase, TestPod } from '../../support/test_pod.js';
 import { stubCursor } from '../../support/driver_stubs.js';
 
 const db = new TestDatabase();

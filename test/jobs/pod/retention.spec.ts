@@ -7,11 +7,11 @@ import { EngineLoops } from '../../../src/jobs/pod/engine_loops.js';
 import { RETENTION_BATCH_SIZE, RetentionWorker } from '../../../src/jobs/pod/retention.worker.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import * as store from '../../../src/jobs/store/retention.store.js';
-import { retryDeadJob } from '../../../src/jobs/store/job_change.store.js';
+import { retryDeadJob } from '../../../src/jobs/store/job_actions.store.js';
 import { retryDeadBatch } from '../../../src/admin/store/bulk.store.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const db = new TestDatabase();

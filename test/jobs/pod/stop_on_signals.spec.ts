@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { Agent, request, type IncomingMessage } from 'node:http';
 import { createServer } from 'node:net';
 import { freePort } from '../../../scripts/services/loopback.port.js';
-import { startChild, type Child } from '../../support/child.js';
+import { startChild, type Child } from '../../support/child_process.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const started: Child[] = [];
@@ -31,7 +31,7 @@ async function canListen(port: number): Promise<boolean> {
 
 describe('on a signal', () => {
   const startEngines = (ENGINES: string, ELSE: string, SIGNALS = 'on'): Promise<Child> =>
-    start('test/support/signals_child.ts', { ENGINES, ELSE, SIGNALS }, 'ready');
+    start('test/support/signal_handling_process.ts', { ENGINES, ELSE, SIGNALS }, 'ready');
   const linesOf = (child: Child): string[] => child.output().trim().split('\n').slice(1);
 
   it.each([
@@ -111,7 +111,7 @@ describe('the example application without shutdown hooks', () => {
     const env = { NODE_ENV: 'development', MONGO_URI: uri, PORT: `${await freePort()}`, ADMIN_TOKENS: '' };
     const partitions = connection.collection('job_partitions');
     for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-      const pod = await start('test/support/host/plain.main.ts', env, 'listening');
+      const pod = await start('test/support/app_process/no_shutdown_hooks.main.ts', env, 'listening');
       await pod.waitForOutput('partitions taken');
       expect(await partitions.countDocuments({ owner: null })).toBe(0);
       expect(await pod.end(signal)).toEqual({ code: 0, signal: null });

@@ -14,7 +14,7 @@ import {
   type Candidate,
   type ClaimLimits,
 } from '../../../src/jobs/policy/claim_plan.js';
-import { decideAfterExpiry } from '../../../src/jobs/policy/crashes.js';
+import { decideAfterExpiry } from '../../../src/jobs/policy/crash_recovery.js';
 import { retryDelayMs, validateRetryPolicy } from '../../../src/jobs/policy/retry.js';
 
 const candidates = fc

@@ -6,7 +6,7 @@ import type { JobEnd, JobLane } from '../../../src/jobs/jobs.types.js';
 import { JobRejected, TargetOutcomeUnknown } from '../../../src/jobs/targets/target_errors.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { AdminApp } from '../../support/admin_app.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 const T = 'orders:ship';
 const db = new TestDatabase();

@@ -8,9 +8,9 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { connect, dropAndClose } from '../../../scripts/bench/database.js';
-import { findBudgetMismatches } from '../../../scripts/explain/budgets.js';
-import { explainEngine, checkQueryPlan, type PlanCheck } from '../../../scripts/explain/explain.js';
-import { TestDatabase } from '../../support/pod.js';
+import { findBudgetMismatches } from '../../../scripts/explain/query_budgets.js';
+import { explainEngine, checkQueryPlan, type PlanCheck } from '../../../scripts/explain/check_query_plans.js';
+import { TestDatabase } from '../../support/test_pod.js';
 
 const SOURCES = fileURLToPath(new URL('../../../src', import.meta.url));
 const LOAD_MS = 240_000;

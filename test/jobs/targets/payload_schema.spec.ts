@@ -5,8 +5,8 @@ import { IsInt, IsString } from 'class-validator';
 import { z } from 'zod';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
-import { defineTarget } from '../../../src/jobs/targets/target_ref.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { defineTarget } from '../../../src/jobs/targets/define_target.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 class Parcel {
   @IsString() id: string;

@@ -19,7 +19,7 @@ import type { Job, JsonValue } from '../../../src/jobs/jobs.types.js';
 import type { SideEffectService } from '../../../src/jobs/enqueue/side_effect.service.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
 import { parsePayload, type PayloadSchema } from '../../../src/jobs/targets/payload_schema.js';
-import { defineTarget, type JobOf, type PayloadOf } from '../../../src/jobs/targets/target_ref.js';
+import { defineTarget, type JobOf, type PayloadOf } from '../../../src/jobs/targets/define_target.js';
 
 class Customer {
   @IsString() id: string;

@@ -2,9 +2,9 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Redis } from 'ioredis';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
-import { partitionOf } from '../../../src/jobs/enqueue/enqueue_row.js';
+import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { TestDatabase, type TestPod } from '../../support/pod.js';
+import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { realClock } from '../../support/real_clock.js';
 import { TestRedis } from '../../support/redis_server.js';
 import { waitFor } from '../../support/wait_for.js';

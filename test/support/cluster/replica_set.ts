@@ -1,6 +1,6 @@
 /** A replica set for failover tests. The first member is its first primary. */
 import { poll } from './poll.js';
-import { Server } from './server.js';
+import { Server } from './mongo_process.js';
 import { closeAll, startAll } from './start_all.js';
 
 export interface ReplicaSetOptions {

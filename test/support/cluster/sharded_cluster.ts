@@ -1,6 +1,6 @@
 /** A sharded cluster with one config server and one mongos. The shards are named `shard0`, `shard1` and so on. */
 import { startReplicaSet, type ReplicaSet, type ReplicaSetOptions } from './replica_set.js';
-import { parameters, Server } from './server.js';
+import { parameters, Server } from './mongo_process.js';
 import { closeAll, startAll } from './start_all.js';
 
 /**

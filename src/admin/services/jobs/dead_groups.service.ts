@@ -4,7 +4,7 @@ import type * as Api from '../../contract/index.js';
 import { pageOf } from '../../http/list.dto.js';
 import { invalidCursor } from '../../http/paging.dto.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { deathGroupPrefix } from '../../../jobs/policy/deaths.js';
+import { deathGroupPrefix } from '../../../jobs/policy/dead_job_causes.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readGroups, readGroupSizes, type GroupedDeadJob, type GroupSize } from '../../store/dead_groups.store.js';
 

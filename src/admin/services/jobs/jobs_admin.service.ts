@@ -12,11 +12,11 @@ import type { Tx } from '../../../common/transactions/transaction.js';
 import { AdminAudit } from '../audit.service.js';
 import { JobsEvents, toJobRef } from '../../../jobs/jobs.events.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
-import { CANCELLED, RETRIED, SKIPPED } from '../../../jobs/policy/job_end.js';
-import { JobChangeCoordinator } from '../../../jobs/gates/row_changes.js';
-import { JobFinalizer, type OnEndCaller } from '../../../jobs/runs/ended_rows.js';
+import { CANCELLED, RETRIED, SKIPPED } from '../../../jobs/policy/on_end_reasons.js';
+import { JobChangeCoordinator } from '../../../jobs/gates/job_changes.js';
+import { JobFinalizer, type OnEndCaller } from '../../../jobs/runs/job_finalizer.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
-import * as change from '../../../jobs/store/job_change.store.js';
+import * as change from '../../../jobs/store/job_actions.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { WakeUp } from '../../../jobs/wake_up/wake_up.service.js';
 

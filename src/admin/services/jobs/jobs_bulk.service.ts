@@ -16,10 +16,15 @@ import type { Tx } from '../../../common/transactions/transaction.js';
 import { AdminAudit } from '../audit.service.js';
 import { JobsEvents, toJobRef } from '../../../jobs/jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { normalizeErrorText, MAY_HAVE_ARRIVED, REFUSED, type DeathClass } from '../../../jobs/policy/deaths.js';
-import { RETRIED, SKIPPED } from '../../../jobs/policy/job_end.js';
-import { JobChangeCoordinator } from '../../../jobs/gates/row_changes.js';
-import { JobFinalizer } from '../../../jobs/runs/ended_rows.js';
+import {
+  normalizeErrorText,
+  MAY_HAVE_ARRIVED,
+  REFUSED,
+  type DeathClass,
+} from '../../../jobs/policy/dead_job_causes.js';
+import { RETRIED, SKIPPED } from '../../../jobs/policy/on_end_reasons.js';
+import { JobChangeCoordinator } from '../../../jobs/gates/job_changes.js';
+import { JobFinalizer } from '../../../jobs/runs/job_finalizer.js';
 import type { ScanPosition } from '../../store/bounded_scan.store.js';
 import * as bulk from '../../store/bulk.store.js';
 import { CHANGE_BUDGET_MS, BULK_CONFLICT_RETRY, COUNT_BUDGET_MS, BULK_BATCH_SIZE } from './bulk_limits.js';

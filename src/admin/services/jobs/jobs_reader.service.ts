@@ -5,8 +5,8 @@ import type * as Api from '../../contract/index.js';
 import { adminError } from '../../http/error.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
-import { partitionOf } from '../../../jobs/enqueue/enqueue_row.js';
-import { normalizeErrorText } from '../../../jobs/policy/deaths.js';
+import { partitionOf } from '../../../jobs/enqueue/build_job.js';
+import { normalizeErrorText } from '../../../jobs/policy/dead_job_causes.js';
 import { redact, redactHeaders, REDACTED } from '../../policy/redact.js';
 import { countJobs, findDetail, listJobs, sortedBy, type JobFilter } from '../../store/job_list.store.js';
 import { LISTED, type ListedJob } from '../../../jobs/store/projections.js';
@@ -14,7 +14,7 @@ import { countWaitingByKey, listWaitingByKey, type KeyFilter } from '../../store
 import type { ScanPosition } from '../../store/bounded_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { countWaiting, listWaiting } from '../../../jobs/store/job_control.store.js';
-import { findWaitingTargetNames } from '../../../jobs/store/names.store.js';
+import { findWaitingTargetNames } from '../../../jobs/store/target_names.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import {
   encodeLaneCursor,

@@ -8,7 +8,7 @@ import {
   HISTORY_BOUNDS_MS,
   emptyHistoryCounts,
   type HistoryCounts,
-} from '../../../jobs/policy/history.js';
+} from '../../../jobs/policy/history_counters.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readHistory, readSince } from '../../../jobs/store/history.store.js';
 import type { HistoryStep } from '../../../jobs/store/jobs.schema.js';

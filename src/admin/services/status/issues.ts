@@ -3,8 +3,8 @@
  * `jobs/policy/alert_rules.ts` decides which issues need attention.
  */
 import type * as Api from '../../contract/index.js';
-import { MAY_HAVE_ARRIVED } from '../../../jobs/policy/deaths.js';
-import { couldRunSince, findUnservedPartitions, type Issue } from '../../../jobs/policy/needs.js';
+import { MAY_HAVE_ARRIVED } from '../../../jobs/policy/dead_job_causes.js';
+import { couldRunSince, findUnservedPartitions, type Issue } from '../../../jobs/policy/alert_rules.js';
 import type { DeadGroupSample } from '../jobs/dead_groups.service.js';
 
 const HOUR_MS = 3_600_000;

@@ -3,7 +3,7 @@ import { Inject, Injectable, Optional } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { triageIssues } from '../../../jobs/policy/needs.js';
+import { triageIssues } from '../../../jobs/policy/alert_rules.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readRunning } from '../../../jobs/store/engine_state.store.js';
 import { findUnownedWithDueJobs } from '../../../jobs/store/health.store.js';

@@ -20,7 +20,7 @@ import {
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { oldestDue } from '../../../jobs/store/health.store.js';
 import type { TargetDoc } from '../../../jobs/store/jobs.schema.js';
-import type { ByLane, LikelyTarget, StoredTargetNames } from '../../../jobs/store/names.store.js';
+import type { ByLane, LikelyTarget, StoredTargetNames } from '../../../jobs/store/target_names.store.js';
 import { pauseByAdmin, readTarget, resumeByAdmin } from '../../../jobs/store/target_pause.store.js';
 import { sampleOldestDue } from '../../store/waiting.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';

@@ -1,11 +1,11 @@
 /** Bar that shows the number of selected jobs and the actions available for them. */
 import type { ReactNode } from 'react';
 import type { Status } from '../../../admin/contract/index.js';
-import { openDialog } from '../state/question.js';
+import { openDialog } from '../state/dialog.js';
 import { clearSelection, totalOf, useSelection } from '../state/selection.js';
 import { countText } from '../messages/numbers.js';
-import { DeadJobActions } from './decide.js';
-import { ActionButton } from './small.js';
+import { DeadJobActions } from './dead_job_actions.js';
+import { ActionButton } from './common.js';
 
 export function SelectionBar({ status }: { status: Status }): ReactNode {
   const selection = useSelection();

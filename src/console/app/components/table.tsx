@@ -1,7 +1,7 @@
 /** A table laid out with CSS grid. On narrow screens each row wraps to two or three lines. */
 import type { MouseEvent, ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
-import { navigate } from '../state/address.js';
+import { navigate } from '../state/router.js';
 import { jobLink } from '../state/links.js';
 
 export function Table({ name, heads, children }: { name: string; heads: ReactNode[]; children: ReactNode }): ReactNode {

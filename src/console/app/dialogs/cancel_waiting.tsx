@@ -1,18 +1,18 @@
 /** Dialog for cancelling waiting jobs. It counts them again, because some may have run since the list was loaded. */
 import type { ReactNode } from 'react';
-import { useQuery } from '../api/answers.js';
+import { useQuery } from '../api/query_cache.js';
 import type { Target } from '../../../admin/contract/index.js';
-import { useTimes } from '../state/times.js';
+import { useTimes } from '../state/time_formatter.js';
 import { clearSelection, totalOf, type SelectionItem } from '../state/selection.js';
-import { trackCancel } from '../state/watch.js';
+import { trackCancel } from '../state/action_progress.js';
 import { cancelChecks } from '../messages/cancel.js';
-import { selectedText } from '../messages/jobs.js';
+import { selectedText } from '../messages/job_lists.js';
 import { countText, numberOf, plural, singularOrPlural } from '../messages/numbers.js';
-import { cancelWaiting, countWaiting } from '../api/bulk.js';
-import { Checks } from './checks.js';
+import { cancelWaiting, countWaiting } from '../api/bulk_actions.js';
+import { Checks } from './confirmation_checklist.js';
 import { Confirm, type ReportProgress } from './confirm.js';
-import { useFetchOnce } from './once.js';
-import { DownloadJobs, useCountConfirmation } from './remove.js';
+import { useFetchOnce } from './use_fetch_once.js';
+import { DownloadJobs, useCountConfirmation } from './skip_dead_jobs.js';
 
 export function CancelWaiting({ selection }: { selection: readonly SelectionItem[] }): ReactNode {
   const times = useTimes();

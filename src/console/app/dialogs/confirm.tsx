@@ -1,10 +1,10 @@
 /** Generic confirmation dialog: describes an action, asks for a reason, runs the action and shows any error. */
 import { useEffect, useRef, useState, type FormEvent, type ReactNode } from 'react';
-import { refetchAfterAction } from '../api/answers.js';
+import { refetchAfterAction } from '../api/query_cache.js';
 import { ApiError } from '../api/client.js';
-import { closeDialog } from '../state/question.js';
-import { showNotice } from '../state/watch.js';
-import { describeActionError, type ActionErrorMessage } from '../messages/refusal.js';
+import { closeDialog } from '../state/dialog.js';
+import { showNotice } from '../state/action_progress.js';
+import { describeActionError, type ActionErrorMessage } from '../messages/action_errors.js';
 import { Dialog } from './dialog.js';
 
 /** Shows a progress message. Returns false if the user has closed the dialog, which means the action should stop. */

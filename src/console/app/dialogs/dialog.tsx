@@ -1,6 +1,6 @@
 /** Wraps the native modal `<dialog>`, which traps the focus and closes on Esc. */
 import { useEffect, useRef, type ReactNode } from 'react';
-import { closeDialog } from '../state/question.js';
+import { closeDialog } from '../state/dialog.js';
 
 interface DialogProps {
   name: string;

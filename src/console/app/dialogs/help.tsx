@@ -2,7 +2,7 @@
 import type { ReactNode } from 'react';
 import { clearToken, useSession } from '../api/session.js';
 import { token } from '../state/preferences.js';
-import { closeDialog } from '../state/question.js';
+import { closeDialog } from '../state/dialog.js';
 import { Dialog } from './dialog.js';
 
 const SHORTCUTS: readonly (readonly [keys: string, description: string])[] = [

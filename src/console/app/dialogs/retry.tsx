@@ -1,19 +1,19 @@
 /** Dialog for retrying dead jobs. Warns about duplicate delivery and offers to retry five jobs first as a trial. */
 import { useState, type ReactNode } from 'react';
-import { useQuery } from '../api/answers.js';
+import { useQuery } from '../api/query_cache.js';
 import { withQuery, getJson } from '../api/client.js';
 import type { SearchResult, TargetDetail } from '../../../admin/contract/index.js';
-import { useTimes } from '../state/times.js';
+import { useTimes } from '../state/time_formatter.js';
 import { clearSelection, totalOf, type SelectionItem } from '../state/selection.js';
-import { trackRetry } from '../state/watch.js';
-import { isOutcomeUnknown, selectedText } from '../messages/jobs.js';
+import { trackRetry } from '../state/action_progress.js';
+import { isOutcomeUnknown, selectedText } from '../messages/job_lists.js';
 import { countText, exactly, plural } from '../messages/numbers.js';
 import { TRIAL_SIZE, retryChecks, type NewerVersionCheck } from '../messages/retry.js';
 import { msOf } from '../messages/times.js';
-import { changeSelected, fetchNewestJobs } from '../api/bulk.js';
-import { Checks } from './checks.js';
+import { changeSelected, fetchNewestJobs } from '../api/bulk_actions.js';
+import { Checks } from './confirmation_checklist.js';
 import { Confirm, type ReportProgress } from './confirm.js';
-import { useFetchOnce } from './once.js';
+import { useFetchOnce } from './use_fetch_once.js';
 
 /** Retries of this many jobs or more are throttled by default, to protect a receiver that has just recovered. */
 const THROTTLE_THRESHOLD = 1_000;

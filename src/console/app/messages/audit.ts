@@ -2,7 +2,7 @@
 import type { AuditEntry } from '../../../admin/contract/index.js';
 import { cronText } from './cron.js';
 import { countText, plural } from './numbers.js';
-import { withPreposition } from './matters.js';
+import { withPreposition } from './issues.js';
 import type { TimeFormatter } from './times.js';
 
 /** A fragment of a sentence: plain text, a name in bold, or an id or key in monospace. */

@@ -1,6 +1,6 @@
 /** Headline and summary texts for the overview page. */
 import type { Overview } from '../../../admin/contract/index.js';
-import { describeIssue } from './matters.js';
+import { describeIssue } from './issues.js';
 import { capitalize, countText, numberWord, plural } from './numbers.js';
 import { MINUTE, msOf, formatDuration, type TimeFormatter } from './times.js';
 

@@ -1,7 +1,7 @@
 /** Display texts for the schedule list and the schedule detail page. */
 import type { Schedule, SkipReason, SlotRun } from '../../../admin/contract/index.js';
 import { cronText } from './cron.js';
-import { withPreposition } from './matters.js';
+import { withPreposition } from './issues.js';
 import { capitalize, joinWithAnd, numberWord, plural } from './numbers.js';
 import { DAY, HOUR, msOf, formatDuration, type TimeFormatter } from './times.js';
 

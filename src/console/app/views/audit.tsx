@@ -1,14 +1,14 @@
 /** The audit log page: who changed what, why, and with what result. */
 import type { ReactNode } from 'react';
-import { useQuery, useSuspenseQuery } from '../api/answers.js';
+import { useQuery, useSuspenseQuery } from '../api/query_cache.js';
 import { withQuery } from '../api/client.js';
 import type { AuditEntry, List } from '../../../admin/contract/index.js';
 import { Filters } from '../components/filters.js';
-import { useStableList } from '../components/held.js';
-import { ShowMore } from '../components/pages.js';
-import { LoadingOrError, EmptyState, PageHead } from '../components/small.js';
-import { navigate, requestedRoute, useVisibleRoute, useFilters } from '../state/address.js';
-import { useTimes } from '../state/times.js';
+import { useStableList } from '../components/deferred_list_updates.js';
+import { ShowMore } from '../components/pagination.js';
+import { LoadingOrError, EmptyState, PageHead } from '../components/common.js';
+import { navigate, requestedRoute, useVisibleRoute, useFilters } from '../state/router.js';
+import { useTimes } from '../state/time_formatter.js';
 import { linkTo } from '../state/links.js';
 import { auditParts, auditTitle, dayTitle } from '../messages/audit.js';
 import { outcomeText, type Outcome as ActionOutcome } from '../messages/retry.js';

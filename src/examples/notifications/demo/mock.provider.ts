@@ -14,7 +14,7 @@ import type { Connection } from 'mongoose';
 import { once } from 'node:events';
 import { CLOCK, type Clock } from '../../../index.js';
 import { ProviderError, type Message, type Provider } from '../providers.js';
-import { recordCall, recordDelivery, isChannelDown } from './partners.store.js';
+import { recordCall, recordDelivery, isChannelDown } from './mocks.store.js';
 
 @Injectable()
 export class MockProvider implements Provider {

@@ -9,7 +9,7 @@ import { timingSafeEqual } from 'node:crypto';
 import { CLOCK, type Clock } from '../../../index.js';
 import { SETTINGS_TOKEN, type Settings } from '../settings.js';
 import { signatureOf } from '../webhooks.service.js';
-import { recordReceipt } from './partners.store.js';
+import { recordReceipt } from './mocks.store.js';
 
 /** Older webhooks are rejected to prevent replay attacks. */
 const MAX_AGE_SECONDS = 300;

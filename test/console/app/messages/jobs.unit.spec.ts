@@ -7,8 +7,8 @@ import {
   noResultsText,
   commonKey,
   keySummary,
-} from '../../../../src/console/app/messages/find.js';
-import { jobHeadline, stateText } from '../../../../src/console/app/messages/job.js';
+} from '../../../../src/console/app/messages/search.js';
+import { jobHeadline, stateText } from '../../../../src/console/app/messages/job_detail.js';
 import {
   deadTitle,
   doneTitle,
@@ -18,8 +18,8 @@ import {
   runningTitle,
   waitingTitle,
   explainWait,
-} from '../../../../src/console/app/messages/jobs.js';
-import { buildTimeline } from '../../../../src/console/app/messages/road.js';
+} from '../../../../src/console/app/messages/job_lists.js';
+import { buildTimeline } from '../../../../src/console/app/messages/job_timeline.js';
 import { HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/messages/times.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');

@@ -1,7 +1,7 @@
 /** Tests the overview's headline, summary and issue texts. */
 import { describe, expect, it } from '@jest/globals';
 import type { Count, Issue, Overview } from '../../../../src/admin/contract/index.js';
-import { describeIssue } from '../../../../src/console/app/messages/matters.js';
+import { describeIssue } from '../../../../src/console/app/messages/issues.js';
 import { overviewForChat, overviewLead, overviewTitle } from '../../../../src/console/app/messages/overview.js';
 import { DAY, HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/messages/times.js';
 

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { Issue } from '../../../../src/admin/contract/index.js';
 import { issueSubject, runbookUrl } from '../../../../src/console/app/messages/runbook.js';
 import { SECTIONS } from '../../../../src/jobs/policy/runbook.js';
-import { anchorOf, runbookHtml } from '../../../../scripts/runbook.js';
+import { anchorOf, runbookHtml } from '../../../../scripts/runbook_html.js';
 
 const operations = readFileSync('docs/operations.md', 'utf8');
 const headings = [...operations.matchAll(/^#+ (.+)$/gm)].map(([, heading]) => anchorOf(heading!));

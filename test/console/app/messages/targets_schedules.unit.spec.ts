@@ -1,7 +1,7 @@
 /** Tests the texts for targets, schedules and cron expressions, and the data of the run chart. */
 import { describe, expect, it } from '@jest/globals';
 import type { Issue, Schedule, SlotRun, Target } from '../../../../src/admin/contract/index.js';
-import { binsOf, chartAnnotations, sumBins } from '../../../../src/console/app/messages/bins.js';
+import { binsOf, chartAnnotations, sumBins } from '../../../../src/console/app/messages/run_chart.js';
 import { cronText } from '../../../../src/console/app/messages/cron.js';
 import {
   hasSeconds,

@@ -4,7 +4,7 @@
  */
 import type { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
 import type { JobDecision } from '../../../../src/jobs/policy/outcome.js';
-import { decideAfterTakeover } from '../../../../src/jobs/policy/crashes.js';
+import { decideAfterTakeover } from '../../../../src/jobs/policy/crash_recovery.js';
 
 export const SECOND = 1_000;
 export const LEASE_MS = 30 * SECOND;

@@ -1,12 +1,12 @@
 /** Action buttons on the job detail page. The job's status determines which are shown. */
 import type { ReactNode } from 'react';
 import type { JobDetail } from '../../../../admin/contract/index.js';
-import { DeadJobActions } from '../../components/decide.js';
-import { ActionButton, CopyButton } from '../../components/small.js';
+import { DeadJobActions } from '../../components/dead_job_actions.js';
+import { ActionButton, CopyButton } from '../../components/common.js';
 import { settings } from '../../settings.js';
-import { openDialog } from '../../state/question.js';
+import { openDialog } from '../../state/dialog.js';
 import { toSelectionItem } from '../../state/selection.js';
-import { jobName } from '../../messages/job.js';
+import { jobName } from '../../messages/job_detail.js';
 
 export function Actions({ job, seen_at }: { job: JobDetail; seen_at: number }): ReactNode {
   const { status, cancel_requested } = job;

@@ -1,21 +1,21 @@
 /** The job detail page: status, timeline, payload and other jobs with the same key. */
 import type { ReactNode } from 'react';
-import { useQuery, useSuspenseQuery } from '../../api/answers.js';
+import { useQuery, useSuspenseQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { SearchResult, JobDetail } from '../../../../admin/contract/index.js';
-import { Json } from '../../components/json.js';
-import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
-import { RunbookLink } from '../../components/what_to_do.js';
-import { KeyHistory } from '../../components/story.js';
+import { Json } from '../../components/json_viewer.js';
+import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/common.js';
+import { RunbookLink } from '../../components/runbook_link.js';
+import { KeyHistory } from '../../components/key_history.js';
 import { settings } from '../../settings.js';
-import { useTimes } from '../../state/times.js';
+import { useTimes } from '../../state/time_formatter.js';
 import { jobLink, jobsLink } from '../../state/links.js';
-import { neighboursOf } from '../../state/neighbours.js';
-import { sortBySeverity } from '../../messages/find.js';
-import { jobHeadline } from '../../messages/job.js';
+import { neighboursOf } from '../../state/job_navigation.js';
+import { sortBySeverity } from '../../messages/search.js';
+import { jobHeadline } from '../../messages/job_detail.js';
 import { Actions } from './actions.js';
-import { JobDetails } from './facts.js';
-import { Timeline } from './road.js';
+import { JobDetails } from './details.js';
+import { Timeline } from './timeline.js';
 
 const ID = /^[0-9a-f]{24}$/i;
 

@@ -1,21 +1,21 @@
 /** The Dead tab: dead jobs grouped by error or listed individually. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { Count, DeadGroup, Job, List } from '../../../../admin/contract/index.js';
-import { useStableList } from '../../components/held.js';
-import { ShowMore } from '../../components/pages.js';
+import { useStableList } from '../../components/deferred_list_updates.js';
+import { ShowMore } from '../../components/pagination.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
-import { LoadingOrError, Timestamp } from '../../components/small.js';
+import { LoadingOrError, Timestamp } from '../../components/common.js';
 import { jobLink, jobsLink } from '../../state/links.js';
 import { useSelection } from '../../state/selection.js';
-import { countRuns } from '../../messages/job.js';
-import { deadTitle } from '../../messages/jobs.js';
+import { countRuns } from '../../messages/job_detail.js';
+import { deadTitle } from '../../messages/job_lists.js';
 import { sumOf } from '../../messages/numbers.js';
-import { Group } from './group.js';
+import { Group } from './dead_job_group.js';
 import { JobList, totalOf } from './job_list.js';
 import type { TabProps } from './tab_props.js';
-import { JobCheckbox } from './pick.js';
+import { JobCheckbox } from './selection_checkbox.js';
 
 export function Dead(props: TabProps): ReactNode {
   const { together, key, code, class: death, error } = props.filter;

@@ -1,11 +1,11 @@
 /** The filter bar of the Jobs page. */
 import type { ReactNode } from 'react';
-import { getOrFetch } from '../../api/answers.js';
+import { getOrFetch } from '../../api/query_cache.js';
 import type { Overview, Stats } from '../../../../admin/contract/index.js';
 import { Filters } from '../../components/filters.js';
-import { navigate, requestedRoute, useFilters } from '../../state/address.js';
+import { navigate, requestedRoute, useFilters } from '../../state/router.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
-import { parseFilterInput } from '../../messages/find.js';
+import { parseFilterInput } from '../../messages/search.js';
 
 const CHIPS = ['target', 'code', 'key', 'class', 'error'] as const;
 

@@ -1,13 +1,13 @@
 /** A paginated job list, newest first. New rows are deferred while the user works with the list. */
 import type { ReactNode } from 'react';
-import { type RefetchOptions, useSuspenseQuery } from '../../api/answers.js';
+import { type RefetchOptions, useSuspenseQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { Count, Job, List, Status } from '../../../../admin/contract/index.js';
-import { useStableList } from '../../components/held.js';
-import { ShowMore } from '../../components/pages.js';
-import { LoadingOrError } from '../../components/small.js';
+import { useStableList } from '../../components/deferred_list_updates.js';
+import { ShowMore } from '../../components/pagination.js';
+import { LoadingOrError } from '../../components/common.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
-import { rememberList } from '../../state/neighbours.js';
+import { rememberList } from '../../state/job_navigation.js';
 
 const PAGE_SIZE = 50;
 

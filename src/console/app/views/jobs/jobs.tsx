@@ -1,10 +1,10 @@
 /** The Jobs page, with one tab per job status. */
 import type { ReactNode } from 'react';
-import { useQuery } from '../../api/answers.js';
+import { useQuery } from '../../api/query_cache.js';
 import { STATUSES, type Stats, type Status } from '../../../../admin/contract/index.js';
-import { PageHead } from '../../components/small.js';
+import { PageHead } from '../../components/common.js';
 import { SelectionBar } from '../../components/selection_bar.js';
-import { useVisibleRoute, useFilters } from '../../state/address.js';
+import { useVisibleRoute, useFilters } from '../../state/router.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
 import { countText } from '../../messages/numbers.js';
 import { Dead } from './dead.js';

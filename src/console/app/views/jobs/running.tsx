@@ -1,15 +1,15 @@
 /** The Running tab: running jobs with their progress, longest-running first. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { List, RunningJob } from '../../../../admin/contract/index.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
-import { ActionButton, LoadingOrError, Timestamp } from '../../components/small.js';
+import { ActionButton, LoadingOrError, Timestamp } from '../../components/common.js';
 import { jobLink } from '../../state/links.js';
-import { openDialog } from '../../state/question.js';
+import { openDialog } from '../../state/dialog.js';
 import { countText, exactly } from '../../messages/numbers.js';
 import { podName } from '../../messages/pods.js';
-import { runningTitle } from '../../messages/jobs.js';
+import { runningTitle } from '../../messages/job_lists.js';
 import { totalOf } from './job_list.js';
 import type { TabProps } from './tab_props.js';
 

@@ -1,21 +1,21 @@
 /** The Waiting tab: pending jobs with their wait reasons. The jobs of one target can be cancelled in bulk. */
 import type { ReactNode } from 'react';
-import { useQuery } from '../../api/answers.js';
+import { useQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { Count, Job, WaitReasons } from '../../../../admin/contract/index.js';
 import { useHasRole } from '../../api/session.js';
 import { Icon } from '../../components/icon.js';
-import { WaitReasonTotals } from '../../components/reasons.js';
+import { WaitReasonTotals } from '../../components/wait_reasons.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
-import { useTimes } from '../../state/times.js';
+import { useTimes } from '../../state/time_formatter.js';
 import { jobLink, type JobsFilter } from '../../state/links.js';
 import { useSelection, type SelectionItem } from '../../state/selection.js';
-import { waitingName, waitingTitle, explainWait } from '../../messages/jobs.js';
+import { waitingName, waitingTitle, explainWait } from '../../messages/job_lists.js';
 import { countText } from '../../messages/numbers.js';
 import { msOf, formatDuration } from '../../messages/times.js';
 import { JobList } from './job_list.js';
 import type { TabProps } from './tab_props.js';
-import { SelectionCheckbox, JobCheckbox } from './pick.js';
+import { SelectionCheckbox, JobCheckbox } from './selection_checkbox.js';
 
 const POLL_MS = 10_000;
 

@@ -1,7 +1,7 @@
 /** Shows how long each target's oldest due job has waited. The scale is logarithmic, from one second to one day. */
 import type { ReactNode } from 'react';
 import type { Overview } from '../../../../admin/contract/index.js';
-import { useTimes } from '../../state/times.js';
+import { useTimes } from '../../state/time_formatter.js';
 import { jobsLink } from '../../state/links.js';
 import { countText } from '../../messages/numbers.js';
 import { DAY, HOUR, MINUTE, msOf, SECOND, formatDuration } from '../../messages/times.js';

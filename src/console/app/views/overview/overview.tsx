@@ -1,18 +1,18 @@
 /** The overview page for the on-call engineer: current issues, throughput, backlog, pods and partitions. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/query_cache.js';
 import type { Overview as OverviewData } from '../../../../admin/contract/index.js';
-import { useStableList } from '../../components/held.js';
-import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
+import { useStableList } from '../../components/deferred_list_updates.js';
+import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/common.js';
 import { settings } from '../../settings.js';
-import { useTimes } from '../../state/times.js';
-import { chartAnnotations } from '../../messages/bins.js';
+import { useTimes } from '../../state/time_formatter.js';
+import { chartAnnotations } from '../../messages/run_chart.js';
 import { exactly } from '../../messages/numbers.js';
 import { overviewForChat, overviewLead, overviewTitle } from '../../messages/overview.js';
 import { Backlog } from './backlog.js';
-import { HandledIssues, OpenIssues, issueId } from './matters.js';
+import { HandledIssues, OpenIssues, issueId } from './issues.js';
 import { Partitions, Pods } from './pods.js';
-import { RunChart } from './runs.js';
+import { RunChart } from './run_chart.js';
 
 const POLL_MS = 5_000;
 

@@ -1,9 +1,9 @@
 /** The pod list and partition map. Each pod gets a letter that identifies its partitions on the map. */
 import { useState, type ReactNode } from 'react';
 import type { Overview, PodSummary } from '../../../../admin/contract/index.js';
-import { ActionButton } from '../../components/small.js';
-import { useTimes } from '../../state/times.js';
-import { openDialog } from '../../state/question.js';
+import { ActionButton } from '../../components/common.js';
+import { useTimes } from '../../state/time_formatter.js';
+import { openDialog } from '../../state/dialog.js';
 import { podName } from '../../messages/pods.js';
 import { plural } from '../../messages/numbers.js';
 import { msOf } from '../../messages/times.js';

@@ -1,13 +1,13 @@
 /** The schedule detail page: recent runs, upcoming runs and actions. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/query_cache.js';
 import type { Schedule, SlotRun } from '../../../../admin/contract/index.js';
-import { ActionButton, LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
+import { ActionButton, LoadingOrError, EmptyState, PageHead } from '../../components/common.js';
 import { Row, Table } from '../../components/table.js';
-import { RunbookLink } from '../../components/what_to_do.js';
-import { useTimes } from '../../state/times.js';
+import { RunbookLink } from '../../components/runbook_link.js';
+import { useTimes } from '../../state/time_formatter.js';
 import { jobsLink } from '../../state/links.js';
-import { openDialog } from '../../state/question.js';
+import { openDialog } from '../../state/dialog.js';
 import { cronText } from '../../messages/cron.js';
 import {
   hasSeconds,

@@ -1,13 +1,13 @@
 /** The schedule list, with each schedule's recent results and upcoming runs. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/query_cache.js';
 import type { List, Schedule } from '../../../../admin/contract/index.js';
-import { RunHistory } from '../../components/squares.js';
+import { RunHistory } from '../../components/run_history.js';
 import { Row, Table } from '../../components/table.js';
-import { ActionButton, LoadingOrError, PageHead, Timestamp } from '../../components/small.js';
-import { useTimes } from '../../state/times.js';
+import { ActionButton, LoadingOrError, PageHead, Timestamp } from '../../components/common.js';
+import { useTimes } from '../../state/time_formatter.js';
 import { scheduleLink } from '../../state/links.js';
-import { openDialog } from '../../state/question.js';
+import { openDialog } from '../../state/dialog.js';
 import {
   lastRunSummary,
   scheduleTimes,

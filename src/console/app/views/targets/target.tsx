@@ -1,17 +1,17 @@
 /** The target detail page: state, run chart, waiting jobs and settings. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/query_cache.js';
 import type { TargetDetail } from '../../../../admin/contract/index.js';
-import { WaitReasonTotals } from '../../components/reasons.js';
-import { LoadingOrError, EmptyState, PageHead } from '../../components/small.js';
-import { RunbookLink } from '../../components/what_to_do.js';
-import { useTimes } from '../../state/times.js';
+import { WaitReasonTotals } from '../../components/wait_reasons.js';
+import { LoadingOrError, EmptyState, PageHead } from '../../components/common.js';
+import { RunbookLink } from '../../components/runbook_link.js';
+import { useTimes } from '../../state/time_formatter.js';
 import { jobsLink } from '../../state/links.js';
 import { podName } from '../../messages/pods.js';
 import { joinWithAnd, plural, singularOrPlural } from '../../messages/numbers.js';
 import { describeSettings, targetKind, targetLead, targetTitle, targetRunbookTopic } from '../../messages/targets.js';
-import { RunChart } from '../overview/runs.js';
-import { BlockedKeyList } from './held_keys.js';
+import { RunChart } from '../overview/run_chart.js';
+import { BlockedKeyList } from './blocked_keys.js';
 import { PauseResumeButton } from './targets.js';
 
 export function TargetView({ name }: { name: string }): ReactNode {

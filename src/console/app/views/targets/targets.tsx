@@ -1,14 +1,14 @@
 /** The target list, with each target's state, backlog and throughput. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/answers.js';
+import { useSuspenseQuery } from '../../api/query_cache.js';
 import type { List, Target } from '../../../../admin/contract/index.js';
 import { Icon } from '../../components/icon.js';
 import { Row, Table } from '../../components/table.js';
-import { RunbookLink } from '../../components/what_to_do.js';
-import { ActionButton, LoadingOrError, PageHead } from '../../components/small.js';
-import { useTimes } from '../../state/times.js';
+import { RunbookLink } from '../../components/runbook_link.js';
+import { ActionButton, LoadingOrError, PageHead } from '../../components/common.js';
+import { useTimes } from '../../state/time_formatter.js';
 import { jobsLink, targetLink } from '../../state/links.js';
-import { openDialog } from '../../state/question.js';
+import { openDialog } from '../../state/dialog.js';
 import { countText, type Amount, numberOf } from '../../messages/numbers.js';
 import {
   stateOf,
@@ -19,7 +19,7 @@ import {
   targetRunbookTopic,
 } from '../../messages/targets.js';
 import { msOf, formatDuration } from '../../messages/times.js';
-import { BlockedKeyList } from './held_keys.js';
+import { BlockedKeyList } from './blocked_keys.js';
 
 /**
  * Sort order: paused or unregistered targets, targets with dead jobs, other targets, and last the schedules' targets.

@@ -1,0 +1,51 @@
+// Explains every engine query and checks each plan against its budget. Used by `npm run explain` and the tests.
+import type { Connection } from 'mongoose';
+import type { TestDatabase } from '../../test/support/test_pod.js';
+import { explain, type Command, type Plan } from '../bench/query_plans.js';
+import { runApplication } from './exercise_queries.js';
+import { loadBacklog } from './load_backlog.js';
+import { countRequested, findPlanProblems, queryOf, findBudgetMismatches } from './query_budgets.js';
+import { findUncalledStoreFunctions } from './store_coverage.js';
+
+export interface PlanCheck extends Partial<Plan> {
+  readonly query: string;
+  readonly requested?: number;
+  readonly problems: readonly string[];
+}
+
+/** `database` must be new, and `connection` must point to it. The loaded documents remain there afterwards. */
+export async function explainEngine(database: TestDatabase, connection: Connection): Promise<PlanCheck[]> {
+  const sent: Command[] = [];
+  const uncalled = await findUncalledStoreFunctions(() => runApplication(database, connection, sent));
+  await loadBacklog(connection);
+  const results: PlanCheck[] = [];
+  for (const command of new Map(sent.map((each) => [shapeOf(each), each])).values()) {
+    results.push(await checkQueryPlan(connection, command));
+  }
+  return [
+    ...results,
+    ...findBudgetMismatches(sent),
+    ...uncalled.map((query) => ({
+      query,
+      problems: ['is never called; add a step that calls it to exercise_queries.ts'],
+    })),
+  ];
+}
+
+export async function checkQueryPlan(connection: Connection, command: Command): Promise<PlanCheck> {
+  const plan = await explain(connection, command);
+  return {
+    query: queryOf(command),
+    requested: countRequested(command),
+    ...plan,
+    problems: findPlanProblems(command, plan),
+  };
+}
+
+/**
+ * Returns a deduplication key for commands that request equally many documents and differ only in ids, dates and
+ * numbers.
+ */
+function shapeOf(command: Command): string {
+  return countRequested(command) + JSON.stringify(command).replace(/"[\da-fTZ:.-]{20,}"|\d+/g, '');
+}

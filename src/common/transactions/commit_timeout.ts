@@ -1,0 +1,107 @@
+/**
+ * Waits for the driver to commit or abort after the transaction's callback has settled. Works around two driver bugs:
+ * - A command never settles if its connection is destroyed just before it is written. So this wait has a timeout.
+ * - If the connection breaks while the commit is being written, the driver throws an internal `TypeError`. Callers get
+ *   a `CommitUnknownError` instead.
+ *
+ * `withTimeout` cannot be used, because this timeout excludes the callback's run time and restarts with each attempt.
+ */
+import { markDatabaseFailure } from '../error_origin.js';
+import { CommitUnknownError, TransactionEndedError } from '../errors.js';
+import { replyTimers, type Timer } from '../ports/clock.js';
+import { isDatabaseUnavailable } from '../mongo/database_unavailable.js';
+import { isCommitUnknown } from '../mongo/write_errors.js';
+
+/** The driver retries a commit for two minutes, and may then spend 30 more seconds on server selection. */
+export const COMMIT_TIMEOUT_MS = 150_000;
+
+const COMMITTING = 'committing';
+type Phase = 'working' | typeof COMMITTING | { failed: unknown };
+
+export class CommitTimeout {
+  private phase: Phase = 'working';
+  private isSettled = false;
+  private timer: Timer | undefined;
+  private rejectTimeout!: (error: unknown) => void;
+  private readonly timeout = new Promise<never>((_, reject) => (this.rejectTimeout = reject));
+
+  constructor(private readonly timeoutMs: number) {}
+
+  /**
+   * Starts an attempt. Throws after the timeout, because the driver must not retry once the caller has received an
+   * error.
+   */
+  begin(): void {
+    if (this.isSettled) throw new TransactionEndedError();
+    this.disarm();
+    this.phase = 'working';
+  }
+
+  workDone(): void {
+    this.phase = COMMITTING;
+    this.arm();
+  }
+
+  workFailed(error: unknown): void {
+    this.phase = { failed: error };
+    this.arm();
+  }
+
+  /**
+   * Settles like the driver's `call`. After the timeout it rejects with `CommitUnknownError` if the callback had
+   * succeeded, or else with the callback's error. A later result of `call` is ignored.
+   */
+  async wait<T>(call: Promise<T>): Promise<T> {
+    try {
+      return await Promise.race([call, this.timeout]);
+    } catch (error) {
+      if (typeof this.phase === 'object') throw error;
+      // The callback did not fail, so the error comes from starting or committing the transaction.
+      throw markDatabaseFailure(
+        this.phase === COMMITTING && mayHaveCommitted(error) ? toCommitUnknownError(error) : error,
+      );
+    } finally {
+      this.isSettled = true;
+      this.disarm();
+    }
+  }
+
+  private arm(): void {
+    if (this.isSettled) return;
+    this.timer = replyTimers.after(this.timeoutMs, () => this.rejectTimeout(this.timeoutError()));
+  }
+
+  private disarm(): void {
+    this.timer?.cancel();
+  }
+
+  private timeoutError(): unknown {
+    if (typeof this.phase === 'object') return this.phase.failed;
+    return new CommitUnknownError(
+      `commit timed out after ${this.timeoutMs} ms and may still be applied; check your data before retrying`,
+    );
+  }
+}
+
+/**
+ * Only an error reply from the server proves that the commit failed. "No server found" does not, because the driver
+ * also throws it when it cannot retry a commit whose reply was lost.
+ */
+function mayHaveCommitted(error: unknown): boolean {
+  return !isDriverError(error) || isDatabaseUnavailable(error) || isCommitUnknown(error);
+}
+
+/** Avoids `instanceof`, because the application may use another copy of the driver. */
+function isDriverError(error: unknown): boolean {
+  return typeof (error as { hasErrorLabel?: unknown } | null | undefined)?.hasErrorLabel === 'function';
+}
+
+function toCommitUnknownError(error: unknown): CommitUnknownError {
+  if (error instanceof CommitUnknownError) return error;
+  return new CommitUnknownError(
+    'the connection broke during the commit, which may have been applied; check your data before retrying',
+    {
+      cause: error,
+    },
+  );
+}

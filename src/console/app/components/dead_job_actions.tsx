@@ -1,0 +1,16 @@
+/** The Retry and Skip buttons for dead jobs. */
+import type { ReactNode } from 'react';
+import { openDialog } from '../state/dialog.js';
+import type { SelectionItem } from '../state/selection.js';
+import { ActionButton } from './common.js';
+
+export const DeadJobActions = ({ selection }: { selection: readonly SelectionItem[] }): ReactNode => (
+  <>
+    <ActionButton variant="main" data-key="r" onClick={() => openDialog({ kind: 'retry', selection })}>
+      Retry…
+    </ActionButton>
+    <ActionButton minRole="admin" onClick={() => openDialog({ kind: 'skip', selection })}>
+      Skip…
+    </ActionButton>
+  </>
+);

@@ -1,0 +1,60 @@
+/**
+ * Keeps list rows from moving while the user works with them. If the list is hovered, focused, has a selection or shows
+ * extra pages, added and removed rows appear only after the user clicks a notice. Other changes appear immediately.
+ */
+import { useRef, useState, type ReactNode, type RefObject } from 'react';
+import type { QueryResult } from '../api/query_cache.js';
+import type { Count } from '../../../admin/contract/index.js';
+import { useTimes } from '../state/time_formatter.js';
+import { pendingUpdateText } from '../messages/job_lists.js';
+
+export interface StableList<T> extends QueryResult<T> {
+  region: RefObject<HTMLDivElement | null>;
+  /** The "N more since …" notice that applies the deferred update. Undefined if no update is pending. */
+  notice?: ReactNode;
+}
+
+interface Shown<T> {
+  path: string;
+  result: QueryResult<T>;
+}
+
+export interface StableListOptions<T> {
+  path: string;
+  rows(data: T): readonly string[];
+  total(data: T): Count;
+  /** Defers updates even without hover or focus. Set while rows are selected. */
+  frozen?: boolean;
+}
+
+const isInUse = (list: Element | null): boolean =>
+  list !== null && (list.matches(':hover, :focus-within') || list.querySelector('.next-page') !== null);
+
+export function useStableList<T>(
+  result: QueryResult<T>,
+  { path, rows, total, frozen = false }: StableListOptions<T>,
+): StableList<T> {
+  const region = useRef<HTMLDivElement>(null);
+  const times = useTimes();
+  const [, rerender] = useState(0);
+  const shown = useRef<Shown<T>>({ path, result });
+  const { data: old, at } = shown.current.result;
+  const { data: fresh } = result;
+  const same = shown.current.path === path && old !== undefined && fresh !== undefined;
+  const moved = same && old !== fresh && rows(old).join() !== rows(fresh).join();
+  const busy = !result.after_action && (frozen || isInUse(region.current));
+  if (!moved || !busy) shown.current = { path, result };
+  const isDeferred = moved && busy;
+  const applyUpdate = (): void => {
+    shown.current = { path, result };
+    rerender((n) => n + 1);
+  };
+  const notice = isDeferred && (
+    <p className="pending-update" role="status">
+      <button type="button" className="quiet" onClick={applyUpdate}>
+        {pendingUpdateText(total(old), total(fresh), times.clock(at, true))}
+      </button>
+    </p>
+  );
+  return { ...result, ...shown.current.result, loading: result.loading, region, ...(notice && { notice }) };
+}

@@ -1,0 +1,33 @@
+/** Lists the jobs that share one key across all targets, for example all jobs for one order. */
+import type { ReactNode } from 'react';
+import type { Job } from '../../../admin/contract/index.js';
+import { useTimes } from '../state/time_formatter.js';
+import { jobLink } from '../state/links.js';
+import { sortBySeverity } from '../messages/search.js';
+import { stateText } from '../messages/job_detail.js';
+import { Icon } from './icon.js';
+
+const ICONS = { DONE: 'success', DEAD: 'dead', RUNNING: 'running', PENDING: 'late' } as const;
+
+export function KeyHistory({ jobs, currentId }: { jobs: readonly Job[]; currentId?: string }): ReactNode {
+  const times = useTimes();
+  return (
+    <ul className="key-history">
+      {sortBySeverity(jobs).map((job) => (
+        <li
+          key={job._id}
+          className={[job.status.toLowerCase(), job._id === currentId && 'current'].filter(Boolean).join(' ')}
+        >
+          <Icon name={ICONS[job.status]} />
+          <p>
+            <a href={jobLink(job._id)} aria-current={job._id === currentId || undefined}>
+              {job.target}
+            </a>
+            {job.version > 0 && <small> v{job.version}</small>}
+          </p>
+          <span>{stateText(job, times)}</span>
+        </li>
+      ))}
+    </ul>
+  );
+}

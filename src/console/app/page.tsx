@@ -1,8 +1,0 @@
-import { createRoot } from 'react-dom/client';
-import { App } from './app.js';
-import { listenToKeys } from './state/keys.js';
-
-export function renderApp(): void {
-  listenToKeys();
-  createRoot(document.getElementById('root')!).render(<App />);
-}

@@ -1,0 +1,173 @@
+/**
+ * Reads the next page of jobs for a cell (one target in one partition) and selects those that may run.
+ *
+ * The reader first queries the index for the keys of up to `batch_size` due jobs. If it finds fewer, it reads the jobs
+ * of those keys. Otherwise the cell has a backlog: the reader scans all keys page by page, then queries the index
+ * again. Each page starts after the last key of the previous page, even if that key has more jobs, so one busy key
+ * cannot starve the others.
+ */
+import { Inject, Injectable } from '@nestjs/common';
+import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
+import { nextBlockedKeyCheck, planPage, insertBlockers, type HeldKey } from '../policy/ordering.js';
+import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
+import { findDeadHeads, findDueKeys, readOrdered, type ReadRange } from '../store/fast_lane.store.js';
+import { deferBehind } from '../store/blocked_jobs.store.js';
+import type { JobDoc } from '../store/jobs.schema.js';
+import type { Cell } from './partition_state.js';
+
+export interface Page {
+  /** For each key, the jobs that may run now, in order. */
+  readonly sequences: readonly (readonly JobDoc[])[];
+  /** True if blocked jobs were postponed, so the next read will find other keys. */
+  readonly deferred: boolean;
+  readonly fromScan: boolean;
+}
+
+const EMPTY_PAGE: Page = { sequences: [], deferred: false, fromScan: false };
+
+interface RawPage {
+  readonly jobs: JobDoc[];
+  /** True if more jobs may follow, including more jobs of the last key. */
+  readonly full: boolean;
+}
+
+/** Returns the key after which the next page starts, or undefined on the last page. */
+const nextCursorOf = ({ jobs, full }: RawPage): string | undefined => (full ? jobs.at(-1)!.order_key : undefined);
+
+/** Compares UTF-8 bytes, as the MongoDB index does. */
+const sortsAfter = (key: string, other: string): boolean => Buffer.compare(Buffer.from(key), Buffer.from(other)) > 0;
+
+/** MongoDB truncates a response at about this size, even if more documents match. */
+const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
+/**
+ * A page above this size always counts as truncated, because the next job may have been enqueued when
+ * `max_payload_bytes` was higher.
+ */
+const ASSUME_TRUNCATED_BYTES = 8 * 1024 * 1024;
+/** Allowance for fields that are added to a job after enqueue. `max_payload_bytes` does not limit them. */
+const JOB_OVERHEAD_BYTES = 64 * 1024;
+
+@Injectable()
+export class PageReader {
+  constructor(
+    @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
+    @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
+  ) {}
+
+  /** Returns undefined if the cell has no due jobs, or if its jobs are moving to the long lane. */
+  async next(cell: Cell, now: Date): Promise<Page | undefined> {
+    if (cell.isLeavingLane) {
+      cell.nextDueAt = undefined; // schedule no wake-up
+      return undefined;
+    }
+    // Get the locked keys before the read: a job whose outcome is written during the read may still be on the page.
+    const locked = cell.lockedKeys();
+    // Blocked keys must not fill the page and crowd out other keys.
+    const isFree = (key: string): boolean => !locked.has(key) && cell.mayDefer(key, now);
+    if (cell.scanCursor === undefined) {
+      const { batch_size, idle_poll_ms } = this.config.fast_lane;
+      const { keys, next } = await findDueKeys(this.collections, cell.id, now, batch_size, idle_poll_ms.at(-1));
+      cell.nextDueAt = next;
+      if (keys.length === 0) return undefined;
+      if (keys.length < batch_size) {
+        const free = [...new Set(keys)].filter(isFree);
+        if (free.length === 0) return EMPTY_PAGE;
+        return this.plan(cell, await this.read(cell, { keys: free }), now, { locked, fromScan: false });
+      }
+      cell.scanCursor = '';
+      cell.scanMadeProgress = false;
+      cell.hasCheckedSkipped = false;
+    }
+    const read = await this.continueScan(cell, cell.scanCursor, now, isFree);
+    return this.plan(cell, read, now, { locked, fromScan: true });
+  }
+
+  /**
+   * Reads the next page of a backlog scan. If the page has no due job, the scan skips ahead to the next due keys,
+   * because millions of delayed jobs may lie in between. Those keys come from the oldest due jobs, which may all belong
+   * to one busy key. To avoid starving other keys, a scan that skips also checks one page of the skipped ranges.
+   */
+  private async continueScan(cell: Cell, after: string, now: Date, isFree: (key: string) => boolean): Promise<RawPage> {
+    const hasDue = ({ jobs }: RawPage): boolean => jobs.some(({ next_run_at }) => next_run_at <= now);
+    const read = await this.readAfter(cell, after);
+    const last = (cell.scanCursor = nextCursorOf(read));
+    if (last === undefined || hasDue(read)) return read;
+    const { batch_size } = this.config.fast_lane;
+    const { keys } = await findDueKeys(this.collections, cell.id, now, batch_size);
+    const mayBeMore = keys.length === batch_size;
+    const free = [...new Set(keys)].filter(isFree);
+    const keysAhead = free.filter((key) => sortsAfter(key, last));
+    if (keysAhead.length === 0) {
+      // If the oldest due jobs are blocked, keep scanning page by page.
+      if (!cell.scanMadeProgress || (mayBeMore && free.length === 0)) return read;
+      cell.scanCursor = undefined; // the scan has passed all due keys, so start a new scan
+    }
+    if (mayBeMore && !cell.hasCheckedSkipped) {
+      cell.hasCheckedSkipped = true;
+      const skippedPage = await this.readAfter(cell, cell.skippedCursor);
+      if (hasDue(skippedPage)) return skippedPage;
+    }
+    if (keysAhead.length === 0) return { jobs: [], full: false };
+    const jumped = await this.read(cell, { keys: keysAhead });
+    cell.scanCursor = nextCursorOf(jumped);
+    return jumped;
+  }
+
+  /** Reads the page that follows the key `after`. Advances `skippedCursor` if the page covers it. */
+  private async readAfter(cell: Cell, after: string): Promise<RawPage> {
+    const read = await this.read(cell, { after });
+    const end = nextCursorOf(read);
+    const coversCursor =
+      !sortsAfter(after, cell.skippedCursor) && (end === undefined || sortsAfter(end, cell.skippedCursor));
+    if (coversCursor) cell.skippedCursor = end ?? '';
+    return read;
+  }
+
+  private async read(cell: Cell, range: ReadRange): Promise<RawPage> {
+    const jobs = await readOrdered(this.collections, cell.id, range, cell.pageSize);
+    const bytes = jobs.reduce((sum, job) => sum + job.bytes, 0);
+    const next = this.config.max_payload_bytes + JOB_OVERHEAD_BYTES;
+    const isTruncated = jobs.length > 0 && bytes > Math.min(ASSUME_TRUNCATED_BYTES, MAX_RESPONSE_BYTES - next);
+    const full = jobs.length === cell.pageSize || isTruncated;
+    if (jobs.length > 0) cell.pageSize = this.pageSizeFor(bytes / jobs.length);
+    return { jobs, full };
+  }
+
+  private async plan(
+    cell: Cell,
+    { jobs, full }: RawPage,
+    now: Date,
+    { locked, fromScan }: { locked: ReadonlySet<string>; fromScan: boolean },
+  ): Promise<Page> {
+    const { sequences, held } = planPage(await this.withDeadHeads(cell, jobs, now), now, full);
+    const free = sequences.filter(([head]) => !locked.has(head!.order_key));
+    const movable = held.filter(({ head }) => !locked.has(head.order_key));
+    return { sequences: free, fromScan, deferred: await this.defer(cell, movable, now) };
+  }
+
+  /**
+   * For `after_dead: 'block'`, adds the dead jobs to the page with a future due time, so that they block their keys.
+   */
+  private async withDeadHeads(cell: Cell, jobs: readonly JobDoc[], now: Date): Promise<readonly JobDoc[]> {
+    if (cell.target.after_dead !== 'block' || jobs.length === 0) return jobs;
+    const keys = [...new Set(jobs.map(({ order_key }) => order_key))];
+    const heads = await findDeadHeads(this.collections, cell.id, keys);
+    return insertBlockers(jobs, heads.map((head) => ({ ...head, next_run_at: nextBlockedKeyCheck(head, now) }))); // prettier-ignore
+  }
+
+  private async defer(cell: Cell, held: readonly HeldKey<JobDoc>[], now: Date): Promise<boolean> {
+    const heads = held
+      .filter(({ head, may_have_due_followers }) => may_have_due_followers && cell.mayDefer(head.order_key, now))
+      .map(({ head }) => head);
+    if (heads.length === 0) return false;
+    const { matched, locked } = await deferBehind(this.collections, heads, now);
+    for (const head of locked) cell.backOffDeferral(head.order_key, now);
+    return matched > 0;
+  }
+
+  /** Limits a page to the bytes of two batches, so that large payloads do not fill the memory. */
+  private pageSizeFor(averageBytes: number): number {
+    const { batch_size, batch_bytes } = this.config.fast_lane;
+    return Math.max(1, Math.min(batch_size, Math.floor((2 * batch_bytes) / Math.max(1, averageBytes))));
+  }
+}

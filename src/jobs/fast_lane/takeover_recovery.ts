@@ -1,0 +1,151 @@
+/**
+ * Recovers the in-flight jobs of a crashed or stalled owner before any job of the partition runs again (invariant 3).
+ *
+ * Recovery is idempotent and may race with the old owner. It writes the marker's token to each job's `outcome_token`,
+ * which is part of the writers' fencing filters. So late writes by the old owner or by another recovery match nothing.
+ * If this pod crashes before it removes the markers, the next recovery skips the jobs that already have the token.
+ *
+ * If this pod wrote the marker itself in an earlier lease term, all its outcomes are already written (see
+ * `PartitionLeaseService.recoverAcquired`). The remaining jobs were never started and are recorded as not sent.
+ *
+ * Markers of targets that this pod does not register are kept: it has no `on_end` hook for them and runs none of their
+ * jobs. The first owner that registers the target recovers them.
+ */
+import { Inject, Injectable } from '@nestjs/common';
+import type { Types } from 'mongoose';
+import { isLocked } from '../../common/errors.js';
+import { CLOCK, type Clock } from '../../common/ports/clock.js';
+import { crashPoint } from '../../common/ports/crash_points.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
+import { decideAfterTakeover } from '../policy/crash_recovery.js';
+import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
+import { findUnsettled, removeMarkers } from '../store/fast_lane.store.js';
+import { releaseFollowers } from '../store/blocked_jobs.store.js';
+import type { InflightMarker, JobDoc } from '../store/jobs.schema.js';
+import { writeOutcomes } from '../store/outcome.store.js';
+import { requeueOperations, takeoverOperation } from '../store/outcome_update.js';
+import { readTerm } from '../store/partition_lease.store.js';
+import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
+import type { RegisteredTarget } from '../targets/target_options.js';
+import type { OwnedPartition } from './partition_state.js';
+import { LockedJobs } from './locked_jobs.js';
+import { confirmDeadEvents, type PendingDeath } from '../runs/dead_job_events.js';
+import { JobFinalizer } from '../runs/job_finalizer.js';
+import { JobOutcome } from '../runs/outcome.service.js';
+
+@Injectable()
+export class TakeoverRecovery {
+  constructor(
+    @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
+    @Inject(CLOCK) private readonly clock: Clock,
+    @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
+    @Inject(JobOutcome) private readonly outcome: JobOutcome,
+    @Inject(JobFinalizer) private readonly finalizer: JobFinalizer,
+    @Inject(LockedJobs) private readonly locked: LockedJobs,
+    @Inject(JobsEvents) private readonly events: JobsEvents,
+  ) {}
+
+  /** Returns `lost` if another pod has taken the partition in the meantime. That pod finishes the recovery. */
+  async recover(owned: OwnedPartition): Promise<'recovered' | 'lost'> {
+    const recovered = new Set<string>();
+    const lockedTokens = new Set<string>();
+    const unknownTargetTokens: string[] = [];
+    for (const marker of owned.unrecovered) {
+      const target = this.targets.get(marker.target);
+      const result = target ? await this.recoverMarker(owned, marker, target) : 'unknown_target';
+      if (result === 'lost') return 'lost';
+      if (result === 'unknown_target') unknownTargetTokens.push(marker.token);
+      if (result === 'recovered') recovered.add(marker.token);
+      if (result === 'locked') {
+        owned.inheritMarker(marker);
+        lockedTokens.add(marker.token);
+      }
+    }
+    // Locked jobs of one batch have separate markers that share a token. Remove it only when all are recovered.
+    const done = [...recovered].filter((token) => !lockedTokens.has(token));
+    if (done.length > 0 && (await removeMarkers(this.collections, owned.term, done)) === 'lost') return 'lost';
+    owned.unknownTargetTokens = unknownTargetTokens;
+    owned.unrecovered = [];
+    owned.previousTerm = undefined;
+    return 'recovered';
+  }
+
+  /**
+   * Returns `locked` if another transaction has locked some of the jobs. The marker then stays, and other keys
+   * continue.
+   */
+  private async recoverMarker(
+    owned: OwnedPartition,
+    marker: InflightMarker,
+    target: RegisteredTarget,
+  ): Promise<'recovered' | 'locked' | 'lost'> {
+    const jobs = await this.readUnsettled(owned, marker.ids, marker.token);
+    if (jobs === 'lost') return 'lost';
+    if (jobs.length === 0) return 'recovered';
+    const isOwnMarker = owned.previousTerm?.wroteMarker(marker);
+    const now = this.clock.now(); // reused by retries, to recognize the jobs that the first try made DEAD
+    const write = async (subset: JobDoc[]): Promise<void> => {
+      if (isOwnMarker) await writeOutcomes(this.collections, requeueOperations(subset, marker.token));
+      else await this.recoverJobs(owned, { marker, target, now }, subset);
+    };
+    try {
+      await write(jobs);
+      return 'recovered';
+    } catch (error) {
+      if (!isLocked(error)) throw error;
+    }
+    const perJob = jobs.map((job) => ({
+      target: marker.target,
+      order_key: job.order_key,
+      marker: { ...marker, ids: [job._id] },
+      // Reread the job, because the first try may have recorded an `on_end` call. If the first try completed the write,
+      // run again with the old copy, because its events have not been emitted yet.
+      write: async () => {
+        const found = await this.readUnsettled(owned, [job._id], marker.token);
+        if (found !== 'lost') await write(found.length > 0 ? found : [job]);
+      },
+    }));
+    return (await this.locked.writeIndividually(owned, perJob)).length === 0 ? 'recovered' : 'locked';
+  }
+
+  /**
+   * Reads the jobs first and verifies the lease afterwards. If this pod stalled, the next owner may have recovered the
+   * jobs and run them under new markers. Their `outcome_token` then differs, and they would wrongly appear unrecovered.
+   */
+  private async readUnsettled(
+    { term }: OwnedPartition,
+    ids: readonly Types.ObjectId[],
+    token: string,
+  ): Promise<JobDoc[] | 'lost'> {
+    const jobs = await findUnsettled(this.collections, ids, token);
+    if (jobs.length === 0) return jobs;
+    const ours = await readTerm(this.collections, { ...term, partitions: [term.partition] });
+    return ours.length > 0 ? jobs : 'lost';
+  }
+
+  private async recoverJobs(
+    owned: OwnedPartition,
+    { marker, target, now }: { marker: InflightMarker; target: RegisteredTarget; now: Date },
+    jobs: JobDoc[],
+  ): Promise<void> {
+    const run = this.outcome.runRecord(target, { token: marker.token, now, ms: 0, class: 'taken_over' });
+    const recovered = jobs.map((job) => {
+      const verdict = decideAfterTakeover(marker.mode ?? target.delivery_mode, job.crashes, target.max_crashes);
+      return { job, verdict, operation: (found: JobDoc) => takeoverOperation(found, verdict, run) };
+    });
+    crashPoint('before_judge');
+    const matched = await this.finalizer.writeVerdicts(recovered);
+    crashPoint('after_judge');
+    const deaths: PendingDeath[] = [];
+    for (const { job, verdict } of recovered) {
+      if (verdict.do !== 'dead') continue;
+      deaths.push({ job, at: now, event: { type: 'dead', row: toJobRef(job), reason: verdict.reason } });
+    }
+    if (deaths.length > 0) await releaseFollowers(this.collections, deaths.map(({ job }) => job), now); // prettier-ignore
+    const deadEvents = await confirmDeadEvents(this.collections, deaths, matched === recovered.length);
+    for (const event of deadEvents) this.events.emit(event);
+    const counts = { dead: deadEvents.length, counted: recovered.length - deaths.length };
+    if (counts.dead + counts.counted === 0) return;
+    this.events.emit({ type: 'taken_over', partition: owned.partition, target: marker.target, ...counts });
+  }
+}

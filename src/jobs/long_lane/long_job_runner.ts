@@ -1,0 +1,197 @@
+/** Runs a claimed job: calls its handler, reports the result to the circuit breaker, and writes the outcome. */
+import { Inject, Injectable } from '@nestjs/common';
+import { InvalidInputError } from '../../common/errors.js';
+import { CLOCK, type Clock } from '../../common/ports/clock.js';
+import { settlesWithin } from '../../common/async/timeout.js';
+import { RateLimiter } from '../gates/rate_limiter.js';
+import { TargetPause, type GatePass } from '../gates/target_pause.js';
+import { JobsEvents } from '../jobs.events.js';
+import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
+import { DeliveryMode } from '../jobs.types.js';
+import { SHUTDOWN_MARGIN_MS } from '../pod/shutdown_timeouts.js';
+import type { RunResult } from '../policy/outcome.js';
+import { LazyAbort, RunCalledOff } from '../runs/job_runner.js';
+import { JobRunner, type RunResults } from '../runs/job_runner.js';
+import { JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';
+import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
+import type { JobDoc, JobProgress } from '../store/jobs.schema.js';
+import { expireClaimsAt } from '../store/long_lane.store.js';
+import type { RegisteredTarget } from '../targets/target_options.js';
+import { OutcomeBatch } from './outcome_batch.js';
+
+const MAX_NOTE_CHARS = 500;
+/** Maximum wait for an unused rate-limit ticket to be returned. It is short because the pod may be shutting down. */
+const TICKET_RETURN_TIMEOUT_MS = 500;
+
+/** The in-memory state of a long-lane job, from its claim until its outcome is written. */
+export class RunningJob {
+  readonly abort = new LazyAbort();
+  /** True once the handler has been called. */
+  began = false;
+  /** True once the handler has ended and only the outcome remains to be written. */
+  ended = false;
+  /** True while `ctx.complete` is in progress. The job may already be deleted before the commit is acknowledged. */
+  completing = false;
+  abortReason: RunCalledOff['why'] | undefined;
+  /**
+   * If set, the job does not run and this is its result. For example, the rate limiter refused it, or another suspected
+   * poison job is running.
+   */
+  refusal: RunResult | undefined;
+  /** Monotonic time after which the job's rate-limit ticket is too old to use. */
+  startBy = Infinity;
+  private report: Omit<JobProgress, 'at'> | undefined;
+
+  constructor(
+    readonly doc: JobDoc,
+    readonly target: RegisteredTarget,
+    /** Monotonic time until which this pod trusts the claim, measured from before the claim or renewal was sent. */
+    public deadline: number,
+    /** How the job passed the circuit breaker: as the probe of a paused target, or at a time when it was not paused. */
+    readonly passed: GatePass,
+    /** True if the job has no concurrency slot and was claimed only to check its rate limit. */
+    readonly lookahead = false,
+  ) {}
+
+  get id(): string {
+    return this.doc._id.toHexString();
+  }
+
+  abortRun(why: RunCalledOff['why'], message: string): void {
+    if (this.ended || this.abortReason === 'claim_lost') return;
+    this.abortReason = why;
+    this.abort.abort(new RunCalledOff(why, message));
+  }
+
+  /** Buffers the progress until the next poll of `ClaimRenewal`, so a handler can call this as often as it likes. */
+  progress(percent: number, note?: string): void {
+    if (typeof percent !== 'number' || !(percent >= 0 && percent <= 100)) {
+      throw new InvalidInputError(
+        'invalid_progress',
+        `progress: expected a number from 0 to 100, got ${percent}`,
+        'percent',
+      );
+    }
+    const text = note?.toWellFormed().replaceAll('\0', '').slice(0, MAX_NOTE_CHARS).toWellFormed();
+    this.report = { percent, ...(text !== undefined && { note: text }) };
+  }
+
+  /** Returns and clears the progress reported since the last call. */
+  takeProgress(): Omit<JobProgress, 'at'> | undefined {
+    const { report } = this;
+    this.report = undefined;
+    return report;
+  }
+}
+
+interface RunOptions {
+  readonly mayStart: boolean;
+  /** Called when `ctx.complete` has committed. The handler may still be running. */
+  onCompleted(): void;
+  /** Called when the handler has ended. */
+  onEnded(): void;
+}
+
+@Injectable()
+export class LongJobRunner {
+  constructor(
+    @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
+    @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
+    @Inject(CLOCK) private readonly clock: Clock,
+    @Inject(JobRunner) private readonly runner: JobRunner,
+    @Inject(JobOutcome) private readonly outcome: JobOutcome,
+    @Inject(OutcomeBatch) private readonly outcomes: OutcomeBatch,
+    @Inject(TargetPause) private readonly pause: TargetPause,
+    @Inject(RateLimiter) private readonly limiter: RateLimiter,
+    @Inject(JobsEvents) private readonly events: JobsEvents,
+  ) {}
+
+  /** Resolves once the outcome is written. Never rejects. */
+  async run(running: RunningJob, { mayStart, onCompleted, onEnded }: RunOptions): Promise<void> {
+    const { doc, target } = running;
+    const started = this.clock.monotonic();
+    let result: RunResult = { kind: 'not_started' };
+    if (mayStart && this.canStartSafely(running) && !running.refusal && !running.abortReason) {
+      running.began = true;
+      result = await this.runner.runLong(target, doc, {
+        abort: running.abort,
+        progress: (percent, note) => running.progress(percent, note),
+        completing: (written) => {
+          running.completing = true;
+          const onSettled = (): void => void (running.completing = false);
+          void written.then(onCompleted, () => undefined).then(onSettled);
+        },
+      });
+    }
+    try {
+      const ended: RunResults = new Map([[doc, result]]);
+      this.pause.recordResults(target, ended, running.passed);
+      result = ended.get(doc)!; // The circuit breaker may have changed an unknown outcome into a failed attempt.
+    } catch (error) {
+      // Still write the outcome, or this pod would renew the claim forever. Rethrowing would crash this process, and
+      // then the next one that claims the job.
+      this.events.emit({ type: 'loop_failed', loop: 'long_lane', error });
+    }
+    result = running.refusal ?? result; // applied last, because a refusal must not affect the circuit breaker
+    running.ended = true;
+    onEnded();
+    if (target.rate_limit)
+      await settlesWithin(this.clock, TICKET_RETURN_TIMEOUT_MS, this.limiter.releaseUnused(new Map([[doc, result]])));
+    await this.outcomes.submit(this.prepare(running, result, this.clock.monotonic() - started));
+  }
+
+  /**
+   * Checks, right before the start, that the claim and the rate-limit ticket are still fresh. If the claim could expire
+   * before its first renewal, another pod could run the job concurrently.
+   */
+  private canStartSafely({ deadline, startBy }: RunningJob): boolean {
+    const { lease, long_lane } = this.config;
+    const now = this.clock.monotonic();
+    return deadline - lease.margin_ms - long_lane.renew_ms > now && startBy >= now;
+  }
+
+  /**
+   * On shutdown, releases at-least-once jobs whose handlers ignore the abort signal. This does not count as an attempt.
+   * A job under `max_running` keeps its slot until this process has exited, because its handler is still running.
+   */
+  async release(jobs: readonly RunningJob[]): Promise<void> {
+    // An at-most-once job may already have had its effect. It keeps its claim and becomes DEAD when the claim expires.
+    const retryable = jobs.filter(({ ended, target }) => !ended && target.delivery_mode === DeliveryMode.atLeastOnce);
+    const limited = retryable.filter(({ target }) => target.max_running !== undefined);
+    const others = retryable.filter((job) => !limited.includes(job));
+    await Promise.all([
+      this.expireClaimsAfterExit(limited.map(({ doc }) => doc)),
+      ...others.map((job) => this.outcomes.submit(this.prepare(job, { kind: 'not_started' }, 0))),
+    ]);
+  }
+
+  private async expireClaimsAfterExit(jobs: readonly JobDoc[]): Promise<void> {
+    if (jobs.length === 0) return;
+    const interrupted_at = this.clock.now();
+    const lease_until = new Date(interrupted_at.getTime() + SHUTDOWN_MARGIN_MS);
+    // If this write fails, the claims expire at their normal time and count as a crash.
+    await expireClaimsAt(this.collections, jobs, { lease_until, interrupted_at }).catch((error: unknown) =>
+      this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }),
+    );
+  }
+
+  /** Retries failed outcome writes now, without waiting for the retry delay. */
+  retryWritesNow(): void {
+    this.outcomes.retryNow();
+  }
+
+  /** Call before the connections close. Jobs whose outcome cannot be written now are reclaimed later. */
+  stopRetryingWrites(): void {
+    this.outcomes.stopRetrying();
+  }
+
+  private prepare({ doc, target, abortReason, began }: RunningJob, result: RunResult, ms: number): PreparedOutcome {
+    const scope = { target: target.name };
+    const succeeded = result.kind === 'success' || result.kind === 'completed';
+    if (abortReason === 'cancelled' && !succeeded) {
+      const started = result.kind !== 'not_started' && result.kind !== 'too_late';
+      return this.outcome.prepareRemoval(scope, doc, started ? ms : undefined);
+    }
+    return this.outcome.prepare(scope, target, new Map([[doc, result]]), { ms, began });
+  }
+}

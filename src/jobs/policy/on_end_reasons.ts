@@ -1,0 +1,41 @@
+/** Builds the `JobEnd` argument of the `on_end` hook, mapping internal causes to the public `why` values. */
+import type { JobEnd, WhyEnded } from '../jobs.types.js';
+import type { DeathClass } from './dead_job_causes.js';
+
+const WHY_DEAD: Readonly<Record<DeathClass, WhyEnded>> = {
+  answered: 'attempts_used_up',
+  rejected: 'rejected',
+  unknown: 'may_have_arrived',
+  timed_out: 'timed_out',
+  taken_over: 'pod_died',
+  lease_expired: 'pod_died',
+};
+
+interface EndedJob {
+  readonly attempts: number;
+  readonly crashes: number;
+  readonly last_error?: string;
+}
+
+type Ended = Pick<JobEnd, 'state' | 'why'>;
+
+export const CANCELLED: Ended = { state: 'removed', why: 'cancelled' };
+export const TOO_LATE: Ended = { state: 'removed', why: 'too_late' };
+export const SKIPPED: Ended = { state: 'removed', why: 'skipped' };
+export const RETRIED: Ended = { state: 'waiting', why: 'retried' };
+
+/** Pass the job as it is stored after it became DEAD. */
+export const endOfDeadJob = ({ death }: { readonly death?: { readonly class: string } }): Ended => ({
+  state: 'dead',
+  why: WHY_DEAD[death?.class as DeathClass],
+});
+
+/** Pass the job with the attempts, crashes and last error that it had when it ended. */
+export const toJobEnd = (ended: Ended, { attempts, crashes, last_error }: EndedJob): JobEnd => ({
+  ...ended,
+  ...(last_error !== undefined && { error: last_error }),
+  attempts,
+  crashes,
+});
+
+export type { Ended };

@@ -1,0 +1,193 @@
+/**
+ * Finalizes jobs and calls their target's `on_end` hook in the same transaction.
+ *
+ * For each job, the hook gets `MAX_HOOK_CALLS` calls and `HOOK_TIMEOUT_MS` in total. After that the job is finalized
+ * without it. Otherwise a hanging hook would block the job and its key forever, and a hook that always aborts the
+ * transaction would be retried for two minutes. Database failures do not count: the hook is called again later.
+ *
+ * A hook can also crash the process. After a normal run, the job's in-flight marker or claim reveals that crash to the
+ * next pod. Crash recovery records each attempt before calling the hook, and skips the hook after `MAX_ON_END_TRIES`.
+ * Otherwise one job could crash every pod in turn.
+ */
+import { Inject, Injectable } from '@nestjs/common';
+import { isLocked } from '../../common/errors.js';
+import { CLOCK, type Clock } from '../../common/ports/clock.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import type { ForeignTx, Tx } from '../../common/transactions/transaction.js';
+import { JobsEvents, toJobRef } from '../jobs.events.js';
+import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
+import { POD, type Pod } from '../pod/pod_identity.js';
+import { MAX_ON_END_TRIES, type ReclaimVerdict, type TakeoverVerdict } from '../policy/crash_recovery.js';
+import { endOfDeadJob, toJobEnd, type Ended } from '../policy/on_end_reasons.js';
+import {
+  HOST_COLLECTIONS,
+  JOBS_COLLECTIONS,
+  type HostCollections,
+  type JobsCollections,
+} from '../store/collections.js';
+import type { JobDoc } from '../store/jobs.schema.js';
+import { readFullJobs, writeOneOutcome, writeOutcomeIn, writeOutcomes } from '../store/outcome.store.js';
+import { onEndTryOperation, undoOnEndTryOperation, type DeleteOne, type UpdateOne } from '../store/outcome_update.js';
+import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
+import { EndHooks } from './on_end_hooks.js';
+import { toJob } from './job_runner.js';
+
+/** A job of a crashed pod, and what recovery decided to do with it. */
+export interface RecoveredJob {
+  readonly job: JobDoc;
+  readonly verdict: TakeoverVerdict | ReclaimVerdict;
+  /** Builds the update that applies the verdict, from the job's current state. */
+  operation(job: JobDoc): UpdateOne;
+}
+
+/** A job of a crashed pod that is about to be finalized. */
+interface AbandonedJob {
+  readonly job: JobDoc;
+  /** The crash count to store before calling `on_end`, in case the hook crashes this process. */
+  readonly crashes: number;
+  operation(job: JobDoc): UpdateOne | DeleteOne;
+  /** The reason passed to `on_end`. Omit it if the job becomes DEAD. */
+  readonly ended?: Ended;
+}
+
+/** Lets the code in a transaction call `on_end` for the jobs that it changes. */
+export interface OnEndCaller {
+  /**
+   * Reads the full documents of the jobs that have a hook. Call it before changing them. Sends no query if none has
+   * one.
+   */
+  read(jobs: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]>;
+  callHooks(jobs: readonly JobDoc[], ended: Ended): Promise<void>;
+}
+
+@Injectable()
+export class JobFinalizer {
+  /**
+   * Ids of jobs for which this pod has recorded an `on_end` attempt. The pod is alive, so that attempt was not a crash.
+   */
+  private readonly tried = new Set<string>();
+
+  constructor(
+    @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
+    @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
+    @Inject(HOST_COLLECTIONS) private readonly host: HostCollections,
+    @Inject(CLOCK) private readonly clock: Clock,
+    @Inject(ID_SOURCE) private readonly ids: IdSource,
+    @Inject(POD) private readonly pod: Pod,
+    @Inject(JobsEvents) private readonly events: JobsEvents,
+    @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
+  ) {}
+
+  hasOnEndHook({ target }: Pick<JobDoc, 'target'>): boolean {
+    return this.targets.get(target)?.on_end !== undefined;
+  }
+
+  /**
+   * Writes all verdicts in one command, except for jobs that become DEAD and have a hook. Returns how many jobs
+   * matched.
+   */
+  async writeVerdicts(recovered: readonly RecoveredJob[]): Promise<number> {
+    const hooked = recovered.filter(({ job, verdict }) => verdict.do === 'dead' && this.hasOnEndHook(job));
+    const rest = recovered.filter((each) => !hooked.includes(each)).map(({ job, operation }) => operation(job));
+    let matched = rest.length === 0 ? 0 : await writeOutcomes(this.collections, rest);
+    for (const { verdict, ...each } of hooked)
+      if (await this.finalizeAbandoned({ ...each, crashes: verdict.crashes })) matched++;
+    return matched;
+  }
+
+  /** Finalizes a job of a crashed pod. Returns false if another writer changed the job first. */
+  async finalizeAbandoned({ job, crashes, operation, ended }: AbandonedJob): Promise<boolean> {
+    if (!this.hasOnEndHook(job)) return (await writeOutcomes(this.collections, [operation(job)])) === 1;
+    const id = job._id.toHexString();
+    const tries = job.on_end_tries ?? 0;
+    if (tries >= MAX_ON_END_TRIES && !this.tried.has(id)) {
+      const error = new Error(`skipped on_end for this job because ${tries} pods crashed while calling it`);
+      this.events.emit({ type: 'on_end_failed', row: toJobRef(job), error });
+      return (await writeOutcomes(this.collections, [operation(job)])) === 1;
+    }
+    const counted = this.tried.has(id); // if true, `on_end_tries` already includes this pod's attempt
+    const written = writeOneOutcome(
+      this.collections,
+      onEndTryOperation(job, {
+        crashes,
+        tries: counted ? tries : tries + 1,
+        claim: {
+          claimed_by: this.pod.id,
+          claim_token: this.ids.token(),
+          lease_until: new Date(this.clock.now().getTime() + this.config.long_lane.lease_ms),
+        },
+      }),
+    );
+    const found = await written.catch((error: unknown) => {
+      if (!isLocked(error)) this.tried.add(id); // the write may have been applied despite the error
+      throw error;
+    });
+    if (!found) return false;
+    this.tried.add(id);
+    try {
+      const isEnded = await this.finalize(found, operation(found), ended);
+      this.tried.delete(id);
+      return isEnded;
+    } catch (error) {
+      // The database failed and this pod did not crash, so undo the recorded attempt. Otherwise such failures on
+      // several pods would look like a hook that crashes them.
+      const undone = await writeOutcomes(this.collections, [undoOnEndTryOperation(found, tries)]).catch(() => 0);
+      if (undone === 1 && !counted) this.tried.delete(id);
+      throw error;
+    }
+  }
+
+  /**
+   * Finalizes one job, in a transaction with its `on_end` hook if it has one. Omit `ended` if the job becomes DEAD.
+   * Returns false if another writer changed the job first.
+   */
+  async finalize(job: JobDoc, operation: UpdateOne | DeleteOne, ended?: Ended): Promise<boolean> {
+    if (!this.hasOnEndHook(job)) return (await writeOutcomes(this.collections, [operation])) === 1;
+    return this.inTransaction(async (tx, { callHooks }) => {
+      const found = await writeOutcomeIn({ session: tx.session }, this.host, operation);
+      if (found) await callHooks([found], ended ?? endOfDeadJob(found));
+      return found !== undefined;
+    });
+  }
+
+  /**
+   * Runs `work` in a transaction. If a hook fails, retries without that hook, so a broken hook cannot block its job.
+   */
+  async inTransaction<T>(
+    work: (tx: Tx, onEnd: OnEndCaller) => Promise<T>,
+    options?: { readonly conflicts_ms: number },
+  ): Promise<T> {
+    const hooks = new EndHooks(this.clock, this.targets, this.host.isBehindRouter());
+    for (;;) {
+      try {
+        const result = await this.host.inTransaction((tx) => {
+          hooks.begin();
+          return work(tx, {
+            read: (jobs) => this.read(tx, jobs),
+            callHooks: (jobs, ended) => hooks.callAll(jobs, ended, tx),
+          });
+        }, options);
+        for (const { job, error } of hooks.failed())
+          this.events.emit({ type: 'on_end_failed', row: toJobRef(job), error });
+        return result;
+      } catch (error) {
+        if (!hooks.shouldRetry(error)) throw error;
+      }
+    }
+  }
+
+  /**
+   * Calls the hooks in the caller's transaction. A failing hook fails that transaction, so no partial change commits.
+   */
+  async callHooksIn(caller: Tx | ForeignTx, jobs: readonly JobDoc[], ended: Ended): Promise<void> {
+    for (const job of jobs.filter((each) => this.hasOnEndHook(each))) {
+      const hook = this.targets.get(job.target)!;
+      await this.host.within(caller, async (tx) => hook.on_end!(toJob(job), toJobEnd(ended, job), tx));
+    }
+  }
+
+  private async read(tx: Tx, jobs: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]> {
+    const withHook = jobs.filter((job) => this.hasOnEndHook(job));
+    return withHook.length === 0 ? [] : readFullJobs(tx.session, this.host, withHook.map(({ _id }) => _id)); // prettier-ignore
+  }
+}

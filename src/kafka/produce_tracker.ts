@@ -1,0 +1,124 @@
+/**
+ * Observes the kafkajs sockets to track which produce requests were written and how the broker responded.
+ *
+ * kafkajs errors do not show this. After a lost connection kafkajs reports the failed reconnect, as if nothing had been
+ * sent. After a broker error it refreshes the metadata and reports any error from that. If in doubt, a send counts as
+ * written: an at-most-once job may get an unnecessary unknown outcome, but is never sent twice.
+ */
+import type { ISocketFactory } from './kafkajs.js';
+import { connect, isIP, type Socket } from 'node:net';
+import { connect as connectSecurely } from 'node:tls';
+import { ResponseFrames, readCorrelationId, mayBeAppended, readErrorCode } from './response_parser.js';
+import type { KafkaPhase } from './kafka.errors.js';
+import type { KafkaRecord } from './kafka.message.js';
+
+const PRODUCE = 0;
+const API_KEY_AT = 4;
+const CORRELATION_AT = 8;
+const HEADER_BYTES = 12;
+const KEEP_ALIVE_MS = 60_000;
+
+export interface TrackedSend {
+  phase: KafkaPhase;
+  /**
+   * Bytes of the first record, used to recognise this send's request. This works because records are not compressed.
+   */
+  readonly fingerprints: readonly Buffer[];
+  readonly pendingRequests: Set<string>;
+  /** The error codes that brokers returned. `undefined` represents a response that covers several partitions. */
+  readonly codes: Set<number | undefined>;
+  /** True if a response indicates that the records may have been appended. */
+  appended: boolean;
+  /** Called when every request of the send has a response. */
+  onResponse?(): void;
+}
+
+export class ProduceTracker {
+  private readonly sends = new Set<TrackedSend>();
+  private readonly sockets = new Set<Socket>();
+  private nextSocketId = 0;
+  private closed = false;
+
+  begin(record: KafkaRecord): TrackedSend {
+    const fingerprints = [record.headers['event_id'] ?? '', record.value].map((text) => Buffer.from(text));
+    const send: TrackedSend = {
+      phase: 'send',
+      fingerprints,
+      pendingRequests: new Set(),
+      codes: new Set(),
+      appended: false,
+    };
+    this.sends.add(send);
+    return send;
+  }
+
+  end(send: TrackedSend): void {
+    this.sends.delete(send);
+  }
+
+  waitForResponse(send: TrackedSend): Promise<void> {
+    if (send.phase === 'answered') return Promise.resolve();
+    return new Promise((resolve) => (send.onResponse = resolve));
+  }
+
+  /** Returns the broker's error code, or `undefined` if no response clearly belongs to this send. */
+  codeOf({ phase, codes }: TrackedSend): number | undefined {
+    // Different codes mean that another send has an identical record, so the responses cannot be matched to the sends.
+    return phase === 'answered' && codes.size === 1 ? [...codes][0] : undefined;
+  }
+
+  /** If `error` is given, pending kafkajs requests fail immediately. */
+  destroySockets(error?: Error): void {
+    for (const socket of this.sockets) socket.destroy(error);
+  }
+
+  /** Rejects new sockets. Otherwise a call that continues after its timeout could open a connection and leak it. */
+  close(): void {
+    this.closed = true;
+  }
+
+  readonly socketFactory: ISocketFactory = ({ host, port, ssl, onConnect }) => {
+    if (this.closed) throw new Error('the connection is closed');
+    // TLS server name indication (SNI) takes a host name, never an IP address.
+    const servername = isIP(host) ? {} : { servername: host };
+    const socket = ssl
+      ? connectSecurely({ host, port, ...servername, ...ssl }, onConnect)
+      : connect({ host, port }, onConnect);
+    socket.setKeepAlive(true, KEEP_ALIVE_MS);
+    this.sockets.add(socket);
+    socket.once('close', () => this.sockets.delete(socket));
+    const id = this.nextSocketId++;
+    const write = socket.write.bind(socket) as (...args: unknown[]) => boolean;
+    socket.write = ((...args: unknown[]) => {
+      if (Buffer.isBuffer(args[0])) this.trackRequest(id, args[0]);
+      return write(...args);
+    }) as Socket['write'];
+    const frames = new ResponseFrames();
+    // This listener must run before the kafkajs listener, which may finish the send.
+    socket.on('data', (chunk: Buffer) => {
+      for (const frame of frames.push(chunk)) this.trackResponse(id, frame);
+    });
+    return socket;
+  };
+
+  private trackRequest(socket: number, request: Buffer): void {
+    if (request.length < HEADER_BYTES || request.readInt16BE(API_KEY_AT) !== PRODUCE) return;
+    for (const send of this.sends) {
+      if (!send.fingerprints.every((bytes) => request.includes(bytes))) continue;
+      send.pendingRequests.add(`${socket}#${request.readInt32BE(CORRELATION_AT)}`);
+      send.phase = 'written';
+    }
+  }
+
+  private trackResponse(socket: number, frame: Buffer): void {
+    const request = `${socket}#${readCorrelationId(frame)}`;
+    for (const send of this.sends) {
+      if (!send.pendingRequests.delete(request)) continue;
+      send.codes.add(readErrorCode(frame));
+      send.appended ||= mayBeAppended(frame);
+      if (send.pendingRequests.size > 0) continue;
+      send.phase = 'answered';
+      send.onResponse?.();
+    }
+  }
+}

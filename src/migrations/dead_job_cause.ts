@@ -1,0 +1,19 @@
+/** Reconstructs why a job became DEAD, which data format 1 did not store. */
+import { DEATH_CLASSES, deathOf, type Death, type DeathClass } from '../jobs/policy/dead_job_causes.js';
+import type { JobDoc } from '../jobs/store/jobs.schema.js';
+
+export type DeadJob = Pick<JobDoc, 'target' | 'code' | 'last_error' | 'history' | 'closed_at'>;
+
+export function reconstructDeath(job: DeadJob): Death {
+  return deathOf(job, deathClassOf(job), job.last_error ?? '');
+}
+
+/**
+ * With `history_size: 0` the final run has no history entry. The cause is then `unknown`, so that a bulk retry does not
+ * resend a job that may have arrived.
+ */
+function deathClassOf({ history, closed_at }: DeadJob): DeathClass {
+  const last = history?.at(-1);
+  if (!last || last.at.getTime() !== closed_at?.getTime()) return 'unknown';
+  return DEATH_CLASSES.find((name) => name === last.class) ?? 'unknown';
+}

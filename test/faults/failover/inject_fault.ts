@@ -1,0 +1,74 @@
+/** Injects one replica set fault while a pod is paused at a crash point. */
+import type { ReplicaSet } from '../../support/cluster/replica_set.js';
+import type { Server } from '../../support/cluster/mongo_process.js';
+import { Breakpoint } from '../harness/breakpoint.js';
+import { monotonicMs, readEventLogs } from '../harness/event_log.js';
+import type { World } from '../harness/scenario_environment.js';
+import { isHit, stepOf, type InjectionPoint } from './injection_points.js';
+import { reachPoint } from './reach_crash_point.js';
+import { quiesce, startTraffic } from './traffic.js';
+
+export interface FaultContext {
+  readonly world: World;
+  readonly set: ReplicaSet;
+  /** The primary before the fault. */
+  readonly primary: Server;
+}
+
+export interface Fault {
+  readonly name: string;
+  /** Runs before the breakpoint is armed. Must leave no job due. */
+  prepare?(context: FaultContext): Promise<void>;
+  /** Runs while the pod is paused. */
+  begin(context: FaultContext): Promise<unknown> | void;
+  /** Runs under traffic, after the pod has resumed. Restores all members. Throws if the fault had no effect. */
+  finish(context: FaultContext): Promise<unknown>;
+}
+
+const MAX_ATTEMPTS = 3;
+
+/**
+ * Injects the fault, and records it only if it began at the injection point and took effect. Retries if a job of
+ * another target reached the crash point first.
+ */
+export async function injectAt(world: World, fault: Fault, injection: InjectionPoint): Promise<void> {
+  const text = `${fault.name} on ${setFor(world, injection).name} at ${injection.point} of ${injection.target}`;
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++)
+    if (isHit(injection, await inject(world, fault, injection))) return world.fault(text);
+  throw new Error(`${text}: another job reached the point first in ${MAX_ATTEMPTS} attempts`);
+}
+
+/** Returns the targets of the runs that started between arming the breakpoint and the pause. */
+async function inject(world: World, fault: Fault, injection: InjectionPoint): Promise<string[]> {
+  await quiesce(world);
+  const set = setFor(world, injection);
+  const context = { world, set, primary: await set.healthy() };
+  await fault.prepare?.(context);
+
+  const breakpoint = new Breakpoint(world.folder, injection.point);
+  const armedAt = monotonicMs();
+  let pausedAt: number;
+  let cleanUp: () => Promise<unknown>;
+  try {
+    cleanUp = await reachPoint(world, injection, breakpoint);
+    pausedAt = monotonicMs();
+    if ((await set.primary()) !== context.primary) throw new Error(`unplanned election before ${injection.point}`);
+    await fault.begin(context);
+  } finally {
+    breakpoint.release();
+  }
+
+  startTraffic(world);
+  await fault.finish(context);
+  await set.healthy();
+  await cleanUp();
+  return readEventLogs(world.folder).flatMap((line) =>
+    line.what === 'start' && line.at > armedAt && line.at < pausedAt ? line.target : [],
+  );
+}
+
+/** Returns the replica set that stores the document written at this crash point: the partition or the job. */
+function setFor({ cluster }: World, { point, target }: InjectionPoint): ReplicaSet {
+  const { sets, chunks } = cluster!;
+  return sets[chunks && !['mark', 'release'].includes(stepOf(point)) ? chunks.shardOf(target) : 0]!;
+}

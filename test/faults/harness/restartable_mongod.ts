@@ -1,0 +1,50 @@
+/**
+ * A dedicated MongoDB server that a scenario can kill and restart on the same data. The server exits with the process
+ * that started it.
+ */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { freePort } from '../../../scripts/services/loopback.port.js';
+import { findMongod } from '../../../scripts/services/mongo/mongod.binary.js';
+import { runMongod, uriOf } from '../../../scripts/services/mongo/mongod.server.js';
+import { terminateProcess, identifyProcess } from '../../../scripts/services/process_identity.js';
+import type { ProcessRecord } from '../../../scripts/services/services.types.js';
+
+export class RestartableMongod {
+  private server: ProcessRecord | undefined;
+
+  private constructor(
+    private readonly binary: string,
+    private readonly home: string,
+    readonly port: number,
+  ) {}
+
+  static async open(): Promise<RestartableMongod> {
+    const home = mkdtempSync(join(tmpdir(), 'sidelane-mongod-'));
+    const database = new RestartableMongod(await findMongod(console.log), home, await freePort());
+    await database.start();
+    return database;
+  }
+
+  get uri(): string {
+    return uriOf(this.port);
+  }
+
+  /** Kills the server without a clean shutdown. */
+  async kill(): Promise<void> {
+    if (this.server) await terminateProcess(this.server, 'SIGKILL');
+    this.server = undefined;
+  }
+
+  /** Resolves when the server accepts commands. */
+  async start(): Promise<void> {
+    const { binary, home, port } = this;
+    this.server = identifyProcess(await runMongod({ binary, home, port, exitWithParent: true }));
+  }
+
+  async close(): Promise<void> {
+    await this.kill();
+    rmSync(this.home, { recursive: true, force: true });
+  }
+}
