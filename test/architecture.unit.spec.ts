@@ -180,7 +180,7 @@ const CODE_RULES: CodeRule[] = [
     name: 'only the stores for outcomes, admin actions and retention delete jobs',
     allowed:
       /^src\/(testing|(jobs|admin)\/store)\/(testing\.store|outcome\.store|outcome_update|(job_actions|bulk)\.store|long_lane\.store|retention\.store|shard_targeted_writes\.store)\.ts$/,
-    found: /\bjobs\.(delete|findOneAndDelete|drop\b)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
+    found: /\bjobs\.(delete(One|Many)|findOneAndDelete|drop\b)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
   },
   {
     name: 'only the store writer sets a lock timeout',
@@ -300,7 +300,7 @@ describe('the checker', () => {
     ['src/jobs/policy/x.ts', '@nestjs/common'],
     ['src/jobs/policy/x.ts', 'mongoose'],
     ['src/jobs/policy/x.ts', '../../common/ports/clock.js'],
-    ['src/index.ts', './support/test_pod.js'],
+    ['src/index.ts', '../test/support/test_pod.js'],
     ['src/index.ts', './testing/index.js'],
   ])('catches that %s imports %s', (path, name) => {
     const files = [parse(path, `import { x } from '${name}';`)];

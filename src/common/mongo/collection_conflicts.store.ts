@@ -64,7 +64,7 @@ export async function findForeignDocuments({
   collection,
   fields,
   former_names = {},
-  non_legacy_fields: non_legacy_fields = [],
+  non_legacy_fields = [],
 }: OwnCollection): Promise<ForeignDocuments | undefined> {
   const projection = Object.fromEntries(
     [...fields, ...Object.values(former_names), ...non_legacy_fields].map((field) => [field, 1]),
