@@ -23,8 +23,11 @@ async function executedFiles(lane: string): Promise<string[]> {
 
 function documentedFiles(lane: string): string[] {
   const page = readFileSync(`${CHECKOUT}/docs/how-it-works.md`, 'utf8');
-  const table = new RegExp(`<!-- way: ${lane} -->(.*?)<!-- /way -->`, 's').exec(page)![1]!;
-  return [...table.matchAll(/^\| \[`([^`]+)`\]/gm)].map(([, file]) => file!).sort();
+  const tables = [...page.matchAll(/<!-- execution path: (.*?) -->(.*?)<!-- \/execution path -->/gs)];
+  return tables
+    .filter(([, lanes]) => lanes!.split(', ').includes(lane))
+    .flatMap(([, , table]) => [...table!.matchAll(/^\| \[`([^`]+)`\]/gm)].map(([, file]) => file!))
+    .sort();
 }
 
 describe.each(['fast', 'long'])('an ordinary job in the %s lane', (lane) => {
