@@ -1,5 +1,6 @@
 # Prometheus alert rules for Sidelane. The thresholds are starting points: adjust them to your latency goals. The pause
 # and backlog thresholds match the console and `sidelane doctor`. `for: 2m` keeps a single sample from firing an alert.
+# The section "Alerts" of docs/operations.md links each alert to its instructions.
 groups:
   - name: sidelane
     rules:

@@ -68,7 +68,7 @@ it('serves the page despite a global guard, with a relative URL for the admin AP
     zone: '',
     names: { 'http:invoices': 'invoice "A" & co' },
     runbook: expect.objectContaining({
-      dead_jobs: 'runbook.html#dead-rows',
+      dead_jobs: 'runbook.html#dead-jobs',
       'http:invoices': 'https://wiki.example/x',
     }),
   });

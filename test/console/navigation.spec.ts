@@ -187,13 +187,13 @@ it('links each issue to its section in the bundled runbook', async () => {
   const page = await ctx.open('#/');
   const links = page.locator('.issues .runbook-link');
   expect(await links.evaluateAll((all) => all.map((link) => (link as unknown as { hash: string }).hash))).toEqual([
-    '#dead-rows',
-    '#schedule-that-does-not-run',
-    '#dead-rows',
-    '#admin-pause-and-resume',
+    '#dead-jobs',
+    '#schedule-fails-or-does-not-run',
+    '#dead-jobs',
+    '#target-paused-by-an-admin',
   ]);
   const [opened] = await Promise.all([page.waitForEvent('popup'), links.first().click()]);
-  await opened.getByRole('heading', { name: 'DEAD rows' }).waitFor();
+  await opened.getByRole('heading', { name: 'Dead jobs', exact: true }).waitFor();
   expect(await findAccessibilityIssues(opened)).toEqual([]);
 });
 

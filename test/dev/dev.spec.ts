@@ -112,13 +112,13 @@ it('accepts every API command in the runbook', async () => {
   const replacements = (section: string): [example: string, actual: string][] => [
     [
       'kafka:orders',
-      section === 'Target down' ? 'stock:update' : section === 'Stuck key' ? 'carrier:book' : 'invoices:send',
+      section === 'Target down' ? 'stock:update' : section === 'Blocked key' ? 'carrier:book' : 'invoices:send',
     ],
     ['reports:build', 'reports:write'],
     ['65f1c0ffee65f1c0ffee65f1/skip', `${other!._id}/skip`],
-    ['65f1c0ffee65f1c0ffee65f1', (section === 'Long job to cancel' ? report : rejected)!._id],
+    ['65f1c0ffee65f1c0ffee65f1', (section === 'Cancel jobs' ? report : rejected)!._id],
     ['<head._id>', blocked[0]!.head._id],
-    ['<when it went>', ago(3_600_000)],
+    ['<outage start>', ago(3_600_000)],
     ['<now>', ago(0)],
     ['%2F17', '%2Fcustomer%2017'],
   ];
@@ -133,7 +133,7 @@ it('accepts every API command in the runbook', async () => {
     const headers = { authorization, 'content-type': 'application/json' };
     const request = method === 'POST' ? { method, headers, body: body ? substitute(body) : '{}' } : { headers };
     const response = await fetch(`${origin}/api/v1/sidelane${substitute(path)}`, request);
-    const isGone = response.status === 404 && section === 'Long job to cancel'; // the runbook documents this 404
+    const isGone = response.status === 404 && section === 'Cancel jobs'; // the runbook documents this 404
     if (!response.ok && !isGone)
       failed.push([section, method, substitute(path), response.status, await response.text()]);
   }

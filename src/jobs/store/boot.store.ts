@@ -111,7 +111,7 @@ export async function ensurePartitionCount({ meta }: JobsCollections, partitions
   if (stored?.partitions !== partitions) {
     throw new BootError(
       'partition_count',
-      `jobs.partitions: this database was set up with ${stored?.partitions} partitions, this pod is configured with ${partitions}. Different counts would run the jobs of a key out of order. Set it to ${stored?.partitions}, or see docs/operations.md, "Number of partitions", to change the count`,
+      `jobs.partitions: this database was set up with ${stored?.partitions} partitions, this pod is configured with ${partitions}. Different counts would run the jobs of a key out of order. Set it to ${stored?.partitions}, or see "Change the partition count" in docs/deployment.md`,
       'jobs.partitions',
     );
   }

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { Issue } from '../../../../src/admin/contract/index.js';
 import { issueSubject, runbookUrl } from '../../../../src/console/app/messages/runbook.js';
 import { SECTIONS } from '../../../../src/jobs/policy/runbook.js';
-import { anchorOf, runbookHtml } from '../../../../scripts/runbook_html.js';
+import { ANCHOR_ALIASES, anchorOf, runbookHtml } from '../../../../scripts/runbook_html.js';
 
 const operations = readFileSync('docs/operations.md', 'utf8');
 const headings = [...operations.matchAll(/^#+ (.+)$/gm)].map(([, heading]) => anchorOf(heading!));
@@ -14,12 +14,12 @@ it.each(Object.entries(SECTIONS))('links %s to docs/operations.md#%s', (_, secti
 );
 
 describe('the runbook link', () => {
-  const runbook = { dead_jobs: 'runbook.html#dead-rows', 'http:invoices': 'https://wiki.example/invoices' };
+  const runbook = { dead_jobs: 'runbook.html#dead-jobs', 'http:invoices': 'https://wiki.example/invoices' };
 
   it("prefers the application's page for the target over the default section", () => {
     expect(runbookUrl(runbook, 'dead_jobs', 'http:invoices')).toBe('https://wiki.example/invoices');
-    expect(runbookUrl(runbook, 'dead_jobs', 'kafka:orders')).toBe('runbook.html#dead-rows');
-    expect(runbookUrl(runbook, 'dead_jobs')).toBe('runbook.html#dead-rows');
+    expect(runbookUrl(runbook, 'dead_jobs', 'kafka:orders')).toBe('runbook.html#dead-jobs');
+    expect(runbookUrl(runbook, 'dead_jobs')).toBe('runbook.html#dead-jobs');
     expect(runbookUrl({}, 'moon_landed' as never)).toBeUndefined();
   });
 
@@ -37,11 +37,20 @@ describe('the bundled runbook page', () => {
   const html = runbookHtml(operations);
 
   it('has every section and no broken links', () => {
-    const ids = [...html.matchAll(/ id="([^"]+)"/g)].map(([, id]) => id);
+    const ids = [...html.matchAll(/<h\d id="([^"]+)"/g)].map(([, id]) => id);
     expect(ids).toEqual(headings);
     const links = [...html.matchAll(/ href="([^"]+)"/g)].map(([, link]) => link!);
-    expect(links).toContain('#dead-rows');
+    expect(links).toContain('#dead-jobs');
     expect(links.filter((link) => !/^https?:/.test(link) && !ids.includes(link.slice(1)))).toEqual([]);
+  });
+
+  it.each(Object.keys(ANCHOR_ALIASES))('keeps the anchor #%s of an earlier release', (alias) =>
+    expect(html.match(new RegExp(` id="${alias}"`, 'g'))).toHaveLength(1),
+  );
+
+  it('lists every alert', () => {
+    const alerts = readFileSync('docs/alerts.yml', 'utf8').match(/(?<=- alert: )\w+/g)!;
+    expect(alerts.filter((alert) => !html.includes(`<code>${alert}</code>`))).toEqual([]);
   });
 
   it('escapes HTML in code blocks', () => {
