@@ -1,5 +1,5 @@
-/** The first example of the README, as it stands there. */
-// oxlint-disable typescript/consistent-type-imports -- Nest finds what to inject by the parameter's type
+/** The first example in the README. Keep the two in sync. */
+// oxlint-disable typescript/consistent-type-imports -- Nest needs the parameter's class at runtime to inject it
 import { Controller, Module, Param, Post } from '@nestjs/common';
 import { InjectConnection, MongooseModule } from '@nestjs/mongoose';
 import type { Connection } from 'mongoose';
@@ -18,7 +18,7 @@ export class Orders {
   create(@Param('no') no: string) {
     return inTransaction(this.db, async ({ session }) => {
       await this.db.collection('orders').insertOne({ no }, { session });
-      await this.jobs.enqueue(announce, { no }, { key: no }); // exists if and only if the order does
+      await this.jobs.enqueue(announce, { no }, { key: no }); // commits or rolls back with the order
     });
   }
 

@@ -1,6 +1,6 @@
-/** The first example of docs/testing.md, on that of the README. */
+/** The first example in docs/testing.md. It tests the README's example module. */
 import { afterAll, beforeAll, beforeEach, expect, it } from '@jest/globals';
-import './database.js'; // first: the application reads MONGO_URI when it is imported
+import './database.js'; // must come first, because OrdersModule reads MONGO_URI on import
 import { Test } from '@nestjs/testing';
 import { TargetUnreachable } from '../../../src/index.js';
 import { testJobs, type TestJobs } from '../../../src/testing/index.js';
@@ -9,7 +9,7 @@ import { announce, Orders, OrdersModule } from './orders.module.js';
 let jobs: TestJobs;
 
 beforeAll(async () => {
-  jobs = await testJobs(Test.createTestingModule({ imports: [OrdersModule] })); // not compiled: testJobs does that
+  jobs = await testJobs(Test.createTestingModule({ imports: [OrdersModule] })); // do not call .compile()
 });
 beforeEach(() => jobs.clear());
 afterAll(() => jobs.close());
@@ -17,11 +17,11 @@ afterAll(() => jobs.close());
 it('announces a new order', async () => {
   await jobs.app.get(Orders).create('A1');
   expect(await jobs.enqueued(announce)).toMatchObject([{ payload: { no: 'A1' }, key: 'A1' }]);
-  await jobs.drain(); // runs what is due, and fails this test if a handler throws
+  await jobs.drain(); // runs all due jobs, and fails the test if a handler throws
   expect(await jobs.enqueued(announce)).toEqual([]);
 });
 
-it('announces it later while nobody listens', async () => {
+it('announces the order after the receiver recovers', async () => {
   jobs.fail(announce, new TargetUnreachable('down'), { times: 2 });
   await jobs.app.get(Orders).create('A2');
   await jobs.drain();
