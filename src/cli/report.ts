@@ -51,7 +51,7 @@ function formatFinding({ title, means, todo, see }: Finding, bullet: string): st
   ].join('\n');
 }
 
-/** Never splits a word, even if it is longer than a line, so that it can be copied. */
+/** Wraps text at spaces. A word that is longer than a line stays in one piece, so that users can copy it. */
 function wrapText(text: string, firstIndent: string, restIndent: string): string {
   const lines: string[] = [];
   let line = firstIndent;

@@ -12,7 +12,10 @@ const NO_SUCH_TRANSACTION = 251;
 
 const databaseFailures = new WeakSet<object>();
 
-/** Records `error` as a database failure, unless it comes from misuse of a transaction. Returns the same error. */
+/**
+ * Records `error` as a database failure and returns it. The error is not recorded if it means that the caller's
+ * transaction was too large, was open too long, or was already aborted.
+ */
 export function markDatabaseFailure<E>(error: E): E {
   if (typeof error === 'object' && error !== null && !isTransactionMisuse(error)) databaseFailures.add(error);
   return error;

@@ -30,7 +30,10 @@ export class TransactionEndedError extends SidelaneError {
   }
 }
 
-/** This run no longer owns the job: the lease expired, an admin changed the job, or the job is already finished. */
+/**
+ * The running handler no longer owns its job: the lease expired, an admin changed the job, or the job is already
+ * finished.
+ */
 export class ClaimLostError extends SidelaneError {
   constructor(message: string) {
     super('claim_lost', message);
@@ -56,14 +59,14 @@ export class RowLockedError extends SidelaneError {
 
 export const isLocked = (error: unknown): boolean => error instanceof RowLockedError;
 
-/** The majority did not acknowledge a write in time. The write may or may not take effect. */
+/** A majority of the replica set did not acknowledge a write in time. The write may or may not take effect. */
 export class UnacknowledgedWriteError extends SidelaneError {
   constructor(options: ErrorOptions) {
     super('write_unacknowledged', 'the majority did not acknowledge a write in time', undefined, options);
   }
 }
 
-/** A transaction failed while the client lost its primary. Nothing was committed. */
+/** A transaction failed, and the client lost its connection to the primary during it. Nothing was committed. */
 export class TransactionInterruptedError extends SidelaneError {
   constructor(options: ErrorOptions) {
     super('transaction_interrupted', 'the primary became unavailable during the transaction', undefined, options);
@@ -92,15 +95,15 @@ export function fieldOf(error: unknown, field: string): unknown {
 }
 
 const MAX_CHARS = 2_000;
-/** Limit per message in a chain of causes, so that one long message cannot push out the others. */
+/** Length limit for each message in an error's chain of causes, so that one long message leaves room for the rest. */
 const MAX_CHARS_PER_CAUSE = 400;
 const MAX_CAUSES = 5;
 const NO_TEXT = 'an error that has no text';
 
 /**
  * Formats any thrown value together with its causes, because a message such as "fetch failed" is useless alone. Masks
- * credentials in URLs. Never throws, even if `message` is not a string: the outcome of the failed run must still be
- * written.
+ * credentials in URLs. Never throws, even if `message` is not a string, because the caller may still have to store the
+ * outcome of a failed job.
  */
 export function errorText(error: unknown): string {
   const texts = [maskCredentials(readMessage(error))];
@@ -156,7 +159,10 @@ function stringify(value: unknown): string {
 const MAX_FIELDS = 20;
 const SECRET = /pass|secret|token|auth|cookie|credential|api.?key/i;
 
-/** Serializes only the first fields, with secrets masked. The thrown object may be a whole HTTP response. */
+/**
+ * Serializes at most `MAX_FIELDS` fields of a thrown object, because it may be as large as a whole HTTP response. Masks
+ * secrets.
+ */
 function serializeFirstFields(value: unknown): string {
   const seen = new Set<unknown>();
   let remaining = MAX_FIELDS;
@@ -170,8 +176,9 @@ function serializeFirstFields(value: unknown): string {
 }
 
 /**
- * Masks the user and password in URLs. Masks up to the last "@" of the URL, because a password can contain "@" and "/".
- * Scans past the display limit, because the "@" of a truncated URL can lie beyond that limit.
+ * Masks the user and password in URLs. Masks up to the last "@" of a URL, because a password can contain "@" and "/".
+ * Scans more text than an error message shows (`MAX_CHARS`), because that limit can cut a URL between its password and
+ * its "@".
  */
 function maskCredentials(text: string): string {
   return text.slice(0, 2 * MAX_CHARS).replace(/\S+/g, (word) => {

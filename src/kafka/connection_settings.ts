@@ -60,7 +60,10 @@ function validateSasl(sasl: KafkaSasl): string[] {
   return missing.map((field) => `kafka.sasl.${field}: expected a non-empty string`);
 }
 
-/** Ignores functions, because the application may create new ones each time its settings are read. */
+/**
+ * Whether both have the same brokers, TLS and SASL settings. Ignores fields that are functions, because the application
+ * may create new functions each time its settings are read.
+ */
 export function isSameAccess(one: KafkaAccess, other: KafkaAccess): boolean {
   const isIdentical = one.brokers === other.brokers && one.ssl === other.ssl && one.sasl === other.sasl;
   return isIdentical || isDeepStrictEqual(toComparable(one), toComparable(other));
@@ -89,7 +92,7 @@ function toClientSasl(sasl: KafkaSasl, login_ms: number): NonNullable<ClientConf
         kafkaTimeout('Kafka token'),
       );
     } catch (cause) {
-      // Any error from the token provider is a login failure: no record was sent, and no job caused it.
+      // Report any error from the token provider as a login failure: no record was sent, and no job is at fault.
       throw new KafkaLoginFailed(cause);
     }
   };

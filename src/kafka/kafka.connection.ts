@@ -26,12 +26,16 @@ const ALL_REPLICAS = -1;
 /** Our timeout fires this long after the kafkajs timeout, in case kafkajs fails to end the request. */
 export const DEADLINE_GRACE_MS = 500;
 const METADATA_MAX_AGE_MS = 300_000;
-/** Minimum extra wait for a response: after a process stall, timers fire before buffered responses are read. */
+/**
+ * After a kafkajs timeout, wait at least this long for the broker's response. The response may already have arrived:
+ * after a process stall, Node runs timers before it reads from sockets.
+ */
 const MIN_RESPONSE_WAIT_MS = 100;
 
 /**
- * With kafkajs retries, a multi-partition send could resolve although one partition was never written, and a record
- * that may have arrived would be sent again. All values are explicit because the kafkajs defaults depend on NODE_ENV.
+ * Disables kafkajs retries. With retries, a send to several partitions could resolve although one partition was never
+ * written, and a record that may have arrived would be sent again. All values are explicit because the kafkajs defaults
+ * depend on NODE_ENV.
  */
 const NO_RETRIES = { retries: 0, initialRetryTime: 100, maxRetryTime: 1_000, factor: 0.2, multiplier: 2 };
 
@@ -96,9 +100,9 @@ export class KafkaConnection {
   }
 
   /**
-   * Groups records by partition, keeping their order. If the metadata is unavailable, returns one group with the
-   * failure. Takes at most `connect_ms` and leaves the client connected, so grouping and sending together fit the time
-   * limit of a plain send.
+   * Groups records by Kafka partition, keeping their order. If the topic's metadata is unavailable, returns all records
+   * in one group, together with the failure. Takes at most `connect_ms` and leaves the client connected. So grouping
+   * and then sending fit in the same time limit as `send` alone.
    */
   async groupByPartition(
     records: readonly KafkaRecord[],
@@ -179,8 +183,9 @@ export class KafkaConnection {
   }
 
   /**
-   * Waits for a response after kafkajs has timed out. kafkajs uses the wall clock, which can jump, or advance while
-   * this process is stalled. The broker gets its full time to respond, because an unknown outcome makes an at-most-once
+   * Keeps waiting for the broker's response after kafkajs has timed out, and returns whether the broker acknowledged
+   * the records. kafkajs can time out too early, because it uses the wall clock, which can jump, or advance while this
+   * process is stalled. The broker must get the full request timeout, because an unknown outcome makes an at-most-once
    * job DEAD.
    */
   private async isAcknowledgedLate(send: TrackedSend, startedAt: number): Promise<boolean> {
@@ -218,9 +223,10 @@ export class KafkaConnection {
   }
 
   /**
-   * kafkajs tries the next broker only when `connect` is called again, and it waits longer than our timeout for an
-   * unresponsive broker. So each broker gets half of the remaining time, and the last broker gets all of it. No record
-   * is sent until this finishes, so these retries cannot cause duplicates.
+   * Tries the brokers one after another until one connects. kafkajs tries the next broker only when `connect` is called
+   * again, and it waits longer than our timeout for an unresponsive broker. So each broker gets half of the remaining
+   * time, and the last broker gets all of it. No record is sent until this finishes, so these retries cannot cause
+   * duplicates.
    */
   private async connectToAny(): Promise<void> {
     let left_ms = this.config.connect_timeout_ms;

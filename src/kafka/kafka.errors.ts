@@ -1,8 +1,9 @@
 /**
  * Classifies a failed send by how far it got and by the broker's response.
  *
- * The kafkajs error alone is unreliable. Its "retries exceeded" error extends the non-retriable class. And if kafkajs
- * reconnects or refreshes metadata after a failure, it reports the error of that step instead of the original one.
+ * The kafkajs error alone is unreliable. The kafkajs error class for "retries exceeded" extends the class for
+ * non-retriable errors, so a temporary failure looks permanent. Also, if kafkajs reconnects or refreshes metadata after
+ * a failure, it reports the error of that step instead of the original error.
  */
 
 /**
@@ -23,8 +24,8 @@ export interface KafkaSendFacts {
   /** The broker may have appended the records before the error occurred. */
   readonly appended?: boolean;
   /**
-   * The send may cover several partitions. Only at-least-once targets do that, so a wrong classification causes a
-   * resend at worst.
+   * True if the send may cover several Kafka partitions. Only at-least-once targets make such sends, so if the failure
+   * is classified wrongly, the worst result is that records are sent again.
    */
   readonly spread?: boolean;
 }
@@ -68,7 +69,10 @@ export class KafkaNotCovered extends Error {
   }
 }
 
-/** Replaces the broker's "This server does not host this topic-partition", which names neither the topic nor a fix. */
+/**
+ * The topic does not exist. This error replaces the broker's message "This server does not host this topic-partition",
+ * which names neither the topic nor a fix.
+ */
 export class KafkaTopicMissing extends Error {
   constructor(topic: string, broker: string, cause: unknown) {
     super(
@@ -85,13 +89,15 @@ export function isTopicMissing(error: unknown): boolean {
 }
 
 /**
- * UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER, NOT_ENOUGH_REPLICAS: nothing was appended, unless the response has an offset.
+ * The Kafka error codes UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER and NOT_ENOUGH_REPLICAS. They mean that the broker did
+ * not store the records, unless its response has an offset.
  */
 const NOT_WRITTEN = new Set<unknown>([3, 6, 19]);
 /** The Kafka error codes REQUEST_TIMED_OUT and NETWORK_EXCEPTION. */
 const TIMED_OUT = new Set<unknown>([7, 13]);
 /**
- * CORRUPT_MESSAGE. Kafka marks it retriable, but it concerns one record, and pausing the target would block all jobs.
+ * The Kafka error code CORRUPT_MESSAGE. It counts as a definite failure of the job, although Kafka marks it retriable.
+ * The error concerns one record, so it must not pause the target and block all other jobs.
  */
 const REFUSED = new Set<unknown>([2]);
 /** The Kafka error codes UNSUPPORTED_SASL_MECHANISM and SASL_AUTHENTICATION_FAILED. */
@@ -117,10 +123,12 @@ export function classifyKafkaFailure({ phase, cause, facts }: KafkaSendFailure):
   if (chain.some(({ name }) => name === 'KafkaDeadlineExceeded')) return 'unknown';
   const protocolError = chain.find(({ type }) => typeof type === 'string');
   if (phase === 'send') return protocolError ? classifyMetadataError(protocolError) : classifyClientError(chain);
-  // Without the code from the produce response, the kafkajs error may come from a later metadata request.
+  // The error code of the produce response is not known here. The kafkajs error is unreliable, because it may come from
+  // a later metadata request.
   if (!facts.spread || !protocolError) return 'unknown';
   const failureClass = classifyResponse(protocolError.code, chain);
-  // One broker may have returned an error while the broker with the tracked record has not responded yet.
+  // In a send to several partitions, only the request with the first record is tracked. One broker may have returned an
+  // error while that request still has no response.
   return phase === 'answered' || failureClass === 'answered' ? failureClass : 'unknown';
 }
 
@@ -138,7 +146,7 @@ export function isLoginFailure(error: unknown): boolean {
 export const isRequestTimeout = (error: unknown): boolean =>
   causeChain(error).some(({ name }) => name === 'KafkaJSRequestTimeoutError');
 
-/** A broker's response is final, because kafkajs retries are disabled. */
+/** Classifies the error code in a broker's response. That response is final, because kafkajs retries are disabled. */
 function classifyResponse(code: unknown, chain: readonly ErrorFields[]): KafkaFailureClass {
   if (NOT_WRITTEN.has(code)) return 'not_sent';
   if (TIMED_OUT.has(code)) return 'timed_out';
@@ -147,8 +155,8 @@ function classifyResponse(code: unknown, chain: readonly ErrorFields[]): KafkaFa
 }
 
 /**
- * Nothing was written, so the error comes from a metadata request. ILLEGAL_SASL_STATE counts as not sent, because the
- * next connection logs in again.
+ * Classifies a broker error that occurred before any record was written, and so comes from a metadata request.
+ * ILLEGAL_SASL_STATE counts as `not_sent` although it is not retriable, because the next connection logs in again.
  */
 function classifyMetadataError({ retriable, code }: ErrorFields): KafkaFailureClass {
   return retriable === false && code !== ILLEGAL_SASL_STATE ? 'answered' : 'not_sent';

@@ -32,8 +32,8 @@ export function toRecord(job: Job, topic: string): KafkaRecord {
 }
 
 /**
- * Uses the traceparent of the run, then the one in the job's headers. Otherwise derives one from `trace_id`, so that it
- * is the same for every attempt.
+ * Returns the record's W3C `traceparent` header: `job.traceparent` if it is valid, otherwise the one in the job's
+ * headers. If neither is valid, derives the value from `trace_id`, so that it is the same for every attempt.
  */
 function traceparentOf({ id, traceparent, trace_id = id, headers }: Job): string {
   const known = [traceparent, headers['traceparent']].find((text) => text !== undefined && TRACEPARENT.test(text));

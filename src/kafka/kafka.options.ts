@@ -12,14 +12,14 @@ export interface KafkaTopicOptions {
   event: string;
   /** The topic to publish to. The target is always named `kafka:<default_topic>`, even if the topic is overridden. */
   default_topic: string;
-  /** Publishes this event to another topic than `default_topic`. `KafkaSettings.topic_names` takes precedence. */
+  /** Publishes this event to a topic other than `default_topic`. `KafkaSettings.topic_names` takes precedence. */
   topic_name?: string;
   /** The delivery guarantee. Default: `at_most_once`. `KAFKA_TARGET_TOPICS` can switch it to `at_least_once`. */
   delivery_mode?: DeliveryMode;
   /**
    * How many jobs of one Sidelane partition are sent at once. If a pod crashes, that many at-most-once jobs can become
-   * DEAD. Default: 1 for `at_most_once`, the whole batch for `at_least_once`. Above 1, at-most-once jobs are sent in
-   * concurrent requests, one per Kafka partition.
+   * DEAD in each partition. Default: 1 for `at_most_once`, the whole batch for `at_least_once`. With a value above 1,
+   * at-most-once jobs are sent in concurrent requests, one request per Kafka partition.
    */
   max_in_flight?: number;
   /** How long to keep delivered jobs, in ms. Default: they are deleted immediately. */
@@ -50,8 +50,8 @@ export interface KafkaModuleOptions extends Partial<KafkaAccess> {
   /** Timeout for connecting and logging in, in ms. Default: 3,000. */
   connect_timeout_ms?: number;
   /**
-   * Timeout for a broker's response, in ms. Default: 10,000. The two timeouts plus 1,500 ms must not exceed
-   * `fast_lane.timeout_ms`.
+   * Timeout for a broker's response, in ms. Default: 10,000. The sum of this value, `connect_timeout_ms` and 1,500 ms
+   * must not exceed `fast_lane.timeout_ms`.
    */
   request_timeout_ms?: number;
   /** The events to publish, with their topics. Default: none. */
@@ -61,7 +61,10 @@ export interface KafkaModuleOptions extends Partial<KafkaAccess> {
    * environment variable `KAFKA_TARGET_TOPICS`.
    */
   target_topics?: string;
-  /** Returns runtime overrides. Called before every send with a timeout of 1 s, so keep it fast. */
+  /**
+   * Returns settings that override these options at runtime. It is called before every send and times out after 1 s, so
+   * keep it fast.
+   */
   settings?(): KafkaSettings | Promise<KafkaSettings>;
 }
 
@@ -164,7 +167,8 @@ function resolveTargets(declared: readonly KafkaTopicOptions[], fromEnv: KafkaTo
     targets.set(topic, target);
   }
   for (const { topic, delivery_mode } of fromEnv) {
-    // An entry without `:at_least_once` only adds its topic. It must not change a mode that the code declared.
+    // A `KAFKA_TARGET_TOPICS` entry without `:at_least_once` only adds its topic. It must not change a delivery mode
+    // that the `topics` option declares.
     const existing = targets.get(topic);
     if (!existing || delivery_mode === DeliveryMode.atLeastOnce)
       targets.set(topic, { ...existing, topic, delivery_mode });

@@ -1,10 +1,10 @@
 /**
- * The pod's Kafka producer. It keeps one client per topic: a client requests metadata for all its topics at once, so
- * one missing or unauthorized topic would fail the sends to all others.
+ * The pod's Kafka producer. It keeps one kafkajs client per topic. A shared client would request metadata for all its
+ * topics at once, so one missing or unauthorized topic would fail the sends to all other topics.
  *
  * A client connects on the first send, and is replaced after a failure that may have broken it. The producer
- * disconnects after all `onModuleDestroy` hooks, when the lanes have stopped. A later send fails as "not sent", so it
- * never makes a job DEAD.
+ * disconnects after all `onModuleDestroy` hooks, when the lanes have stopped. A send after that point fails as "not
+ * sent", so it never makes a job DEAD.
  */
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import type { RecordMetadata } from './kafkajs.js';
@@ -20,8 +20,8 @@ import { groupBy, type KafkaParcel, type KafkaSent } from './record_batches.js';
 /** Timeout for disconnecting. The lanes have already stopped, and an unresponsive broker must not delay the exit. */
 const SHUTDOWN_MS = 1_000;
 /**
- * Delays before retrying a send that certainly wrote nothing. The second retry is needed because a newly elected leader
- * may learn of the election slightly later than this client.
+ * Delays before the first and second retry of a send that is known to have written nothing. The second retry is needed
+ * because a broker that was just elected partition leader may learn of the election slightly later than this client.
  */
 const RETRY_DELAYS_MS = [0, 250];
 
@@ -89,7 +89,7 @@ export class KafkaProducer implements OnApplicationShutdown {
       const failed = batches.find(({ failure }) => failure);
       if (failed) throw failed.failure;
       const send = (batch: KafkaParcel): Promise<RecordMetadata[]> =>
-        // Reuse the connection that loaded the partitions: there may be no time left to open another.
+        // Reuse the connection that loaded the partition metadata: there may be no time left to open another.
         this.runWithRetries(topic, deadline, (open, left_ms) => open.send(batch, left_ms), connection);
       return Promise.all(batches.map((batch) => outcomeOf(batch, send(batch))));
     };
@@ -103,16 +103,17 @@ export class KafkaProducer implements OnApplicationShutdown {
   }
 
   /**
-   * All retries of a send share one connect deadline, because the lane's timeout allows for one connect and one send.
+   * Returns the monotonic time by which a send must be connected. All retries of the send share this deadline, because
+   * the job's timeout only leaves time for one connect timeout and one request timeout.
    */
   private connectDeadline(): number {
     return machineTimers.monotonic() + this.config.connect_timeout_ms;
   }
 
   /**
-   * Runs `work` on the topic's connection. If it fails and certainly wrote nothing, retries on a new connection, which
-   * discovers the current leaders. Other failures are not retried, because that could write a record twice. Throws
-   * `KafkaSendFailure`.
+   * Runs `work` on the topic's connection. If `work` fails and is known to have written nothing, it is retried on a new
+   * connection, which discovers the current partition leaders. Other failures are not retried, because that could write
+   * a record twice. Throws `KafkaSendFailure`.
    */
   private async runWithRetries<T>(
     topic: string,
@@ -128,7 +129,7 @@ export class KafkaProducer implements OnApplicationShutdown {
         const failure = error instanceof KafkaSendFailure ? error : new KafkaSendFailure('written', error);
         if (mayBeBroken(failure)) this.retire(topic, connection);
         const wait_ms = RETRY_DELAYS_MS[tries] ?? Infinity;
-        // With less than a tenth of the time left, a retry would probably time out and hide the real error.
+        // If less than a tenth of the connect timeout is left, a retry would probably time out and hide the real error.
         const isOutOfTime = deadline - machineTimers.monotonic() - wait_ms < this.config.connect_timeout_ms / 10;
         if (isOutOfTime || this.stopped || classifyKafkaFailure(failure) !== 'not_sent' || isLoginFailure(failure))
           throw failure;
@@ -159,7 +160,10 @@ async function outcomeOf(batch: KafkaParcel, sent: Promise<unknown>): Promise<Ka
   }
 }
 
-/** False if a broker responded to these records or kafkajs rejected a record: the connection still works then. */
+/**
+ * Whether the connection may be broken or have stale metadata after this failure, and should be replaced. False if a
+ * broker permanently rejected the records or reported its own timeout, or if kafkajs found a record invalid.
+ */
 function mayBeBroken(error: KafkaSendFailure): boolean {
   const failure = classifyKafkaFailure(error);
   if (error.phase === 'answered' || error.phase === 'written') return failure === 'not_sent' || failure === 'unknown';

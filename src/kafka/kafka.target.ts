@@ -1,7 +1,7 @@
 /**
  * Registers the `kafka:<topic>` targets. An at-least-once batch is sent in one kafkajs call per destination topic. An
- * at-most-once batch is sent in one call per topic partition, so that an error applies to exactly the jobs in that
- * call, and a record that may have been sent is never reported as "not sent".
+ * at-most-once batch is sent in one call per Kafka partition. An error then applies to exactly the jobs in that call,
+ * so a record that may have been sent is never reported as "not sent".
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
@@ -31,9 +31,12 @@ import {
 import { KafkaProducer } from './kafka.producer.js';
 import { groupBy } from './record_batches.js';
 
-/** By default a broker accepts 1 MiB per batch (`message.max.bytes`), including keys, headers and framing. */
+/**
+ * Size limit for a batch of jobs. It leaves room for keys, headers and framing, which count toward the broker's default
+ * limit of 1 MiB (`message.max.bytes`).
+ */
 const BATCH_BYTES = 900 * 1024;
-/** Timeout for the `settings` callback. Part of the total that `assertTimeoutsFit` checks. */
+/** Timeout for the application's `settings` callback. It uses up part of the job's timeout. */
 const SETTINGS_TIMEOUT_MS = 1_000;
 
 /** Returns the target name to enqueue to for a topic: `kafka:<topic>`. */
@@ -72,7 +75,8 @@ export class KafkaTargets implements OnModuleInit {
   }
 
   /**
-   * The Kafka timeouts must fire before the lane's timeout, which records an unknown outcome even if nothing was sent.
+   * Throws if the Kafka timeouts add up to more than the job's timeout. They must fire first, because a job timeout
+   * records an unknown outcome even if nothing was sent.
    */
   private assertTimeoutsFit(name: string): void {
     const { connect_timeout_ms, request_timeout_ms } = this.config;
@@ -107,8 +111,9 @@ export class KafkaTargets implements OnModuleInit {
   }
 
   private async sendByPartition(topic: string, jobs: readonly Job[]): Promise<BatchAnswer> {
-    // For a single record kafkajs loads the metadata itself, with a longer timeout than a batch has for that. So a
-    // circuit-breaker probe succeeds even if metadata requests are slow.
+    // Send a single job directly. kafkajs then loads the metadata itself and has the request timeout for that, while a
+    // batch has only the connect timeout. So a circuit-breaker probe, which is one job, succeeds even if metadata
+    // requests are slow.
     if (jobs.length === 1) return this.sendOne(topic, jobs[0]!);
     const { jobIndexes, results } = prepareRecords(jobs, await this.loadTopicResolver(topic), DeliveryMode.atMostOnce);
     for (const { records, failure } of await this.producer.sendByPartition([...jobIndexes.keys()])) {
@@ -180,8 +185,9 @@ export class KafkaTargets implements OnModuleInit {
 /**
  * Returns the records to send, each mapped to the index of its job, and an error for each job that is left out.
  *
- * Within a batch, all jobs of a key must go to one topic: sends to different topics are concurrent, so a later job
- * could arrive without the earlier one. In at-most-once mode, an invalid job also blocks the later jobs of its key.
+ * Within a batch, all jobs with the same ordering key must go to one topic. Sends to different topics are concurrent,
+ * so a later job could otherwise arrive without the earlier one. In at-most-once mode, an invalid job also blocks the
+ * later jobs with the same key.
  */
 function prepareRecords(
   jobs: readonly Job[],
@@ -215,14 +221,14 @@ function prepareRecords(
   return { jobIndexes, results };
 }
 
-/** Returns the error for each job of a failed call that carried `jobCount` jobs. */
+/** Returns the error to report for each job of a failed kafkajs call. `jobCount` is the number of jobs in the call. */
 function toJobError(error: unknown, jobCount: number): Error {
   const appliesToAll = error instanceof TargetUnreachable || error instanceof TargetOutcomeUnknown;
   if (jobCount > 1 && !appliesToAll) return new SharedFailure(error);
   return error instanceof Error ? error : new Error(String(error), { cause: error });
 }
 
-/** Converts a failed send to the error type from which the engine decides the outcome. */
+/** Converts a failed send to an error whose class tells the engine the job's outcome, such as `TargetUnreachable`. */
 function toTargetError(failure: KafkaSendFailure, records: number, mode: DeliveryMode): unknown {
   const { cause, message } = failure;
   const failureClass = classifyKafkaFailure(failure);
@@ -231,8 +237,8 @@ function toTargetError(failure: KafkaSendFailure, records: number, mode: Deliver
       return new TargetUnreachable(message, { cause });
     case 'unknown':
     case 'timed_out':
-      // An at-least-once job is simply sent again. A record cannot make a broker unresponsive, so this must not count
-      // as an attempt, even if other brokers are responding.
+      // An at-least-once job is simply sent again. The job is not at fault for an unresponsive broker, so the failure
+      // must not count as an attempt, even if other brokers are responding.
       if (mode === DeliveryMode.atLeastOnce) return new TargetUnreachable(message, { cause });
       return new TargetOutcomeUnknown(message, { cause, target_up: failureClass === 'timed_out' });
     case 'invalid':

@@ -1,7 +1,7 @@
 /**
  * Chooses the Kafka partition of a record. It must be a partition that the kafkajs client knows, because kafkajs
- * silently skips records for any other. kafkajs exposes its partition list only to the partitioner, so we send a dummy
- * message: the partitioner saves the list and throws before anything is written.
+ * silently skips records for unknown partitions. kafkajs shows its partition list only to the partitioner. To read that
+ * list, we send a dummy message: the partitioner saves the list and throws before anything is written.
  */
 import { kafkajs, type ICustomPartitioner, type PartitionMetadata } from './kafkajs.js';
 import type { KafkaRecord } from './kafka.message.js';
@@ -12,7 +12,10 @@ export class MetadataProbe {
   partitions: readonly PartitionMetadata[] | undefined;
 }
 
-/** Never change this partitioner: later jobs of a key would go to another partition and could overtake earlier ones. */
+/**
+ * Uses the default partitioner of kafkajs for real records. Never change that: later records with the same key would go
+ * to another Kafka partition and could overtake earlier ones.
+ */
 export const createPartitioner: ICustomPartitioner = () => {
   const defaultPartitioner = kafkajs().Partitioners.DefaultPartitioner();
   return (args) => {
@@ -24,7 +27,10 @@ export const createPartitioner: ICustomPartitioner = () => {
 
 export type RecordPartitioner = (record: KafkaRecord) => number;
 
-/** Records without a key are spread by `event_id` over the partitions that have a leader. */
+/**
+ * Returns a function that chooses a record's Kafka partition by its key. Records without a key are spread by `event_id`
+ * over the partitions that have a leader.
+ */
 export function createRecordPartitioner(topic: string, partitions: readonly PartitionMetadata[]): RecordPartitioner {
   const defaultPartitioner = kafkajs().Partitioners.DefaultPartitioner();
   const withLeader = partitions.filter(({ leader }) => leader >= 0);

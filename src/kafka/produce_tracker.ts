@@ -2,8 +2,9 @@
  * Observes the kafkajs sockets to track which produce requests were written and how the broker responded.
  *
  * kafkajs errors do not show this. After a lost connection kafkajs reports the failed reconnect, as if nothing had been
- * sent. After a broker error it refreshes the metadata and reports any error from that. If in doubt, a send counts as
- * written: an at-most-once job may get an unnecessary unknown outcome, but is never sent twice.
+ * sent. After a broker error it refreshes the metadata, and if the refresh fails, reports that failure instead. If in
+ * doubt, the tracker counts a send as written. An at-most-once job may then get an unnecessary unknown outcome, but is
+ * never sent twice.
  */
 import type { ISocketFactory } from './kafkajs.js';
 import { connect, isIP, type Socket } from 'node:net';
@@ -21,7 +22,8 @@ const KEEP_ALIVE_MS = 60_000;
 export interface TrackedSend {
   phase: KafkaPhase;
   /**
-   * Bytes of the first record, used to recognise this send's request. This works because records are not compressed.
+   * The event id and value of the send's first record. The tracker recognises the send's request by finding these bytes
+   * in the socket data. This works because records are not compressed.
    */
   readonly fingerprints: readonly Buffer[];
   readonly pendingRequests: Set<string>;
@@ -67,12 +69,15 @@ export class ProduceTracker {
     return phase === 'answered' && codes.size === 1 ? [...codes][0] : undefined;
   }
 
-  /** If `error` is given, pending kafkajs requests fail immediately. */
+  /** Destroys all open sockets. If `error` is given, pending kafkajs requests fail immediately. */
   destroySockets(error?: Error): void {
     for (const socket of this.sockets) socket.destroy(error);
   }
 
-  /** Rejects new sockets. Otherwise a call that continues after its timeout could open a connection and leak it. */
+  /**
+   * Stops kafkajs from opening new sockets. Otherwise a kafkajs call that is still running after our timeout could open
+   * a socket that is never closed.
+   */
   close(): void {
     this.closed = true;
   }

@@ -40,9 +40,9 @@ export function readErrorCode(frame: Buffer): number | undefined {
 }
 
 /**
- * False only if the response has no offset, which proves that the records were not appended. A broker that appends
- * records and loses leadership before they are fully replicated also responds NOT_LEADER, but with an offset. The new
- * leader may have those records.
+ * Whether the broker may have appended the records to its log. False only if the response has no offset. The error code
+ * is no proof: a broker also responds NOT_LEADER if it appended the records and lost leadership before they were fully
+ * replicated. That response has an offset, and the new leader may have the records.
  */
 export function mayBeAppended(frame: Buffer): boolean {
   return (

@@ -3,5 +3,5 @@ import { DATA_FORMAT } from '../jobs/store/jobs.schema.js';
 import { FORMAT_2_STEPS } from './format_2.store.js';
 import type { MigrationCatalog } from './migration.types.js';
 
-/** Format 3 has no steps: it only adds the format number to `job_meta` and `job_workers`. */
+/** Data format 3 needs no migration steps: it only adds the format number to `job_meta` and `job_workers`. */
 export const MIGRATIONS: MigrationCatalog = { format: DATA_FORMAT, steps: FORMAT_2_STEPS };

@@ -1,4 +1,4 @@
-/** Reconstructs why a job became DEAD, which data format 1 did not store. */
+/** Reconstructs why a job became DEAD. Databases in data format 1 do not store that cause. */
 import { DEATH_CLASSES, deathOf, type Death, type DeathClass } from '../jobs/policy/dead_job_causes.js';
 import type { JobDoc } from '../jobs/store/jobs.schema.js';
 
@@ -9,8 +9,8 @@ export function reconstructDeath(job: DeadJob): Death {
 }
 
 /**
- * With `history_size: 0` the final run has no history entry. The cause is then `unknown`, so that a bulk retry does not
- * resend a job that may have arrived.
+ * Takes the cause from the history entry of the job's final run. With `history_size: 0` there is no such entry. The
+ * cause is then `unknown`, so that a bulk retry does not resend a job that may have been delivered.
  */
 function deathClassOf({ history, closed_at }: DeadJob): DeathClass {
   const last = history?.at(-1);

@@ -29,7 +29,10 @@ export async function hasJobsCollection({ jobs }: MigrationDatabase): Promise<bo
   return (await readIndexes(jobs)).length > 0;
 }
 
-/** The update only raises and adds values, so a repeated or late write cannot undo a newer pod's progress. */
+/**
+ * Stores the data format and the ids of completed migration steps. The update never lowers the format or removes an id,
+ * so a repeated or delayed write cannot undo a newer pod's progress.
+ */
 export async function recordProgress(
   { meta }: MigrationDatabase,
   format: number,
@@ -38,7 +41,10 @@ export async function recordProgress(
   await meta.updateOne({ _id: 'engine' }, { $max: { format }, $addToSet: { migrations: { $each: [...steps] } } });
 }
 
-/** Pods of formats 1 and 2 do not store their format. Format 2 is recognised by the `long_targets` field. */
+/**
+ * Returns the data format of each pod with a heartbeat after `since`. Pods that use format 1 or 2 do not store the
+ * format number. They are told apart by the `long_targets` field, which format 1 lacks.
+ */
 export async function readPodFormats({ workers }: MigrationDatabase, since: Date): Promise<PodFormat[]> {
   const pods = await workers.find({ heartbeat_at: { $gt: since } }).toArray();
   return pods.map(({ pod_id, heartbeat_at, format, long_targets }) => ({

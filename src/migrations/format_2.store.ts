@@ -15,7 +15,10 @@ async function ownsSchedules({ schedules }: MigrationDatabase): Promise<boolean>
   return (await findForeignDocuments({ collection: schedules, fields })) === undefined;
 }
 
-/** Skips the action if `schedules` belongs to the application, or if this database user cannot read it. */
+/**
+ * Wraps a migration action so that it does nothing if the `schedules` collection belongs to the application, or if this
+ * database user cannot read the collection.
+ */
 function onOwnSchedules(action: StepAction): StepAction {
   const count = async (database: MigrationDatabase): Promise<number> => {
     try {
@@ -36,7 +39,10 @@ function onOwnSchedules(action: StepAction): StepAction {
 const dropDueIndex = dropIndex('schedules', 'due', { next_run_at: 1 });
 const dropGlobalDedupeIndex = dropIndex('jobs', 'dedupe_given', { dedupe_key: 1 });
 
-/** Every pod of format 1 creates this index at boot, even on a migrated database, and the last step drops it. */
+/**
+ * Whether the `dedupe_given` index exists, which means that the migration to format 2 is still needed. Every pod that
+ * uses data format 1 creates this index at boot, even on a migrated database. The last migration step drops it.
+ */
 export async function hasFormat1Index(database: MigrationDatabase): Promise<boolean> {
   return (await dropGlobalDedupeIndex.count(database)) > 0;
 }
@@ -48,7 +54,8 @@ const STEPS: readonly Omit<MigrationStep, 'format' | 'mode'>[] = [
     ...updateInBatches({
       collection: 'rateLimits',
       filter: { slots: { $exists: true } },
-      // A document has both fields if pods of both formats have used it. All of these tickets count.
+      // A document has both `slots` and `tickets` if old and new pods have used it. The entries of both arrays count
+      // against the rate limit, so merge them.
       update: () => [
         { $set: { tickets: { $concatArrays: ['$slots', { $ifNull: ['$tickets', []] }] } } },
         { $unset: 'slots' },

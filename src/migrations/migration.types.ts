@@ -20,9 +20,10 @@ export interface StepAction {
 export interface MigrationStep extends StepAction {
   /** Stored in the database when the step is complete. Never rename it. */
   readonly id: string;
-  /** The format that the step belongs to. */
+  /** The data format that this step migrates the database to. */
   readonly format: number;
   /**
+   * When the step runs, and how it affects pods of older releases:
    * - `online`: older pods keep working. Runs at boot, and must not depend on a `manual` step.
    * - `manual`: removes something that older pods need. Runs through `npx sidelane migrate` after they have stopped.
    * - `offline`: old and new pods cannot share the database. Runs at boot after the older pods have stopped.

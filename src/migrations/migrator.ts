@@ -1,8 +1,9 @@
 /**
- * Detects the format of a database and runs its pending migration steps.
+ * Detects the data format of a database and runs its pending migration steps.
  *
- * The stored format is the oldest one that a pod must support to use the database. An `online` step does not raise it
- * while a `manual` step of its format is pending, so older pods can still restart during a rolling deploy.
+ * The format number in the database is the minimum that a pod must support to use that database. If a new format has
+ * both `online` and `manual` steps, the number is not raised by the `online` steps alone. So older pods can still
+ * restart during a rolling deploy.
  */
 import { BootError } from '../common/errors.js';
 import { MIGRATIONS } from './catalog.js';
@@ -18,7 +19,7 @@ export interface MigrationStatus {
 }
 
 export interface MigrateOptions extends OlderPodsWait {
-  /** Whether to run the `manual` steps too. */
+  /** Whether to also run the steps with mode `manual`, which pods do not run at boot. */
   readonly manual: boolean;
   /** Creates the engine's indexes and its document in `job_meta`, which the steps rely on. */
   prepare(): Promise<void>;
@@ -32,7 +33,10 @@ export class Migrator {
     private readonly catalog: MigrationCatalog = MIGRATIONS,
   ) {}
 
-  /** Throws `format_too_new`. Call it before any other check: a newer format may look like foreign data. */
+  /**
+   * Throws `format_too_new` if the database has a newer data format than this release supports. Call it before any
+   * other check, which could mistake documents in a newer format for the application's own data.
+   */
   async refuseNewerFormat(): Promise<void> {
     const { format = 0 } = (await readMeta(this.database)) ?? {};
     if (format <= this.catalog.format) return;
@@ -56,7 +60,7 @@ export class Migrator {
     return { format, pending: catalog.steps.filter((step) => step.format > format) };
   }
 
-  /** Throws `old_pods_live`, before any write, if a step would break a running pod. */
+  /** Runs the pending steps. Throws `old_pods_live`, before any write, if a step would break a running pod. */
   async migrate(options: MigrateOptions): Promise<void> {
     const { database, catalog } = this;
     const { format, pending } = await this.status();
@@ -80,7 +84,10 @@ export class Migrator {
     if (reached > format) await recordProgress(database, reached);
   }
 
-  /** Checks the documents, because a restore or an operator may have removed the indexes of format 1. */
+  /**
+   * Detects the data format of a database that stores no format number. Checks the documents as well as the indexes,
+   * because a restore or an operator may have removed the indexes that identify format 1.
+   */
   private async detectUnrecordedFormat(): Promise<1 | 2> {
     for (const step of FORMAT_2_STEPS) if ((await step.count(this.database)) > 0) return 1;
     return 2;

@@ -16,8 +16,9 @@ const POLL_MS = 1_000;
 const MAX_NAMED_PODS = 5;
 
 /**
- * Resolves when no pod older than `format` is alive. A killed pod stays listed, so this waits for its last heartbeat to
- * expire. Throws `old_pods_live` as soon as a new heartbeat proves that a pod is running.
+ * Resolves when no live pod uses a data format older than `format`. A killed pod looks alive until its last heartbeat
+ * expires, so this waits up to `max_wait_ms`. Throws `old_pods_live` after that time, or as soon as a new heartbeat
+ * proves that an older pod is running.
  */
 export async function waitForOlderPods(
   database: MigrationDatabase,

@@ -12,13 +12,16 @@ const QUERY_PLAN_KILLED = 175;
 
 type CollectionName = Exclude<keyof MigrationDatabase, 'databaseTime' | 'writer' | 'majority' | 'isBehindRouter'>;
 
-/** Documents in an older format do not match the current types. */
+/** Returns the collection without its document type, because documents in an older format do not match that type. */
 const untyped = (database: MigrationDatabase, name: CollectionName): mongo.Collection =>
   database[name] as unknown as mongo.Collection;
 
 interface DocumentUpdate<Doc> {
   readonly collection: CollectionName;
-  /** Must stop matching a document once it is updated. Each write repeats it, to guard against concurrent changes. */
+  /**
+   * Selects the documents to update. It must not match a document that is already updated. Each write uses this filter
+   * again, in case the document has changed since it was read.
+   */
   readonly filter: mongo.Document;
   /** An index that returns the matching documents in `_id` order. */
   readonly index?: string;
@@ -50,7 +53,7 @@ export function updateInBatches<Doc = object>(change: DocumentUpdate<Doc>): Step
   };
 }
 
-/** Uses no index hint, because it runs before the boot has created any index. */
+/** Counts matching documents, up to `MAX_COUNT`. Uses no index hint, because it runs before any index is created. */
 async function countMatching(collection: mongo.Collection, filter: mongo.Document): Promise<number> {
   try {
     return await collection.countDocuments(filter, { limit: MAX_COUNT });
@@ -60,7 +63,10 @@ async function countMatching(collection: mongo.Collection, filter: mongo.Documen
   }
 }
 
-/** Leaves an index of the same name alone if its key differs: the application created that one. */
+/**
+ * Returns a migration action that drops an index. If the index has this name but a different key, the application
+ * created it, so it is kept.
+ */
 export function dropIndex(collection: CollectionName, name: string, key: Record<string, 1 | -1>): StepAction {
   const count = async (database: MigrationDatabase): Promise<number> => {
     const indexes = await readIndexes(untyped(database, collection));

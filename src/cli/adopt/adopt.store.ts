@@ -45,8 +45,8 @@ export async function* readBatches<T extends { _id: unknown }>(
 }
 
 /**
- * Returns the number of matched documents. The writes are ordered, so an interruption leaves the last documents
- * unchanged, and the boot check for legacy data finds them.
+ * Applies each change to its document and returns the number of matched documents. The writes run in order, so an
+ * interruption leaves the newest documents unconverted. The startup check for legacy data then finds those documents.
  */
 export async function applyChanges(
   collection: Documents,
@@ -65,7 +65,7 @@ export async function applyChanges(
   return updates.length === 0 ? 0 : (await collection.bulkWrite(updates)).matchedCount;
 }
 
-/** Matches partitions that are not adopted yet and that no legacy pod has a lease on. */
+/** Matches partitions that still have the legacy format (no `rev` field) and are not leased by a legacy pod. */
 export const unownedLegacyPartitions = (now: Date): mongo.Filter<mongo.Document> => ({
   rev: { $exists: false },
   lease_until: { $not: { $gt: now } },
@@ -98,7 +98,10 @@ export async function readPartitions({ partitions }: HostCollections): Promise<L
   return docs as unknown as LegacyPartition[];
 }
 
-/** Reads the jobs in a partition's in-flight marker that are still PENDING. The others already have an outcome. */
+/**
+ * Reads the jobs that a partition's in-flight marker lists and that are still PENDING. Listed jobs with another status
+ * already have an outcome.
+ */
 export async function readInflightJobs(
   { jobs }: HostCollections,
   { inflight }: Pick<LegacyPartition, 'inflight'>,
@@ -109,15 +112,15 @@ export async function readInflightJobs(
   return jobs.find({ _id: { $in: ids }, status: 'PENDING' }, { projection }).toArray();
 }
 
-/** Matches legacy counters, which have a `key` field. Sidelane stores the key in `_id`. */
+/** Matches legacy version counters, which store their name in a `key` field. Sidelane stores the name in `_id`. */
 export const LEGACY_COUNTERS = {
   _id: { $not: { $type: 'string' } },
   key: { $type: 'string' },
 } as mongo.Filter<mongo.Document>;
 
 /**
- * Copies legacy counters to the new format, then deletes them. Never lowers a counter: issuing a version twice would
- * break the order of its key.
+ * Copies legacy version counters to the new format, then deletes the legacy documents. Never lowers a counter: if a
+ * version number were issued twice, jobs with the same ordering key could run out of order.
  */
 export async function moveCounters(
   { counters }: HostCollections,
@@ -140,8 +143,8 @@ export async function findIndexes(collection: Documents, names: readonly string[
 }
 
 /**
- * Creates the new indexes before dropping the old ones, unless they conflict, so that a unique index protects dedupe
- * keys at all times.
+ * Replaces the `old` indexes with `specs`. The new indexes are created first, so that a unique index protects dedupe
+ * keys at all times. A new index that conflicts with an old one is created after the old indexes are dropped.
  */
 export async function replaceIndexes(
   collection: Documents,

@@ -1,9 +1,10 @@
 /**
  * `npx sidelane adopt`: converts a database of the legacy engine to Sidelane's format. Without `write` it is a dry run.
  *
- * Sidelane refuses to boot while any partition is not adopted, so partitions are converted last. If the command is
- * interrupted, no pod runs on a half-converted database, and the next run finishes the work. If a legacy pod that was
- * not stopped enqueues more jobs, another run converts them, even while Sidelane is running.
+ * Partitions are converted last, because Sidelane refuses to boot while any partition has the legacy format. So if the
+ * command is interrupted, no pod runs on a half-converted database, and running the command again finishes the work. A
+ * legacy pod that was not stopped may enqueue more jobs afterwards. Running the command again converts those jobs, even
+ * while Sidelane is running.
  */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
@@ -41,7 +42,7 @@ export interface Adopted {
   readonly does: string;
 }
 
-/** Rebuilding an index of a large collection can block other commands. */
+/** The timeout is long because rebuilding an index of a large collection can block other commands. */
 const COMMAND_TIMEOUT_MS = 10 * 60_000;
 /** Every job that the legacy engine could run has these fields. */
 const REQUIRED_FIELDS = ['target', 'lane', 'partition', 'dedupe_key', 'status'];
@@ -83,7 +84,7 @@ class Adoption {
     return [...this.report.values()];
   }
 
-  /** Throws `old_pods_live`, or returns the database time of the check. */
+  /** Throws `old_pods_live` if a legacy pod is running. Otherwise returns the database time of the check. */
   private async refuseLivePods(): Promise<Date> {
     const now = await this.collections.databaseTime();
     const pods = await store.findLiveLegacyPods(this.collections, now);
@@ -95,7 +96,10 @@ class Adoption {
     );
   }
 
-  /** Incomplete jobs predate the legacy engine, which never ran them. An operator must decide whether to keep them. */
+  /**
+   * Throws if any job lacks a required field. Such jobs are older than the legacy engine, which never ran them. An
+   * operator must decide whether to keep them.
+   */
   private async refuseIncompleteJobs(): Promise<void> {
     const incomplete = await store.findMissingField(this.collections, REQUIRED_FIELDS, MAX_INCOMPLETE_COUNT);
     if (!incomplete) return;
@@ -108,7 +112,10 @@ class Adoption {
     );
   }
 
-  /** Protects the application's own collections, and Sidelane databases that never used the legacy engine. */
+  /**
+   * Throws if the data does not come from the legacy engine. This keeps `adopt` from changing the application's own
+   * collections, or a Sidelane database that never used the legacy engine.
+   */
   private async refuseOtherDatabase(): Promise<void> {
     const own = [...ownCollections(this.collections), ownCollection(this.schedules)];
     const conflicts = await Promise.all(own.map(findForeignDocuments));

@@ -1,6 +1,6 @@
 /**
- * The schema of the legacy engine, which Sidelane replaces. It uses the same collection names and nearly the same
- * fields. The pure functions here compute the updates that convert its documents.
+ * The schema of the legacy engine, which Sidelane replaces. The legacy engine uses the same collection names as
+ * Sidelane, and nearly the same fields. The pure functions here compute the updates that convert legacy documents.
  */
 import type { mongo } from 'mongoose';
 import { partitionOf } from '../../jobs/enqueue/build_job.js';
@@ -38,9 +38,10 @@ export interface Change {
 }
 
 /**
- * Computes the fields that Sidelane's queries need to find and order a legacy job. They derive from fields that never
- * change, so the update is safe to repeat, even while a pod works on the job. A RUNNING job keeps its status: its claim
- * expires and the sweeper restarts it, as the legacy engine would.
+ * Computes the update that adds the fields that Sidelane's queries need to find and order a legacy job. The new values
+ * derive from fields that never change, so the update is safe to repeat, even while a pod works on the job.
+ *
+ * A RUNNING job keeps its status. When its claim expires, Sidelane restarts the job, as the legacy engine would.
  */
 export function convertJob(doc: LegacyJob, bytes: number, now: Date): Change | undefined {
   if (!isMissing(doc.bytes)) return undefined; // already in Sidelane's format
@@ -74,16 +75,16 @@ export function convertJob(doc: LegacyJob, bytes: number, now: Date): Change | u
 }
 
 /**
- * Legacy jobs have six attempts. A job that became DEAD after fewer may have been delivered, so a bulk retry must not
- * include it.
+ * Infers why a legacy job became DEAD. The legacy engine allows six attempts. A job with fewer attempts may have been
+ * delivered, so its cause is `unknown`, which keeps it out of bulk retries.
  */
 const deathClassOf = ({ attempts }: LegacyJob): DeathClass => ((attempts ?? 0) >= 6 ? 'answered' : 'unknown');
 
-/** Keeps `enabled`, `cron_override` and the next slot. */
+/** Computes the update that converts a legacy schedule. Keeps `enabled`, `cron_override` and the next run time. */
 export function convertSchedule(doc: LegacyDoc<ScheduleDoc>, now: Date): Change | undefined {
   if (!isMissing(doc.timezone)) return undefined; // already in Sidelane's format
   const defaults = {
-    // Without a stored time zone, the first boot would recompute the next slot.
+    // Without a stored time zone, the first boot would recompute the schedule's next run time.
     timezone: ZONE,
     target: targetOf(doc.code ?? ''),
     missed_slot_policy: 'run_once',
@@ -98,12 +99,13 @@ export function convertSchedule(doc: LegacyDoc<ScheduleDoc>, now: Date): Change 
 export type LegacyInflightJob = Pick<JobDoc, '_id' | 'target' | 'outcome_token'>;
 
 /**
- * Releases the partition and converts its in-flight marker. Takeover recovery is left to the next owner, which knows
- * the delivery mode of each target.
+ * Computes the update that releases a legacy partition and converts its in-flight marker. The partition's next owner
+ * recovers the in-flight jobs, because that pod knows the delivery mode of each target.
  */
 export function convertPartition(doc: LegacyPartition, inflightJobs: readonly LegacyInflightJob[], now: Date): Change {
   const token = doc.inflight_token ?? 'adopted';
-  // If a job has this token, its outcome was written and the pod only failed to remove the marker.
+  // If a job's `outcome_token` is the token of the in-flight marker, the job's outcome was already written. The pod
+  // only failed to remove the marker.
   const unsettled = inflightJobs.filter(({ outcome_token }) => outcome_token !== token);
   const inflight: InflightMarker[] = [...new Set(unsettled.map(({ target }) => target))].map((target) => ({
     target,
@@ -137,7 +139,10 @@ function isPlain(value: unknown): boolean {
   return plain && Object.values(value).every(isPlain);
 }
 
-/** Also unsets `null` fields. Sidelane omits optional fields, because `null` values would be indexed. */
+/**
+ * Builds the update, which also removes the document's `null` fields. Sidelane omits optional fields instead of storing
+ * `null`, because `null` values would be indexed.
+ */
 function buildChange(doc: object, set: Record<string, unknown>, unset: readonly string[]): Change {
   const nullFields = Object.entries(doc).filter(
     ([name, value]) => value === null && name !== 'payload' && !(name in set),

@@ -8,7 +8,7 @@ import { formatFields, formatJob, formatTable } from './format_response.js';
 export interface Request {
   readonly method: 'GET' | 'POST';
   readonly path: string;
-  /** All command-line options, for the API to validate. Absent if the route takes no query parameters. */
+  /** The command-line options, sent as query parameters. The API validates them. Absent if the route takes none. */
   readonly query?: Options;
   readonly body?: object;
 }
@@ -35,7 +35,8 @@ const FILTER_OPTIONS = new Set(['target', 'code', 'key', 'class', 'error', 'from
 const NUMERIC_OPTIONS = new Set(['limit', 'rate_per_s']);
 
 /**
- * Builds the request for a single job if an id is given, otherwise a bulk request that uses the options as its filter.
+ * Builds the request that retries or skips dead jobs. With an id, the request is for that one job. Without an id, it is
+ * a bulk request whose filter comes from the options.
  */
 function deadJobRequest(action: 'retry' | 'skip') {
   return (id: string, options: Options): Request => {

@@ -2,7 +2,10 @@
 
 import type * as Api from '../../admin/contract/index.js';
 
-/** A field of the listed items. Targets also have the columns `waiting` and `dead`, which come from their `counts`. */
+/**
+ * The name of a table column: a field of the listed items. The table of targets also has the columns `waiting` and
+ * `dead`, which come from each target's `counts`.
+ */
 type Column<Item> = (keyof Item & string) | (Item extends Api.Target ? 'waiting' | 'dead' : never);
 
 const MAX_CELL_CHARS = 60;
@@ -31,7 +34,7 @@ function formatCell<Item extends object>(row: Item, name: Column<Item>): string 
   return text.length > MAX_CELL_CHARS ? `${text.slice(0, MAX_CELL_CHARS - 1)}…` : text;
 }
 
-/** Omits columns that are empty in every row. */
+/** Formats one page of a list as a table. Omits columns that are empty in every row. */
 export function formatTable<Item extends object>(
   { data: rows, next_cursor }: Pick<Api.List<Item>, 'data' | 'next_cursor'>,
   names: readonly Column<Item>[],
@@ -54,5 +57,5 @@ export function formatFields(response: object, jsonFields: readonly string[] = [
   return `${lines.join('\n')}\n`;
 }
 
-/** Prints the fields that the application supplied as exact JSON, without abbreviating them. */
+/** Formats a job, one line per field. `payload`, `headers` and `actor` are shown as complete JSON. */
 export const formatJob = (job: Api.JobDetail): string => formatFields(job, ['payload', 'headers', 'actor']);

@@ -41,11 +41,11 @@ export interface Facts {
   readonly at: Date;
   /** How far this machine's clock is ahead of the database clock. */
   readonly ahead_ms: number;
-  /** Set to the reason if the application's commits do not wait for a majority. */
+  /** Why the application's commits do not wait for a majority of the replica set. `undefined` if they do wait. */
   readonly weak_commits: string | undefined;
   /**
-   * No majority of members is available. Engine data is then not read, because it would be stale and show no pod with a
-   * recent heartbeat.
+   * True if no majority of the replica set is available. The engine's collections are then not read, because the data
+   * would be stale and every pod would look dead.
    */
   readonly no_majority?: boolean;
   readonly conflicts: readonly ForeignDocuments[];
@@ -60,23 +60,26 @@ export interface EngineFacts {
   readonly partitions: readonly Pick<PartitionDoc, 'partition' | 'owner' | 'lease_until'>[];
   /** Targets that are paused or were paused before. */
   readonly targets: readonly TargetDoc[];
-  /** Absent if an index is missing or wrong, because each query would then scan all jobs. */
+  /** Absent if an index is missing or wrong, because the queries for these facts would then scan all jobs. */
   readonly jobs?: JobFacts;
 }
 
 export interface JobFacts {
-  /** Job count by status, up to `MAX_JOB_COUNT` each. */
+  /** The number of jobs in each status. Each count stops at `MAX_JOB_COUNT`. */
   readonly states: ReadonlyMap<JobStatus, number>;
   /** Targets that have waiting jobs. Absent if there are too many targets to list. */
   readonly waiting_targets?: ReadonlySet<string>;
-  /** Due time of the oldest due job, by target. Only for targets that a live pod serves in the job's lane. */
+  /**
+   * For each target, the time at which its oldest due job became due. A job counts only if a live pod runs its target
+   * in the job's lane.
+   */
   readonly oldest: ReadonlyMap<string, Date>;
-  /** Targets that have waiting or abandoned jobs but are not declared by any live pod. */
+  /** Targets that no live pod declares, but that have waiting jobs or running jobs with an expired claim. */
   readonly unknown: readonly string[];
   /** Targets that have enabled schedules but are not declared by any live pod. */
   readonly orphaned: readonly string[];
   readonly ownerless: readonly number[];
-  /** Malformed jobs in the sample, grouped by defect. */
+  /** The malformed jobs found in a sample of all jobs. For each defect: the number of jobs, and the id of one. */
   readonly malformed: ReadonlyMap<string, { count: number; example: string }>;
 }
 

@@ -11,7 +11,7 @@ export interface Server {
   readonly members: number;
 }
 
-/** `doctor` also has to work while there is no primary. */
+/** Lets a command run on a secondary, because `npx sidelane doctor` must also work while there is no primary. */
 export const ANY_MEMBER = { readPreference: 'primaryPreferred' } as const;
 
 export async function readServer(connection: Connection): Promise<Server> {

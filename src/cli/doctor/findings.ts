@@ -18,7 +18,7 @@ export interface Finding {
 }
 
 const HOUR = 3_600_000;
-/** A smaller clock skew is not reported. */
+/** A difference between this machine's clock and the database's clock is reported only above this limit. */
 const MAX_CLOCK_SKEW_MS = 5_000;
 const MAX_LISTED = 5;
 
@@ -115,7 +115,7 @@ function engineFindings(
       ),
     );
   }
-  // A migration creates the missing indexes too.
+  // Do not report index problems while a migration is pending, because the migration creates the missing indexes.
   if (pending.length === 0 && index_problems.length > 0) {
     findings.push(
       problem(
@@ -198,7 +198,7 @@ function jobFindings(
       ),
     );
   }
-  // If no pod runs, every target is unknown. The `no_pods` finding already covers that.
+  // Skip this finding if no pod runs: no target is declared then, and the `no_pods` finding already explains why.
   if (pods.length > 0 && unknown.length > 0) {
     findings.push(
       problem(
@@ -309,7 +309,7 @@ function settingsFindings({ weak_commits, ahead_ms }: Facts): Finding[] {
   return findings;
 }
 
-/** Appends "or more" if the count reached its limit. */
+/** Formats a job count. Appends "or more" if counting stopped at `MAX_JOB_COUNT`. */
 export function formatJobCount(count: number): string {
   return `${count.toLocaleString('en-US')}${count >= MAX_JOB_COUNT ? ' or more' : ''}`;
 }

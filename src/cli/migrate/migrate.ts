@@ -1,4 +1,4 @@
-/** `npx sidelane migrate`: runs every pending migration step, including those that a boot leaves to the operator. */
+/** `npx sidelane migrate`: runs every pending migration step, including the steps that pods do not run at boot. */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
 import { assertNoCollectionConflicts } from '../../common/mongo/collection_conflicts.store.js';
@@ -14,11 +14,14 @@ export interface MigrationResult {
   readonly dry_run: boolean;
   readonly from_format: number;
   readonly to_format: number;
-  /** `count`: the documents or indexes that the step had to change, up to `MAX_COUNT`. */
+  /** The steps that were pending. `count` is how many documents or indexes a step changes, capped at `MAX_COUNT`. */
   readonly steps: readonly { readonly id: string; readonly description: string; readonly count: number }[];
 }
 
-/** Dropping an index waits for open transactions, and a step may scan a large collection. */
+/**
+ * The timeout is long because dropping an index waits for open transactions, and a migration step may scan a large
+ * collection.
+ */
 const COMMAND_TIMEOUT_MS = 10 * 60_000;
 
 export async function migrate(connection: Connection, prefix: string, dry_run: boolean): Promise<MigrationResult> {

@@ -19,7 +19,7 @@ export interface ShardResult {
   readonly changed: boolean;
 }
 
-/** Dropping an index waits for open transactions. */
+/** The timeout is long because dropping an index waits for open transactions. */
 const COMMAND_TIMEOUT_MS = 10 * 60_000;
 
 export async function shard(connection: Connection, prefix: string): Promise<ShardResult> {
@@ -52,7 +52,10 @@ async function refusePendingMigrations(database: MigrationDatabase): Promise<voi
   throw new SidelaneError('migrations_pending', 'Migration steps are pending. Run `npx sidelane migrate` first.');
 }
 
-/** Pods query the indexes that are rebuilt here, and pods of older releases do not name the shard key in their writes. */
+/**
+ * Throws if any pod is running. Pods need the indexes that this command rebuilds, and pods of older releases do not
+ * include the shard key in their write filters.
+ */
 async function refuseLivePods(collections: HostCollections, now: Date): Promise<void> {
   const { worker_ttl_ms } = JOBS_DEFAULTS.lease;
   const pods = await readLivePods(collections, new Date(now.getTime() - worker_ttl_ms));

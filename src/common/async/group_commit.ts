@@ -17,8 +17,8 @@ export interface GroupCommitOptions<Item, Result> {
   /** Maximum number of items in one write. Default: unlimited. */
   readonly maxItems?: number;
   /**
-   * If a write takes longer than `ms`, the next group is sent concurrently, so a hanging write delays only its own
-   * items. Default: the next group always waits.
+   * How long the next write waits for the write in progress. After `ms`, the next write starts anyway, so a write that
+   * hangs delays only its own items. Default: the next write waits without a time limit.
    */
   readonly maxWait?: { readonly clock: Clock; readonly ms: number };
 }

@@ -1,6 +1,6 @@
 /** Like `Promise.all`, with limited concurrency, so that database connections stay free for jobs and lease renewals. */
 const READ_CONCURRENCY = 4;
-/** Higher than for reads, because each write may wait for a lock. */
+/** Maximum number of concurrent writes. It is higher than the limit for reads, because a write may wait for a lock. */
 export const WRITE_CONCURRENCY = 16;
 
 export async function mapLimit<Item, Result>(

@@ -1,10 +1,11 @@
 /**
- * A background loop: it runs a step, waits for the delay that the step returns, and repeats. `wake` ends the wait
- * early. Errors of the step never end the loop, because one failed query would otherwise stop job processing.
+ * A background loop. In each round it calls the `step` function, then waits for the delay that `step` returns. `wake`
+ * ends the wait early. An error from `step` never ends the loop, because one failed query would otherwise stop job
+ * processing.
  */
 import type { Clock, Timer } from '../ports/clock.js';
 
-/** Runs one round and returns the delay before the next round, in ms. */
+/** Does the work of one round (iteration) of the loop. Returns the delay before the next round, in ms. */
 export type LoopStep = () => Promise<number>;
 
 export interface RunLoopOptions {
@@ -28,11 +29,14 @@ export class RunLoop {
   private timer: Timer | undefined;
   private resume: (() => void) | undefined;
   private wakeRequested = false;
-  /** The latest start time of the next round, on the monotonic clock. */
+  /** The next round of the loop must start no later than this monotonic time. */
   private nextAt = Infinity;
-  /** Monotonic time at which the last round ended; undefined before the first. */
+  /** Monotonic time at which the loop's last round ended. Undefined until the first round has ended. */
   lastRoundAt: number | undefined;
-  /** Monotonic time at which the next successful round is due. A failed round does not change it. */
+  /**
+   * Monotonic time at which the next round is due. Only a successful round moves this time forward, so a loop that
+   * keeps failing counts as late.
+   */
   private dueAt = 0;
 
   constructor(private readonly options: RunLoopOptions) {}
@@ -45,7 +49,10 @@ export class RunLoop {
     return this.activation !== undefined && !this.activation.stopping;
   }
 
-  /** Returns how long the next successful round is overdue, in ms. Returns 0 while the loop is stopped. */
+  /**
+   * Returns how far the loop is behind schedule, in ms. The value keeps growing while rounds hang or fail. Returns 0
+   * while the loop is stopped.
+   */
   lateMs(): number {
     return this.started ? Math.max(0, this.options.clock.monotonic() - this.dueAt) : 0;
   }

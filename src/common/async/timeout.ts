@@ -19,7 +19,10 @@ export async function withTimeout<T>(timers: Timers, ms: number, work: Promise<T
   }
 }
 
-/** Resolves to false if `work` is still running after `ms`. Rejects if `work` rejects in time. */
+/**
+ * Resolves to true if `work` resolves within `ms`, and to false if it is still running. Rejects if `work` rejects
+ * within `ms`.
+ */
 export async function settlesWithin(timers: Timers, ms: number, work: Promise<unknown>): Promise<boolean> {
   return (await withTimeout(timers, ms, work)) !== TIMED_OUT;
 }

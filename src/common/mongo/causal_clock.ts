@@ -2,12 +2,13 @@
  * Causal consistency for a pod: every read sees all writes that MongoDB has acknowledged to this pod, and all earlier
  * writes.
  *
- * A majority read alone does not guarantee this. A new primary serves reads from its old commit point until a majority
- * has a write of its own term, so it can return a job whose delete was acknowledged. Behind `mongos`, a shard can also
- * reply before it has applied a transaction that committed on several shards.
+ * A majority read alone does not guarantee this. After an election, the new primary serves majority reads from an old
+ * snapshot until its own first write has reached a majority. So it can return a job whose deletion was already
+ * acknowledged. Behind `mongos`, a shard can also reply before it has applied a transaction that committed on several
+ * shards.
  *
- * The writes of other pods are covered because a pod writes before it acts: it takes the lease, the claim or the
- * in-flight marker, and that write is ordered after the writes of the previous owner.
+ * A pod also sees the writes of the previous owner of a partition or job. Before it acts, the pod writes the lease, the
+ * claim or the in-flight marker, and MongoDB orders that write after the previous owner's writes.
  *
  * One session cannot serve concurrent commands or two clients. So each command gets its own session, and this clock
  * passes the cluster time between the sessions.
@@ -22,20 +23,23 @@ export class CausalClock {
     return Object.assign(new CausalClock(), this);
   }
 
-  /** Orders the session's writes and snapshots after all observed writes, even on another shard or router. */
+  /**
+   * Makes MongoDB order the session's writes and snapshots after every write that this clock has observed, even if the
+   * session uses another shard or `mongos` router.
+   */
   beforeWrite(session: ClientSession): void {
     if (this.clusterTime) session.advanceClusterTime(this.clusterTime);
   }
 
-  /** Makes the server delay the session's reads until they include all observed writes. */
+  /** Makes the server delay the session's reads until they can see every write that this clock has observed. */
   beforeRead(session: ClientSession): void {
     this.beforeWrite(session);
     if (this.operationTime) session.advanceOperationTime(this.operationTime);
   }
 
   /**
-   * Advances the clock to the session's time. Call it only after the majority has acknowledged the session's writes.
-   * Otherwise every read would block while the majority is unavailable.
+   * Advances this clock to the session's time. Call it only after a majority has acknowledged the session's writes.
+   * Otherwise every later read would wait for those writes, and would block while no majority is available.
    */
   observe({ clusterTime, operationTime }: ClientSession): void {
     if (!clusterTime || !operationTime) return;

@@ -19,14 +19,20 @@ export interface OwnCollection {
   readonly non_legacy_fields?: readonly string[];
 }
 
-/** Describes documents that belong to the application or to the legacy engine. `missing` is a field that they lack. */
+/**
+ * Describes documents in an engine collection that Sidelane did not write. They belong to the application (`host`) or
+ * to the legacy engine (`earlier_system`). `missing` is a Sidelane field that they lack.
+ */
 export interface ForeignDocuments {
   readonly collection: string;
   readonly of: 'host' | 'earlier_system';
   readonly missing: string;
 }
 
-/** How many of the oldest and of the newest documents are checked. Foreign documents can be at either end. */
+/**
+ * The check reads this many of a collection's oldest documents, and this many of its newest. Documents that Sidelane
+ * did not write can be among either.
+ */
 const SAMPLE_SIZE = 10;
 
 /**
@@ -37,7 +43,7 @@ export async function assertNoCollectionConflicts(
   own: readonly OwnCollection[],
 ): Promise<void> {
   await Promise.all(own.map(assertNoForeignDocuments));
-  // Check the models last. Nest registers the `forFeature` models while the queries above are pending.
+  // Check the Mongoose models last, because Nest registers the `forFeature` models while the queries above run.
   assertNoModelConflicts(connection, own);
 }
 
@@ -59,7 +65,10 @@ async function assertNoForeignDocuments(own: OwnCollection): Promise<void> {
   if (foreign) throw collectionTakenError(own.collection, `it holds documents without the field ${foreign.missing}`);
 }
 
-/** Samples only the oldest and the newest documents, so it costs two reads for any collection size. */
+/**
+ * Searches a collection for documents that Sidelane did not write. Checks only the oldest and the newest documents, so
+ * it needs two queries regardless of the collection's size.
+ */
 export async function findForeignDocuments({
   collection,
   fields,

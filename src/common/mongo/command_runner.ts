@@ -1,10 +1,10 @@
 /**
- * Waits for the reply to one command, until the timeout or until the primary is replaced. The driver can leave a
- * command pending forever (docs/decisions/0016). The calling loop would then hang while the pod keeps renewing its
- * lease.
+ * Waits for the reply to one database command. Abandons the command after a timeout, or when a new primary is elected.
+ * Without this, the driver can leave a command pending forever (docs/decisions/0016). The calling loop would then hang
+ * while the pod keeps renewing its lease.
  *
- * An abandoned command may still be executed, like a command whose reply was lost. So every write that can arrive late
- * is fenced: its filter checks the state that the writer expects.
+ * The server may still execute an abandoned command, like a command whose reply was lost. So every write that can
+ * arrive late is fenced: its filter checks the state that the writer expects.
  */
 import mongoose, { type ClientSession } from 'mongoose';
 import { markDatabaseFailure } from '../error_origin.js';
@@ -17,13 +17,17 @@ export interface Command {
   /** The name used in error messages, such as `jobs.updateOne`. */
   readonly name: string;
   /**
-   * Aborted when the command is abandoned. Otherwise an unsent command could go out after its transaction was aborted, as a
-   * write outside of it, and each lost command would keep its connection until the pool is empty.
+   * Cancels the command in the driver when we stop waiting for its reply. This prevents two problems:
+   * - An unsent command could be sent after its transaction was aborted, and would then write outside the transaction.
+   * - Each unanswered command would keep its connection, until the pool has none left.
    */
   readonly abort?: AbortController;
   /** The caller's session, if the caller passed one. */
   readonly session?: ClientSession | undefined;
-  /** Only the driver can retry this command safely, so it is not abandoned when the primary is replaced. */
+  /**
+   * If true, keep waiting for the reply when a new primary is elected. Set it for commands that only the driver can
+   * retry safely.
+   */
   readonly leaveToDriver?: boolean;
 }
 
@@ -60,7 +64,10 @@ export class CommandRunner {
   }
 }
 
-/** A transaction cannot survive a failover. The transient label makes the driver retry it on the new primary. */
+/**
+ * Creates the error for a command that was pending during a failover. A transaction cannot survive a failover, so the
+ * error then gets the `TransientTransactionError` label. The driver retries the transaction on the new primary.
+ */
 function primaryReplacedError({ name, session }: Command): Error {
   const error = new mongoose.mongo.MongoNetworkError(`${name}: the primary did not reply, and a new one was elected`);
   if (session?.inTransaction()) labelTransient(error);

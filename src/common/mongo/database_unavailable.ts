@@ -41,7 +41,7 @@ const SOCKET_ERROR_CODES = new Set([
   'ETIMEDOUT',
 ]);
 
-/** Errors after this pod has closed its own client during shutdown. A retry cannot succeed. */
+/** Errors that the driver throws after this pod has closed its MongoDB client at shutdown. A retry cannot succeed. */
 const CLOSED_NAMES = new Set([
   'MongoClientClosedError',
   'MongoNotConnectedError',
@@ -59,7 +59,10 @@ export function isDatabaseUnavailable(error: unknown): boolean {
   return SOCKET_SYSCALLS.has(fieldOf(error, 'syscall') as string) && SOCKET_ERROR_CODES.has(code as string);
 }
 
-/** Like `isDatabaseUnavailable`, but also checks the error's causes and matches a client that this pod has closed. */
+/**
+ * Like `isDatabaseUnavailable`, but also checks the error's causes. Also returns true if the error occurred because
+ * this pod has closed its MongoDB client.
+ */
 export function isCausedByUnavailableDatabase(error: unknown): boolean {
   let current = error;
   for (let depth = 0; depth < MAX_CAUSES && typeof current === 'object' && current !== null; depth++) {
@@ -71,7 +74,7 @@ export function isCausedByUnavailableDatabase(error: unknown): boolean {
 
 export interface UnavailableRetryOptions {
   readonly clock: Pick<Clock, 'monotonic'>;
-  /** No attempt starts after this many ms. */
+  /** Total time for all attempts, in ms. No new attempt starts after it has passed. */
   readonly timeoutMs: number;
   /** Delay between attempts, in ms. */
   readonly intervalMs: number;
@@ -94,7 +97,9 @@ export async function retryWhileUnavailable<T>(
       const remainingMs = deadline - clock.monotonic() - intervalMs;
       if (!isDatabaseUnavailable(error) || remainingMs < 0) throw error;
       onUnavailable(error, remainingMs);
-      await sleep(intervalMs); // `Clock` timers do not keep the process alive, and during startup nothing else does.
+      // Use a plain timer to keep the process alive. `Clock` timers do not do that, so the process would exit during
+      // startup.
+      await sleep(intervalMs);
     }
   }
 }

@@ -11,8 +11,8 @@ const FORWARDED_EVENTS = ['commandStarted', 'commandSucceeded', 'commandFailed']
 /** Creates an unconnected client with the same servers and options as the application's client. */
 export function createEngineClient(connection: Connection): mongo.MongoClient {
   const appClient = connection.getClient();
-  // Use the application's copy of the driver. A workspace can contain several copies, which reject each other's
-  // objects.
+  // Use the application's copy of the MongoDB driver package. Several copies can be installed, and one copy rejects
+  // objects that another copy created.
   const Client = appClient.constructor as typeof mongo.MongoClient;
   const client = new Client('mongodb://localhost');
   // Copy the parsed options, which include those from the connection string, from code and from files.

@@ -16,7 +16,7 @@ export interface CommandContext {
   retriesReads?(): boolean;
 }
 
-/** An index build can be slow, and only startup waits for it. */
+/** Driver methods that run without a timeout. An index build can be slow, and only startup waits for it. */
 const WITHOUT_TIMEOUT: ReadonlySet<PropertyKey> = new Set(['createIndex', 'createIndexes']);
 
 /** For each driver method: the kind of operation, and the index of its options argument. */
@@ -70,7 +70,8 @@ function readWithRetry(
   method: PropertyKey,
   send: (session: ClientSession, extraOptions?: object) => unknown,
 ): unknown {
-  // Freeze the cluster time for all attempts. A lagging majority would never catch up with a time that keeps advancing.
+  // Each attempt waits until a majority has replicated up to the clock's time, so all attempts use one copy of the
+  // clock. If the time advanced between attempts, lagging members might never reach it.
   const frozenContext = { ...context, clock: context.clock.copy() };
   const read = (): Promise<unknown> =>
     retryRead(async (timeout) => {
@@ -88,14 +89,16 @@ function inCausalSession(
   const session = client.startSession({ causalConsistency: true });
   if (isRead) clock.beforeRead(session);
   else clock.beforeWrite(session);
-  // Reads do not advance the clock: each one would make the next wait for a no-op write on every other shard.
+  // Only acknowledged writes advance the causal clock. If reads advanced it too, the next read would have to wait until
+  // every other shard had reached that time with a no-op write.
   const end = (acknowledged: boolean): void => {
     if (acknowledged) clock.observe(session);
     void session.endSession().catch(() => undefined);
   };
   const result = send(session);
   if (isCursor(result)) return result.once('close', () => end(false));
-  // The server reports a duplicate key only after the majority has the existing document.
+  // A duplicate key error counts as acknowledged too: the server reports it only after a majority has replicated the
+  // existing document.
   void (result as Promise<unknown>).then(
     () => end(!isRead),
     (error: unknown) => end(isDuplicateKey(error)),

@@ -22,7 +22,7 @@ const MAJORITY: mongo.CollectionOptions = {
   readPreference: 'primary',
 };
 
-/** Together, these collections have data on every shard that the engine uses. */
+/** Querying these two collections reaches every shard that holds engine data. */
 const ON_EVERY_SHARD = ['jobs', 'job_partitions'];
 
 /** An entry of `config.collections`. `_id` is the namespace. */
@@ -51,7 +51,8 @@ export interface EngineDatabase {
 }
 
 /**
- * State shared by the application's client and the engine's client, because one can delete a job that the other reads.
+ * State that the application's MongoDB client and the engine's client share. They need the same causal clock, because
+ * one client can delete a job that the other client then reads.
  */
 const deployments = new WeakMap<mongo.MongoClient, { readonly clock: CausalClock; behindRouter: boolean }>();
 
@@ -73,7 +74,8 @@ export async function engineDatabase(
   const client = engineClient ?? appClient;
   const db = engineClient?.db(appDb.databaseName) ?? appDb;
   const runner = new CommandRunner(timeout_ms, PrimaryWatch.of(client));
-  // Retry only reads on the engine's client. They are all short, while an admin query may be slow.
+  // Behind `mongos`, reads get short timeouts and retries, but only on the engine's own client, where all reads are
+  // fast. The application's client also runs admin queries, which may be slow.
   const retriesReads = (): boolean => engineClient !== undefined && deployment.behindRouter;
   const context = { client, runner, clock: deployment.clock, retriesReads };
   const collection = <Doc extends mongo.Document>(name: string): mongo.Collection<Doc> =>

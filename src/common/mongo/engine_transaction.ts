@@ -11,15 +11,18 @@ import { inTransaction, type Tx } from '../transactions/transaction.js';
  * Like `inTransaction`, but throws `RowLockedError` if another transaction locks a document for longer than
  * `conflicts_ms`. The driver alone would retry for two minutes.
  *
- * If the client lost its primary during the transaction, any error of `work` counts as a database failure. The
- * application's own queries then fail with errors that the engine cannot recognize.
+ * If the client lost its primary during the transaction, any error of `work` counts as a database failure. The reason
+ * is that the application's own queries in `work` then fail with errors that the engine cannot recognize.
  */
 export type EngineTransaction = <T>(
   work: (tx: Tx) => Promise<T>,
   options?: { readonly conflicts_ms: number },
 ) => Promise<T>;
 
-/** How long write conflicts are retried by default. Long enough for a frequently updated document. */
+/**
+ * How long a transaction is retried after write conflicts, by default. This is long enough to succeed on a document
+ * that other transactions update frequently.
+ */
 const CONFLICTS_MS = 10_000;
 const WRITE_CONFLICT = 112;
 

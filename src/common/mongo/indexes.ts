@@ -63,7 +63,10 @@ export async function readIndexes(
   }
 }
 
-/** Reports missing indexes only if there is no conflict, because one conflict prevents the creation of all indexes. */
+/**
+ * Describes each conflicting index or, if there is none, each missing index. One conflict makes MongoDB create none of
+ * the requested indexes, so listing the missing ones too would hide the cause.
+ */
 function compareIndexes(specs: readonly IndexSpec[], present: readonly Record<string, unknown>[]): string[] {
   const findByName = (spec: IndexSpec) => present.find((index) => index['name'] === spec.name);
   const conflicts = specs.flatMap((spec) => {

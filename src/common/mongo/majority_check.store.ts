@@ -22,7 +22,8 @@ export class MajorityCheck {
   ) {}
 
   /**
-   * Waits for the majority. Later reads see every earlier write that was not rolled back, even an unacknowledged one.
+   * Waits until a majority has replicated the writes that the primary has applied so far. Later reads then see every
+   * earlier write that was not rolled back, even if it was never acknowledged.
    */
   async wait(): Promise<void> {
     await this.afterLatest(async (collection, session) => {
@@ -31,7 +32,10 @@ export class MajorityCheck {
     });
   }
 
-  /** Returns false if a member replies but no majority catches up with it in time. Throws if no member replies. */
+  /**
+   * Reads the time of the latest write from one replica set member, and returns whether a majority replicates that
+   * write within `MAJORITY_TIMEOUT_MS`. Throws if no member replies.
+   */
   async isAvailable(): Promise<boolean> {
     const results = await this.afterLatest(async (collection, session) => {
       const read = readNothing(collection, { session, maxTimeMS: MAJORITY_TIMEOUT_MS });
@@ -52,6 +56,6 @@ export class MajorityCheck {
   }
 }
 
-/** Matches no document. Without a shard key, the query goes to every shard. */
+/** Runs a query that matches no document. Its filter has no shard key, so it goes to every shard of the collection. */
 const readNothing = (collection: mongo.Collection, options: mongo.FindOptions): Promise<unknown> =>
   collection.findOne({ _id: new mongoose.mongo.ObjectId() }, options);

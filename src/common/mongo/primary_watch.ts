@@ -1,4 +1,7 @@
-/** Detects when a client's primary changes. No guarantee depends on this, because `mongos` hides elections. */
+/**
+ * Detects when a MongoDB client's primary changes. Correctness never depends on this detection, because a client that
+ * is connected to `mongos` cannot see elections.
+ */
 import type { mongo } from 'mongoose';
 import { replyTimers } from '../ports/clock.js';
 
@@ -13,8 +16,9 @@ export class PrimaryWatch {
   /** The number of times that the client has lost a primary or a `mongos` router. */
   interruptions = 0;
   /**
-   * One callback per pending command. It is called if the command is still pending after a new primary was elected. The
-   * driver alone waits 30 to 40 seconds for a frozen primary, and can leave a command pending forever after a crash.
+   * One callback for each command that awaits its reply. The callback is called if there is still no reply shortly
+   * after a new primary was elected. The driver alone waits 30 to 40 seconds for an unresponsive primary, and can leave
+   * a command pending forever after the primary crashes.
    */
   readonly onReplaced = new Set<() => void>();
   private lost: { readonly address: string; readonly pending: readonly (() => void)[] } | undefined;

@@ -1,11 +1,15 @@
 /**
- * Keeps reads from waiting for a frozen shard primary. `mongos` hides the election and does not resend a pending read. So each
- * attempt has a short timeout, and the first attempt after the election reaches the new primary.
+ * Retries reads with a short timeout, so that they do not hang on a shard's unresponsive primary. `mongos` does not
+ * tell the client about an election and does not resend a pending read. With retries, the first attempt after the
+ * election reaches the new primary.
  */
 import { fieldOf } from '../errors.js';
 
 const READ_ATTEMPT = { maxTimeMS: 2_000 } as const;
-/** These attempts together outlast an election. After them, a slow read gets one attempt without the short timeout. */
+/**
+ * The number of read attempts with the short timeout. Together they last longer than an election. If all of them time
+ * out, the read may simply be slow, so one last attempt runs without the short timeout.
+ */
 const SHORT_ATTEMPTS = 12;
 const MAX_TIME_EXPIRED = 50;
 

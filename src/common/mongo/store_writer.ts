@@ -2,10 +2,10 @@
  * Sends writes with a lock timeout. A transaction whose client was killed can keep a document locked for a minute, and
  * that must not block the rest of a batch, a lane or a heartbeat.
  *
- * The lock timeout is `maxTimeMS`, which also limits the wait for the majority. A write that times out during that wait
- * has been applied, but a failover can still roll it back, so it never counts as a success. The writer then measures
- * the replication lag, adds it to the timeout of the following writes, and sends the write again. It returns only
- * acknowledged results.
+ * The lock timeout is `maxTimeMS`, which also limits the wait for a majority to acknowledge the write. A write that
+ * times out during that wait has been applied, but a failover can still roll it back, so it never counts as a success.
+ * The writer then measures the replication lag, extends the timeout of the following writes to allow for that lag, and
+ * sends the write again. The writer returns only acknowledged results.
  */
 import type { mongo } from 'mongoose';
 import { fieldOf, RowLockedError, UnacknowledgedWriteError } from '../errors.js';
@@ -14,13 +14,16 @@ import { mapLimit, WRITE_CONCURRENCY } from '../async/map_limit.js';
 import { writeErrorsOf } from './write_errors.js';
 
 const LOCK_TIMEOUT_MS = {
-  /** For a document that is probably locked, if the caller can retry it later. */
+  /** Lock timeout for a write that the caller can retry later, to a document that is probably locked. */
   fail_fast: 200,
-  /** For a write that other work waits for. Longer than a busy server needs for a batch. */
+  /** Lock timeout for a write that other work waits for. It leaves a busy server enough time to write a batch. */
   normal: 1_000,
-  /** For a single document from a batch that timed out. A large document can be slow even without a lock. */
+  /**
+   * Lock timeout for writing one document alone, after its batch timed out. It is longer because writing a large
+   * document can be slow even without a lock.
+   */
   single: 2_000,
-  /** For a background retry that blocks no other work. */
+  /** Lock timeout for a background retry that blocks no other work. */
   background: 10_000,
 } as const;
 
@@ -34,17 +37,23 @@ export interface WriteOptions {
 export interface WritePolicy {
   /** Which lock timeout to use. Default: `normal`. */
   readonly wait?: LockWait | undefined;
-  /** Never send the write again: it is not idempotent, or the caller would misread the result of a second one. */
+  /**
+   * If true, the write is never resent after a timeout. Set it if the write is not idempotent, or if the result of a
+   * second attempt would mislead the caller.
+   */
   readonly once?: boolean;
 }
 
-/** `matched` can be too low after a retry, because documents that the first attempt changed may no longer match. */
+/**
+ * The result of a batch write: the number of matched documents, and the items whose documents were locked. `matched`
+ * can be too low after a retry, because documents that the first attempt changed may no longer match.
+ */
 export interface BatchResult<Item> {
   readonly matched: number;
   readonly locked: readonly Item[];
 }
 
-/** Must be idempotent. Returns the number of matched documents. */
+/** Writes `items` with one command and returns the number of matched documents. Must be idempotent. */
 type SendBatch<Item> = (items: readonly Item[], options: WriteOptions) => Promise<number>;
 
 export interface Replication {
@@ -53,11 +62,14 @@ export interface Replication {
 }
 
 const MAX_TIME_EXPIRED = 50;
-/** A healthy majority catches up within this time. */
+/** In a healthy replica set, a majority replicates a write within this time. */
 const NORMAL_LAG_MS = 100;
-/** If the replication lag exceeds this, a write is not retried, because its timestamps are out of date. */
+/**
+ * If the replication lag exceeds this limit, a write is not retried, because the times that it would store are out of
+ * date.
+ */
 const MAX_LAG_MS = 15_000;
-/** The timeouts return to normal this long after the last slow write. */
+/** Write timeouts that were extended for replication lag return to normal this long after the last slow write. */
 const LAG_MEMORY_MS = 30_000;
 
 export class StoreWriter {
@@ -69,8 +81,9 @@ export class StoreWriter {
   ) {}
 
   /**
-   * Throws `RowLockedError` after the lock timeout; some documents of the write may have been changed. Throws
-   * `UnacknowledgedWriteError` if the outcome is unknown, which callers treat like a lost reply.
+   * Runs `send` with a lock timeout. Throws `RowLockedError` if a document stays locked; the write may still have
+   * changed other documents. Throws `UnacknowledgedWriteError` if the outcome is unknown. Callers treat that error like
+   * a lost reply.
    */
   async write<T>(send: (options: WriteOptions) => Promise<T>, policy: WritePolicy = {}): Promise<T> {
     const started = this.now();
@@ -130,10 +143,11 @@ export class StoreWriter {
   }
 
   /**
-   * Decides whether a lock or replication lag caused a timeout. Returns false only after the majority has caught up.
+   * Returns true if a lock caused the write's timeout, and false if replication lag did. Before it returns false, it
+   * waits for a majority to catch up.
    *
-   * A replica set reports the cause, but `mongos` often does not. Behind `mongos`, a lock is assumed unless the
-   * measured lag exceeds the lag that the timeout allowed for.
+   * The error from a replica set shows the cause, but the error from `mongos` often does not. So behind `mongos`, this
+   * method measures the lag. It assumes a lock unless the lag is more than the timeout already allowed for.
    */
   private async wasLocked(error: unknown, extra_ms: number): Promise<boolean> {
     const unacknowledged = isWriteConcernTimeout(error);
@@ -144,7 +158,10 @@ export class StoreWriter {
   }
 }
 
-/** Whether only the wait for the majority timed out. If a statement also failed, the write was waiting for a lock. */
+/**
+ * Whether the write was applied and only the wait for a majority timed out. If the error also reports a failed
+ * operation, the write was waiting for a lock instead.
+ */
 function isWriteConcernTimeout(error: unknown): boolean {
   const name = fieldOf(error, 'name');
   const result = fieldOf(error, 'result');

@@ -1,6 +1,6 @@
 /**
- * Checks whether the application's transactions commit with less than `w: majority`, so that a failover can roll them
- * back. The engine's own transactions always use `w: majority`.
+ * Checks whether the application's transactions commit with a write concern weaker than `w: majority`. A failover can
+ * roll such commits back. The engine's own transactions always use `w: majority`.
  */
 import type { mongo } from 'mongoose';
 import { fieldOf } from '../errors.js';
@@ -14,7 +14,7 @@ interface Members {
 
 const ANY_MEMBER = { readPreference: 'primaryPreferred' } as const;
 
-/** Returns the reason for use in a warning, or `undefined` if commits wait for a majority. */
+/** Returns why commits do not wait for a majority, as text for a warning. Returns `undefined` if they do wait. */
 export async function findWeakCommits(client: mongo.MongoClient): Promise<string | undefined> {
   const admin = client.db('admin');
   const { hosts = [], passives = [], arbiters = [] }: Members = await admin.command({ hello: 1 }, ANY_MEMBER);

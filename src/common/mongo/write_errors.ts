@@ -38,7 +38,10 @@ export function writeErrorsOf(error: unknown): { index: number; code: number; me
   });
 }
 
-/** Makes the driver retry the transaction. The new attempt's snapshot includes the conflicting write. */
+/**
+ * Labels the error as transient, which makes the driver retry the transaction. The retry uses a new snapshot, so it
+ * sees any conflicting write that has committed meanwhile.
+ */
 export function labelTransient(error: unknown): void {
   (error as ServerError).addErrorLabel?.(TRANSIENT);
 }

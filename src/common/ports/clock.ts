@@ -25,12 +25,16 @@ export interface Timer {
 /** Injection token of the engine's `Clock`. */
 export const CLOCK = Symbol('sidelane.clock');
 
-/** Slower measurements are discarded, because the offset can be wrong by half of the round-trip time. */
+/**
+ * A query for the database's time is discarded if it takes longer than this. The clock offset that is computed from the
+ * reply can be wrong by half of the round-trip time.
+ */
 const MAX_ROUND_TRIP_MS = 2_000;
 const MAX_SYNC_ATTEMPTS = 3;
 
 /**
- * Every reply was too slow to sync the clock, because the database or this pod stalled. The last offset stays in use.
+ * The clock could not be synced: every query for the database's time took too long, because the database or this pod
+ * stalled. The previous clock offset stays in use.
  */
 export class DatabaseTooSlow extends Error {
   constructor(fastestMs: number, maxMs: number) {
@@ -50,7 +54,7 @@ export class DatabaseClock implements Clock {
   constructor(
     private readonly readDatabaseTime: ReadDatabaseTime,
     private readonly source: { wall(): number; monotonic(): number } = systemTime,
-    /** Replies that take longer than this are discarded. */
+    /** A query for the database's time is discarded if it takes longer than this. */
     private readonly maxRoundTripMs = MAX_ROUND_TRIP_MS,
   ) {}
 
@@ -65,9 +69,9 @@ export class DatabaseClock implements Clock {
   }
 
   /**
-   * Discards slow replies and tries again. If the pod stalled before it read a reply, its clock would be behind by half
-   * of the stall, and its leases would expire earlier than it expects. Throws `DatabaseTooSlow` if all replies are
-   * slow.
+   * Measures the offset to the database's clock. A slow reply is discarded and the query is repeated, because the pod
+   * may have stalled before it read the reply. The pod's clock would then be behind by half of the stall, and its
+   * leases would expire earlier than it expects. Throws `DatabaseTooSlow` if all replies are slow.
    */
   async sync(): Promise<void> {
     let fastestMs = Infinity;
@@ -112,10 +116,12 @@ export const machineTimers: Pick<Clock, 'after' | 'monotonic'> = {
 };
 
 /**
- * Timers for database timeouts, which fire one event loop iteration late. After a process stall, Node runs due timers
- * before it reads pending replies, so a normal timer would time out a command whose reply has already arrived.
+ * Timers for database timeouts. They fire one event loop iteration later than normal timers. After a process stall,
+ * Node runs due timers before it reads from sockets, so a normal timer would time out a command whose reply has already
+ * arrived.
  *
- * Do not use them for work that can still send to another service. Such work must be aborted before it can resume.
+ * Do not use these timers to abort work that sends to another service. In the extra iteration, that work could resume
+ * and send after its timeout.
  */
 export const replyTimers: Pick<Clock, 'after'> = {
   after(ms, callback) {

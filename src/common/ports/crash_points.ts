@@ -1,7 +1,8 @@
 /**
- * Points at which a fault-injection test can kill the process. Each lies between two steps whose order matters for a
- * guarantee. `crashPoint(name)` kills the process only if the environment variable `SIDELANE_CRASH_POINT` selects that
- * point: `after_mark`, or `after_mark:3` for the third call.
+ * Points at which a fault-injection test can kill the process. Each point lies between two steps whose order matters
+ * for a guarantee. `crashPoint(name)` kills the process only if the environment variable `SIDELANE_CRASH_POINT` names
+ * that point. For example, the value `after_mark` kills it on the first call for that point, and `after_mark:3` on the
+ * third call.
  */
 export const CRASH_POINTS = [
   'before_insert',

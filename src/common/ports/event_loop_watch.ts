@@ -18,8 +18,8 @@ export class EventLoopWatch {
   }
 
   /**
-   * Returns the longest blockage in ms. Includes the previous window, so a call right after `startWindow` still sees
-   * it.
+   * Returns the longest time that the event loop was blocked, in ms. Covers the current and the previous measurement
+   * window, so that `startWindow` does not hide a recent delay.
    */
   longestMs(): number {
     return Math.max(this.previousMaxMs, this.currentMaxMs());
@@ -31,7 +31,8 @@ export class EventLoopWatch {
   }
 
   private currentMaxMs(): number {
-    // Each value includes the timer's own interval, and the maximum is 0 before the first value.
+    // Subtract the sampling interval, which each sample includes. Before the first sample, `max` is 0, so the
+    // difference can be negative.
     return this.histogram ? Math.max(0, this.histogram.max / 1e6 - RESOLUTION_MS) : 0;
   }
 }

@@ -1,7 +1,7 @@
 import { randomInt, randomUUID } from 'node:crypto';
 import mongoose, { type Types } from 'mongoose';
 
-/** Generates ids. It is injected so that tests can control them. */
+/** Generates ids. The generator is injected so that tests can control the ids. */
 export interface IdSource {
   /** Returns a unique, unguessable token for a lease or a claim. */
   token(): string;

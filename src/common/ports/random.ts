@@ -1,4 +1,4 @@
-/** Returns a random number in [0, 1). It is injected so that tests can make jitter deterministic. */
+/** Returns a random number in [0, 1). The function is injected so that tests can make jitter deterministic. */
 export type Random = () => number;
 
 export const RANDOM = Symbol('sidelane.random');

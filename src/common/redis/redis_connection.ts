@@ -1,7 +1,7 @@
 /**
  * A Redis connection that reconnects automatically and reports each state change once. Commands fail immediately if the
- * connection is down or breaks. An offline queue would fill the memory during an outage and send stale commands
- * afterwards.
+ * connection is down or breaks. They are not queued, because a queue would fill the memory during an outage and send
+ * stale commands afterwards.
  */
 import type * as ioredis from 'ioredis';
 import type { Redis, RedisOptions } from 'ioredis';

@@ -21,7 +21,10 @@ interface DeclareOptions<T, Handler extends Method> {
   readonly decorator: string;
   /** The error code to use for errors that are not a `SidelaneError`. */
   readonly code: string;
-  /** Registers one method. `call` invokes it on its instance. Errors are rethrown with the method's name. */
+  /**
+   * Registers one decorated method. `call` invokes the method on its provider instance. If `declare` throws, the error
+   * is rethrown with the method's name added.
+   */
   declare(metadata: T, call: Handler, name: string): void;
 }
 
@@ -54,7 +57,10 @@ export const setMethodMetadata = (prototype: object, method: string | symbol, ke
 export const getMethodMetadata = <T>(prototype: object, method: string | symbol, key: symbol): T | undefined =>
   Reflect.getOwnMetadata(key, prototype, method) as T | undefined;
 
-/** An instance that is registered under two tokens is scanned once. Two instances of one class are both scanned. */
+/**
+ * Returns all methods of providers and controllers that have metadata under `key`. An instance that is registered under
+ * two injection tokens is scanned once. Two instances of one class are both scanned.
+ */
 export function decoratedMethods<T>(discovery: DiscoveryService, key: symbol): DecoratedMethod<T>[] {
   const scanner = new MetadataScanner();
   const seen = new Set<object>();
@@ -77,8 +83,9 @@ function ownerOf(prototype: object, method: string): object {
 }
 
 /**
- * Prefers the instance, because factory and value providers have no class. Request-scoped providers have no instance
- * yet.
+ * Returns the prototype that holds a provider's methods. Takes it from the instance if there is one, because factory
+ * and value providers have no class. Otherwise takes it from the class, because request-scoped providers have no
+ * instance yet.
  */
 function prototypeOf({ instance, metatype, inject }: Provider): object | undefined {
   if (instance !== null && typeof instance === 'object') return Object.getPrototypeOf(instance) as object | undefined;

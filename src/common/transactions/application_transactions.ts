@@ -1,7 +1,8 @@
 /**
  * Tracks the transactions that the application runs with `connection.transaction()` or `session.withTransaction()`.
- * Each attempt is stored in the async context, as with `inTransaction`, so calls without a `tx` join it. Otherwise a
- * caller that forgets to pass the session would leave a job behind after an abort (invariant 1).
+ * Each attempt of a transaction is stored in the async context, so that calls such as `enqueue` join it even without a
+ * `tx` argument. Otherwise a caller that forgets to pass the session would create a job that survives an abort
+ * (invariant 1).
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ClientSession, mongo } from 'mongoose';
@@ -11,7 +12,8 @@ import { systemTime } from '../ports/clock.js';
 import { abandon, transactionContext, drainSessionQueue, Tx, type ForeignTx } from './transaction.js';
 
 /**
- * For this long after a transaction's last attempt, calls from code that an aborted attempt left running are rejected.
+ * Async code that started in an aborted transaction attempt may still be running. Its calls, such as `enqueue`, are
+ * rejected until this long after the transaction's last attempt has ended.
  */
 const REJECT_LEFTOVERS_MS = 2 * 60_000;
 
@@ -25,12 +27,16 @@ class ApplicationAttempt implements ForeignTx {
     private readonly finished: { at?: number },
   ) {}
 
-  /** Runs `work`. Engine writes that it did not await are included in the commit, or rejected if `work` fails. */
+  /**
+   * Runs `work`, then waits for engine writes (such as an enqueue) that `work` did not await, so that the commit
+   * includes them. If `work` fails, the writes that are still queued are rejected.
+   */
   async run<T>(work: () => Promise<T>): Promise<T> {
     try {
       const value = await transactionContext.run(this, work);
       await drainSessionQueue(this.session, () => this.end());
-      // A failed nested transaction is incomplete, so abort even if the application caught its error.
+      // If a nested `inTransaction` call failed, only part of its work is done. So abort, even if the application
+      // caught the error.
       for (const { failure } of this.nested) if (failure) throw failure.error;
       return value;
     } catch (error) {
@@ -55,9 +61,12 @@ class ApplicationAttempt implements ForeignTx {
   }
 
   /**
-   * Returns the transaction for a call in this attempt's async context. Throws after an abort, because the next attempt
-   * repeats the work. Returns `undefined` after a commit or after `REJECT_LEFTOVERS_MS`, because a socket that was
-   * opened in the transaction keeps this context forever.
+   * Returns the transaction to join, for a call that is made in this attempt's async context:
+   * - While the attempt is open, returns the attempt.
+   * - After an abort, throws, because a retry of the transaction repeats the work.
+   * - After a commit, or `REJECT_LEFTOVERS_MS` after the last attempt, returns `undefined` (no transaction). A socket
+   *   that was opened in the transaction keeps this context forever, and calls from its callbacks must not keep
+   *   failing.
    */
   joined(): ForeignTx | undefined {
     const mayBeLeftover = systemTime.monotonic() - (this.finished.at ?? Infinity) < REJECT_LEFTOVERS_MS;
@@ -74,8 +83,9 @@ export function resolveImplicitTransaction(): Tx | ForeignTx | undefined {
 }
 
 /**
- * Returns the transaction for a call with an explicit `tx`. Prefers the attempt in the async context if it has the same
- * session. The session alone cannot show that the caller's attempt has ended and a retry has started.
+ * Returns the transaction for a call with an explicit `tx`. If the transaction attempt in the async context uses the
+ * same session, that attempt is returned instead of `tx`. Retries reuse the session, so the session alone cannot show
+ * that the caller's attempt has ended and a retry has started.
  */
 export function resolveExplicitTransaction(tx: Tx | ForeignTx): Tx | ForeignTx {
   const current = transactionContext.getStore();
@@ -127,8 +137,9 @@ function watchSession(session: ClientSession): void {
 }
 
 /**
- * The session on which the calling code has called `startTransaction()`. Such a transaction has no callback that shows
- * which code belongs to it, so calls do not join it automatically. The engine logs one warning instead.
+ * The session on which the calling code has called `startTransaction()`. Such a transaction has no callback, so the
+ * engine cannot tell which code belongs to it. Calls without a `tx` therefore do not join it, and the engine logs a
+ * warning for the first such call.
  */
 const manualSession = new AsyncLocalStorage<ClientSession>();
 const OUTSIDE_TRANSACTION_WARNING =

@@ -28,8 +28,8 @@ export class CommitTimeout {
   constructor(private readonly timeoutMs: number) {}
 
   /**
-   * Starts an attempt. Throws after the timeout, because the driver must not retry once the caller has received an
-   * error.
+   * Records that a transaction attempt starts. Throws if the commit or abort has already timed out, because the driver
+   * must not retry the transaction after the caller has received an error.
    */
   begin(): void {
     if (this.isSettled) throw new TransactionEndedError();
@@ -48,8 +48,9 @@ export class CommitTimeout {
   }
 
   /**
-   * Settles like the driver's `call`. After the timeout it rejects with `CommitUnknownError` if the callback had
-   * succeeded, or else with the callback's error. A later result of `call` is ignored.
+   * Waits for `call`, the driver's promise for the whole transaction. If the commit times out, rejects with
+   * `CommitUnknownError`. If the abort times out, rejects with the error of the transaction's callback. After a
+   * timeout, the result of `call` is ignored.
    */
   async wait<T>(call: Promise<T>): Promise<T> {
     try {

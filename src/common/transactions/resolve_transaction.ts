@@ -15,14 +15,18 @@ export type TxArgument = Tx | ForeignTx | null | undefined;
 export function resolveTransaction(tx: TxArgument): Tx | ForeignTx | undefined {
   if (tx === null) return undefined;
   if (tx && !('session' in tx)) throw new InvalidInputError('invalid_options', 'tx: expected { session }', 'tx');
-  // An empty `session` counts as no argument. It can come from an optional parameter or from `doc.$session()`.
+  // Treat a `tx` whose `session` is null or undefined as if no `tx` was passed. Such a session can come from an
+  // optional parameter or from `doc.$session()`.
   const chosen = tx?.session ? resolveExplicitTransaction(tx) : resolveImplicitTransaction();
   if (chosen instanceof Tx) chosen.assertOpen();
   else if (chosen && !chosen.session.inTransaction()) throw new TransactionEndedError();
   return chosen;
 }
 
-/** Runs `operation` in the transaction. If it fails, a `Tx` cannot commit, even if the caller catches the error. */
+/**
+ * Runs `operation` in the transaction. If the operation fails and `inTransaction` started the transaction, the
+ * transaction aborts even if the caller catches the error.
+ */
 export async function inSession<T>(tx: Tx | ForeignTx, operation: () => Promise<T>): Promise<T> {
   try {
     return await queueInTransaction(tx, operation);

@@ -32,7 +32,8 @@ export function isSessionHookPending(session: ClientSession, hook: CommitHook): 
 
 /**
  * Returns an object that identifies the session's current transaction attempt, or `undefined` outside a transaction.
- * The driver creates a new `transaction` object per attempt. That field is internal, so the session is the fallback.
+ * The driver creates a new `session.transaction` object for each attempt. That field is not public API, so the session
+ * itself is returned if the field is missing.
  */
 export function attemptOf(session: ClientSession): object | undefined {
   return session.inTransaction() ? ((session as { transaction?: object }).transaction ?? session) : undefined;

@@ -2,8 +2,8 @@
  * All transactions that Sidelane starts, retries or commits go through this file.
  *
  * A write made through a `Tx` exists if and only if the transaction committed (invariant 1). The driver may run the
- * callback several times, so each attempt has its own `Tx`, and its hooks and queued operations are discarded with it.
- * A `Tx` that has ended rejects further work, which could not be part of the commit.
+ * transaction's callback several times, so each attempt has its own `Tx`. The hooks and queued operations of an aborted
+ * attempt are discarded. A `Tx` that has ended rejects further work, because that work could not be part of the commit.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import mongoose, { type ClientSession, type Connection, type mongo } from 'mongoose';
@@ -49,8 +49,9 @@ export class Tx implements ForeignTx {
   endedManually = false;
   private readonly startedAt = systemTime.monotonic();
   /**
-   * Whether an enqueue must check for existing dedupe keys before it inserts. True on every attempt after the first,
-   * and if the application owns the transaction, which the engine cannot retry.
+   * Whether an enqueue must check for existing dedupe keys before it inserts, because a duplicate key error would abort
+   * the transaction. True on every attempt after the first. Also true if the application started the transaction,
+   * because the engine cannot retry such a transaction.
    */
   readonly careful: boolean;
   /** @deprecated Inject the connection instead. */
@@ -110,8 +111,9 @@ export class Tx implements ForeignTx {
   }
 
   /**
-   * @internal Returns the error to pass to the driver. Prefers a recorded transient error, such as a write conflict,
-   * because the driver does not retry if the callback has wrapped that error in another one.
+   * @internal Returns the error to pass to the driver after the callback threw `error`. If `failWith` recorded a
+   * transient error, such as a write conflict, returns that error instead. The callback may have wrapped it, and the
+   * driver does not retry after a wrapped error.
    */
   causeOf(error: unknown): unknown {
     return this.firstFailure && isTransient(this.firstFailure.error) ? this.firstFailure.error : error;
@@ -174,7 +176,8 @@ export async function inTransaction<T>(
   // its client.
   if (current && clientOf(current) === connection.getClient()) {
     if (current instanceof Tx) {
-      current.assertOpen(); // leftover work of an aborted attempt must not commit, because the retry repeats it
+      // Code that is still running from an aborted attempt must not commit, because the retry repeats its work.
+      current.assertOpen();
       return join(current, work);
     }
     const applicationTx = current.joined();
@@ -218,7 +221,7 @@ async function runAttempt<T>(tx: Tx, work: (tx: Tx) => Promise<T>, end: CommitTi
   try {
     value = await transactionContext.run(tx, () => work(tx));
   } catch (error) {
-    // Start the timeout first, because `abandon` may wait forever for a lost command.
+    // Start the abort timeout first, because `tx.abandon()` waits for the running command, which may never get a reply.
     end.workFailed(tx.causeOf(error));
     await tx.abandon();
     throw tx.causeOf(error);
@@ -292,7 +295,8 @@ export function outsideTransaction<T>(work: () => T): T {
   const { transactionAsyncLocalStorage: mongooseContext } = mongoose as {
     transactionAsyncLocalStorage?: typeof transactionContext;
   };
-  // Avoid `exit()`. Before Node 24 it disables and re-enables the whole storage, which slows down every promise.
+  // Avoid `AsyncLocalStorage.exit()`. Before Node 24 it disables and re-enables the whole storage, which slows down
+  // every promise.
   return transactionContext.run(undefined, mongooseContext ? () => mongooseContext.run(undefined, work) : work);
 }
 
@@ -305,7 +309,7 @@ export function afterCommit(tx: Tx | ForeignTx, hook: CommitHook): void {
   else addSessionHook(tx.session, hook, runHooks);
 }
 
-/** Returns false after the hook has run or its attempt was aborted. */
+/** Whether the hook is still waiting for the commit. False after the hook has run or the transaction has aborted. */
 export function isHookPending(tx: Tx | ForeignTx, hook: CommitHook): boolean {
   return tx instanceof Tx ? tx.hasHook(hook) : isSessionHookPending(tx.session, hook);
 }
@@ -324,12 +328,16 @@ async function runHooks(hooks: CommitHook[]): Promise<void> {
 }
 
 /**
- * One operation queue per session. With concurrent operations (a `Promise.all` in user code), the driver may send the
- * second before the first has opened the transaction. The second operation would then be missing from the transaction.
+ * One queue per session, so that the session's operations run one at a time. If they ran concurrently (a `Promise.all`
+ * in user code), the driver could send the second before the first has opened the transaction. The second operation
+ * would then be missing from the transaction.
  */
 const queues = new WeakMap<ClientSession, Promise<unknown>>();
 
-/** Attempts of application transactions whose callback has failed, and that the driver is about to abort. */
+/**
+ * Transaction attempts that the driver is about to abort because their callback failed. Holds only attempts of
+ * transactions that the application started.
+ */
 const abandoned = new WeakSet<object>();
 
 /** Rejects the operations queued on an application's session, and waits for the running operation. */

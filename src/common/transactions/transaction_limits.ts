@@ -1,7 +1,7 @@
 /**
  * Translates MongoDB's errors about transaction size and lifetime into `TransactionLimitError`. The server reports an
- * expired transaction as a transient error. The driver retries it for up to two minutes, which helps after a process
- * stall, and then throws the last error.
+ * expired transaction as a transient error, so the driver retries the transaction for up to two minutes and then throws
+ * the last error. These retries help if the transaction expired only because the process stalled.
  */
 import { fieldOf, TransactionLimitError } from '../errors.js';
 
@@ -10,7 +10,8 @@ const LIFETIME_MS = 60_000;
 const NO_SUCH_TRANSACTION = 251;
 
 /**
- * Returns a `TransactionLimitError` if a limit caused `error`, else `error`. `ageMs` is the age of the last attempt.
+ * Returns a `TransactionLimitError` if the transaction was too large or open too long. Otherwise returns `error`.
+ * `ageMs` is how long the transaction's last attempt was open.
  */
 export function translateLimitError(error: unknown, ageMs: number): unknown {
   if (String(fieldOf(error, 'codeName')).startsWith('TransactionTooLarge')) {

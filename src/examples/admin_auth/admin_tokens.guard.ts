@@ -25,7 +25,7 @@ const ROLES: readonly string[] = ['view', 'operate', 'admin'] satisfies AdminRol
 /** Pass this function as the `role` option of `JobsAdminModule`. */
 export const roleOfToken = ({ user }: AuthenticatedRequest): AdminRole => user.role;
 
-/** Shorter tokens could be guessed. */
+/** Minimum length of a token, so that it cannot be guessed. */
 const MIN_TOKEN_CHARS = 16;
 
 @Injectable()
@@ -41,7 +41,10 @@ export class AdminTokensGuard implements CanActivate {
     return ROLES.includes(account.role);
   }
 
-  /** Compares fixed-length digests against every account, so that response times reveal nothing about a token. */
+  /**
+   * Returns the account that has this token. Always compares the token's hash with the hash of every account, so that
+   * response times reveal nothing about the valid tokens.
+   */
   private find(token: string): Account | undefined {
     const digest = digestOf(token);
     return this.accounts.reduce<Account | undefined>(

@@ -1,6 +1,7 @@
 /**
  * Builds the event for a change to a delivery order. The `dedupe_key` is derived from the change, so replaying the
- * change creates no second event while the job is stored. After that, consumers can deduplicate by `event_id`.
+ * change creates no second event while the first event's job is stored. After that job is deleted, consumers can
+ * deduplicate by `event_id`.
  */
 import { DeliveryMode, type EnqueueItem } from '../../index.js';
 import { Channel, type DeliveryStatus } from './delivery_order.policy.js';
@@ -20,7 +21,10 @@ export interface DeliveryOrderChange {
 /** Delivered events are kept for a week, so that support staff can look up when one was sent. */
 const keep_done_ms = 7 * 24 * 3_600_000;
 
-/** Topics for `KafkaModule`. Retail must never get a duplicate. Wholesale prefers a duplicate to a lost event. */
+/**
+ * Topics for `KafkaModule`. Consumers of retail orders must never get a duplicate event. Consumers of wholesale orders
+ * prefer a duplicate to a lost event.
+ */
 export const DELIVERY_ORDER_TOPICS = [
   {
     event: 'delivery_order_changed_retail',

@@ -1,6 +1,6 @@
 /**
- * Example schedule: once a day, counts the order changes of the 24 hours before the scheduled time. A run is repeated
- * if its pod crashes, so the summary is upserted by scheduled time to keep the handler idempotent.
+ * Example schedule: once a day, counts the order changes of the 24 hours before the scheduled time. The handler runs
+ * again if its pod crashes, so it must be idempotent: it upserts one summary per scheduled time.
  */
 import { Injectable, type OnModuleInit } from '@nestjs/common';
 import { InjectModel } from '@nestjs/mongoose';

@@ -42,7 +42,10 @@ export const DELIVERY_TARGETS = CHANNELS.map(targetOf);
 
 const log = new Logger('notifications');
 const DAY_MS = 86_400_000;
-/** Added to the rate-limit window, because the engine may grant a ticket up to a second before the job starts. */
+/**
+ * Added to the rate-limit window, because the engine may count a job against the limit up to a second before the job
+ * starts.
+ */
 const TICKET_LEAD_MS = 1_000;
 
 @Injectable()
@@ -58,7 +61,10 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  /** Registers the targets at runtime because they depend on the settings. Static targets can use `@JobTarget`. */
+  /**
+   * Registers the targets in code, because their options depend on the settings. A target with fixed options can use
+   * the `@JobTarget` decorator instead.
+   */
   async onModuleInit(): Promise<void> {
     const { settings } = this;
     for (const channel of CHANNELS) {
@@ -125,7 +131,7 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
 
   private async send({ _id: delivery_key, channel, recipient, payload }: Notification, ctx: JobContext): Promise<void> {
     const provider = this.providers[channel];
-    // The provider was configured when the job was enqueued, so wait for it to return.
+    // This channel had a provider when the job was enqueued, so let the job wait until one is configured again.
     if (!provider) throw new TargetUnreachable('no_provider');
     const timeout = AbortSignal.timeout(this.settings.PROVIDER_TIMEOUT_MS);
     const signal = AbortSignal.any([ctx.signal, timeout]);
@@ -138,7 +144,10 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
     }
   }
 
-  /** Updates the notification when its job ends without success or is retried, through this service or the console. */
+  /**
+   * Updates the notification's status when its job ends without success, or when an operator retries the dead job. This
+   * also covers actions in the admin console.
+   */
   private async onJobEnd(id: string, { why, error, attempts, crashes }: JobEnd, tx: Tx): Promise<void> {
     const status = STATUS_AFTER[why];
     if (status)
@@ -176,8 +185,8 @@ function rejectOnAbort(signal: AbortSignal): Promise<never> {
 }
 
 /**
- * Maps a provider failure to a job error. The engine stores and logs the message, so it contains only an error code and
- * never the provider's own text.
+ * Maps a provider failure to a job error. The engine stores and logs the job error's message. So that message contains
+ * only an error code, and never the provider's own text.
  */
 function asJobError(error: unknown): Error {
   if (!(error instanceof ProviderError)) {

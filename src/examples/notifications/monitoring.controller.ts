@@ -17,7 +17,7 @@ export class NotificationMetrics {
   constructor(
     @Inject(NotificationsStore) private readonly notifications: NotificationsStore,
     @Inject(JobControl) private readonly control: JobControl,
-    /** Shared with the engine's metrics. */
+    /** The Prometheus registry, which also holds the engine's metrics. */
     @Inject(Registry) private readonly registry: Registry,
   ) {
     const gauge = (name: string, help: string, ...labelNames: string[]) =>

@@ -22,7 +22,10 @@ export const REACHED_FROM: Readonly<Record<StoredStatus, readonly StoredStatus[]
   PENDING: ['FAILED', 'DEAD_LETTERED'],
 };
 
-/** The notification status for each reason that `on_end` reports. Other reasons leave the status unchanged. */
+/**
+ * The new status of a notification, for each reason (`why`) that its job's `on_end` hook can receive. Other reasons
+ * leave the status unchanged.
+ */
 export const STATUS_AFTER: Readonly<Partial<Record<WhyEnded, StoredStatus>>> = {
   rejected: 'FAILED', // The provider rejected the message.
   too_late: 'FAILED', // The notification expired before it could be sent.
@@ -58,7 +61,10 @@ export function resolveSendTimes(
   return { due, expires };
 }
 
-/** Rejects valid ISO 8601 forms that JavaScript cannot parse: week dates, an hour without minutes, a decimal comma. */
+/**
+ * Parses an ISO 8601 time. Throws for the valid forms that JavaScript cannot parse: week dates, an hour without
+ * minutes, a decimal comma.
+ */
 function parseTime(field: string, text: string): Date {
   const time = new Date(text);
   if (Number.isNaN(time.getTime())) throw invalidTime(field, 'expected a time such as 2026-02-01T09:30:00Z');

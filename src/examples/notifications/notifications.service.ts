@@ -29,8 +29,8 @@ export class NotificationsService {
     try {
       return { notification: toDto(await this.create(request, fingerprint)), replayed: false };
     } catch (error) {
-      // The unique index detects repeated requests, including concurrent ones. Check after any error, because a
-      // repeated request also fails if its `expiresAt` has passed.
+      // The unique index on the idempotency key rejects repeated requests, including concurrent ones. Search for the
+      // first request after any kind of error, because a repeated request also fails if its `expiresAt` has passed.
       const first = await this.notifications.findByKey(request.idempotencyKey);
       if (!first) throw error;
       if (first.fingerprint === fingerprint) return { notification: await this.loadDto(first), replayed: true };
@@ -114,7 +114,10 @@ export class NotificationsService {
     });
   }
 
-  /** Retries the oldest matching notifications at a rate of `perSecond`. Concurrent calls never retry one twice. */
+  /**
+   * Retries the oldest matching notifications, with delays so that `perSecond` of them become due each second.
+   * Concurrent calls never retry the same notification twice.
+   */
   async redriveMany({ status, recipient, limit, perSecond, reason }: BulkRedriveDto, by: string) {
     const filter = { status, recipient, validAt: this.clock.now() };
     const chosen = await this.notifications.oldest(filter, limit);
@@ -140,7 +143,10 @@ export class NotificationsService {
     return (await this.loadDtos([notification]))[0]!;
   }
 
-  /** Converts to DTOs. For pending notifications, reads from the job whether it is running and when it runs next. */
+  /**
+   * Converts notifications to DTOs. For each pending notification, reads its job to find out whether the job is running
+   * and when it runs next.
+   */
   private async loadDtos(notifications: readonly Notification[]): Promise<NotificationDto[]> {
     const pending = notifications.filter(({ status }) => status === 'PENDING');
     const jobs = await this.control.find(DELIVERY_TARGETS, pending.map(({ _id }) => _id)); // prettier-ignore

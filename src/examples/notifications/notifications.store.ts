@@ -79,7 +79,10 @@ export class NotificationsStore implements OnModuleInit {
     await this.collection.updateOne({ _id }, { $push: withEntry(entry) }, { session: tx?.session });
   }
 
-  /** Filters on `redrives`, so that an old webhook cannot overwrite the webhook state of a later manual retry. */
+  /**
+   * Stores the delivery state of a notification's webhook. The filter includes `redrives` (the number of manual
+   * retries), so that a webhook from before a retry cannot overwrite the state of a newer webhook.
+   */
   async setWebhook(
     { _id, redrives }: Pick<Notification, '_id' | 'redrives'>,
     webhook: Notification['webhook'],

@@ -17,7 +17,7 @@ export interface Provider {
   close(): void;
 }
 
-/** Requests for a channel without a provider are rejected. */
+/** The provider of each channel. Requests for a channel without a provider are rejected. */
 export type Providers = Readonly<Partial<Record<Channel, Provider>>>;
 export const PROVIDERS = Symbol('notifications.providers');
 

@@ -23,7 +23,7 @@ const SETTINGS = z.object({
   PROVIDER_TIMEOUT_MS: integer(10, 600_000).default(10_000),
   /** Maximum concurrent deliveries per worker and channel. */
   CONCURRENCY: integer(1, 1_000).default(20),
-  /** Maximum notifications per recipient in any window, across all channels and workers. */
+  /** Maximum notifications per recipient within `RECIPIENT_WINDOW_SECONDS`, across all channels and workers. */
   RECIPIENT_LIMIT: integer(1, 100_000).default(10),
   RECIPIENT_WINDOW_SECONDS: integer(1, 30 * 86_400).default(3_600),
   /** HMAC key for hashing recipients, so that rate-limit keys do not identify a person. */

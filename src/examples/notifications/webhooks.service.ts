@@ -13,7 +13,7 @@ interface Webhook {
   status: Notification['status'];
   attemptCount: number;
   timestamp: string;
-  /** The notification's `redrives` count when the webhook was created. Not sent to the receiver. */
+  /** The notification's number of manual retries when the webhook was created. Not sent to the receiver. */
   round: number;
 }
 

@@ -11,7 +11,7 @@ import { SETTINGS_TOKEN, type Settings } from '../settings.js';
 import { signatureOf } from '../webhooks.service.js';
 import { recordReceipt } from './mocks.store.js';
 
-/** Older webhooks are rejected to prevent replay attacks. */
+/** A webhook whose timestamp is older than this is rejected, to prevent replay attacks. */
 const MAX_AGE_SECONDS = 300;
 
 @ApiExcludeController()

@@ -10,7 +10,10 @@ export interface MockDelivery {
   calls: number;
   /** When the provider first accepted the message. */
   delivered_at?: Date;
-  /** The payload's `no` field. The demo uses it to detect a message that arrived under two delivery keys. */
+  /**
+   * The message number, from the payload field named `no`. The demo uses it to detect a message that arrived under two
+   * delivery keys.
+   */
   no?: unknown;
 }
 
