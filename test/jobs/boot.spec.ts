@@ -178,7 +178,7 @@ describe('startup while the database is unavailable', () => {
     await connection.collection('schedules').createIndex({ next_run_at: 1 }, { name: 'code' });
     await expect(boot(AppModule)).rejects.toMatchObject({ code: 'index_conflict' });
     await connection.collection('schedules').dropIndexes();
-    unregisterEngine(shared); // JobsModule had already started on this connection
+    unregisterEngine(shared); // The failed boot had already started `JobsModule` on this connection.
     await boot(AppModule);
   });
 
@@ -357,7 +357,8 @@ describe('a database in which `testJobs` has disabled TTL deletion', () => {
       code: 'index_conflict',
       message: expect.stringContaining('jobs: index expiry'),
     });
-    await session.commitTransaction(); // proves that startup did not wait for the server to abort this transaction
+    // The commit succeeds, which proves that startup did not wait until MongoDB aborted this open transaction.
+    await session.commitTransaction();
   });
 });
 

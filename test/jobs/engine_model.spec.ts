@@ -18,10 +18,10 @@ const MAX_ATTEMPTS = 2;
 /** Advancing the clock by this much expires every partition lease. */
 const LEASE_MS = 31_000;
 const KEYS = ['a', 'b'] as const;
-/** Set `MODEL_RUNS` to run more sequences, and `MODEL_SEED` to run different ones. */
+/** How many random sequences of steps to test. Set `MODEL_RUNS` for more sequences, `MODEL_SEED` for different ones. */
 const RUNS = Number(process.env['MODEL_RUNS'] ?? sized(25, 250));
 const SEED = Number(process.env['MODEL_SEED'] ?? 1);
-/** Timeout per sequence. Reaching it fails the test. */
+/** Average time allowed per random sequence of steps. The test fails if it takes longer than `RUNS * RUN_MS`. */
 const RUN_MS = 8_000;
 
 type Step =
@@ -48,7 +48,9 @@ class Model {
 
   constructor(private readonly blocks: boolean) {}
 
-  /** Returns the next job to start. Keys are sorted by name, and the jobs of a key keep their order. */
+  /**
+   * Returns the next job to start. Ordering keys are tried alphabetically, and the jobs of one key keep their order.
+   */
   next(): ModelJob | undefined {
     const sorted = [...this.jobs].sort((a, b) => a.key.localeCompare(b.key));
     return sorted.find((job) => {
@@ -106,7 +108,7 @@ class Engine {
   async run(): Promise<void> {
     const { pod } = this.admin;
     await pod.pause.refresh();
-    // Retry rounds that failed because of a slow database, as a pod's background loop would.
+    // Drain again if a lane iteration failed because the database was slow. A pod's background loop would also retry.
     for (let failed = -1; failed < pod.eventsOf('round_failed').length;) {
       failed = pod.eventsOf('round_failed').length;
       await pod.drain();
@@ -136,7 +138,7 @@ class Engine {
   }
 }
 
-/** Groups the runs by key, because order is only guaranteed within a key. */
+/** Groups the names of the jobs that ran by ordering key, because order is only guaranteed within one key. */
 const byKey = (ran: readonly string[]): string[][] => KEYS.map((key) => ran.filter((name) => name.startsWith(key)));
 
 async function runSequence(db: TestDatabase, after_dead: 'block' | 'continue', steps: readonly Step[]): Promise<void> {

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { fileURLToPath } from 'node:url';
 
 const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
-/** Files that only observe a job (events, logs, traces). The documented list omits them. */
+/** Source files that only record events, logs or traces for a job. The list in the documentation omits them. */
 const OBSERVERS = [
   'jobs.events.ts',
   'observability/history_recorder.ts',

@@ -41,7 +41,8 @@ async function fillPool({ connection }: TestPod): Promise<void> {
   };
   waiting = Array.from({ length: POOL_SIZE + 5 }, update);
   await waitFor('a full pool', () => taken === POOL_SIZE);
-  // Set the timeout only now. It also applies to opening a connection, which can be slow on a busy machine.
+  // Set the pool's wait timeout only after the pool is full. The timeout also applies to opening a connection, which
+  // can be slow on a busy machine.
   Object.assign(connection.getClient().options, { waitQueueTimeoutMS: 500 });
 }
 
@@ -143,7 +144,7 @@ it('the sweep defers a job whose on_end hook needs a connection, and requeues th
   const pod = await db.pod({}, targets, clock);
   clock.advance(5 * 60_000);
   await fillPool(pod);
-  // A write can time out on the busy server. The next sweep then finds the job again.
+  // Sweep repeatedly, because the write that requeues the job can time out on the busy server.
   await waitFor('a job is requeued', async () => (await pod.sweeper.sweep()) === 1);
   expect(await otherConnection.collection('jobs').findOne({ target: 'pay:report' })).toMatchObject({
     status: 'PENDING',

@@ -1,6 +1,7 @@
 /**
- * Tests documents that are locked by another open transaction, such as that of a slow application or a killed client,
- * whose locks MongoDB keeps for a minute. Only the work that needs the locked document may stall.
+ * Tests the engine while another open transaction locks some of its documents. Such a transaction can belong to a slow
+ * application, or to a killed client, whose locks MongoDB keeps for a minute. Only the work that needs a locked
+ * document may stall.
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { fieldOf } from '../../src/common/errors.js';
@@ -38,7 +39,7 @@ const enqueue = async (pod: TestPod, ...keys: string[]): Promise<void> => {
   for (const key of keys) await pod.sideEffect.enqueue(T, key, { key: key[0]! });
 };
 
-/** Returns a getter for the total time, in ms, of the pod's writes that timed out on a lock. */
+/** Returns a function that reports how many ms the pod has spent in writes that timed out on a lock. */
 function waitedForLocks(pod: TestPod): () => number {
   let ms = 0;
   const jobs = pod.jobs as unknown as Record<string, (...args: unknown[]) => Promise<unknown>>;
@@ -64,7 +65,10 @@ describe('the fast lane', () => {
     return { pod, sent, clock };
   }
 
-  /** Retries blocked writes until one job is left. On a busy machine, writes to unlocked jobs can time out too. */
+  /**
+   * Retries the pod's blocked outcome writes until only the write to the locked job is left. This is needed because, on
+   * a busy machine, writes to unlocked jobs can time out too.
+   */
   async function waitForOneLockedJob(pod: TestPod): Promise<void> {
     const held = pod.module.get(LockedJobs);
     await waitFor('the other jobs are finalized', () => (void held.retryAll(), held.jobs.size === 1));
@@ -222,7 +226,8 @@ describe('the fast lane', () => {
     const served = await pod.jobs.countDocuments({ partition: { $ne: 0 } });
     await locks.hold('job_partitions', { partition: 0 });
     pod.lane.start();
-    // Advance the clock so that blocked marker writes are retried. The leases stay valid for these ten seconds.
+    // Advance the clock so that the pod retries the blocked writes of in-flight markers. The leases do not expire
+    // during this wait of at most ten seconds.
     await waitFor('the other partitions', () => (clock.advance(10), sent.payloads.length === served), 10_000);
   });
 
@@ -282,7 +287,7 @@ describe('the fast lane', () => {
     const { pod: next, sent } = await startOwner({ delivery_mode: 'at_most_once' }, 1, clock);
     await next.drain();
     clock.advance(30_001);
-    // The first heartbeat detects the expired lease, and the second acquires it again.
+    // The first heartbeat detects that the lease has expired. The second heartbeat acquires the partition again.
     for (let beat = 0; beat < 2; beat++) await next.leases.heartbeat();
     const { module, leases } = next;
     await module.get(LockedJobs).retryAll();
@@ -332,7 +337,8 @@ describe('the long lane', () => {
   });
 
   /**
-   * Counts the pod's pending writes. Also raises the timeout of single-document writes, so that they outlast the lock.
+   * Returns a function that reports how many of the pod's writes are in progress. Also raises the timeout of
+   * single-document writes, so that they keep waiting until the lock is released.
    */
   function countPendingWrites(pod: TestPod): () => number {
     let open = 0;
@@ -524,7 +530,7 @@ describe('a target that changes its lane', () => {
       await pod.drain();
       return sent.payloads.length;
     };
-    // On a busy machine, writes to unlocked jobs can time out too, so repeat the move.
+    // Repeat the move to the new lane, because on a busy machine writes to unlocked jobs can time out too.
     await waitFor('the unlocked jobs have run', async () => (await follow()) === 2);
     expect(new Set(sent.payloads)).toEqual(new Set(['a1', 'c1']));
     await locks.end();

@@ -5,7 +5,7 @@ import { checkOptions } from '../../src/common/setup/validate_options.js';
 import { resolveAdminOptions, type JobsAdminModuleOptions } from '../../src/admin/jobs_admin.options.js';
 import { JOBS_DEFAULTS, resolveJobsOptions, type JobsModuleOptions } from '../../src/jobs/jobs.options.js';
 
-/** Validates untyped options that must be invalid. Returns the error and the lines of its message. */
+/** Expects validation to reject the options in `raw`. Returns the error and the lines of its message. */
 function errorsOf(raw: unknown): { lines: string[]; error: BootError } {
   try {
     resolveJobsOptions(raw as JobsModuleOptions, {});

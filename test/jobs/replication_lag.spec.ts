@@ -1,6 +1,6 @@
 /**
- * Tests with a lagging secondary, so that each write waits longer for the majority than its lock timeout allows. The
- * engine may slow down, but must not stall.
+ * Tests the engine with a lagging secondary. Each write waits for majority acknowledgement for longer than the timeout
+ * that limits its wait for a lock. The engine may slow down, but must not stall.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { RowLockedError, UnacknowledgedWriteError } from '../../src/common/errors.js';
@@ -55,7 +55,7 @@ async function setUpLaggingCollection() {
   const docs = (await open()).collection<{ _id: number; marked?: boolean }>('late_rows');
   await docs.insertMany([{ _id: 1 }, { _id: 2 }]);
   await servers.setLag(LAG_S);
-  /** Each call has a new writer, which does not know the lag yet. */
+  /** Sends a write through a new writer, which has not yet seen the replication lag. */
   const write = async <T>(send: (options: WriteOptions) => Promise<T>, policy?: WritePolicy) =>
     (await open()).writer.write(send, policy).catch((error: unknown) => error);
   return { connection, docs, write };

@@ -1,7 +1,7 @@
 /**
- * Races `JobControl` calls in this process against three worker processes, which also race each other. The ledger
- * (race_test_targets.ts) records every run. The tests check that each call's result is true and that no limit is ever
- * exceeded.
+ * Races `JobControl` calls in this process against three worker processes, which also race each other. The workers
+ * record every job run in a collection (the ledger). The tests check that the result of each call matches what happened
+ * to the job, and that no concurrency limit or rate limit is ever exceeded.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import type { mongo } from 'mongoose';
@@ -69,9 +69,12 @@ function peakConcurrency(runs: readonly race.Run[], until: (run: race.Run) => Da
 }
 
 /**
- * Races `act` against the start of a job, ten at a time. The number of reads between enqueue and action adapts so that
- * about half of the actions win. Continues until each side has won more than 5% of `count`, so the test times out if
- * one side never wins.
+ * Runs at least `count` races between an action, such as a cancel, and a worker that starts the job. Ten races run
+ * concurrently. Each call of `act` enqueues a job, waits by making `reads` database reads, performs the action, and
+ * returns true if the action came before the start.
+ *
+ * `reads` is adjusted so that the action wins about half of the races. Racing continues until the action and the worker
+ * have each won more than 5% of `count`, so the test times out if one of them never wins.
  */
 async function raceStarts(count: number, act: (n: number, reads: number) => Promise<boolean>): Promise<void> {
   let late = 2;
@@ -125,7 +128,8 @@ it(
     await waitUntilIdle();
     const runs = (await runsOf(...race.PLAIN)).filter(({ dedupe_key }) => results.has(dedupe_key));
     expect(runs.map(({ dedupe_key }) => dedupe_key).sort()).toEqual([...results.keys()].sort());
-    // A job that was not rescheduled starts immediately. Half the delay separates the two cases despite clock skew.
+    // A rescheduled job starts after `DELAY_MS`, and any other job starts immediately. The threshold is halfway between
+    // the two, so that clock skew does not affect the result.
     const wasRescheduled = ({ dedupe_key, from }: race.Run): boolean =>
       from.getTime() > times.get(dedupe_key)!.getTime() - DELAY_MS / 2;
     const wrong = runs.filter((run) => wasRescheduled(run) !== (results.get(run.dedupe_key) === 'rescheduled'));
@@ -163,7 +167,8 @@ it(
   'either starts a job before its start_before or reports too_late, never both',
   async () => {
     const now = Date.now();
-    // Earlier jobs of a key have later deadlines, so the first jobs run and the last ones expire.
+    // Within each ordering key, earlier jobs get later `start_before` deadlines. So the first jobs run and the last
+    // ones expire.
     const items = numbers(100).map((n) => ({
       target: race.WITH_ON_END[n % 2]!,
       payload: { hold_ms: 10 },
@@ -198,7 +203,8 @@ it(
     await waitUntilIdle();
     const starts = (await runsOf(...race.LIMITED)).map(({ began }) => began.getTime());
     expect(starts).toHaveLength(jobs);
-    // Shorten the window: a job may start three round trips plus a second after its ticket, and the machine may stall.
+    // Count the starts in a window that is 5 s shorter than the rate limit's. A job may start up to three database
+    // round trips plus one second after it got its rate-limit ticket, and the machine may stall.
     const window = window_ms - 5_000;
     const startsPerWindow = starts.map((from) => starts.filter((at) => at >= from && at < from + window).length);
     expect(Math.max(...startsPerWindow)).toBeLessThanOrEqual(limit);
@@ -248,7 +254,8 @@ it(
         .map(({ headers }) => headers['slot']!);
     const names = ['a', 'b', 'c', 'd'];
     for (let n = 0; (await slots('a')).length < 5; n++) {
-      // Alternate two expressions for "every second", so that each update recomputes the next slot.
+      // Alternate between two cron expressions for "every second", so that each update recomputes the schedule's next
+      // run time.
       const cron = n % 2 === 0 ? '* * * * * *' : '*/1 * * * * *';
       await order(names.flatMap((set) => numbers(3).map((i) => ({ set, cron, n: 3 * n + i }))));
       await waitUntilIdle({ target: race.COMMAND });
@@ -276,7 +283,7 @@ it(
   async () => {
     const tenants = ['ada', 'bob', 'eve'];
     const jobs = 20 * tenants.length;
-    // The first jobs run longer, so that the pod is killed in the middle of one.
+    // The first job of each tenant runs longer, so that the test can kill a pod while it runs one of them.
     const items = numbers(jobs).map((n) => ({
       target: race.TENANT,
       payload: { hold_ms: n < tenants.length ? 1_000 : 30 },
@@ -290,7 +297,8 @@ it(
     });
     const killed = new Date();
     await victim!.end('SIGKILL');
-    // Expire the leases on every poll, because the server may still apply the killed pod's last claim.
+    // Expire the killed pod's leases and claims before every check, because MongoDB may apply the pod's last claim
+    // after the kill.
     await waitUntilIdle({}, () => expireLeases(victim!));
     const runs = await runsOf(race.TENANT);
     const ended = new Set(runs.filter((run) => run.to).map(({ dedupe_key }) => dedupe_key));

@@ -122,7 +122,8 @@ describe.each(LANES)('JobControl in the %s lane', (lane) => {
     let tries = 0;
     jest.spyOn(changes, 'settle').mockImplementation(async (...args) => {
       for (let turn = 0; turn < 50; turn++) await pod.connection.db!.command({ ping: 1 });
-      // The job stays locked for the first two calls: the pod's own cleanup and the one from `drain`.
+      // `settle` cleans up after the cancel's transaction. Its first two calls find the job locked: the call that the
+      // pod makes by itself, and the call from `drain`.
       if (++tries <= 2) throw new RowLockedError('the row');
       await settle(...args);
     });
@@ -381,7 +382,8 @@ describe('a cancel inside a transaction', () => {
     await pod.drain();
     const changes = pod.module.get(JobChangeCoordinator);
     const settle = changes.settle.bind(changes);
-    changes.settle = () => Promise.resolve(); // simulate a crash by skipping the cleanup after the commit
+    // Simulate a crash right after the commit: skip the cleanup that would unblock the later jobs of the same key.
+    changes.settle = () => Promise.resolve();
     expect(await control.cancel(T, 'head')).toBe('cancelled');
     changes.settle = settle;
     await pod.drain();

@@ -8,7 +8,7 @@ import { realClock } from '../../support/real_clock.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const OPEN_MS = 40_000;
-/** Long enough for the transactions to lock the jobs before they become due, even on a slow machine. */
+/** The delay of the test's jobs. Even on a slow machine, the transactions lock the jobs before the jobs are due. */
 const DUE_MS = 15_000;
 const [FAST, LONG] = ['open:fast', 'open:long'] as const;
 const db = new TestDatabase();

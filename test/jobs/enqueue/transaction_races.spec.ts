@@ -1,6 +1,7 @@
 /**
- * Tests enqueues that race with a commit or abort (invariant 1). An enqueue that is still pending when its attempt ends
- * must be part of the commit or be rejected. It must never be written outside of the transaction.
+ * Tests enqueues that race with a commit or abort (invariant 1, atomic enqueue). If an attempt of a transaction ends
+ * while an enqueue is still pending, the enqueue must be part of the commit or be rejected. Its job must never be
+ * written outside of the transaction.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
@@ -86,7 +87,8 @@ describe.each([['inTransaction', true] as const, ['connection.transaction', fals
       });
       await expect(work).rejects.toThrow('business said no');
       const results = await Promise.allSettled(stray);
-      // One enqueue may have been running when the attempt failed. Its write was rolled back.
+      // One enqueue may resolve, because it was already running when the transaction failed. Its insert was rolled
+      // back.
       expect(results.filter(({ status }) => status === 'rejected').length).toBeGreaterThanOrEqual(results.length - 1);
       expect(await count()).toBe(0);
     });
@@ -234,7 +236,8 @@ describe.each(APPLICATION_TRANSACTIONS)('an enqueue without `tx` inside %s', (_,
   it('is rejected right after an abort, but written independently minutes later', async () => {
     let call = (): Promise<unknown> => Promise.resolve();
     const work = transaction(async () => {
-      // Capture the async context, as a socket does for its listeners.
+      // Bind the enqueue to the transaction's async context, as happens to the listeners of a socket that is opened
+      // inside a transaction.
       const inside = AsyncResource.bind(() => pod.sideEffect.enqueue(TARGET, 1));
       call = () => inside().catch((error: unknown) => error);
       throw new Error('business said no');

@@ -77,7 +77,7 @@ describe('a failed outcome write', () => {
 });
 
 describe('a shutdown with unwritten outcomes', () => {
-  /** Runs two jobs in different partitions. Their outcome writes fail until `heal` is called. */
+  /** Runs two jobs in different partitions. Writing their outcomes fails until the test calls the returned `heal`. */
   async function startWithUnwrittenOutcomes(): Promise<{ pod: TestPod; heal: () => void }> {
     const pod = await startOwner({ handler: () => Promise.resolve() }, new FakeClock(), { partitions: 3 });
     const keys = [0, 1].map((partition) => Array.from('abcdefghij').find((key) => partitionOf(key, 3) === partition)!);
@@ -89,7 +89,7 @@ describe('a shutdown with unwritten outcomes', () => {
     return { pod, heal: () => (pod.jobs.deleteMany = deleteMany) };
   }
 
-  /** Makes the next call of this command hang until `respond` is called. */
+  /** Makes the next `deleteMany` or `find` on `jobs` hang until the test calls the returned `respond`. */
   function hangNext(pod: TestPod, name: 'deleteMany' | 'find'): { called: Promise<void>; respond: () => void } {
     const command = pod.jobs[name].bind(pod.jobs) as (...sent: unknown[]) => unknown;
     let [onCall, respond] = [(): void => undefined, (): void => undefined];
@@ -161,7 +161,10 @@ describe('a partition that is being released', () => {
 describe('jobs blocked by a delayed job that an admin cancels', () => {
   const MONTH = 30 * 24 * 3_600_000;
 
-  /** Enqueues two jobs with one key. The first is delayed by a month and blocks the second, which is due. */
+  /**
+   * Starts a pod and enqueues two jobs with the same ordering key. The first job is delayed by a month. The second job
+   * is due, but is blocked by the first.
+   */
   async function startWithBlockedJob(): Promise<{ pod: TestPod; ran: number[] }> {
     const ran: number[] = [];
     const pod = await startOwner({ handler: async (job: Job) => void ran.push(job.version) });

@@ -1,4 +1,7 @@
-/** With `after_dead: 'block'`, a dead job blocks the later jobs of its key until an admin retries or skips it. */
+/**
+ * With `after_dead: 'block'`, a dead job blocks all later jobs with the same ordering key until an admin retries or
+ * skips the dead job.
+ */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import { JobRejected } from '../../../src/jobs/targets/target_errors.js';
@@ -12,7 +15,7 @@ const db = new TestDatabase();
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-/** Starts a target that rejects the payloads in `refused`, and fails once for each payload in `failing`. */
+/** Starts a pod. Its handler rejects the payloads in the `refused` set, and fails once for each one in `failing`. */
 async function start(after_dead: 'block' | 'continue' = 'block') {
   const ran: string[] = [];
   const refused = new Set<unknown>(['a1']);

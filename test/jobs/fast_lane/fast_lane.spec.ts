@@ -162,7 +162,8 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
   it('records a job as not sent if the lease becomes too short in the middle of a batch', async () => {
     const clock = new FakeClock();
     const recorder = new Recorder();
-    // With a 30 s lease, a 15 s timeout and a 1 s margin, the second job can no longer start.
+    // The first job takes 14.5 s of the 30 s lease. The rest is less than the 15 s handler timeout plus the 1 s safety
+    // margin, so the second job cannot start.
     recorder.fail = () => clock.advance(14_500);
     const pod = await startOwner(recorder.target({ delivery_mode: 'at_least_once' }), clock);
     await pod.sideEffect.enqueueMany(makeJobs(2, 1));
@@ -338,7 +339,8 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
   it('needs 3 commands per 100 at-least-once jobs in a backlog: read, mark, delete', async () => {
     const pod = await startOwner(new Recorder().batchTarget());
     await pod.sideEffect.enqueueMany(makeJobs(300, 300));
-    await pod.lane.runOnce(); // the first round also polls and starts the backlog scan
+    // Do not count the lane's first iteration, which also polls for due jobs and starts the scan of the backlog.
+    await pod.lane.runOnce();
     expect(await pod.commandsOf(() => pod.lane.runOnce())).toEqual(['find', 'update', 'delete']);
   });
 
@@ -446,7 +448,8 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     const pod = await startOwner(new Recorder().target(), new FakeClock(), 64);
     const heartbeat = await pod.commandsOf(() => pod.leases.heartbeat());
     const check = await pod.commandsOf(() => pod.lane.runOnce());
-    // One idle minute has 6 heartbeats, each with at most one clock sync, and a poll every 5 s.
+    // Add up the database commands of one idle minute: 6 heartbeats, each with at most one clock sync, and 12 polls for
+    // due jobs.
     expect(6 * (heartbeat.length + 1) + 12 * check.length).toBeLessThan(60);
   });
 });

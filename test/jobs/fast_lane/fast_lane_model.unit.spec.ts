@@ -8,7 +8,7 @@ import type { CellRules, Guard } from './model/pod.js';
 import { runModelScenario, type Step } from './model/scenario.js';
 
 const pod = fc.constantFrom(0, 1);
-/** 31 s is longer than the lease. */
+/** The durations that a step can use. 31 s is long enough for a partition lease to expire. */
 const seconds = fc.constantFrom(1, 5, 12, 31);
 const key = fc.constantFrom('a', 'b', 'c');
 const delay_s = fc.constantFrom(0, 0, 0, 20);

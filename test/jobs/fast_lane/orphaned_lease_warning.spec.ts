@@ -1,4 +1,4 @@
-/** Tests the boot warning about partitions that a killed pod still has leased. */
+/** Tests the startup warning about partitions whose lease still belongs to a killed pod. */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { hostname } from 'node:os';

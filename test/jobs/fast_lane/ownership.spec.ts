@@ -41,7 +41,10 @@ function recordingTarget(starts: unknown[], options: Partial<JobTargetOptions> =
   return { name: T, lane: 'fast', handler: async (job) => void starts.push(job.payload), ...options };
 }
 
-/** Makes the next call of this command fail. If `sent` is true, it is applied and only the response is lost. */
+/**
+ * Makes the next call of the method `name` fail. If `sent` is true, the database applies the command and only the
+ * response is lost.
+ */
 function failNext<K extends string>(of: Record<K, unknown>, name: K, sent: boolean): void {
   const command = (of[name] as (...args: unknown[]) => Promise<unknown>).bind(of);
   of[name] = async (...args: unknown[]) => {
@@ -307,7 +310,8 @@ describe('partition ownership', () => {
     const pod = await db.pod({ partitions: 1 }, [recordingTarget(starts)], clock);
     await pod.leases.heartbeat();
     await pod.sideEffect.enqueue(T, 1);
-    clock.advance(14_001); // 30 s lease, 15 s handler timeout, 1 s margin
+    // The rest of the 30 s lease is now shorter than the 15 s handler timeout plus the 1 s safety margin.
+    clock.advance(14_001);
     await pod.lane.runOnce();
     expect(starts).toEqual([]);
     await pod.leases.heartbeat();
@@ -394,7 +398,8 @@ describe('partition ownership', () => {
       await pod.leases.heartbeat();
       expect(await pod.jobs.find({}).toArray()).toMatchObject([{ status: 'PENDING' }]);
       await pod.sideEffect.enqueue(T, 'next');
-      await pod.drain(); // no heartbeat is needed: the partition is served as soon as the outcome is written
+      // The pod runs the partition's jobs again as soon as the outcome is written, without waiting for a heartbeat.
+      await pod.drain();
       expect(starts).toEqual(['delivered', 'next']);
       expect(await pod.jobs.countDocuments()).toBe(0);
       expect(pod.eventsOf('dead')).toEqual([]);

@@ -24,7 +24,10 @@ function loseResponse({ collections: { partitions } }: TestPod, n: number): void
   };
 }
 
-/** Starts the shutdown after the first lease acquisition is applied, before its response arrives. */
+/**
+ * Makes the pod start its shutdown after the database has applied its first lease acquisition, but before the response
+ * arrives.
+ */
 function shutDownDuringAcquire(pod: TestPod): void {
   const { partitions } = pod.collections;
   const updateMany = partitions.updateMany.bind(partitions);
@@ -87,7 +90,8 @@ describe('a heartbeat', () => {
       const names = await pod.commandsOf(() => pod.leases.heartbeat());
       return names.filter((name) => name === 'find').length;
     };
-    // The first heartbeat reads live pods, free partitions and acquired ones. The second reads its own and live pods.
+    // The first heartbeat makes three queries: live pods, free partitions, and the partitions that it has acquired. The
+    // second heartbeat makes two: the pod's own partitions and live pods.
     expect(await finds()).toBe(3);
     expect(await finds()).toBe(2);
   });
@@ -120,7 +124,8 @@ it.each(['taken', 'renewed'])('measures a lease from when the request was sent i
   };
   await pod.leases.heartbeat();
   const [partition] = pod.leases.readable();
-  expect(pod.leases.mayStart(partition!, 20_000)).toBe(true); // 30 s lease, 9 s response time, 1 s margin
+  // 20 s are usable: the 30 s lease, minus 9 s until the response arrived, minus the 1 s safety margin.
+  expect(pod.leases.mayStart(partition!, 20_000)).toBe(true);
   expect(pod.leases.mayStart(partition!, 20_001)).toBe(false);
 });
 
@@ -150,7 +155,10 @@ describe('a pod that stalls while syncing its clock', () => {
 });
 
 describe('clock sync', () => {
-  /** Starts a pod with four partitions. `response` sets the latency and the offset of the database's clock readings. */
+  /**
+   * Starts a pod with four partitions. Use the returned `response` to set how long a read of the database clock takes
+   * (`ms`) and how far ahead that clock is (`ahead_ms`).
+   */
   async function startWithDatabaseClock(): Promise<{
     pod: TestPod;
     time: FakeClock;
@@ -212,9 +220,11 @@ describe('clock sync', () => {
     const [partition] = pod.leases.readable();
     time.advance(5_000);
     response.ahead_ms = 20_000;
-    for (let beat = 0; beat < 3; beat++) await pod.leases.heartbeat(); // the third one renews, then syncs the clock
+    // The third heartbeat renews the lease and then syncs the clock.
+    for (let beat = 0; beat < 3; beat++) await pod.leases.heartbeat();
     expect(pod.leases.mayStart(partition!, 9_000)).toBe(true);
-    expect(pod.leases.mayStart(partition!, 9_001)).toBe(false); // 30 s lease, clock 20 s ahead, 1 s margin
+    // Only 9 s are usable: the 30 s lease, minus the database clock's jump of 20 s, minus the 1 s safety margin.
+    expect(pod.leases.mayStart(partition!, 9_001)).toBe(false);
     await pod.leases.heartbeat();
     expect(pod.leases.mayStart(partition!, 29_000)).toBe(true);
   });
@@ -316,7 +326,8 @@ describe('renewals', () => {
     expect(pod.leases.mayStart(partition!, 0)).toBe(false); // the last confirmed renewal is 30 s old
     second.respond();
     await waitFor('the second renewal', () => pod.leases.mayStart(partition!, 0));
-    expect(pod.leases.mayStart(partition!, 9_000)).toBe(true); // 30 s lease, requested 20 s ago, 1 s margin
+    // 9 s are usable: the 30 s lease, minus 20 s since the second renewal was sent, minus the 1 s safety margin.
+    expect(pod.leases.mayStart(partition!, 9_000)).toBe(true);
     expect(pod.leases.mayStart(partition!, 9_001)).toBe(false);
     for (const { respond } of [first, third]) respond();
     await pod.leases.heartbeat();
@@ -387,7 +398,7 @@ describe('in-flight markers of a dead owner', () => {
     return pod;
   }
 
-  /** Runs `hook` just before the first write that removes recovered markers. */
+  /** Runs `hook` just before the pod's first write that removes recovered in-flight markers from a partition. */
   function beforeMarkerRemoval(
     { collections: { partitions } }: TestPod,
     hook: (partition: number) => Promise<void>,

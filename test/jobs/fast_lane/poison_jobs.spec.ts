@@ -49,7 +49,8 @@ describe('suspected poison jobs in the fast lane', () => {
     Object.assign(pod.jobs, { find: counted });
     const pollTimes = new Set<number | undefined>();
     await waitFor('20 polls', () => pollTimes.add(pod.lane.loop.lastRoundAt).size >= 20);
-    expect(reads).toBeLessThan(10); // the target whose suspect must wait is not reread on every poll
+    // The other target's suspected poison job must wait, so the lane does not query that target on every poll.
+    expect(reads).toBeLessThan(10);
     await waitFor('the second suspect to start', () => {
       finishers[0]!();
       return finishers.length === 2;

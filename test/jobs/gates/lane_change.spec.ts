@@ -94,7 +94,7 @@ describe.each([
     await other.sideEffect.enqueueMany(payloads.map((payload) => ({ target: T, payload, key: 'k', version: payload })));
     await other.close();
     await enqueue(pod, 600);
-    // A move to the long lane uses a transaction, and therefore the application's client.
+    // Jobs move to the long lane in a transaction, so that write uses the application's MongoDB client (`pod.host`).
     const { jobs } = to === 'long' ? pod.host : pod;
     const updateMany = jobs.updateMany.bind(jobs);
     let slices = 0;
@@ -120,7 +120,8 @@ it('moves jobs that appear in the old lane later, after the health check finds t
   const lane = pod.module.get(LaneChange);
   lane.start();
   await enqueue(pod, 1);
-  await pod.jobs.updateOne({}, { $set: { lane: 'long' } }); // simulates an enqueue by an old pod without workers
+  // Simulate an enqueue by a pod of the previous deploy that runs no workers and still uses the long lane.
+  await pod.jobs.updateOne({}, { $set: { lane: 'long' } });
   await pod.module.get(OwnershipCheck).check();
   await waitFor('the job to move', async () => (await lanesOf(pod))[0] === 'fast PENDING');
   await lane.stop();

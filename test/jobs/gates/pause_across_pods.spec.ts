@@ -1,4 +1,7 @@
-/** Tests pauses across several pods: which pod probes, how the others learn of a pause, and how late results count. */
+/**
+ * Tests paused targets with several pods: which pod runs the circuit-breaker probe, how the other pods learn of a
+ * pause, and how job results that arrive late affect the pause.
+ */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { ID_SOURCE } from '../../../src/common/ports/ids.js';
@@ -40,7 +43,7 @@ class Destination {
   }
 }
 
-/** Creates a send that blocks until the test calls `end`. */
+/** Creates a `respond` function for the fake service that blocks until the test calls `end`. */
 function blockedSend(): { inside: Promise<void>; respond: () => Promise<unknown>; end(value?: unknown): void } {
   let enter = (): void => undefined;
   let end = (_value?: unknown): void => undefined;
@@ -326,7 +329,7 @@ describe('a pause shared by several pods', () => {
     await b.close();
     const c = await newPod(send.target());
     await c.leases.heartbeat();
-    await c.lane.runOnce(); // the new pod has read the pauses only at boot so far
+    await c.lane.runOnce(); // So far, the new pod knows of the pause only from the read that it made at startup.
     await wait(120_000, [c]);
     await c.lane.runOnce();
     expect(send.starts).toEqual([]);
@@ -412,7 +415,7 @@ describe('a pause shared by several pods', () => {
     expect(await a.pause.pass(T)).toBe('probe');
     const permit = a.pause.heldProbe(T)!;
     await wait(600_000, [b]); // pod `a` is stalled
-    await b.lane.runOnce(); // the probe of pod `b` fails
+    await b.lane.runOnce(); // pod `b` runs a circuit-breaker probe, which fails
     const before = await readPause(b);
     a.pause.reportUp(T, permit);
     await a.pause.flush();
@@ -677,7 +680,8 @@ describe('a pause shared by several pods', () => {
     targets.updateOne = () => Promise.reject(new Error('the database is gone'));
     await a.lane.runOnce();
     expect([a.pause.peek(T), await readPause(a)]).toEqual(['closed', null]);
-    await wait(30_000, [a]); // the refresh finds no document, which must not end the cached pause
+    // The pause was not written, so the periodic refresh finds none in the database. The pod must stay paused.
+    await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('closed');
     targets.updateOne = updateOne;
     await a.pause.refresh();
@@ -748,7 +752,8 @@ describe('a pause shared by several pods', () => {
     await admin(a, resumeByAdmin);
     await beat([a]);
     await sends[0].inside;
-    for (let ping = 0; ping < 50; ping++) await readPause(a); // give other jobs time to start by mistake
+    // Let some time pass, so that a second job would start if the engine wrongly allowed it.
+    for (let ping = 0; ping < 50; ping++) await readPause(a);
     expect(send.starts).toHaveLength(1);
     sends[0].end();
     await Promise.all([sends[1].inside, sends[2].inside]);
@@ -808,7 +813,8 @@ describe('a pause shared by several pods', () => {
     await a.lane.runOnce();
     await a.jobs.deleteMany({});
     await wait(30_000, [a]);
-    await a.lane.runOnce(); // finds no job and releases the probe permit
+    // The lane finds no job to use as the circuit-breaker probe, so it releases its permit to probe.
+    await a.lane.runOnce();
     expect(a.pause.peek(T)).toBe('probe');
     expect(await a.commandsOf(() => a.lane.runOnce())).toEqual(['find']);
     expect(a.pause.nextProbeMs()).toBeUndefined();

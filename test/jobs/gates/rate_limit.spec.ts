@@ -60,7 +60,7 @@ describe('rate limits', () => {
   const enqueue = (pod: TestPod, key: string, payload: string, version = 0): Promise<unknown> =>
     pod.sideEffect.enqueue(T, payload, { key, version });
 
-  /** Makes ticket requests hang and starts both lanes. Resolves when one lane has requested a ticket. */
+  /** Makes requests for rate-limit tickets hang, and runs both lanes. Resolves when a lane has made such a request. */
   function hangOnTicketRequest(pod: TestPod): Promise<void> {
     return new Promise((onRequest) => {
       const hang = (): Promise<never> => {
@@ -68,7 +68,7 @@ describe('rate limits', () => {
         return new Promise(() => undefined);
       };
       Object.assign(pod.collections.rateLimits, { findOneAndUpdate: hang });
-      // Ignore the timeout error that follows after a minute.
+      // The hanging request times out after a minute. Ignore that error.
       for (const lane of [pod.lane, pod.longLane]) lane.runOnce().catch(() => undefined);
     });
   }
@@ -115,7 +115,8 @@ describe('rate limits', () => {
       Object.assign(rateLimits, {
         findOneAndUpdate: async () => {
           Object.assign(rateLimits, { findOneAndUpdate });
-          expect(await takeRateTickets(collections, request)).toMatchObject({ granted: 1 }); // a competing pod wins
+          // Simulate another pod that inserts the rate-limit document first.
+          expect(await takeRateTickets(collections, request)).toMatchObject({ granted: 1 });
           throw new mongoose.mongo.MongoServerError({ message: 'E11000 duplicate key', code: 11000 });
         },
       });
@@ -200,7 +201,8 @@ describe('rate limits', () => {
       for (let step = 0; step < 10; step++) await advanceAndDrain(5 * SECOND, clock, pod);
       const starts = recorder.starts.map(({ at }) => at);
       expect(starts).toHaveLength(6);
-      expect(recorder.keys.slice(0, 3)).toEqual(['a', 'b', 'c']); // the later jobs of key `a` took no tickets
+      // The later jobs with ordering key `a` took no rate-limit tickets.
+      expect(recorder.keys.slice(0, 3)).toEqual(['a', 'b', 'c']);
       for (const from of starts) {
         expect(starts.filter((at) => at >= from && at < from + window).length).toBeLessThanOrEqual(3);
       }
@@ -281,7 +283,7 @@ describe('rate limits', () => {
       expect(await pod.jobs.findOne({ version: 1 })).toMatchObject({ status: 'PENDING', attempts: 1, last_error });
       await advanceAndDrain(2 * MINUTE, clock, pod);
       expect(await pod.jobs.findOne({ version: 1 })).toMatchObject({ status: 'DEAD', attempts: 2 });
-      expect(recorder.keys).toEqual(['b', 'a']); // the dead job no longer blocks its key
+      expect(recorder.keys).toEqual(['b', 'a']); // the dead job no longer blocks its ordering key
       expect(pod.eventsOf('dead')).toHaveLength(1);
     });
 
@@ -359,7 +361,7 @@ describe('rate limits', () => {
       for (const from of starts) {
         expect(starts.filter((at) => at >= from && at < from + 10 * SECOND).length).toBeLessThanOrEqual(5);
       }
-      // 30 jobs at 5 per 10 s need at least 50 s. The 30% margin allows for the size of this test's clock steps.
+      // At 5 jobs per 10 s, 30 jobs need at least 50 s. Allow 30% more, because this test advances the clock in steps.
       expect(Math.max(...starts) - Math.min(...starts)).toBeLessThanOrEqual(50 * SECOND * 1.3);
     }
     const ran = pods.map((pod) => pod.eventsOf('run_ended').length);
@@ -402,7 +404,8 @@ describe('rate limits', () => {
     expect(new Set(recorder.starts.map(({ payload }) => payload))).toEqual(new Set(names));
     await pods[0]!.sideEffect.enqueue('provider', 'account');
     await pods[0]!.drain();
-    expect(recorder.starts).toHaveLength(9); // a target with the same name as a scope has its own tickets
+    // A target that has the same name as a rate-limit `scope` does not share the limit of that scope.
+    expect(recorder.starts).toHaveLength(9);
   });
 
   it('rejects targets that share a scope but have different limits', async () => {
@@ -444,7 +447,7 @@ describe('rate limits', () => {
   describe.each(['fast', 'long'] as const)('%s lane: releases an unused ticket', (lane) => {
     const daily = 24 * 60 * MINUTE;
 
-    /** Calls `then` after the first ticket is granted, before the pod receives the response. */
+    /** Calls `then` after the database grants the first rate-limit ticket, but before the pod gets the response. */
     function onTicket(pod: TestPod, then: () => void): void {
       const { rateLimits } = pod.collections;
       const request = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<unknown>;
@@ -668,7 +671,8 @@ describe('rate limits', () => {
       const pod = await startOwner(target, clock);
       await pod.sideEffect.enqueueMany(Array.from({ length: 30 }, () => ({ target: T, payload: 'hot' })));
       await pod.longLane.runOnce();
-      await pod.longLane.runOnce(); // the job is rate-limited, so the next round claims extra jobs
+      // The second job hits the rate limit, so the lane's next iteration claims more jobs than it has free slots.
+      await pod.longLane.runOnce();
       await hangOnTicketRequest(pod);
       expect(await pod.jobs.countDocuments({ status: 'RUNNING' })).toBe(28);
       await pod.crash();
@@ -762,7 +766,8 @@ describe('rate limits', () => {
       const pod = await startOwner(recorder.target(1, MINUTE, { ...long, concurrency: 1 }), clock);
       await pod.sideEffect.enqueueMany(Array.from({ length: 30 }, () => ({ target: T, payload: 'hot' })));
       await pod.longLane.runOnce();
-      await pod.longLane.runOnce(); // the job is rate-limited, so the next round claims extra jobs
+      // The second job hits the rate limit, so the lane's next iteration claims more jobs than it has free slots.
+      await pod.longLane.runOnce();
       const updateMany = pod.jobs.updateMany.bind(pod.jobs) as (...args: unknown[]) => Promise<never>;
       let commands = 0;
       Object.assign(pod.jobs, {

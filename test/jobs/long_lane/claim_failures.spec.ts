@@ -78,7 +78,10 @@ describe('long-lane claims during database failures', () => {
     expect(new Set(seen)).toEqual(new Set(['alone', 'one of a batch']));
   });
 
-  /** Makes the next claim fail immediately. Returns a function that applies the claim later. */
+  /**
+   * Makes the next claim fail without reaching the database. Returns a function that sends the claim later, to simulate
+   * a delayed write.
+   */
   function delayNextClaim(pod: TestPod): () => Promise<unknown> {
     const updateMany = pod.jobs.updateMany.bind(pod.jobs);
     let applyClaim = (): Promise<unknown> => Promise.resolve();
@@ -133,12 +136,15 @@ describe('long-lane claims during database failures', () => {
       const before = await pod.commandsOf(() => pod.longLane.runOnce());
       return before.filter((name) => name === 'find').length;
     };
-    const idle = await finds(); // baseline: no check is due, so this is only the poll for due jobs
+    // Baseline: it is not yet time to check whether the failed claims were applied, so the lane only polls for due
+    // jobs.
+    const idle = await finds();
     clock.advance(1_000);
     expect(await finds()).toBe(idle + 1);
     expect(await finds()).toBe(idle);
     clock.advance(29_000);
-    expect(await finds()).toBe(idle + 5); // the final check, plus four reads that wait for the majority
+    // The last check of the failed claims adds one read, plus four reads that wait for majority replication.
+    expect(await finds()).toBe(idle + 5);
     clock.advance(1_000);
     expect(await finds()).toBe(idle);
   });
@@ -172,7 +178,8 @@ describe('long-lane claims during database failures', () => {
     const find = pod.jobs.find.bind(pod.jobs);
     let finds = 0;
     pod.jobs.find = ((...[filter, options]: Parameters<typeof find>) => {
-      const second = 'claim_token' in filter && ++finds === 2; // the first query checks the lost claim
+      // The first query by claim token checks the failed claim. Make the second query return only one of the two jobs.
+      const second = 'claim_token' in filter && ++finds === 2;
       return find(filter, second ? { ...options, limit: 1 } : options);
     }) as typeof find;
     await pod.longLane.startOnce();

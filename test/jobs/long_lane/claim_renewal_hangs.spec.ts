@@ -83,7 +83,7 @@ describe('claim renewal with a hanging command', () => {
     return { called, respond: late };
   }
 
-  /** Runs a poll whose command hangs, and expects it to time out after `ms`. */
+  /** Runs one poll of the claim renewal loop while a command hangs, and expects a timeout after `ms`. */
   async function expectPollTimeout({ pod, clock }: Running, { called }: HungCommand, ms = 20_000): Promise<void> {
     const poll = pod.claimRenewal.poll().then(
       () => 'done',
@@ -196,9 +196,9 @@ describe('claim renewal with a hanging command', () => {
     let poll: Promise<void> | undefined;
     await run.context.complete(async (tx) =>
       tx.afterCommit(async () => {
-        await pollAgain(); // this poll finishes before ctx.complete resolves
+        await pollAgain(); // this claim renewal poll finishes before ctx.complete resolves
         hungQuery = hang(run.pod, 'find');
-        poll = pollAgain(); // this poll is still in progress when ctx.complete resolves
+        poll = pollAgain(); // this claim renewal poll is still in progress when ctx.complete resolves
         await hungQuery.called;
       }),
     );

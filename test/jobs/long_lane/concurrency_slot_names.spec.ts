@@ -1,4 +1,4 @@
-/** Tests that a job code such as `a#2` is not confused with the second concurrency slot of code `a`. */
+/** Tests that a job type (`code`) named `a#2` is not confused with the second concurrency slot of job type `a`. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

@@ -203,8 +203,9 @@ describe('long lane', () => {
       for (let index = 0; index < 4; index++) pods.push(await db.pod({}, [gate.target()], clock));
       for (let beat = 0; beat < 2; beat++) for (const pod of pods) await pod.leases.heartbeat();
       await pods[0]!.sideEffect.enqueueMany(buildJobs(200));
-      // Synchronize the pods: all read before any claims, and all claim before any reads ahead. Otherwise a pod's
-      // candidates could be stale.
+      // Keep the pods in step. Every pod reads its candidate jobs before any pod claims, and every pod claims before
+      // any pod prefetches its next candidates. Otherwise a pod could try to claim jobs that another pod has already
+      // claimed.
       let together = true;
       let arrived: (() => void)[] = [];
       const barrier = async (): Promise<void> => {
@@ -361,7 +362,7 @@ describe('long lane', () => {
       expect(await pod.jobs.countDocuments({ status: 'PENDING', attempts: 0 })).toBe(3);
       clock.advance(30_000);
       await pod.drain();
-      expect(recorder.seen).toHaveLength(before + 1); // only one job ran, as the probe
+      expect(recorder.seen).toHaveLength(before + 1); // only one job ran, as the circuit-breaker probe
       recorder.fail = () => undefined;
       clock.advance(30_000);
       await pod.drain();
@@ -401,7 +402,7 @@ describe('long lane', () => {
       clock.advance(30_000);
       const rounds: number[] = [];
       for (let round = 0; round < 3; round++) rounds.push(await pod.longLane.runOnce());
-      expect(rounds[0]).toBe(1); // the first round runs only the probe
+      expect(rounds[0]).toBe(1); // the first iteration runs only the circuit-breaker probe
       expect(rounds[1]).toBeLessThan(5);
       expect(rounds[2]).toBeGreaterThan(rounds[1]!);
       await pod.drain();
@@ -866,7 +867,8 @@ describe('long lane', () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target({ exclusive: true })]);
       await pod.sideEffect.enqueueMany([...buildJobs(1, { code: 'a' }), ...buildJobs(1, { code: 'b' })]);
-      // Another pod takes the concurrency slot after this pod has checked which codes are busy.
+      // Simulate a race: another pod takes the concurrency slot of job type `a` after this pod has checked which job
+      // types (`code`) are running.
       const findOneAndUpdate = pod.jobs.findOneAndUpdate.bind(pod.jobs);
       let first = true;
       pod.jobs.findOneAndUpdate = (async (...args: Parameters<typeof findOneAndUpdate>) => {
@@ -961,7 +963,8 @@ describe('long lane', () => {
       expect(pod.eventsOf('left_behind')).toMatchObject([{ row: { target: T, code: 'monthly' } }]);
       expect(await findOnlyJob(pod)).toMatchObject({ status: 'RUNNING', crashes: 0 });
 
-      // The first pod had only stalled. It must abort now, because another job may hold the slot.
+      // The first pod had stalled, not crashed. It must abort its handler now, because another job may have taken the
+      // concurrency slot.
       await stalled.claimRenewal.poll();
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await stalled.longLane.idle();
@@ -1211,7 +1214,8 @@ describe('long lane', () => {
       expect([await round(), await round(), await round(), await round()]).toEqual([
         { rows: 10, hot: true },
         { rows: 10, hot: true },
-        { rows: 5, hot: true }, // a prefetched result, which may miss newer jobs
+        // These jobs were prefetched and newer jobs may exist, so the lane must poll the target again (`hot`).
+        { rows: 5, hot: true },
         { rows: 0, hot: false },
       ]);
     });
@@ -1293,7 +1297,7 @@ describe('long lane', () => {
       await pod.sideEffect.enqueueMany(buildJobs(2));
       await pod.longLane.startOnce();
       await begun;
-      clock.advance(MINUTE - 2000); // makes the next renewal due during the shutdown
+      clock.advance(MINUTE - 2000); // makes the next claim renewal due during the shutdown
       const stopped = pod.longLane.stop(1000);
       for (const ms of [1000, 1000]) {
         await clock.waitForTimer(ms);

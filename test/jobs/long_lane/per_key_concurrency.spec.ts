@@ -32,7 +32,7 @@ describe('concurrency per key', () => {
     return db.pod({ long_lane: { concurrency: SLOTS } }, [{ name: T, handler, ...limits, ...options }], clock);
   }
 
-  /** Advances the clock first, so that each batch is due later than the previous one. */
+  /** Enqueues `count` jobs with this key. Advances the clock first, so that they are due after all earlier jobs. */
   async function enqueue(pod: TestPod, key: string, count: number): Promise<void> {
     clock.advance(1);
     const jobs = Array.from({ length: count }, (_, payload) => ({ target: T, payload, ...(key !== '' && { key }) }));
@@ -91,7 +91,7 @@ describe('concurrency per key', () => {
         expect(await pod.longLane.startOnce()).toBe(SLOTS);
       });
       expect(running.toSorted((a, b) => a.localeCompare(b))).toEqual(['a', 'm', 'n', 'z']);
-      // No query may scan the backlog, whether it uses the application's client or the engine's.
+      // No query may scan the whole backlog. This covers both MongoDB clients: the application's and the engine's.
       for (const { documents, keys } of plans) expect(Math.max(documents, keys)).toBeLessThan(BACKLOG / 10);
     },
     60_000,

@@ -1,6 +1,6 @@
 /**
- * Unwritten outcomes limit how many jobs the long lane claims. These tests check that it continues once they are
- * written.
+ * The long lane stops claiming jobs while too many outcomes are waiting to be written. These tests check that the lane
+ * claims jobs again as soon as the outcomes are written.
  */
 import { afterAll, it } from '@jest/globals';
 import { TestDatabase } from '../../support/test_pod.js';

@@ -1,4 +1,7 @@
-/** Tests that a claim with a lost response is tracked until all its jobs are handed to the worker, each only once. */
+/**
+ * Tests the tracking of a claim whose database response was lost. The claim is tracked until each of its jobs has been
+ * passed to the worker, and no job is passed twice.
+ */
 import { describe, expect, it } from '@jest/globals';
 import { Types } from 'mongoose';
 import { UnconfirmedClaims } from '../../../src/jobs/long_lane/unconfirmed_claims.js';

@@ -42,7 +42,8 @@ describe('lossy targets', () => {
   });
 
   const pod = async (options: JobsModuleOptions = {}, targets = [target(), durable]): Promise<TestPod> =>
-    // A long timeout prevents drops on a busy machine. lossy_faults.spec.ts covers timeouts.
+    // Use a long Redis timeout, so that no lossy job is dropped on a busy machine. lossy_faults.spec.ts covers
+    // timeouts.
     db.pod(
       { redis: { url: server.url }, ...options, lossy: { handover_timeout_ms: 10_000, ...options.lossy } },
       targets,
@@ -284,7 +285,7 @@ describe('lossy targets', () => {
       .get(LossyProcessor)
       .stop(60_000)
       .finally(() => (stopped = true));
-    // The timeout is below 5 s, after which Bull's blocking read would end by itself.
+    // Wait less than 5 s. After 5 s, Bull's blocking read would end by itself, and the check would prove nothing.
     await waitFor('the processor stops fetching', async () => !(await isFetching()), 4_500);
     expect(stopped).toBe(false);
     const closed = a.close();

@@ -59,7 +59,7 @@ describe('lossy targets during Redis failures', () => {
     options: JobsModuleOptions = {},
     targets: JobTargetOptions[] = [target, durable],
   ): Promise<TestPod> => {
-    // A long default timeout prevents drops on a busy machine.
+    // Use a long Redis timeout by default, so that no lossy job is dropped on a busy machine.
     const lossy = { handover_timeout_ms: 10_000, ...options.lossy };
     const clock = await realClock();
     const after = clock.after.bind(clock);
@@ -95,8 +95,8 @@ describe('lossy targets during Redis failures', () => {
     });
 
   /**
-   * Counts how often `work` hits the Redis timeout. The 4 s check catches a wait that has no timeout: such a wait would
-   * end only after 5 s, when the engine closes an unresponsive connection.
+   * Runs `work` and returns how often it hit the Redis timeout. Also expects `work` to take less than 4 s, to detect a
+   * wait that has no timeout. Such a wait would end only after 5 s, when the engine closes an unresponsive connection.
    */
   async function countTimeouts(work: () => Promise<unknown>): Promise<number> {
     const before = timeouts;

@@ -275,13 +275,14 @@ describe('a stalled loop', () => {
 describe('a blocked event loop', () => {
   it('is reported by the next check and clears after the measurement window', async () => {
     const pod = await startPod({ workers: 'off', health: { blocked_ms: 300 } });
-    await runEventLoop(100); // The monitor needs a first sample as a baseline.
+    await runEventLoop(100); // The event loop monitor needs a first sample as a baseline.
     const until = performance.now() + 600;
     while (performance.now() < until); // Simulates a CPU-bound handler.
     await runEventLoop(100);
     expect(healthOf(pod).check().details.event_loop_blocked_ms).toBeGreaterThan(300);
     expect(problemsOf(pod)).toEqual(['event_loop_blocked']);
-    // Allow several windows, because a busy machine may block the event loop again.
+    // Wait up to five measurement windows for the problem to clear, because a busy machine may block the event loop
+    // again.
     for (let windows = 0; windows < 5 && problemsOf(pod).length > 0; windows++) await advanceTime(pod, TWO_MINUTES);
     expect(problemsOf(pod)).toEqual([]);
   });

@@ -215,7 +215,7 @@ describe('GET /metrics', () => {
     clock.advance(40_000);
     await collections.inTransaction(({ session }) => pauseByAdmin(session, collections, pauseRequest()));
     await pod.pause.refresh();
-    await runAll(); // The probe finds the target still unavailable.
+    await runAll(); // The circuit-breaker probe finds the target still unavailable.
     clock.advance(20_000);
     expect(await paused()).toEqual(['target="t:away",by="engine"} 60', 'target="t:shut",by="admin"} 20']);
     await collections.inTransaction(({ session }) => resumeByAdmin(session, collections, pauseRequest()));
@@ -357,7 +357,7 @@ describe('GET /metrics', () => {
     await clock.waitForTimer(2_000);
     clock.advance(2_000);
     expect(await next).toContain('sidelane_backlog_read_age_seconds 184');
-    expect(reads).toBe(1); // No new read starts while one is hanging.
+    expect(reads).toBe(1); // No new backlog query starts while the previous one hangs.
   });
 
   it('is not served if the application passes its own registry, which gets the metrics', async () => {

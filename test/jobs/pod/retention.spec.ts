@@ -206,7 +206,7 @@ describe('retention', () => {
     await pod.jobs.insertMany(Array.from({ length: 3 * RETENTION_BATCH_SIZE }, (_, n) => finishedJob(n, past)));
     const retention = retentionOf(pod);
     const pass = retention.runOnce();
-    await retention.stop(); // stops while the first query is in progress
+    await retention.stop(); // stop the retention worker while its first query is in progress
     expect(await pass).toBe(RETENTION_BATCH_SIZE);
     expect(await retention.runOnce()).toBe(0);
     expect(await pod.jobs.countDocuments()).toBe(2 * RETENTION_BATCH_SIZE);

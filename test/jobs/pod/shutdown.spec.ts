@@ -13,7 +13,7 @@ import { AppProcess, type AppProcessExit, type AppProcessOptions } from '../../s
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
 
-/** The documented time that a shutdown may take after the grace period. */
+/** How much longer than its grace period a shutdown may take, according to the documentation. */
 const MARGIN_MS = 4_000;
 const LANES = ['fast:at_least_once', 'fast:at_most_once', 'long:at_least_once', 'long:at_most_once'];
 const PARTITIONS = 8;
@@ -114,7 +114,7 @@ describe('SIGTERM', () => {
   it('lets 1 s handlers finish in both lanes, starts no new jobs, writes outcomes and releases partitions', async () => {
     const app = startApp({ handler: '1000', graceMs: 8_000 });
     await app.run();
-    // Add a backlog. Each target has two more free concurrency slots, so the remaining jobs wait.
+    // Add six more jobs per target. Each target has only two free concurrency slots, so the other jobs form a backlog.
     for (let more = 0; more < 6; more++) for (const target of LANES) await app.post(target, `${target}:${more}`);
     await app.stop();
     const { host } = app;
@@ -287,8 +287,8 @@ describe('SIGTERM during a database outage', () => {
 
   it('exits in time while a scheduler tick is waiting for the database', async () => {
     const proxy = await openProxy(mongoPort());
-    // This schedule is almost never due. Losing the database in a slot's transaction would make the pod exit with code
-    // 1.
+    // Use a schedule that is almost never due. If the database became unavailable during the transaction that enqueues
+    // a scheduled run, the pod would exit with code 1.
     const env = { SCHEDULE: '0 0 29 2 *' };
     const app = startApp({ handler: '5000', graceMs: 2_000, uri: proxyUri(proxy), env });
     await app.host.waitUntilListening();

@@ -1,4 +1,4 @@
-/** Tests how the result of a run changes when the engine has aborted it. */
+/** Tests how a handler's result is classified if the engine has aborted the run. */
 import { describe, expect, it } from '@jest/globals';
 import { resultAfterAbort, resultAfterTimeout } from '../../../src/jobs/policy/aborted_run.js';
 import type { RunResult } from '../../../src/jobs/policy/outcome.js';

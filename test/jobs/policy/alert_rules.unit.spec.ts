@@ -103,7 +103,7 @@ type Pause = Pick<IssueOf<'target_down'>, 'target' | 'since' | 'waiting' | 'olde
 const paused = (by: string, { target, since, waiting, oldest_due_at = since }: Pause): Series[] => [
   gauge('target_paused_seconds', { target, by }, oldest_due_at < since ? everyOtherMinute : secondsSince(since)),
   gauge('oldest_due_age_seconds', { target }, waiting.count > 0 ? secondsSince(oldest_due_at) : () => 0),
-  // A paused schedule skips one slot every five minutes.
+  // Simulate a paused schedule that skips one scheduled run every five minutes.
   gauge('slots_skipped_total', { target, at: 'tick' }, (ms) => ms / 300_000),
 ];
 /** The metric series of an admin pause that lasted from the oldest job's due time until `end`. */
@@ -136,7 +136,7 @@ const SERIES_BY_KIND: { [Kind in Issue['kind']]: (issue: IssueOf<Kind>) => Serie
 };
 
 describe('Prometheus alerts', () => {
-  /** An alert fires only after its condition has held for a while, not on a single sample. */
+  /** Time allowed for an alert to fire. An alert fires only after its condition has held for a while. */
   const ALERT_DELAY_MS = 2 * 60_000;
   it.each(CASES)('firing is %s for %s', (needs, _, issue) => {
     const series = SERIES_BY_KIND[issue.kind](issue as never);

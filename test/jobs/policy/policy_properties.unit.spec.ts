@@ -13,7 +13,7 @@ interface VersionedJob extends OrderedJob {
   version: number;
 }
 
-/** Generates pages sorted by key and version, as the fast lane reads them. */
+/** Generates pages of jobs, sorted by ordering key and version, as the fast lane reads them. */
 const pages = fc
   .array(
     fc.record({

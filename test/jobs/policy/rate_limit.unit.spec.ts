@@ -17,13 +17,16 @@ import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.regist
 
 const at = (ms: number): Date => new Date(ms);
 const windows = fc.record({ limit: fc.integer({ min: 1, max: 7 }), window_ms: fc.integer({ min: 1, max: 60 }) });
-/** Ticket requests from pods with up to 5 ms of clock skew, so timestamps can go backwards. */
+/** Generates requests for rate-limit tickets. The pods' clocks are up to 5 ms off, so timestamps can go backwards. */
 const requests = fc.array(
   fc.record({ after: fc.nat(40), off: fc.integer({ min: -5, max: 5 }), want: fc.integer({ min: 1, max: 9 }) }),
   { maxLength: 60 },
 );
 
-/** Returns the highest ticket count in any window. It is enough to check the windows that start at a ticket. */
+/**
+ * Returns the highest number of rate-limit tickets taken within any period of `window_ms`. It is enough to check the
+ * periods that begin when a ticket was taken.
+ */
 function peakTickets(taken: readonly TakenTickets[], window_ms: number): number {
   const within = (from: number): number =>
     taken

@@ -33,7 +33,7 @@ describe('batch handler results', () => {
       .sort({ payload: 1 })
       .toArray();
 
-  /** Job `b` is bad and makes `a`, `b` and `c` fail together. Jobs `d` and `e` succeed. */
+  /** A batch result in which the bad job `b` makes `a`, `b` and `c` fail together. Jobs `d` and `e` succeed. */
   const failThreeTogether: Responder = (jobs) => {
     const affected = jobs.filter(({ payload }) => ['a', 'b', 'c'].includes(payload as string));
     const refused = affected.some(({ payload }) => payload === 'b');

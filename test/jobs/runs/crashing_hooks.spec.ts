@@ -16,7 +16,7 @@ const db = new TestDatabase();
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-/** Starts one pod after another until one survives. */
+/** Starts a new pod each time the previous pod crashes, until a pod runs all jobs without crashing. */
 class PodSequence {
   readonly clock = new FakeClock();
   readonly handled: unknown[] = [];
@@ -37,7 +37,7 @@ class PodSequence {
     return never();
   };
 
-  /** Returns the number of pods that crashed. */
+  /** Starts pods until one does not crash, and returns how many crashed. `first` runs only on the first pod. */
   async runUntilOneSurvives(
     target: Partial<JobTargetOptions>,
     first?: (pod: TestPod) => Promise<unknown>,
@@ -60,7 +60,7 @@ class PodSequence {
     await first?.(pod);
     await pod.sweeper.sweep();
     await pod.drain();
-    // Suspected poison jobs run one at a time, so several rounds are needed.
+    // Suspected poison jobs run one at a time, so drain repeatedly until no job is waiting.
     while ((await pod.jobs.countDocuments({ status: 'PENDING' })) > 0) {
       this.clock.advance(10_000);
       await pod.leases.heartbeat();
@@ -221,7 +221,7 @@ describe('a hook that crashes its process', () => {
     ['long', 'at_most_once'],
     ['long', 'at_least_once'],
   ] as const)(
-    'rate_limit.key, %s lane, %s: the crashes are counted, its row goes DEAD, and the others run',
+    'rate_limit.key, %s lane, %s: counts the crashes, marks the job DEAD and runs the other jobs',
     async (lane, delivery_mode) => {
       const pods = new PodSequence();
       const key = ({ payload }: Job): string => {

@@ -1,4 +1,4 @@
-/** Tests that a `dead` event is emitted only if the job really became DEAD, even when it is changed concurrently. */
+/** Tests that a `dead` event is emitted only if the job really became DEAD, even if the job is changed concurrently. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { CLOCK } from '../../../src/common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../src/jobs/jobs.options.js';

@@ -1,5 +1,6 @@
 /**
- * Tests what `on_end` receives for each way a job can end without success, and that it runs in the same transaction.
+ * Tests what the `on_end` hook receives for each way a job can end without success. Also tests that the hook runs in
+ * the same transaction that changes or removes the job.
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { JobEnd, JobLane } from '../../../src/jobs/jobs.types.js';
@@ -19,7 +20,7 @@ interface HookCall extends JobEnd {
   row: string;
 }
 
-/** A target whose hook records each call in the `hook_calls` collection, using the hook's transaction. */
+/** Builds a target whose `on_end` hook records each call in the `hook_calls` collection, in the hook's transaction. */
 function targetWithHook(pod: () => TestPod, rest: Partial<JobTargetOptions> = {}): JobTargetOptions {
   return {
     name: T,

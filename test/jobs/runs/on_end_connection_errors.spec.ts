@@ -1,5 +1,6 @@
 /**
- * Tests `on_end` when the database connection breaks during a command, and when another service causes the same error.
+ * Tests connection errors in the `on_end` hook. Either the database connection breaks during a command, or the hook
+ * calls another service and gets an identical error from that call.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
@@ -39,7 +40,9 @@ describe('on_end with connection errors', () => {
   });
   afterAll(() => db.drop());
 
-  /** Starts a pod with one job that will become DEAD. Its hook inserts a document and then calls `afterInsert`. */
+  /**
+   * Starts a pod with one job that will become DEAD. The `on_end` hook inserts a document, then calls `afterInsert`.
+   */
   async function startWithHook(lane: JobLane, afterInsert: (pod: TestPod) => Promise<unknown> = async () => undefined) {
     const target: JobTargetOptions = {
       name: T,
@@ -61,8 +64,8 @@ describe('on_end with connection errors', () => {
   const countHookWrites = (pod: TestPod): Promise<number> => pod.connection.collection('hook_calls').countDocuments();
 
   /**
-   * Drains three times and ignores errors, as the real loops do. Advances the fake clock so that failed writes are
-   * retried.
+   * Runs all due jobs, three times. Ignores errors, as the pod's background loops do. Advances the fake clock so that
+   * failed outcome writes are retried.
    */
   async function runRounds(pod: TestPod): Promise<void> {
     const clock = pod.module.get<FakeClock>(CLOCK);
@@ -129,7 +132,7 @@ describe('on_end with connection errors', () => {
     });
     afterEach(() => void service.close());
 
-    /** Rejects with `read ECONNRESET`, the same error as a broken database connection. */
+    /** Calls the HTTP service. Rejects with `read ECONNRESET`, just like a broken database connection. */
     const call = (): Promise<unknown> =>
       once(http.get({ host: '127.0.0.1', port: (service.address() as net.AddressInfo).port }), 'response');
 

@@ -12,7 +12,8 @@ import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
 
 /**
- * The driver's error for an operation that is waiting for a connection when another one breaks. It has no retry label.
+ * Builds the error that the MongoDB driver throws if a connection breaks while an operation is waiting for a free
+ * connection. The error has no label that marks it as retryable.
  */
 const poolCleared = (): Error =>
   Object.assign(new Error('Connection pool was cleared because another operation failed'), {
@@ -28,7 +29,10 @@ describe('on_end failures', () => {
   afterEach(() => db.reset());
   afterAll(() => db.drop());
 
-  /** Runs a job that becomes DEAD. Its hook inserts a document, then throws the next error from `failures`, if any. */
+  /**
+   * Runs a job that becomes DEAD. The `on_end` hook inserts a document, then throws the next error from `failures`, if
+   * any.
+   */
   async function runDeadJob(lane: JobLane, failures: Error[]): Promise<TestPod> {
     const target: JobTargetOptions = {
       name: 'test:work',

@@ -1,4 +1,7 @@
-/** Tests how a handler delays its job: `JobPostponed` uses no attempt, and an error with `retry_after_ms` uses one. */
+/**
+ * Tests how a handler delays its job. Throwing `JobPostponed` does not count as an attempt, but throwing an error with
+ * `retry_after_ms` does.
+ */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

@@ -1,4 +1,4 @@
-/** Tests that a job never starts after its `start_before` deadline, and that its removal is reported. */
+/** Tests that a job never starts after its `start_before` deadline, and that the removal of such a job is reported. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import type { Job, JobEnd } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

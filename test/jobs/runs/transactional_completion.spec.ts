@@ -17,7 +17,10 @@ const noServer = (): Error => Object.assign(new Error('no server found'), { name
 type Transactions = Pick<TestPod['host'], 'inTransaction'>;
 type InTransaction = Transactions['inTransaction'];
 
-/** Makes the engine's transactions fail while `fault` returns an error. With `after`, the transaction commits first. */
+/**
+ * Makes the engine's transactions fail as long as `fault` returns an error. If `fault` also returns `after: true`, the
+ * transaction commits before the error is thrown.
+ */
 function breakTransactions(
   { host: collections }: TestPod,
   fault: () => { error: Error; after?: boolean } | undefined,

@@ -39,7 +39,7 @@ describe('unusual errors', () => {
     return pod;
   }
 
-  /** Runs one round of each lane. Ignores errors, because the real loops also continue with the next round. */
+  /** Runs one iteration of each lane. Ignores errors, because the pod's background loops also continue after one. */
   async function runRound(pod: TestPod): Promise<void> {
     await pod.lane.runOnce().catch(() => undefined);
     await pod.longLane.runOnce().catch(() => undefined);

@@ -64,7 +64,7 @@ it('serves a partition from a late acquisition only after renewing its lease', a
   const clock = new FakeClock();
   const pod = await database.pod({}, [], clock);
   const acquisition = await timeOutHeartbeat(pod, clock);
-  // Apply the delayed acquisition during the next heartbeat.
+  // Let the database apply the timed-out lease acquisition in the middle of the next heartbeat.
   const { workers } = pod.collections;
   const announce = workers.findOneAndUpdate.bind(workers) as (...args: unknown[]) => Promise<never>;
   let applied = false;
@@ -106,7 +106,10 @@ describe('an in-flight marker', () => {
   const markerTokensOf = async (pod: TestPod): Promise<string[]> =>
     (await pod.collections.partitions.findOne({}))!.inflight.map(({ token }) => token);
 
-  /** Starts a pod. `prepare` builds a marker write as the worker does, and returns a function that sends it. */
+  /**
+   * Starts a pod and returns it with a `prepare` function. `prepare` builds the write of an in-flight marker as the
+   * worker does, and returns a function that sends this write.
+   */
   async function startMarkerWriter(): Promise<{
     pod: TestPod;
     prepare(token: string): () => Promise<MarkerWriteResult>;
@@ -190,7 +193,10 @@ describe('an in-flight marker', () => {
     await fc.assert(fc.asyncProperty(fc.array(step, { minLength: 3, maxLength: 8 }), run), { numRuns: 20 });
   });
 
-  /** Loses the response to the pod's next marker write. `fate` decides whether and when the write is applied. */
+  /**
+   * Drops the response to the pod's next write of an in-flight marker. `fate` decides whether and when the database
+   * applies the write.
+   */
   function loseMarkerResponse(
     { collections: { partitions } }: TestPod,
     fate: 'written' | 'not written' | 'late',

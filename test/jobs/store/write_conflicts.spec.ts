@@ -1,6 +1,7 @@
 /**
- * Tests the writes that exist to cause a write conflict with another transaction. MongoDB skips a no-op update, so each
- * write must change its document, even when it is repeated within the same millisecond.
+ * Tests the writes whose purpose is to cause a write conflict with a concurrent transaction. An update that changes
+ * nothing causes no conflict in MongoDB. So each of these writes must change its document, even if it is repeated
+ * within the same millisecond.
  */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import type { ClientSession } from 'mongoose';

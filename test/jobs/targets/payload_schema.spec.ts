@@ -1,4 +1,7 @@
-/** Tests payload schemas with a database. An invalid payload writes nothing, and a valid one is stored as parsed. */
+/**
+ * Tests payload schemas with a database. Enqueueing an invalid payload writes nothing. For a valid payload, the output
+ * of the schema is stored.
+ */
 import 'reflect-metadata';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { IsInt, IsString } from 'class-validator';

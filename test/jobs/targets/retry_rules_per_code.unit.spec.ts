@@ -1,4 +1,4 @@
-/** Tests that the retry rules for a job code override those of its target. */
+/** Tests that the retry rules of a job type (`code`) override the retry rules of the target. */
 import { describe, expect, it } from '@jest/globals';
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';

@@ -12,7 +12,10 @@ import { waitFor } from '../../support/wait_for.js';
 const FAST = 'test:fast';
 const LONG = 'test:long';
 const MINUTE = 60_000;
-/** Much longer than a wake-up takes, and much shorter than the one-minute poll interval of these tests. */
+/**
+ * How long to wait for a job that a wake-up hint should start. This is much longer than a wake-up takes, and much
+ * shorter than the one-minute poll interval of these tests.
+ */
 const WAKE_TIMEOUT_MS = 20_000;
 
 describe('wake-ups between pods', () => {
@@ -43,7 +46,10 @@ describe('wake-ups between pods', () => {
       handler: async (job) => void starts.push(`${name} ${target} ${JSON.stringify(job.payload)}`),
     }));
 
-  /** Polls are rare, so only hints start jobs. Heartbeats are frequent, so two pods rebalance quickly. */
+  /**
+   * Pod options with rare polls, so that only wake-up hints start jobs. Heartbeats are frequent, so that two pods
+   * divide the partitions quickly.
+   */
   const slowPolling = (idle = MINUTE): JobsModuleOptions => ({
     workers: 'on',
     partitions: 2,
@@ -59,7 +65,7 @@ describe('wake-ups between pods', () => {
   const countSubscribers = async (): Promise<number> =>
     Number((await redis.pubsub('NUMSUB', `sidelane:${db.name}:wake`))[1]);
 
-  /** Starts two idle pods that each own one partition and are subscribed to hints. */
+  /** Starts two idle pods that each own one partition and are subscribed to wake-up hints. */
   async function startTwoPods(options = slowPolling()): Promise<{ a: TestPod; b: TestPod; keyOfB: string }> {
     const a = await pod('a', options);
     const b = await pod('b', options);
@@ -124,10 +130,11 @@ describe('wake-ups between pods', () => {
     await waitFor('all ran', () => starts.length === 6, WAKE_TIMEOUT_MS);
     await a.sideEffect.enqueue(FAST, 'last', { key: keyOfB });
     await waitFor('the last ran', () => starts.length === 7, WAKE_TIMEOUT_MS);
-    // The lane may have found the job before the hint arrived, so wait for the hints too.
+    // The lane may have found the job before its wake-up hint arrived, so wait for the hints too.
     await waitFor('all hints arrived', () => messages.length >= 2 && b.eventsOf('hinted').length >= 2);
     expect(messages).toHaveLength(2);
-    // Pod a emits one local hint per enqueue call (6 + 1) and ignores its own messages. Pod b receives two messages.
+    // Pod `a` emits one local wake-up hint for each of its 7 enqueue calls, and ignores its own Redis messages. Pod `b`
+    // receives two Redis messages.
     expect([a.eventsOf('hinted').length, b.eventsOf('hinted').length]).toEqual([7, 2]);
     expect(messages[0]!.length).toBeLessThan(200);
     listener.disconnect();

@@ -8,7 +8,7 @@ import { decideAfterTakeover } from '../../../../src/jobs/policy/crash_recovery.
 
 export const SECOND = 1_000;
 export const LEASE_MS = 30 * SECOND;
-/** Jobs per read. Small, so that pages often end in the middle of a key. */
+/** The maximum number of jobs that one read returns. It is small, so that the jobs of a key often span two pages. */
 export const PAGE = 4;
 const MAX_CRASHES = 3;
 
@@ -33,7 +33,7 @@ export interface ModelMarker {
   readonly ids: readonly number[];
 }
 
-/** The partition state that its owner reads. */
+/** What a pod reads from a partition that it owns: the fencing token, the revision and the in-flight marker. */
 export interface Term {
   readonly token: string;
   readonly rev: number;
@@ -83,7 +83,10 @@ export class Database {
     return this.enqueued.filter((id) => !this.jobs.has(id));
   }
 
-  /** Retries a dead job, if there is one, and increments `rev` to invalidate earlier reads. */
+  /**
+   * Retries a dead job, if there is one. Increments the partition's revision, so that a pod cannot send the jobs that
+   * it read before the retry.
+   */
   retryDead(): ModelJob | undefined {
     const job = [...this.jobs.values()].find(({ status }) => status === 'DEAD');
     if (!job) return undefined;
@@ -106,7 +109,8 @@ export class Database {
   }
 
   /**
-   * Writes an in-flight marker. `rev` is the revision from before the jobs were read; undefined disables that check.
+   * Writes an in-flight marker. `rev` is the partition revision that the pod knew before it read the jobs. The write is
+   * refused if the revision has changed since then. Pass undefined to skip the revision check.
    */
   mark(token: string, rev: number | undefined, inflight: ModelMarker): 'marked' | 'lost' | { changed: number } {
     if (this.term.token !== token || this.lease_until <= this.now) return 'lost';
@@ -125,7 +129,10 @@ export class Database {
     }
   }
 
-  /** Records a marker's remaining jobs as not sent. Used by the pod that wrote the marker, which knows what it sent. */
+  /**
+   * Records that the jobs of an in-flight marker that are still waiting were not sent. Only the pod that wrote the
+   * marker calls this, because only that pod knows which jobs it sent.
+   */
   recordNotSent({ ids, token }: ModelMarker): void {
     for (const job of this.waiting()) if (ids.includes(job.id)) job.outcome_token = token;
   }
@@ -142,7 +149,7 @@ export class Database {
     return due.sort((a, b) => +a.next_run_at - +b.next_run_at || a.id - b.id).slice(0, PAGE);
   }
 
-  /** Returns one page of the selected keys' jobs, in execution order. */
+  /** Returns one page of waiting jobs whose ordering key passes `wanted`, sorted by key and then by version. */
   ordered(wanted: (key: string) => boolean): ModelJob[] {
     const jobs = this.waiting().filter((job) => wanted(job.order_key));
     return jobs.sort((a, b) => a.order_key.localeCompare(b.order_key) || inOrder(a, b)).slice(0, PAGE);
@@ -164,7 +171,7 @@ export class Database {
       }
   }
 
-  /** Returns the jobs whose outcome was written. */
+  /** Writes the outcomes of a batch. Returns the jobs whose write was applied. */
   writeOutcome(outcomes: readonly ModelOutcome[], token: string): ModelJob[] {
     return outcomes.filter((outcome) => this.applyOutcome(outcome, token)).map(({ job }) => job);
   }
@@ -172,7 +179,8 @@ export class Database {
   private applyOutcome({ job: asRead, decision }: ModelOutcome, token: string): boolean {
     const job = this.jobs.get(asRead.id);
     if (job?.status === 'DEAD' && job.outcome_token === token && decision.do === 'complete') {
-      return this.jobs.delete(job.id); // a late success overrides the takeover's unknown outcome
+      // A takeover made this job DEAD because its outcome was unknown. The former owner now reports a success.
+      return this.jobs.delete(job.id);
     }
     if (job?.status !== 'PENDING') return false;
     if (decision.do === 'complete') return this.jobs.delete(job.id);

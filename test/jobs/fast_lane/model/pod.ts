@@ -40,12 +40,15 @@ const NO_RESPONSE = new Error('the database did not respond');
 export class Pod {
   private owned: OwnedPartition | undefined;
   private beatAt = 0;
-  /** The last key read in the current backlog scan. */
+  /** The last ordering key that the current scan of the backlog has read. Undefined if no scan is in progress. */
   private scanCursor: string | undefined;
   /** Outcome writes that have not succeeded yet. Each is idempotent. */
   private unwritten: (() => void)[] = [];
   private losesReply = false;
-  /** Tokens of the in-flight markers that this pod wrote or tried to write. It knows which of their jobs it sent. */
+  /**
+   * Tokens of the in-flight markers that this pod wrote or tried to write. For these markers, the pod knows which jobs
+   * it sent.
+   */
   private readonly markerTokens = new Set<string>();
   /** True while a batch is running. */
   private busy = false;
@@ -169,7 +172,11 @@ export class Pod {
     });
   }
 
-  /** Returns the keys that are blocked for the rest of the page, or undefined if the page must be abandoned. */
+  /**
+   * Writes the in-flight marker, sends the batch and writes its outcomes. Returns the ordering keys of the jobs that
+   * did not succeed, so that the caller skips the later jobs of those keys. Returns undefined if the marker was
+   * refused, and the caller must then discard the remaining jobs that it read.
+   */
   private *runBatch(
     owned: OwnedPartition,
     batch: Batch,
@@ -181,14 +188,15 @@ export class Pod {
     if (marked === undefined) return undefined;
     const results = this.mayStart(owned) ? this.send(batch, { read, marked }) : new Map<ModelJob, RunResult>();
     for (const job of batch.flat()) if (!results.has(job)) results.set(job, { kind: 'not_started' });
-    for (const began = database.now; database.now === began;) yield; // a send always takes some time
+    // Wait until the clock advances, because a send always takes some time.
+    for (const began = database.now; database.now === began;) yield;
     target.finishSending(name);
     this.unwritten = this.outcomeOf(results, token);
     yield* this.flushOutcome();
     return new Set([...results].filter(([, { kind }]) => kind !== 'success').map(([job]) => job.order_key));
   }
 
-  /** Returns the logical time at which the in-flight marker was written, or undefined if it was refused. */
+  /** Writes the batch's in-flight marker. Returns the logical time of the write, or undefined if it was refused. */
   private *mark(owned: OwnedPartition, rev: number, token: string, batch: Batch): Generator<void, number | undefined> {
     const mark = { token, ids: batch.flat().map(({ id }) => id) };
     this.markerTokens.add(token);
@@ -225,7 +233,8 @@ export class Pod {
     });
     return [
       () => {
-        // Writing an unknown outcome does not make the job safe to send again.
+        // Record in the model target which jobs may run again. A job with an unknown outcome may not, even after that
+        // outcome is written.
         for (const job of this.database.writeOutcome(outcomes, token))
           if (results.get(job)!.kind !== 'unknown') this.target.settled(job);
       },

@@ -9,7 +9,10 @@ import { Target, type Failure } from './target.js';
 type PodNumber = 0 | 1;
 
 export type Step =
-  /** Advances one pod. A command takes two trips: request and response. A pod that is not advanced is stalled. */
+  /**
+   * Lets one pod run for `trips` network trips. A database command takes two: the request and the response. A pod is
+   * stalled as long as no step advances it.
+   */
   | { readonly do: 'advance'; readonly pod: PodNumber; readonly trips: number }
   | { readonly do: 'let time pass'; readonly seconds: number }
   | { readonly do: 'enqueue'; readonly key: string; readonly version: number; readonly delay_s: number }

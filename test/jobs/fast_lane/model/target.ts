@@ -32,7 +32,10 @@ export class Target {
     this.failure = { after, kind };
   }
 
-  /** `done` lists the earlier jobs of the same key that succeeded in this batch. */
+  /**
+   * Checks that starting `job` violates no guarantee, and returns the result of the run. `done` lists the earlier jobs
+   * with the same ordering key that succeeded in this batch.
+   */
   run(pod: string, job: ModelJob, done: readonly ModelJob[], seen: BatchTicks): RunResult {
     this.checkAtMostOnce(job);
     this.checkOrder(job, done, seen);
@@ -68,7 +71,8 @@ export class Target {
       (other) =>
         other.order_key === job.order_key &&
         inOrder(other, job) < 0 &&
-        // A job that was enqueued after the read, or retried after the marker write, is too late to run first.
+        // Ignore a job that was enqueued after the pod read the batch, or retried after the pod wrote the in-flight
+        // marker. Such a job came too late to run first.
         other.since < (other.retried ? marked : read) &&
         !done.some(({ id }) => id === other.id),
     );
