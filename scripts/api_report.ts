@@ -1,9 +1,9 @@
-// `npm run compat:api`: writes the public TypeScript signatures of the built package to the API report. With `--print` it
-// prints them instead.
+// `npm run compat:api`: writes the public TypeScript signatures of the built package to the API report. With `--print`
+// it prints them instead.
 //
 // The report includes the unexported types that signatures refer to, such as option groups, but not the services that
-// Nest injects into constructors. API Extractor can only include both or neither, and with both every internal change
-// would alter the report.
+// Nest injects into constructors. Microsoft's API Extractor is not used because it cannot tell these two apart. If the
+// report included the services, every internal change would alter it.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import ts from 'typescript';
@@ -31,7 +31,10 @@ function isOwnStatement({ parent }: ts.Node): boolean {
   return parent !== undefined && ts.isSourceFile(parent) && parent.fileName.startsWith(resolve('dist'));
 }
 
-/** Applications construct errors and `Tx`. Nest or a factory constructs every other class. */
+/**
+ * Whether a class member belongs in the API report. Private members do not. Constructors count only for error classes
+ * and `Tx`, because applications never call any other constructor: Nest or a factory does.
+ */
 function isPublicMember(member: ts.ClassElement, owner: ts.ClassDeclaration): boolean {
   if (ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Private) return false;
   if (!ts.isConstructorDeclaration(member)) return true;

@@ -1,9 +1,11 @@
-// `npm run check`: types, lint and formatting, two at a time. Prints one line per step, and the output of a step only if
-// it failed. Each step is a script of package.json.
+// `npm run check`: checks types, lint rules and formatting, running two of these steps concurrently. Prints one line
+// per step, and the output of a step only if it failed. Each step is a script of package.json.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 
-/** The slowest comes first, so that both workers finish at about the same time. */
+/**
+ * The steps that have not started yet. The slowest is first, so that the two parallel runners finish close together.
+ */
 const waiting = ['types', 'lint', 'format:check'];
 
 async function runStep(script: string): Promise<void> {

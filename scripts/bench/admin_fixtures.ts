@@ -16,7 +16,7 @@ const DAY_MS = 24 * HOUR_MS;
 const WEEK_MS = 7 * DAY_MS;
 const AUDIT_ENTRIES = 10_000;
 const RUNNING = 20;
-/** The number of consecutive jobs of one kind that share a key. */
+/** How many consecutive fixture jobs of one kind (such as delayed or dead) share an ordering key. */
 const PER_KEY = 5;
 
 /** The targets that the pods register. `erp:sync` also has jobs, but deliberately has no handler. */
@@ -26,7 +26,7 @@ export const FIXTURE_TARGETS = {
 } as const;
 
 interface JobSeed {
-  /** The index of the job within its kind. */
+  /** The index of this job among the fixture jobs of the same kind (one entry of the `KINDS` table). */
   readonly n: number;
   readonly now: Date;
   readonly created_at: Date;
@@ -45,7 +45,7 @@ const delayed: Fields = ({ n, now }) => {
   return { run_at, next_run_at: run_at };
 };
 const rateLimited: Fields = ({ now }) => ({ next_run_at: after(now, MINUTE_MS) });
-/** The first job of each key waits for a retry and blocks the others. */
+/** Fields for a job that waits for a retry. Only the first job of each ordering key has failed; it blocks the rest. */
 const retried: Fields = ({ n, now }) => {
   const failed = n % PER_KEY === 0 && { attempts: 2, last_error: '503: try again later' };
   return { ...failed, next_run_at: after(now, HOUR_MS) };
@@ -58,7 +58,7 @@ const dead =
     return { status: 'DEAD', attempts: 6, last_error, death, closed_at: after(created_at, HOUR_MS) };
   };
 
-/** `share` is the number of jobs of this kind per 1,000 jobs. */
+/** The kinds of fixture jobs. `share` is how many of every 1,000 jobs are of this kind. */
 const KINDS: readonly (readonly [target: string, share: number, fields: Fields])[] = [
   ['kafka:orders', 300, delivered],
   ['http:invoices', 150, delivered],
@@ -78,11 +78,14 @@ const KINDS: readonly (readonly [target: string, share: number, fields: Fields])
   ['exports:write', 2, dead('exports:write', 'timed_out', 'timed out after 3600000 ms')],
   ['exports:write', 1, dead('exports:write', 'answered', 'ENOSPC: no space left on device')],
 ];
-/** For each job in a block of 1,000: its kind, and its offset within that kind. */
+/** One entry per job in a block of 1,000: the index of its kind, and its position among the jobs of that kind. */
 const DISTRIBUTION = KINDS.flatMap(([, share], kind) =>
   Array.from({ length: share }, (_, offset) => ({ kind, offset })),
 );
-/** Coprime with 1,000, so stepping by it visits every entry of `DISTRIBUTION` once and mixes the kinds. */
+/**
+ * The step size for walking through the 1,000 entries of `DISTRIBUTION`. It has no common factor with 1,000, so the
+ * walk visits every entry once and mixes the kinds of jobs.
+ */
 const STRIDE = 617;
 
 export async function loadAdminFixtures(collections: JobsCollections, count: number): Promise<void> {

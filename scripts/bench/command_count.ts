@@ -2,7 +2,7 @@
 // benchmarks enable it for every implementation that they compare.
 import type { mongo } from 'mongoose';
 
-/** Driver housekeeping, which the measured code does not cause. */
+/** Commands that are not counted, because the driver sends them for its own housekeeping. */
 const IGNORED_COMMANDS = new Set(['endSessions']);
 
 export class CommandCount {

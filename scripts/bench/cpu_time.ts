@@ -1,4 +1,4 @@
-// Measures the CPU time of this process, which is less sensitive to machine load than throughput is.
+// Measures the CPU time of this process. Other load on the machine affects CPU time less than it affects throughput.
 export class CpuTime {
   private readonly before = process.cpuUsage();
 

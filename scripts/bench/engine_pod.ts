@@ -1,8 +1,9 @@
 // Runs a Sidelane pod for a benchmark, as a Nest application context with the real clock.
 //
-// Throughput benchmarks boot the pod once in `manual` mode, so connections and JIT-compiled code stay warm. They create
-// new lane workers for each round, so the pod runs no jobs while another implementation is being measured. Leases,
-// in-flight markers, outcome writes, pauses and Kafka use the pod's normal services.
+// Throughput benchmarks boot the pod only once, so connections and JIT-compiled code stay warm. They set
+// `workers: 'manual'` and create new lane workers for each benchmark round, so the pod runs no jobs while another
+// implementation is being measured. Leases, in-flight markers, outcome writes, pauses and Kafka use the pod's normal
+// services.
 import { Inject, Injectable, Module } from '@nestjs/common';
 import type { DynamicModule, INestApplication, INestApplicationContext } from '@nestjs/common';
 import { ModuleRef, NestFactory } from '@nestjs/core';

@@ -68,7 +68,7 @@ function countClaims(pods: readonly EnginePod[]) {
       seen.claims++;
       seen.jobCount += event.rows;
       seen.lost += event.conflicts;
-      // Count one conflict per claim, no matter how many of its jobs another pod claimed first.
+      // One claim takes several jobs. Count it as one conflict, no matter how many of them another pod took first.
       if (event.conflicts > 0) seen.conflicts++;
     }),
   );

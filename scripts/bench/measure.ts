@@ -2,7 +2,7 @@
 // background load affects them equally. Ratios are computed per round and reported as a median and a range. Absolute
 // rates are comparable only within one run.
 
-/** The result of one round: the main value (a rate, time or size) and optional secondary metrics. */
+/** One measurement of one variant: the main value (a rate, time or size) and optional secondary metrics. */
 export interface Sample {
   value: number;
   counts?: Readonly<Record<string, number>>;
@@ -105,7 +105,10 @@ export function caseOf(name: string, unit: string, values: readonly number[]): C
   return { name, value: roundForDisplay(median(values)), unit, spread: spreadOf(values) };
 }
 
-/** Divides the two series round by round. If `min` is given, the median must reach it. */
+/**
+ * Computes `numerators[i] / denominators[i]` for each benchmark round. If `min` is given, the median of these ratios
+ * must be at least `min`.
+ */
 export function ratioOf(
   name: string,
   numerators: readonly number[],
@@ -133,7 +136,7 @@ export function checkThreshold(
   return { ...shown, must: `<= ${must.max}`, reached: value <= must.max };
 }
 
-/** Rounds to three significant digits, or to an integer from 100 upward. */
+/** Rounds to three significant digits. Values of 100 or more are rounded to an integer. */
 export function roundForDisplay(value: number): number {
   if (!Number.isFinite(value)) return value;
   return Math.abs(value) >= 100 ? Math.round(value) : Number(value.toPrecision(3));

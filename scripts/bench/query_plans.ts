@@ -1,5 +1,5 @@
 // Captures the commands that a piece of code sends to MongoDB and runs `explain` on them. This checks the real filter,
-// sort, hint and limit without duplicating the query.
+// sort, index hint and limit without duplicating the query.
 import type { Connection, mongo } from 'mongoose';
 
 export type Command = mongo.BSON.Document;

@@ -7,7 +7,7 @@ export const USAGE = `usage: npm run demo -- [--orders N] [--receiver auto|kafka
 export interface OrdersOptions {
   readonly demo: 'orders';
   readonly orders: number;
-  /** `auto`: Kafka if it is available, otherwise HTTP. */
+  /** Where the demo sends its events. `auto` means Kafka if it is available, otherwise HTTP. */
   readonly receiver: 'auto' | 'kafka' | 'http';
   readonly hints: 'on' | 'off';
   readonly json: boolean;
@@ -15,7 +15,7 @@ export interface OrdersOptions {
 
 export type DemoOptions = OrdersOptions | { readonly demo: 'notifications'; readonly count: number };
 
-/** Throws an error that names the bad argument. */
+/** Parses the demo's command line. If an argument is invalid, throws an error that names it. */
 export function parseDemoArguments(args: string[]): DemoOptions {
   if (args[0] === 'notifications') {
     const { values } = parseArgs({ args: args.slice(1), options: { count: { type: 'string', default: '1000' } } });

@@ -8,9 +8,9 @@ export type DemoJob = Pick<JobDoc, 'target' | 'status' | 'headers' | 'death'>;
 export interface Evidence {
   /** The ids of the events whose transaction committed. */
   readonly committed: readonly string[];
-  /** In the order of arrival. */
+  /** The events that the receiver got, in the order of arrival. */
   readonly arrivals: readonly Arrival[];
-  /** The jobs of these events that are still stored. */
+  /** The jobs that are still in the database. Each job sends one event. */
   readonly jobs: readonly DemoJob[];
 }
 
@@ -25,7 +25,7 @@ export interface Counts {
   /** Committed events that did not arrive, and whose job is DONE or missing. */
   readonly lost: number;
   readonly dead: number;
-  /** DEAD jobs other than at-most-once sends with an unknown outcome. */
+  /** The number of unexpected DEAD jobs. Only an at-most-once send with an unknown outcome is expected to be DEAD. */
   readonly dead_unexpected: number;
   readonly waiting: number;
 }
@@ -59,7 +59,10 @@ const MUST_BE_ZERO = [
   'waiting',
 ] as const;
 
-/** The names of the counts that break an invariant. A run that delivered nothing proves nothing, and fails too. */
+/**
+ * Returns the names of the counts that show a broken guarantee, such as `lost`. Also reports `delivered` if it is zero,
+ * because a demo run that delivered nothing proves nothing.
+ */
 export function violations(counts: Counts): (keyof Counts)[] {
   const broken = MUST_BE_ZERO.filter((name) => counts[name] > 0);
   return counts.delivered === 0 ? [...broken, 'delivered'] : broken;
@@ -74,7 +77,7 @@ function countDuplicates(arrivals: readonly Arrival[], topic: string): number {
   return ids.length - new Set(ids).size;
 }
 
-/** Counts events that arrived after a higher version of the same order. Duplicates are ignored. */
+/** Counts events that arrived after a newer event of the same delivery order. Duplicates are ignored. */
 function countOutOfOrder(arrivals: readonly Arrival[]): number {
   const seen = new Set<string>();
   const highest = new Map<string, number>();

@@ -1,4 +1,4 @@
-// A loopback HTTP server that accepts the sample's events at `POST /<topic>`.
+// A loopback HTTP server that accepts the sample application's events at `POST /<topic>`.
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';

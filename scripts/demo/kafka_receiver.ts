@@ -1,4 +1,4 @@
-// Creates the sample's Kafka topics and consumes them.
+// Creates the sample application's Kafka topics and consumes them.
 import { Kafka, logLevel } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -28,7 +28,7 @@ export async function startKafkaReceiver(onArrival: OnArrival, log: Log): Promis
   };
 }
 
-/** Reports every event that is produced after this resolves. */
+/** Starts a Kafka consumer. It calls `onArrival` for every event that is produced after this function resolves. */
 export async function consumeTopics(brokers: string, onArrival: OnArrival): Promise<Receiver> {
   const kafka = new Kafka({ brokers: brokers.split(',').map((broker) => broker.trim()), logLevel: logLevel.NOTHING });
   await createMissingTopics(kafka);

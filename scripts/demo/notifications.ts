@@ -17,9 +17,12 @@ const DRAIN_TIMEOUT_MS = 240_000;
 
 const log = (line: string): void => void process.stdout.write(`${line}\n`);
 
-/** The recipient's address tells the mock provider whether to accept, reject or fail the notification. */
+/**
+ * Returns the recipient of notification number `no`. The address tells the mock provider whether to accept, reject or
+ * fail the notification.
+ */
 function recipientOf(no: number, count: number): string {
-  // Whatever `count` is, send this recipient about three times the rate limit.
+  // Send about three times as many notifications to this recipient as the rate limit allows, whatever the total is.
   if (no % Math.floor(count / (3 * LIMIT)) === 0) return 'often@example.com';
   const behavior = no % 50 === 1 ? 'refused' : no % 50 === 2 ? 'flaky-2' : no % 100 === 3 ? 'broken' : 'user';
   return behavior === 'user' ? `user${no}@example.com` : `${behavior}@${no}.example.com`;

@@ -26,7 +26,7 @@ const ABOUT_DEAD_JOBS =
 export class OrdersDemo {
   private readonly pods: Pod[] = [];
   private readonly arrivals: Arrival[] = [];
-  /** Separates this run's orders from other events on a shared broker. */
+  /** The prefix of this demo run's order numbers. It separates them from other events on a shared Kafka broker. */
   private readonly prefix = `DO-${randomUUID().slice(0, 8)}`;
   private readonly customers = new Customers(() => this.pods, this.prefix);
 
@@ -97,8 +97,8 @@ export class OrdersDemo {
   }
 
   /**
-   * After a third of the orders, kills the first pod, which always owns partitions. After two thirds, freezes the
-   * receiver.
+   * Injects the demo's two faults. When a third of the orders are placed, kills the first pod, which always owns
+   * partitions. When two thirds are placed, freezes the event receiver (Kafka or HTTP).
    */
   private async injectFaults(receiver: Receiver, env: Record<string, string>): Promise<void> {
     await this.ordersPlaced(1 / 3);
@@ -124,7 +124,7 @@ export class OrdersDemo {
     while (this.customers.tally.orders < this.options.orders * share) await sleep(20);
   }
 
-  /** Polls until no event is waiting or missing, then waits one more interval to catch late duplicates. */
+  /** Waits until no event is still queued or missing, then waits one more poll interval to catch late duplicates. */
   private async drain(): Promise<Counts> {
     const deadline = performance.now() + DRAIN_TIMEOUT_MS;
     for (let settled = false; !settled && performance.now() < deadline; await sleep(POLL_MS)) {

@@ -1,4 +1,4 @@
-// The system that receives the sample's events: Kafka or a local HTTP server.
+// The system that receives the sample application's events: Kafka or a local HTTP server.
 
 export const AT_MOST_ONCE_TOPIC = 'delivery-orders-retail';
 export const AT_LEAST_ONCE_TOPIC = 'delivery-orders-wholesale';
@@ -18,12 +18,12 @@ export interface Receiver {
   readonly kind: 'kafka' | 'http';
   /** The environment variables that point a pod at this receiver. */
   readonly env: Readonly<Record<string, string>>;
-  /** Stops responding for this long. Missing for a broker that the demo did not start. */
+  /** Makes the receiver stop responding for `ms`. Not available for a Kafka broker that the demo did not start. */
   freeze?(ms: number): Promise<void>;
   stop(): Promise<void>;
 }
 
-/** Undefined if the text is not an event of the sample. */
+/** Parses a received message. Returns undefined if it is not an event of the sample application. */
 export function parseArrival(topic: string, json: string): Arrival | undefined {
   try {
     const { event_id, delivery_no, status, version } = JSON.parse(json) as Arrival;

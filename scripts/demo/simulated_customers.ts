@@ -1,4 +1,4 @@
-// Simulated customers that create orders and update their status through any live pod.
+// Simulated customers that create orders and update the order status through any live pod.
 import { setTimeout as wait } from 'node:timers/promises';
 import type { Pod } from './pod.js';
 
@@ -37,7 +37,10 @@ export class Customers {
     }
   }
 
-  /** Sends a request, retrying on another pod if it fails. If the failed pod had committed, the retry returns 409. */
+  /**
+   * Sends a request and returns the HTTP status. If the request fails, retries on another pod. The retry returns 409 if
+   * the first pod had already committed the change.
+   */
   private async send(method: string, path: string, body: object): Promise<number> {
     for (let attempt = 0; attempt < 100; attempt++) {
       const pods = this.pods().filter((pod) => pod.alive);

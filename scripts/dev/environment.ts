@@ -8,7 +8,10 @@ import { up, upIfAvailable, type Log } from '../services/services.js';
 /** The admin API token for development. It is public, so use it only for pods that listen on loopback. */
 export const ADMIN_TOKEN = 'sidelane-dev-admin';
 
-/** `showEvent` gets one line for each event that the sample delivers, until the process ends. */
+/**
+ * Starts the services and returns the pods' environment variables. Until the process ends, `showEvent` is called with
+ * one line of text for each event that the sample application delivers.
+ */
 export async function devEnvironment(log: Log, showEvent: Log = log): Promise<Record<string, string>> {
   const { mongoUri } = await up(['mongo'], log);
   const { kafkaBrokers, redisUrl = '' } = await upIfAvailable(['kafka', 'redis'], log);

@@ -68,7 +68,7 @@ export const EXAMPLE_TARGETS: readonly JobTargetOptions[] = [
   { name: 'archive:store', lane: 'long', keep_done_ms: 24 * HOUR, handler: succeeds },
 ];
 
-/** Enough rejected jobs for the console to offer retrying a few of them first. */
+/** Orders whose invoice job is rejected. With this many DEAD jobs, the console offers to retry a few as a trial. */
 const REJECTED_ORDERS = Array.from({ length: 12 }, (_, i) => `DO-${1001 + i}`);
 
 function job(target: string, delivery_no: string, options: EnqueueOptions = {}): EnqueueItem {
@@ -85,7 +85,7 @@ export function exampleJobs(): EnqueueItem[] {
     job('carrier:book', 'DO-1001', { version: 3 }),
     job('carrier:book', 'DO-1002', { version: 1 }),
     ...REJECTED_ORDERS.map((delivery_no) => job('invoices:send', delivery_no)),
-    // The delay gives every pod time to see the pause before these jobs are due.
+    // `mails:send` is paused at startup. The delay gives every pod time to see that pause before these jobs are due.
     job('mails:send', 'DO-1001', { delay_ms: 30_000 }),
     job('mails:send', 'DO-1002', { delay_ms: 30_000 }),
     job('labels:print', 'DO-1001', { version: 1 }),

@@ -28,7 +28,8 @@ const EXAMPLES: readonly Example[] = [
     'Dead jobs (rejected, out of attempts, or outcome unknown)',
     '/jobs?status=DEAD',
     3,
-    ({ target }, index, all) => index === all.findIndex((other) => other.target === target), // one target per cause
+    // each target shows a different cause of failure, so count each target once
+    ({ target }, index, all) => index === all.findIndex((other) => other.target === target),
   ),
   list('Delayed jobs', '/jobs?target=reminders:send', 2),
   list<{ attempts: number }>(

@@ -23,7 +23,7 @@ class PodLogger extends ConsoleLogger {
   }
 }
 
-// `npm run dev` passes the environment, together with an IPC channel. A debugger passes neither.
+// Without an IPC channel, a debugger started this pod instead of `npm run dev`, so set the environment variables here.
 if (!process.send) Object.assign(process.env, await devEnvironment(console.error));
 // Import the module only now, because the sample application reads environment variables at import time.
 const { DevModule } = await import('./dev.module.js');

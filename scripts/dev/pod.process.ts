@@ -1,5 +1,5 @@
-// Starts and stops the child process of one `npm run dev` pod. It always shuts down gracefully, because a killed pod's
-// jobs would wait 30 s for its leases to expire.
+// Starts and stops the child process of one `npm run dev` pod. The pod is always shut down gracefully. If it were
+// killed, its jobs would wait 30 s for its leases to expire.
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 

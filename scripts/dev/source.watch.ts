@@ -1,6 +1,6 @@
-// Watches the source files for changes. It watches folders, because some editors save by replacing the file, which
-// breaks a file watcher. `node --watch` detects only the first such save, and `tsx watch` kills a pod that is still
-// releasing its leases when the next save occurs.
+// Watches the source files for changes. It watches folders instead of files, because some editors save by replacing the
+// file, which breaks a file watcher. The usual tools do not fit: `node --watch` detects only the first save of that
+// kind, and on a second save `tsx watch` kills a pod that is still releasing its leases.
 import { readdirSync, watch } from 'node:fs';
 import { join } from 'node:path';
 

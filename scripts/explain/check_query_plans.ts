@@ -1,4 +1,5 @@
-// Explains every engine query and checks each plan against its budget. Used by `npm run explain` and the tests.
+// Runs MongoDB's `explain` on every engine query, and checks that it uses the expected index and examines few
+// documents. Used by `npm run explain` and the tests.
 import type { Connection } from 'mongoose';
 import type { TestDatabase } from '../../test/support/test_pod.js';
 import { explain, type Command, type Plan } from '../bench/query_plans.js';
@@ -13,7 +14,10 @@ export interface PlanCheck extends Partial<Plan> {
   readonly problems: readonly string[];
 }
 
-/** `database` must be new, and `connection` must point to it. The loaded documents remain there afterwards. */
+/**
+ * Records the engine's queries, loads a large backlog and checks the plan of each query. `database` must be new, and
+ * `connection` must point to it. The backlog stays in the database afterwards.
+ */
 export async function explainEngine(database: TestDatabase, connection: Connection): Promise<PlanCheck[]> {
   const sent: Command[] = [];
   const uncalled = await findUncalledStoreFunctions(() => runApplication(database, connection, sent));
@@ -43,8 +47,8 @@ export async function checkQueryPlan(connection: Connection, command: Command): 
 }
 
 /**
- * Returns a deduplication key for commands that request equally many documents and differ only in ids, dates and
- * numbers.
+ * Returns a string that is equal for similar commands, so that only one of them is explained. Commands are similar if
+ * they request the same number of documents and differ only in ids, dates and numbers.
  */
 function shapeOf(command: Command): string {
   return countRequested(command) + JSON.stringify(command).replace(/"[\da-fTZ:.-]{20,}"|\d+/g, '');

@@ -50,7 +50,10 @@ export async function runApplication(database: TestDatabase, external: Connectio
   const outdated = { code: 'daily', cron: '1 1 * * *', timezone: 'UTC', enabled: true };
   await external.collection('schedules').insertOne(outdated);
 
-  /** Runs the steps listed in the payload. `lose` simulates losing the claim; `wait` advances the clock by a minute. */
+  /**
+   * A job handler that runs the steps listed in the job's payload. The step `lose` simulates another pod taking over
+   * the job's claim. The step `wait` advances the clock by a minute.
+   */
   const handler = async ({ payload, dedupe_key }: sidelane.Job, ctx?: sidelane.JobContext): Promise<void> => {
     const steps: Record<string, () => unknown> = {
       fail: () => Promise.reject(new Error('no')),
@@ -106,7 +109,8 @@ export async function runApplication(database: TestDatabase, external: Connectio
   await admin.app.get(SchedulesTick).tickOnce(); // both schedules are due
   await admin.app.get(SchedulesTick).tickOnce(); // the first tick read all schedules; this one reads only upcoming ones
   await advanceTime(admin, day);
-  await admin.app.get(SchedulesTick).tickOnce(); // checks whether the previous slot's job is still waiting
+  // checks whether the job of the previous scheduled run is still waiting
+  await admin.app.get(SchedulesTick).tickOnce();
   await advanceTime(admin, 2 * MINUTE);
   await admin.pod.drain();
   await exerciseAdminRoutes(admin);
@@ -183,7 +187,7 @@ async function exerciseLongLane(admin: AdminApp): Promise<void> {
   await exerciseLaneChange(admin);
 }
 
-/** Sends the queries that moving jobs between lanes needs when the jobs are locked or in flight. */
+/** Sends the queries that the engine uses to move locked or in-flight jobs to the other lane. */
 async function exerciseLaneChange({ pod }: AdminApp): Promise<void> {
   const slice = { target: 'orders:ship', partition: 0, limit: SMALL_LIMIT, except: [] };
   await findLocked(pod.collections, slice);
@@ -206,14 +210,14 @@ async function exercisePauses(admin: AdminApp): Promise<void> {
   await lane.runOnce();
   await admin.post(`/jobs/${_id.toHexString()}/cancel`, {}).expect(200);
   admin.clock.advance(OPTIONS.pause.probe_ms);
-  await lane.runOnce(); // the probe finds nothing to send
+  await lane.runOnce(); // the circuit-breaker probe finds no job to send
   await admin.insertMany([down, { key: 'C' }]);
   for (let round = 0; round < 4; round++) {
     await advanceTime(admin, MINUTE);
     await lane.runOnce();
     await pause.refresh();
   }
-  // An admin pauses the target during an automatic pause. The pod discovers this when it tries to probe.
+  // An admin pauses the target while its circuit breaker is open. The pod finds out when it tries to start a probe.
   pause.reportDown('orders:ship', 'a job', new Error('down'));
   await pause.flush();
   await admin.post('/targets/orders:ship/pause', { reason: 'rest' }).expect(200);

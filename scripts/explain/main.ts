@@ -1,5 +1,5 @@
 // `npm run explain`: prints the plan of every engine query, using a temporary database with a large backlog. Takes
-// about 30 s. Exits with code 1 if a plan violates its budget.
+// about 30 s. Exits with code 1 if a query fails a check, for example because it examines too many documents.
 import { TestDatabase } from '../../test/support/test_pod.js';
 import { connect, dropAndClose } from '../bench/database.js';
 import { asEnvironment, up } from '../services/services.js';

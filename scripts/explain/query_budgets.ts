@@ -1,9 +1,12 @@
-// The cost budget of each engine query. A query must use its expected index, must not sort in memory, and may examine
-// at most twice as many documents as it requests. A query that is not listed here fails the check, as does an entry
-// that is never used.
+// The cost limits ("budget") of each engine query. A query must use its expected index, must not sort in memory, and
+// may examine at most twice as many documents as it requests. The check also fails if the engine sends a query that is
+// not listed here, or never sends a listed query.
 import type { Command, Plan } from '../bench/query_plans.js';
 
-/** The queries that each index serves, as "command collection filter-fields". Lookups by `_id` need no entry. */
+/**
+ * For each index, the queries that must use it. A query is written as its command name, its collection and the fields
+ * in its filter. Lookups by `_id` need no entry.
+ */
 const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
   due_fast: [
     'find jobs lane next_run_at partition status target',
@@ -138,14 +141,14 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * This query skips jobs whose `code` is at its concurrency limit. MongoDB counts the skipped index keys as examined, so
- * only documents count toward its budget.
+ * This query skips jobs whose job type (`code`) is at its concurrency limit. MongoDB counts the skipped index keys as
+ * examined, so for this query the check limits only the number of examined documents.
  */
 const KEY_SKIPPING_QUERY = 'find jobs code lane next_run_at priority status target';
 /** MongoDB may choose either index for a lookup by `_id`. Both are efficient. */
 const BY_ID = ['_id_', 'admin'];
 
-/** Returns the ways in which the plan violates its budget, or an empty array. */
+/** Returns one message per problem in the query plan, such as a wrong index or too many examined documents. */
 export function findPlanProblems(command: Command, plan: Plan): string[] {
   const query = queryOf(command);
   const served = selectsById(command)
@@ -164,13 +167,13 @@ export function findPlanProblems(command: Command, plan: Plan): string[] {
   ];
 }
 
-/** Every write to `jobs` must name exactly one target (src/jobs/store/shard_targeted_writes.store.ts). */
+/** Whether the command writes to `jobs` without filtering on exactly one `target`, which is the shard key. */
 function lacksShardKey(command: Command): boolean {
   const writesJobs = ['update', 'delete', 'findAndModify'].some((name) => command[name] === 'jobs');
   return writesJobs && subqueriesOf(command).some(({ filter }) => typeof filter['target'] !== 'string');
 }
 
-/** Finds queries that are missing from `SERVED_BY`, and entries that no command used. */
+/** Finds queries that were sent but have no expected index in `SERVED_BY`, and listed queries that were never sent. */
 export function findBudgetMismatches(commands: readonly Command[]): { query: string; problems: string[] }[] {
   const sent = new Set(commands.filter((command) => !selectsById(command)).map(queryOf));
   const listed = new Set(Object.values(SERVED_BY).flat());
@@ -182,7 +185,7 @@ export function findBudgetMismatches(commands: readonly Command[]): { query: str
   ];
 }
 
-/** Describes a command in the format of the `SERVED_BY` entries. */
+/** Describes a command by its name, collections and filter fields, for example `find jobs lane status target`. */
 export function queryOf(command: Command): string {
   const [name, collection] = Object.entries(command)[0]! as [string, string];
   const filters = JSON.stringify(subqueriesOf(command).map(({ filter }) => filter));

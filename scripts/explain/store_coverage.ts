@@ -17,8 +17,8 @@ export async function findUncalledStoreFunctions(work: () => Promise<unknown>): 
   session.disconnect();
   const uncalled: string[] = [];
   for (const file of readdirSync(SOURCES, { recursive: true, encoding: 'utf8' })) {
-    // Skip code that needs no query budget: the testing kit, the CLI, the examples, migrations (which run once and have
-    // their own tests) and `compat` (which reads only by id).
+    // Skip code whose query plans need no check: the testing kit, the CLI, the examples, migrations (which run once and
+    // have their own tests) and `compat` (which reads only by id).
     if (!file.endsWith('.store.ts') || /^(testing|cli|examples|migrations|compat)/.test(file)) continue;
     const functions = result.filter(({ url }) => url.endsWith(file)).flatMap((script) => script.functions);
     const called = new Set(functions.filter(({ ranges }) => ranges[0]!.count > 0).map((each) => each.functionName));

@@ -12,13 +12,15 @@ export interface FaultsOptions {
   /** The MongoDB deployment to run on. If omitted, each scenario uses its own default. */
   topology?: Topology;
   seed: number;
-  /** How many times each scenario runs. The rounds use the seeds `seed`, `seed + 1`, and so on. */
+  /**
+   * How many times each scenario runs. Each run is called a round. The rounds use the seeds `seed`, `seed + 1`, etc.
+   */
   rounds: number;
-  /** Multiplier for the number of faults in a round. The Jest tests use 1. */
+  /** Multiplier for the number of faults in one run of a scenario. The Jest tests use 1. */
   length: number;
-  /** How many rounds run concurrently. Each has its own database, pods and ports. */
+  /** How many scenario runs execute concurrently. Each has its own database, pods and ports. */
   parallel: number;
-  /** The file that reports are appended to. Rounds that are already in the file are skipped. */
+  /** The file that reports are appended to. A scenario run is skipped if its report is already in the file. */
   into?: string;
   /** Print a Markdown summary table at the end. */
   markdown: boolean;
@@ -65,12 +67,15 @@ export function parseArguments(
     else return { usageError: `unknown scenario "${arg}"` };
   }
   if (options.names.length === 0) return { usageError: 'expected a scenario name or "all"' };
-  // The table would break a program that expects one JSON object per line.
+  // `--markdown` prints a table, which would break a program that expects one JSON object per line.
   if (options.json && options.markdown) return { usageError: '--json and --markdown cannot be combined' };
   return selectScenarios(options, known);
 }
 
-/** `all` skips the scenarios that do not support the topology. Naming such a scenario is an error. */
+/**
+ * Selects the scenarios to run. The argument `all` skips those that do not support the chosen MongoDB topology.
+ * Requesting such a scenario by name is a usage error.
+ */
 function selectScenarios(
   options: FaultsOptions,
   known: readonly ScenarioInfo[],

@@ -1,5 +1,6 @@
-// Implements `npm run faults`: selects the rounds, prints their reports and returns the exit code. The functions that
-// run a round, start services and print are injected, so that tests can replace them.
+// Implements `npm run faults`: plans the rounds (a round is one run of a scenario with one seed), prints their reports
+// and returns the exit code. The functions that run a round, start services and print are injected, so that tests can
+// replace them.
 import type { RoundReport, Scenario } from '../../test/faults/harness/scenario.types.js';
 import { topologiesOf, type Topology } from '../../test/faults/harness/mongo_topologies.js';
 import { parseArguments, USAGE, type FaultsOptions } from './arguments.js';
@@ -10,7 +11,7 @@ export interface CommandDeps {
   readonly scenarios: readonly Scenario[];
   /** Hash of the code under test. Saved reports with a different hash are ignored. */
   readonly code: string;
-  /** Called before the first round. */
+  /** Starts the services. Called once, before the first scenario runs. */
   prepare(): Promise<unknown>;
   run(scenario: Scenario, seed: string, length: number, topology: Topology): Promise<RoundReport>;
   print(text: string): void;
@@ -20,8 +21,8 @@ export interface CommandDeps {
 }
 
 /**
- * Returns the exit code: 0 if all rounds passed, 1 if a round violated an invariant or could not run, 2 for a usage
- * error.
+ * Runs the command and returns its exit code: 0 if all scenario runs passed, 1 if one violated an invariant or could
+ * not run, 2 for a usage error.
  */
 export async function command(args: readonly string[], deps: CommandDeps): Promise<0 | 1 | 2> {
   const known = deps.scenarios.map(({ name }) => name);
@@ -56,7 +57,10 @@ const keyOf = ({ scenario, ...round }: Round): RoundKey => ({
   ...round,
 });
 
-/** Orders the rounds by seed first, so that an interrupted run has covered as many scenarios as possible. */
+/**
+ * Lists the scenario runs: all scenarios with the first seed, then all with the next seed, and so on. If the command is
+ * interrupted, it has then covered as many scenarios as possible.
+ */
 function planRounds({ names, seed, rounds, length, topology }: FaultsOptions, { scenarios }: CommandDeps): Round[] {
   const wanted = scenarios.filter(({ name }) => names.includes(name));
   return Array.from({ length: rounds }, (_, round) => String(seed + round)).flatMap((each) =>
@@ -64,7 +68,10 @@ function planRounds({ names, seed, rounds, length, topology }: FaultsOptions, { 
   );
 }
 
-/** Returns the number of rounds that could not run. These are not saved, so the next run tries them again. */
+/**
+ * Runs the rounds (scenario runs) that have no saved report yet, and returns how many could not run. No report is saved
+ * for those, so the next invocation tries them again.
+ */
 async function runAll(
   rounds: readonly Round[],
   { options, file, deps }: { options: FaultsOptions; file: ReportFile; deps: CommandDeps },

@@ -2,10 +2,11 @@
 // and freezes real pods, cuts their connections and corrupts responses, then checks the engine's invariants
 // (docs/faults.md).
 //
-// It prints a report after each round (one JSON object per line with `--json`), and a summary table at the end with
-// `--markdown`. The exit code is 1 if an invariant was violated or a round could not run.
+// A round is one run of a scenario. The script prints a report after each round (one JSON object per line with
+// `--json`), and a summary table at the end with `--markdown`. The exit code is 1 if an invariant was violated or a
+// round could not run.
 //
-// `npm run faults -- large` runs the race and model suites at their large sizes instead.
+// `npm run faults -- large` runs no scenarios. It runs the race and model-based test suites with larger workloads.
 import { cpus, totalmem } from 'node:os';
 import { hashCodeUnderTest } from '../../test/support/compile_cache.js';
 import { runRound } from '../../test/faults/harness/run_scenario.js';

@@ -1,4 +1,4 @@
-// Formats fault-injection reports: one line of text per round, or a Markdown summary table.
+// Formats fault-injection reports: one line of text per scenario run, or a Markdown summary table.
 import type { RoundReport } from '../../test/faults/harness/scenario.types.js';
 
 /** Labels for the report fields whose JSON names are not self-explanatory. */

@@ -1,5 +1,5 @@
-// Saves the report of each round to a file, one JSON object per line, so that a long run can be interrupted and
-// resumed. Reports from other versions of the code stay in the file but are ignored.
+// Saves the report of each scenario run to a file, one JSON object per line, so that a long series of runs can be
+// interrupted and resumed. Reports from other versions of the source code stay in the file but are ignored.
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { RoundReport } from '../../test/faults/harness/scenario.types.js';
 
@@ -17,7 +17,7 @@ export class ReportFile {
     if (path === undefined || !existsSync(path)) return;
     const text = readFileSync(path, 'utf8');
     const completeLines = text.slice(0, text.lastIndexOf('\n') + 1);
-    // Remove a truncated last line, so that the next report is not appended to it. That round runs again.
+    // Remove a truncated last line, so that the next report is not appended to it. Its scenario run is repeated.
     if (completeLines.length < text.length) writeFileSync(path, completeLines);
     const all = completeLines
       .split('\n')

@@ -1,4 +1,5 @@
-// Finds the browser for the console's tests: `CHROMIUM`, an installed Chromium or Chrome, or Debian's package.
+// Finds the browser for the console's tests. Tries the `CHROMIUM` environment variable, then an installed Chromium or
+// Chrome, and finally installs Debian's Chromium package.
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { ensureProgram, onPath } from './debian.packages.js';
@@ -12,7 +13,7 @@ const MACOS_APPS = ['Chromium', 'Google Chrome'].map((name) => `/Applications/${
 /** Returns the path of the executable. Throws if there is none and none can be installed. */
 export async function findBrowser(log: Log): Promise<string> {
   if (process.env['CHROMIUM']) return process.env['CHROMIUM'];
-  // Another process may be installing the package, whose executable appears before its libraries.
+  // Take the lock first: while another process is installing Chromium, the executable exists before its libraries do.
   return withLock(join(cacheFolder(), 'chromium'), log, async () => {
     const installed = [...PROGRAMS.map((name) => onPath(name)), ...MACOS_APPS].find((path) => path && existsSync(path));
     return installed ?? ensureProgram('chromium', ['chromium'], log);

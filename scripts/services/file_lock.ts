@@ -1,5 +1,5 @@
-// A cross-process lock on a folder. The lock file identifies its holder, and is taken over only if that process has
-// exited.
+// A cross-process lock on a folder. The lock file names the process that holds the lock. Another process may take the
+// lock over only after that holder has exited.
 import { linkSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isAlive, pause, identifyProcess } from './process_identity.js';

@@ -22,8 +22,8 @@ const MIN_PORT = 20_000;
 const MAX_PORT = 32_000;
 const MAX_TRIES = 100;
 /**
- * Ports that were already returned and may not be bound yet. They are never picked again. The two Jest workers avoid
- * collisions by using odd and even ports respectively.
+ * The ports that this process has already handed out. They are never picked at random again, because the caller may not
+ * have bound them yet. To avoid collisions between processes, one Jest worker uses odd ports and the other even ports.
  */
 const reserved = new Set<number>();
 const PORT_PARITY = Number(process.env['JEST_WORKER_ID'] ?? 0) % 2;

@@ -1,5 +1,5 @@
-// Starts and stops one development service. Tries each provider in order, and reports all reasons if none works. Only
-// processes recorded in the state folder are reused or stopped.
+// Starts and stops one development service. Tries each provider (a way to start the service) in order. If none works,
+// reports why each one failed. Only processes recorded in the state folder are reused or stopped.
 import { rememberFailures, recentFailure } from './startup_failure_cache.js';
 import { isPortOpen, portOf } from './loopback.port.js';
 import { terminateProcess, isAlive, identifyProcess, signal } from './process_identity.js';
@@ -74,7 +74,7 @@ export async function stop(service: Service, folder: string): Promise<boolean> {
   return wasRunning;
 }
 
-/** Stops the processes in sequence. Each process is listed before its dependencies. */
+/** Stops the processes in list order. A process is listed before the processes that it depends on. */
 async function stopAll(processes: ProcessRecord[]): Promise<void> {
   for (const process of processes) await terminateProcess(process, 'SIGINT');
 }

@@ -42,7 +42,7 @@ export async function up(
   return addresses;
 }
 
-/** Like `up`, but logs a service that this machine cannot run and leaves its address out. */
+/** Starts the services like `up`. If this machine cannot run a service, logs that and omits its address. */
 export async function upIfAvailable(
   names: ServiceName[],
   log: Log,
@@ -83,7 +83,10 @@ function throwIfAnyFailed(results: PromiseSettledResult<unknown>[]): void {
   throw new ServiceMissingError(reasons.map((reason) => reason.message).join('\n'));
 }
 
-/** Stops the services that `up` started and clears cached failures, so that the next start tries every provider. */
+/**
+ * Stops the services that `up` started. Also clears the cached startup failures, so that the next start tries every way
+ * to run a service again.
+ */
 export async function down(names: ServiceName[], log: Log, config: ServicesConfig = defaultConfig()): Promise<void> {
   await withLock(config.folder, log, async () => {
     for (const name of names) {

@@ -1,5 +1,6 @@
-// Caches a service provider's startup failure for ten minutes, so that the next start goes straight to the fallback.
-// Nothing is cached if all providers failed, because the user will probably fix the cause and retry.
+// Remembers for ten minutes that a provider (one way to start a service) failed, so that the next start goes straight
+// to the next provider. Nothing is cached if all providers failed, because the user will probably fix the cause and
+// retry.
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { readJson, writeJson } from './state.store.js';

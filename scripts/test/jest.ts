@@ -36,7 +36,7 @@ export async function runJest(suites: readonly string[], args: readonly string[]
       number | null,
     ];
     const report: JestReport = existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : {};
-    // A suite that fails to load has no failed test to count.
+    // If Jest exited with an error, count at least one failure. A suite that fails to load reports no failed tests.
     return { passed: report.numPassedTests ?? 0, failed: Math.max(report.numFailedTests ?? 0, code === 0 ? 0 : 1) };
   } finally {
     rmSync(folder, { recursive: true, force: true });

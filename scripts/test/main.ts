@@ -1,5 +1,5 @@
-// `npm test` runs the quick suites, and `npm run test:rest` all others. Leading arguments select suites of both sets by a
-// part of their path; the remaining ones go to Jest: `npm test -- fast_lane -t 'backs off'`.
+// `npm test` runs the quick suites, and `npm run test:rest` runs all others. Arguments before the first flag select any
+// suites whose path contains them. The remaining arguments go to Jest: `npm test -- fast_lane -t 'backs off'`.
 import { ServiceMissingError } from '../services/services.js';
 import { runSuites } from './run.js';
 import { allSuites, fileOf, isQuick } from './suites.js';

@@ -1,4 +1,5 @@
-// What some suites need besides MongoDB. Each function installs or starts it, and throws if this machine cannot.
+// The programs and services that some test suites need besides MongoDB. Each function installs or starts one of them,
+// and throws if that is not possible on this machine.
 import { spawnSync } from 'node:child_process';
 import { findBrowser } from '../services/browser.js';
 import { ensureProgram } from '../services/debian.packages.js';

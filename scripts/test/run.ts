@@ -1,4 +1,4 @@
-// Runs suites with what they need, and reports the ones that this machine cannot run.
+// Starts the services that the test suites need, runs the suites, and reports those that this machine cannot run.
 import { execFileSync } from 'node:child_process';
 import { runJest, type Tally } from './jest.js';
 import { REQUIREMENTS, startService, type Requirement } from './requirements.js';
@@ -21,7 +21,7 @@ export async function runSuites(selected: readonly string[], jestArgs: readonly 
   const notRun = new Set(missing.flatMap(({ suites }) => suites));
   const integration = selected.filter((suite) => !isUnit(suite) && !notRun.has(suite));
   if (integration.length > 0) await startService('mongo');
-  // Suites build on demand, but a rebuild would delete dist/ under the suite next to it.
+  // Build now. Otherwise a suite would rebuild on demand, and delete dist/ while a concurrent suite is using it.
   if (integration.length > 1) execFileSync('npm', ['run', '--silent', 'build'], { stdio: 'inherit' });
 
   const concurrent = integration.filter((suite) => !ALONE.includes(suite));

@@ -1,5 +1,6 @@
-// Which suites `npm test` runs, which must run alone, and what each needs besides MongoDB. A name is a path under test/
-// without `.spec.ts`. A suite that no list names runs in `npm run test:rest`, next to one other suite.
+// Lists the suites that `npm test` runs, the suites that must run alone, and what each suite needs besides MongoDB. A
+// suite's name is its path under test/ without `.spec.ts`. A suite that is in no list runs in `npm run test:rest`,
+// concurrently with one other suite.
 import { readdirSync } from 'node:fs';
 import type { Requirement } from './requirements.js';
 
@@ -42,7 +43,7 @@ export const QUICK = [
   'migrations/migrator',
 ];
 
-/** These assert real deadlines, so a busy machine would fail them. They run one at a time, after all others. */
+/** These suites check real-time deadlines and would fail on a busy machine, so they run last and one at a time. */
 export const ALONE = [
   'examples/notifications/workers',
   'faults/scenarios',
@@ -55,7 +56,7 @@ export const ALONE = [
   'jobs/pod/stop_on_signals',
 ];
 
-/** These use `sized`. `npm run faults -- large` runs them at their large size. */
+/** These suites have a small and a large workload. `npm run faults -- large` runs them with the large one. */
 export const SIZED = [
   'jobs/control/control_races',
   'jobs/engine_model',

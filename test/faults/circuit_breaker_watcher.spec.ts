@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { CircuitBreakerWatcher } from './harness/circuit_breaker_watcher.js';
 
 const LONG_WAIT_MS = 5_000;
-/** Long enough for only one or two polls. */
+/** For waits that are expected to time out. The watcher polls the database only once or twice in this time. */
 const SHORT_WAIT_MS = 60;
 
 describe('CircuitBreakerWatcher', () => {

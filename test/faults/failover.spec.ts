@@ -1,4 +1,4 @@
-/** Tests the helpers of the failover scenarios that need no MongoDB cluster. */
+/** Tests those failover helpers that can run without a MongoDB cluster. */
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -9,7 +9,7 @@ import { BROKERS, FakeKafkaCluster, type Broker, type ProduceMode } from './harn
 import { monotonicMs, readEventLogs } from './harness/event_log.js';
 
 const REQUEST_MS = 1_000;
-/** With two brokers, the producer spends at most half of this timeout on the first one. */
+/** The producer's connect timeout. With two brokers, it spends at most half of this time on the first broker. */
 const CONNECT_MS = 3_000;
 const TOPIC = 'again';
 const other = (broker: Broker): Broker => (broker === 0 ? 1 : 0);
@@ -56,7 +56,9 @@ describe('FakeKafkaCluster', () => {
     { what: 'end', pod: 'kafka', n, run, result: 'ok' },
   ];
 
-  /** Finds a key whose partition this broker leads. The trial records are added to the event log. */
+  /**
+   * Sends records until it finds a key whose Kafka partition this broker leads. These records appear in the event log.
+   */
   async function findKeyFor(broker: Broker): Promise<string> {
     for (let nth = 0; ; nth++) {
       const before = kafka.acceptedBy(broker, TOPIC);

@@ -55,7 +55,9 @@ class FakeWorld {
     return this.pods.filter((pod) => (pod as { alive: boolean }).alive);
   }
 
-  /** A fake collection. `find` returns an empty result `late` times before each result with a document. */
+  /**
+   * A fake collection that simulates a slow machine: `find` returns nothing `late` times, then a document, and so on.
+   */
   get jobs(): object {
     const found = (): boolean => ++this.queries % (this.late + 1) === 0;
     const doc = { _id: { toHexString: () => 'id' }, payload: { n: 'a' }, lease_token: 'a', inflight: [] };
@@ -118,8 +120,8 @@ class FakeWorld {
 function noop(): void {}
 
 /**
- * Logs a running job for each target of application version 2. The start time is in the future, so the runs never seem
- * about to end.
+ * Writes a start event to the pod's event log for each target that only application version 2 has. The start time is in
+ * the future, so a scenario always sees these jobs as running with plenty of time left.
  */
 function logRunningJobs(pod: string): void {
   const at = monotonicMs() + 3_600_000;

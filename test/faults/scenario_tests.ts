@@ -1,4 +1,7 @@
-/** A short round of each single-member scenario and of two cluster scenarios. For more: `npm run faults` (docs/faults.md). */
+/**
+ * Defines Jest tests that run each single-server scenario, and two cluster scenarios, once with few faults. For longer
+ * runs, use `npm run faults` (docs/faults.md).
+ */
 import { expect, it } from '@jest/globals';
 import { runRound } from './harness/run_scenario.js';
 import type { Scenario } from './harness/scenario.types.js';

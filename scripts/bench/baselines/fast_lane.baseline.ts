@@ -1,6 +1,7 @@
-// Baselines for the fast lane: minimal outbox loops, one per partition, with no leases, ordering, retries or fencing.
-// Both read 100 jobs at a time.
-// - `batched` writes one in-flight marker, sends once and deletes once per batch. This is close to the upper bound.
+// Baselines for the fast lane: two minimal outbox implementations with no leases, ordering, retries or fencing. Both
+// run one loop per partition and read 100 jobs at a time.
+// - `batched` writes one in-flight marker, sends once and deletes once per batch. This is close to the highest possible
+//   throughput.
 // - `unbatched` does those three steps for each job, like the legacy engine.
 import type { Connection, mongo } from 'mongoose';
 import type { BenchTopic } from '../kafka_topic.js';
@@ -120,7 +121,7 @@ export class FastLaneBaseline {
   }
 }
 
-/** Includes a `traceparent` header, as Sidelane always does, so that the records have the same size. */
+/** Builds a job's Kafka message. It has a `traceparent` header, so that it is as large as Sidelane's messages. */
 function toMessage(job: BaselineJob) {
   const id = job._id.toHexString();
   return {

@@ -1,7 +1,7 @@
-// Baselines for the long lane: a minimal loop that claims 100 jobs in three commands, runs them and deletes them. It
-// has no leases, concurrency slots, priorities or job codes.
-// - `batched` deletes all jobs of a claim in one command.
-// - `oneByOne` deletes each job separately, 20 at a time.
+// Baselines for the long lane: a minimal loop that claims 100 jobs with three database commands, runs them and deletes
+// them. It has no leases, concurrency limits, priorities or job types (`code`).
+// - `batched` deletes all 100 jobs with one command.
+// - `oneByOne` sends one delete command per job, with up to 20 commands in progress.
 import { mongo, type Connection } from 'mongoose';
 import { inChunks, runConcurrently, workItem } from '../workload.js';
 

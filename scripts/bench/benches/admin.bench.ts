@@ -23,7 +23,10 @@ const SCHEDULES = 20;
 const MAX_SECONDS = 1;
 /** Long enough for the pod's cached admin responses to expire. */
 const CACHE_EXPIRY_MS = 16_000;
-/** A capped count reads one extra document to detect that it exceeded the limit. */
+/**
+ * The most documents that one database command may examine. The admin API stops counting jobs at `count_limit`, and
+ * reads one more document to find out whether there are more.
+ */
 const MAX_EXAMINED = JOBS_DEFAULTS.admin.count_limit + 1;
 
 export const admin: Bench = {
@@ -111,7 +114,10 @@ export async function withPod<T>({ mongoUri }: BenchContext, database: string, w
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, each) => all + each, 0);
 
-/** For each database command of each request, returns the larger of documents examined and index keys examined. */
+/**
+ * Requests each path and runs `explain` on the database commands that the request causes. For each command, returns the
+ * number of documents or index keys examined, whichever is larger.
+ */
 async function explainAll({ pod, url }: Served, paths: readonly string[]): Promise<number[][]> {
   const examined: number[][] = [];
   for (const path of paths) {

@@ -1,6 +1,6 @@
 // The `fast-lane-once` benchmark: throughput of at-most-once jobs to Kafka, compared with a minimal loop that sends one
-// job at a time. With `max_in_flight: 1`, the engine writes an in-flight marker before every job. With 20, it makes one
-// producer call per Kafka partition.
+// job at a time. With `max_in_flight: 1`, the engine writes an in-flight marker before every job. With
+// `max_in_flight: 20`, it sends jobs in batches, with one producer call per Kafka partition.
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';

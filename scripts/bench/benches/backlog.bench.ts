@@ -104,7 +104,7 @@ function defineBacklogs({ size, quick }: BenchContext, only?: readonly string[])
     ...spread(i),
     order_key: `h${Math.floor(i / 100)}`,
   });
-  // Ignores `--scale`, because each partition needs enough jobs to fill one page.
+  // The size of the smallest backlog. `--scale` does not apply, because each partition needs a full batch of jobs.
   const few = quick ? 400 : 1_000;
   const middle = size(100_000, 1_000);
   const many = size(1_000_000, 4_000);
@@ -147,7 +147,10 @@ async function fill(
   await load(collections, jobCount, (i) => buildJobDoc(name, i, fields(i)));
 }
 
-/** Each round reports its fastest poll, which is the one least affected by other load on the machine. */
+/**
+ * Measures how long a poll of this backlog takes. Each benchmark round polls several times and reports the fastest
+ * poll, which is the one least affected by other load on the machine.
+ */
 function pollVariant({ connection, collections, commands }: BenchDatabase, kind: Backlog, name: string): Variant {
   const poll = kind.lane === JobLane.fast ? pollFast : pollLong;
   return {

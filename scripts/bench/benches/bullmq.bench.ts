@@ -14,7 +14,7 @@ const FAST = 'bench:fast';
 const PARTITIONS = 8;
 const BULK = 100;
 const MIN_RATIO = { drain: 1, bulk: 1 };
-/** BullMQ's fastest setting in this benchmark. A higher value makes no difference. */
+/** The worker concurrency at which BullMQ is fastest in this benchmark. A higher value makes no difference. */
 const CONCURRENCY = 100;
 
 export const bullmq: Bench = {

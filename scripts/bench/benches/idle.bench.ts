@@ -11,7 +11,7 @@ import { unlessFailed } from '../pod_events.js';
 const TARGETS = 10;
 const SCHEDULES = 20;
 const MAX_COMMANDS = 1;
-/** Time for every idle poll to back off to its longest interval. */
+/** How long to wait before measuring, so that every polling loop has backed off to its longest interval. */
 const SETTLE_MS = 20_000;
 
 export const idle: Bench = {
@@ -21,7 +21,8 @@ export const idle: Bench = {
     const sets = await Promise.all([1, 4].map((count) => bootPods(context, count)));
     try {
       await wait(context.quick ? 1_000 : SETTLE_MS);
-      // The wait above serves as the warm-up. Idle pods do not affect each other, so all are measured concurrently.
+      // No warm-up round is needed after the wait. Idle pods do not affect each other, so all are measured
+      // concurrently.
       const window = context.quick ? 2_000 : 30_000;
       const variants = sets.map(({ pods }) => idleVariant(pods, window));
       const measured = await measureConcurrently(variants, context);

@@ -1,6 +1,6 @@
 // The `indexes` benchmark: how much the indexes on `jobs` slow down inserting and deleting a fast-lane job. On a
-// delete, MongoDB checks every index, even partial indexes that do not contain the job. Also measures the extra update
-// that `keep_done_ms` needs.
+// delete, MongoDB checks every index, even partial indexes that do not contain the job. The benchmark also measures the
+// extra update that is needed to keep finished jobs (`keep_done_ms`).
 import type { mongo } from 'mongoose';
 import { createIndexes } from '../../../src/common/mongo/indexes.js';
 import { JOB_INDEXES, type JobDoc } from '../../../src/jobs/store/jobs.schema.js';

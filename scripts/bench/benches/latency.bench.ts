@@ -1,6 +1,7 @@
-// The `latency` benchmark: time from the commit of an enqueue to the start of its handler. Covers idle and half load,
-// wake-up hints on and off, and a handler on the same or another pod. Agenda and BullMQ are measured for comparison.
-// Everything runs in one process, so all timestamps come from the same clock.
+// The `latency` benchmark: time from the commit of an enqueue to the start of the job's handler. It covers pods that
+// are idle or at half of their capacity, with and without wake-up hints. The handler runs on the pod that enqueued the
+// job or on another pod. Agenda and BullMQ are measured for comparison. Everything runs in one process, so all
+// timestamps come from the same clock.
 import { randomUUID } from 'node:crypto';
 import { setTimeout as wait } from 'node:timers/promises';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
@@ -133,7 +134,7 @@ function enqueueLoad({ sideEffect }: EnginePod): Promise<unknown> {
   return sideEffect.enqueueMany(Array.from({ length: LOAD_JOBS }, item));
 }
 
-/** `load` is the rate of background jobs, per second. */
+/** Measures Sidelane's latency while `load` background jobs per second are also enqueued. */
 function engineVariant({ name, enqueuer, started }: Engine, jobs: number, load: number): Variant {
   return latencyVariant(load > 0 ? `${name}, half load` : name, jobs, async (measure) => {
     started.on = measure.started;
@@ -168,7 +169,7 @@ interface Measure {
   run(enqueue: (i: number) => Promise<unknown>): Promise<void>;
 }
 
-/** Each round reports p50 as its main value and p99 as a secondary metric. */
+/** Measures the latency from enqueue to handler start. Each round reports the median (p50), and also p99. */
 function latencyVariant(name: string, jobs: number, body: (measure: Measure) => Promise<void>): Variant {
   return {
     name,

@@ -13,9 +13,9 @@ import { runConcurrently } from '../workload.js';
 const TARGET = 'bench:memory';
 const WORKER = fileURLToPath(new URL('../memory.worker.ts', import.meta.url));
 const MB = 1024 * 1024;
-/** Limit for peak RSS in the last quarter of the drain, relative to the second quarter. */
+/** Peak memory (RSS) in the last quarter of the run may be at most this many times the peak in the second quarter. */
 const MAX_GROWTH = 1.25;
-/** Limit for peak RSS with the full backlog, relative to a backlog one tenth the size. */
+/** Peak memory (RSS) with the full backlog may be at most this many times the peak with a tenth of the backlog. */
 const MAX_GROWTH_WITH_BACKLOG = 1.5;
 const FILLERS = 2;
 /** Total payload size of one `enqueueMany` call. */

@@ -1,5 +1,5 @@
-// Benchmark adapter for Agenda, with the fastest settings we found: a lock limit, a short poll interval, and removal of
-// finished jobs.
+// Benchmark adapter for Agenda, with the fastest settings we found: a limit on the jobs that a worker locks at once, a
+// short poll interval, and removal of finished jobs.
 import { Agenda } from 'agenda';
 import { MongoBackend } from '@agendajs/mongo-backend';
 import type { Connection } from 'mongoose';

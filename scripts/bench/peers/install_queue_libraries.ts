@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 
 const HOME = new URL('../', import.meta.url);
 const LOCK = new URL('package-lock.json', HOME);
-/** npm writes this file last, so an interrupted install is detected and repeated. */
+/** npm writes this file at the end of an install. If it is missing or older than the lockfile, we install again. */
 const INSTALLED = new URL('node_modules/.package-lock.json', HOME);
 
 const changedAt = (file: URL): number => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;

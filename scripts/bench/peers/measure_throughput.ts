@@ -4,7 +4,7 @@ import type { Variant } from '../measure.js';
 import { inChunks, runConcurrently, seconds } from '../workload.js';
 import type { Peer } from './peer.types.js';
 
-/** A drain counts as stalled if no job finishes for this long. */
+/** The queue under test counts as stalled if it finishes no job for this long. */
 const STALL_MS = 20_000;
 const WARM_JOBS = 50;
 
@@ -28,8 +28,9 @@ export function drainVariant(name: string, peer: Peer, jobCount: number, command
 }
 
 /**
- * Returns jobs per second. Agenda sometimes leaves the jobs of its first poll locked for ten minutes. If a drain
- * stalls, this logs a warning and returns the rate up to the last finished job.
+ * Runs the queued jobs and returns the rate in jobs per second. If the queue stalls, logs a warning and returns the
+ * rate up to the last finished job. This happens with Agenda, which sometimes leaves the jobs of its first poll locked
+ * for ten minutes.
  */
 async function drain(peer: Peer, count: number): Promise<number> {
   const startedAt = performance.now();

@@ -1,4 +1,4 @@
-// Finds Java and Maven for running Apache Kafka, and installs them if possible.
+// Finds Java and Maven for running Apache Kafka. If they are missing, installs them when possible.
 import { execFileSync } from 'node:child_process';
 import { ensureProgram, mayInstall, onPath } from '../debian.packages.js';
 import type { Log } from '../services.types.js';

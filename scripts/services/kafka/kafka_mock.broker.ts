@@ -1,5 +1,5 @@
-// Runs librdkafka's in-memory mock broker in a kcat process. It chooses its own port and creates topics on demand, so
-// it can test delivery but not broker errors.
+// Runs librdkafka's in-memory mock broker in a kcat process. The mock chooses its own port and creates topics on
+// demand, so tests can use it to check delivery but not broker errors.
 import { LOOPBACK } from '../loopback.port.js';
 import { launch } from '../process.launch.js';
 

@@ -1,4 +1,7 @@
-/** Faults that replace the primary within seconds. A secondary is asked to step up, which saves the election timeout. */
+/**
+ * Faults that replace the MongoDB primary within seconds. They ask a secondary to step up, instead of waiting for the
+ * election timeout.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { poll } from '../../support/cluster/poll.js';
 import type { Server } from '../../support/cluster/mongo_process.js';
@@ -7,11 +10,14 @@ import type { Fault, FaultContext } from './inject_fault.js';
 import { quiesce, startTraffic } from './traffic.js';
 
 const MAJORITY_DELAY_MS = 2_500;
-/** Longer than the engine's lock timeout of 1 s, so the write has returned a write concern error before the kill. */
+/**
+ * How long to wait before killing the primary. This exceeds the engine's lock timeout of 1 s, so the pod's write has
+ * already returned a write concern error by then.
+ */
 const KILL_AFTER_MS = 1_600;
 /**
- * A new primary serves stale majority reads until its first write has replicated. Replication is stopped for this long,
- * because the pods would otherwise often discover the primary only afterwards.
+ * How long replication is stopped around an election. A new primary serves stale majority reads until its first write
+ * has replicated. Without this stop, the pods would often find the new primary too late to see a stale read.
  */
 const STALE_READS_MS = 800;
 
@@ -37,12 +43,14 @@ export const kill: Fault = {
   },
 };
 
-/** The writes that follow the crash point reach only the old primary. */
+/**
+ * Forces a replica set rollback: the pod's writes after the crash point reach only the primary, which is then killed.
+ */
 export const rollback: Fault = {
   name: 'rollback',
   async begin({ primary }) {
     primary.link.delay_ms = MAJORITY_DELAY_MS;
-    // Journaled, so that the member has something to roll back whatever the pod does next.
+    // Make one journaled write, so that this primary has something to roll back even if the pod writes nothing.
     await primary.command({ appendOplogNote: 1, data: { rollback: true }, writeConcern: { w: 1, j: true } });
   },
   async finish(context) {
@@ -70,7 +78,8 @@ export const rollingRestart: Fault = {
     await quiesce(world);
   },
   async begin({ set, primary }) {
-    void primary.stop(); // the pod resumes after the handover, while the process is still shutting down
+    // not awaited: the pod resumes as soon as there is a new primary, while the old one is still shutting down
+    void primary.stop();
     await set.primary();
   },
   async finish({ primary }) {
@@ -85,7 +94,7 @@ function powerOff(member: Server): Promise<void> {
   return member.kill();
 }
 
-/** Only a secondary with the newest oplog can win, so each is tried in turn. */
+/** Elects a new primary. Only a secondary with the newest oplog can win, so each secondary is tried in turn. */
 const electSuccessor = ({ set, primary }: FaultContext): Promise<void> => set.stepUp(...set.secondaries(primary));
 
 const rollbackId = async (member: Server): Promise<unknown> => (await member.command({ replSetGetRBID: 1 }))['rbid'];

@@ -17,19 +17,22 @@ export interface FaultContext {
 
 export interface Fault {
   readonly name: string;
-  /** Runs before the breakpoint is armed. Must leave no job due. */
+  /** Runs before the test sets the breakpoint that pauses the pod. No job may be due when it returns. */
   prepare?(context: FaultContext): Promise<void>;
   /** Runs while the pod is paused. */
   begin(context: FaultContext): Promise<unknown> | void;
-  /** Runs under traffic, after the pod has resumed. Restores all members. Throws if the fault had no effect. */
+  /**
+   * Runs after the pod has resumed, while new jobs are being enqueued. Restores all replica set members. Throws if the
+   * fault had no effect.
+   */
   finish(context: FaultContext): Promise<unknown>;
 }
 
 const MAX_ATTEMPTS = 3;
 
 /**
- * Injects the fault, and records it only if it began at the injection point and took effect. Retries if a job of
- * another target reached the crash point first.
+ * Injects the fault while a job of the chosen target is at the chosen crash point. If a job of another target reached
+ * the crash point first, tries again. The fault is recorded only if it hit the right target and took effect.
  */
 export async function injectAt(world: World, fault: Fault, injection: InjectionPoint): Promise<void> {
   const text = `${fault.name} on ${setFor(world, injection).name} at ${injection.point} of ${injection.target}`;
@@ -38,7 +41,10 @@ export async function injectAt(world: World, fault: Fault, injection: InjectionP
   throw new Error(`${text}: another job reached the point first in ${MAX_ATTEMPTS} attempts`);
 }
 
-/** Returns the targets of the runs that started between arming the breakpoint and the pause. */
+/**
+ * Pauses a pod at the crash point and injects the fault once. Returns the targets of the jobs that started after the
+ * breakpoint was set and before the pod paused.
+ */
 async function inject(world: World, fault: Fault, injection: InjectionPoint): Promise<string[]> {
   await quiesce(world);
   const set = setFor(world, injection);

@@ -12,23 +12,24 @@ export interface InjectionPoint {
 }
 
 /**
- * The job's delete is acknowledged, but the secondaries do not know yet that it is majority-committed. There is only one
- * job, because a write for another job could make the pod wait until reads are no longer stale.
+ * The moment when the delete of a finished job is acknowledged, but the secondaries do not know yet that it is
+ * majority-committed. A new primary can then serve a stale read of the job. Only one job is enqueued, because a write
+ * for a second job could make the pod wait until reads are no longer stale.
  */
 export const AFTER_DELETE: InjectionPoint = { point: 'after_outcome', target: 'fast:at_most_once', jobs: 1 };
-/** The job was sent, and the next write is its delete. */
+/** The moment when the job has been sent, and the pod's next write would delete it. */
 export const BEFORE_DELETE: InjectionPoint = { point: 'before_outcome', target: 'fast:at_most_once' };
 
 /** Strips the `before_` or `after_` prefix from the name of a crash point. */
 export const stepOf = (point: CrashPoint): string => point.replace(/^(before|after)_/, '');
 
-/** The lane of each step that exists on only one lane. */
+/** Maps each engine step that exists on only one lane to that lane. `judge` is the recovery after a takeover. */
 const LANES: Record<string, string> = { claim: 'long', mark: 'fast', release: 'fast', judge: 'fast' };
 const RUN_STEPS = ['claim', 'mark', 'send', 'answer', 'outcome'];
 
 /**
- * Whether the job that reached the crash point belongs to the intended target. `started` lists the targets of all runs
- * that started between arming the breakpoint and the pause.
+ * Whether the job that reached the crash point belongs to the intended target. `started` lists the targets of all jobs
+ * that started after the breakpoint was set and before the pod paused.
  */
 export function isHit({ point, target }: InjectionPoint, started: readonly string[]): boolean {
   const followsSend = point === 'after_send' || ['answer', 'outcome', 'judge'].includes(stepOf(point));
@@ -47,7 +48,10 @@ export function allInjectionPoints(random: SeededRandom): InjectionPoint[] {
   return random.shuffle(injections);
 }
 
-/** Returns `count` injection points: those in `first`, then random ones between a job's claim and its outcome write. */
+/**
+ * Returns `count` injection points. The list starts with those in `first`. The rest are chosen at random from the steps
+ * of a job's run, from the claim to the outcome write.
+ */
 export function planInjectionPoints(
   random: SeededRandom,
   count: number,

@@ -10,7 +10,7 @@ const LANES = ['fast', 'long'];
 const MAJORITY = { w: 'majority', wtimeout: 30_000 };
 const DUE_IN_MS = 3_000;
 const MAX_RESUME_MS = 5_000;
-/** Longer than the command timeout plus a partition lease. */
+/** How long the replica set has no majority. This exceeds the engine's command timeout plus one partition lease. */
 const NO_MAJORITY_MS = 110_000;
 
 const enqueueDelayed = ({ world }: FaultContext): Promise<void> =>
@@ -21,7 +21,7 @@ const enqueueDelayed = ({ world }: FaultContext): Promise<void> =>
     ),
   );
 
-/** The primary's sockets stay open. The other members elect a successor after the election timeout. */
+/** Freezes the primary, whose sockets stay open. The other members elect a new primary after the election timeout. */
 export const freeze: Fault = {
   name: 'primary freeze',
   prepare: enqueueDelayed,
@@ -30,7 +30,8 @@ export const freeze: Fault = {
     try {
       const successor = await set.primary();
       const elected = monotonicMs();
-      // The other secondary may sync from the frozen member for 7 s more. No client can commit a write until then.
+      // Wait for a majority write. The remaining secondary may keep trying to replicate from the frozen member for
+      // another 7 s, and no client can commit a write until then.
       await successor.command({ appendOplogNote: 1, data: { elected: true }, writeConcern: MAJORITY });
       await Promise.all(LANES.map((lane) => expectResumed(world, lane, elected)));
     } finally {

@@ -30,7 +30,7 @@ export async function reachPoint(
   if (step === 'slot') await resumeSchedule(world);
   else if (step === 'judge') await leaveJobInFlight(world, injection.target);
   else if (step === 'release')
-    extra = await world.start({ produce_per_s: 0 }); // the other pods release partitions to it
+    extra = await world.start({ produce_per_s: 0 }); // a new pod makes the other pods release partitions
   else burst();
 
   const bursts = extra && setInterval(burst, BURST_INTERVAL_MS);
@@ -40,7 +40,10 @@ export async function reachPoint(
   return () => Promise.all([...pending, extra && stop(world, extra)]);
 }
 
-/** Triggers takeover recovery: starts an extra pod with a short lease that crashes right after it sends a job. */
+/**
+ * Makes the pods recover an in-flight job after a takeover. To do so, starts an extra pod that has a short lease and
+ * crashes right after it sends a job.
+ */
 async function leaveJobInFlight(world: World, target: string): Promise<void> {
   const leases = { ...world.defaults.leases!, partition_ms: LEASE_MS };
   const pod = await world.start({ crash: { point: 'after_send', nth: 1 }, produce_per_s: 0, leases });

@@ -11,7 +11,10 @@ import type { World } from '../harness/scenario_environment.js';
 
 const TRANSACTIONS_PER_S = 2;
 const DRAIN_MS = 45_000;
-/** Extra wait for the reply to the last outcome write. The write is visible before the pod reaches `after_outcome`. */
+/**
+ * Extra wait after the last job has finished. The test can see the job's outcome write in the database before the pod
+ * gets the reply and passes the `after_outcome` crash point.
+ */
 const LAST_REPLY_MS = 250;
 const COMMITTED = { readConcern: { level: 'majority' } } as const;
 const VERSIONS_PER_KEY = 2;

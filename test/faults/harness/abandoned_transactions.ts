@@ -1,6 +1,7 @@
 /**
- * Aborts transactions that a killed or disconnected pod left open, to release their locks. MongoDB does this after 60
- * s, which is twice the production lease time. The tests use shorter leases, so this module scales the limit to match.
+ * Aborts transactions that a killed or disconnected pod left open, to release their locks. MongoDB itself does this
+ * after 60 s, which is twice the production lease time. The tests use shorter leases, so this module aborts a
+ * transaction after twice the test lease time.
  */
 import type { Connection } from 'mongoose';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -9,12 +10,15 @@ import { LEASE_MS } from './pod_settings.js';
 
 const LIFETIME_MS = 2 * LEASE_MS;
 const POLL_MS = 200;
-/** A transaction that is open for this long counts as holding locks. This is shorter than the engine's lock timeout. */
+/**
+ * If a transaction stays open for this long, the tests assume that its locks may have blocked the engine. The value is
+ * shorter than the engine's lock timeout.
+ */
 const LOCK_THRESHOLD_MS = 500;
 
 /**
- * Records whether an open transaction may have locked jobs. The in-flight markers of locked jobs can stay longer than
- * usual.
+ * `met` becomes true once a transaction has stayed open long enough that it may have locked jobs. The checks need to
+ * know this, because the engine can keep the in-flight marker of a locked job for longer than usual.
  */
 export interface Locks {
   met: boolean;
@@ -39,7 +43,7 @@ export class TransactionLimit {
   }
 
   private async watch(): Promise<void> {
-    // the database may be unavailable
+    // Errors are ignored, because a fault may have made the database unavailable.
     for (; !this.stopping; await sleep(POLL_MS)) await this.abortExpired().catch(() => undefined);
   }
 

@@ -1,6 +1,7 @@
 /**
- * Pauses the first pod that reaches a crash point. The pod blocks its event loop, so the two sides use files: the test
- * creates `armed.<point>`, one pod renames it to `paused`, and that pod continues when the test deletes the file.
+ * Pauses the first pod that reaches a crash point. A paused pod blocks its event loop, so the test and the pod
+ * communicate through files. The test creates `armed.<point>`, one pod renames it to `paused`, and that pod continues
+ * when the test deletes the file.
  */
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -42,7 +43,7 @@ export function pauseIfArmed(folder: string, point: CrashPoint): void {
   } catch {
     return; // not armed, or another pod was first
   }
-  const parent = process.ppid; // changes if the test is killed
+  const parent = process.ppid; // changes if the test process is killed, which ends the wait
   const neverNotified = new Int32Array(new SharedArrayBuffer(4));
   while (existsSync(pausedFile(folder)) && process.ppid === parent) Atomics.wait(neverNotified, 0, 0, POLL_MS);
 }

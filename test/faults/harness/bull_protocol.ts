@@ -3,5 +3,5 @@
 /** Matches the job id and name in a call of Bull's add-job script. The reply from Redis contains only the id. */
 const ADD_JOB_PATTERN = /\$24\r\n([0-9a-f]{24})\r\n\$11\r\n__default__\r\n/;
 
-/** Returns the id of the first job that is added in `sent`. */
+/** Returns the id of the first job that these request bytes add to a Bull queue, if any. */
 export const findAddedJobId = (sent: Buffer): string | undefined => ADD_JOB_PATTERN.exec(sent.toString('latin1'))?.[1];

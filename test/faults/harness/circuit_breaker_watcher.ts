@@ -11,7 +11,7 @@ export class CircuitBreakerWatcher {
     private readonly targets: readonly string[],
   ) {}
 
-  /** Creates a watcher that counts only pauses and failed probes from now on. */
+  /** Creates a watcher that ignores existing pauses. It counts only new pauses and failed circuit-breaker probes. */
   static async of(world: Pick<World, 'connection'>, targets: readonly string[]): Promise<CircuitBreakerWatcher> {
     const breakers = new CircuitBreakerWatcher(world, targets);
     await breakers.pollNewPauses();

@@ -37,8 +37,8 @@ export async function collectEvidence(
 }
 
 /**
- * Returns the evidence that needs no database access. It helps with debugging, but is too incomplete for the invariant
- * checks.
+ * Collects only the test results that need no database access, such as the event logs. They help with debugging, but
+ * are not enough for the invariant checks.
  */
 export function collectPartialEvidence(
   world: World,

@@ -1,7 +1,8 @@
 /**
- * Reads the engine's collections ten times per second, bypassing the proxies, and reports invalid states. The
- * collections are read one after another, so no check compares documents of different collections. The sampler also
- * records values that the engine overwrites: partition lease tokens and schedule slots.
+ * Reads the engine's collections ten times per second, bypassing the fault-injecting proxies, and reports invalid
+ * states. The collections are read one after another, so no check compares documents of different collections. The
+ * sampler also keeps a history of values that the engine overwrites: partition lease tokens and the times of scheduled
+ * runs (slots).
  */
 import type { Locks } from './abandoned_transactions.js';
 import type { Connection } from 'mongoose';
@@ -13,8 +14,8 @@ import { isNew } from './pod_settings.js';
 
 const INTERVAL_MS = 100;
 /**
- * After a slow sample, wait about this many times as long. Otherwise sampling a large backlog would add significant
- * load.
+ * After a slow read of the database, the sampler waits about this many times the duration of that read. Otherwise
+ * sampling a large backlog would add significant load.
  */
 const BACKOFF_FACTOR = 3;
 const MAX_JOBS = 5_000;
@@ -27,7 +28,7 @@ export function validateJob(job: SampledJob): string | undefined {
   const claim = [job.claimed_by, job.claim_token, job.lease_until, job.started_at];
   const claimed = claim.filter((field) => field !== undefined).length;
   if (!['fast', 'long'].includes(job.lane)) return 'unknown lane';
-  // Every write that ends a run either filters on `cancel_requested` or removes it.
+  // Only a RUNNING job may have `cancel_requested`: every write that ends a run filters on that field or removes it.
   if (job.status !== 'RUNNING' && job.cancel_requested !== undefined) return `${job.status} with a cancel request`;
   switch (job.status) {
     case 'RUNNING':
@@ -47,8 +48,9 @@ export function validateJob(job: SampledJob): string | undefined {
 }
 
 /**
- * Returns what is invalid about a partition, if anything. A job that another transaction has locked keeps its own
- * in-flight marker, so extra single-job markers are allowed once `locks.met` is set.
+ * Returns what is invalid about a partition document, if anything. Normally a partition has at most one in-flight
+ * marker per target. But a job that another transaction has locked keeps a marker of its own, so extra single-job
+ * markers are allowed once the test has seen such a transaction (`locks.met`).
  */
 export function validatePartition(
   { owner, lease_token, lease_until, inflight }: PartitionDoc,
@@ -65,7 +67,8 @@ export function validatePartition(
     if (targets.has(marker.target)) return 'two in-flight markers for one target';
     targets.add(marker.target);
   }
-  // If the last owner did not know a marker's target, the marker stays until a pod that knows the target takes over.
+  // A released partition may keep in-flight markers of targets that its last owner, an older application version, did
+  // not know. They stay until a pod that knows those targets takes over.
   const known = inflight.filter(({ target }) => !isNew(target));
   if (owner === null && known.length > 0) return 'in-flight markers without an owner';
   return undefined;
@@ -99,7 +102,7 @@ export class SeenLeases {
 
 type SeenSchedule = Pick<ScheduleDoc, 'code' | 'last_slot_at' | 'last_skipped_at' | 'next_run_at'>;
 
-/** Records the slots that each schedule processed or skipped. */
+/** Records the scheduled times (slots) that each schedule processed or skipped. */
 export class SeenSchedules {
   private readonly seen = new Map<string, { slots: Set<string>; skipped: Set<string>; next_run_at?: string }>();
 
@@ -158,7 +161,8 @@ export class Sampler {
         .finally(() => {
           this.busy = false;
           const ms = monotonicMs() - startedAt;
-          // Use the faster of the last two samples: a backlog slows every sample, but an outage slows only one.
+          // Base the wait on the faster of the last two samples, so that one sample slowed by an outage causes no
+          // backoff. A large backlog slows every sample.
           this.nextSampleAt = monotonicMs() + BACKOFF_FACTOR * (Math.min(ms, this.lastMs) - INTERVAL_MS);
           this.lastMs = ms;
         });

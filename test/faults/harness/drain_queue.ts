@@ -23,8 +23,8 @@ export interface DrainSample {
   /** Total size of the pods' event logs, excluding scheduled runs. Growth counts as progress. */
   bytes: number;
   /**
-   * True if all remaining jobs are suspected poison jobs that the engine has delayed. They may wait longer than
-   * `STALL_MS`.
+   * True if the engine has delayed all remaining jobs because it suspects that they crash their pod (poison jobs). The
+   * queue may then make no progress for longer than usual.
    */
   onlyDelayedSuspects: boolean;
   /** Descriptions of the claims whose lease has expired, according to the database clock. */
@@ -86,7 +86,7 @@ export const WAITING = { status: { $in: ['PENDING', 'RUNNING'] }, target: { $not
  */
 export async function drain(world: World, length: number): Promise<Drained> {
   const startedAt = monotonicMs();
-  // The engine skips a job for `LOCKED_MS` after it finds the job locked, so allow a longer stall.
+  // After the engine finds a job locked, it skips that job for `LOCKED_MS`. If that may have happened, wait longer.
   const maxStallMs = world.locks.met ? STALL_MS + LOCKED_MS : STALL_MS;
   const watch = new DrainWatch(startedAt, DRAIN_MS * length, maxStallMs);
   const clock = await databaseClock(world);
@@ -106,7 +106,8 @@ export async function drain(world: World, length: number): Promise<Drained> {
 }
 
 /**
- * Builds the violation message. It includes sample documents, for environments that do not keep the evidence folder.
+ * Describes a queue that did not drain. The message includes a few of the stored documents, because some environments
+ * do not keep the files that a failed scenario saves for debugging.
  */
 async function describeStuckQueue(world: World, why: string, ms: number): Promise<string> {
   const options = { limit: 5, projection: { payload: 0 } } as const;
@@ -121,8 +122,8 @@ async function describeStuckQueue(world: World, why: string, ms: number): Promis
 }
 
 /**
- * Returns the database clock as the pods see it. One measurement is enough, because the clock does not jump while pods
- * run.
+ * Returns a function that gives the database time as the pods see it. Querying the server once is enough, because the
+ * database clock does not jump while pods run.
  */
 async function databaseClock(world: World): Promise<() => Date> {
   const requestedAt = monotonicMs();
@@ -130,7 +131,10 @@ async function databaseClock(world: World): Promise<() => Date> {
   return () => new Date(localTime.getTime() + world.databaseClockMs + (monotonicMs() - requestedAt));
 }
 
-/** Counts delayed suspected poison jobs. The long lane runs one of them at a time and delays the others by 10 s. */
+/**
+ * Counts the jobs that are delayed because the engine suspects that they crash their pod (poison jobs). The long lane
+ * runs one such job at a time and delays the others by 10 s.
+ */
 const countDelayedSuspects = (world: World, now: Date): Promise<number> =>
   world.jobs.countDocuments({
     status: 'PENDING',
@@ -146,7 +150,10 @@ async function expiredClaims(world: World, now: Date): Promise<string[]> {
   return jobs.map((job) => `${job._id.toHexString()} of ${job.target} until ${job.lease_until!.toISOString()}`);
 }
 
-/** Whether a slot of the `tick` schedule, which every pod declares, first started after `since` and succeeded. */
+/**
+ * Whether a new run of the `tick` schedule, which every pod declares, has succeeded. A run is new if its first attempt
+ * started after `since`.
+ */
 export function newSlotRan(lines: readonly LogLine[], since: number): boolean {
   const tickStarts = lines.filter((line) => line.what === 'start' && line.target === 'schedule:tick');
   const old = new Set(tickStarts.flatMap((line) => (line.at <= since && line.what === 'start' ? [line.n] : [])));
@@ -157,8 +164,8 @@ export function newSlotRan(lines: readonly LogLine[], since: number): boolean {
 }
 
 /**
- * Waits until live pods own every partition. A killed pod keeps its partitions until its leases expire, so the graceful
- * shutdown of the other pods could not release them before then.
+ * Waits until live pods own every partition. A killed pod stays the owner until its leases expire. If the other pods
+ * shut down before that, its partitions would never be released.
  */
 export async function waitForPartitionOwners(world: World): Promise<void> {
   const partitions = world.connection.collection('job_partitions');

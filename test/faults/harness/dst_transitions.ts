@@ -6,10 +6,11 @@ const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
 
 export interface DstTransition {
-  /** The first instant of the new offset. */
+  /** The time, in ms since the epoch, at which the new UTC offset takes effect. */
   at: number;
   /**
-   * The local time at that instant with the old offset (`before`) and the new one (`after`), encoded as UTC timestamps.
+   * The local time at the transition, with the old UTC offset (`before`) and with the new one (`after`). Each is
+   * encoded as if it were a UTC timestamp.
    */
   before: number;
   after: number;

@@ -22,7 +22,7 @@ export interface RunStart {
    */
   partition?: number;
   leaseToken?: string;
-  /** The time left on the lease, in ms. On the fast lane, the handler timeout is subtracted. */
+  /** The time left on the partition lease or claim at the start, in ms. On the fast lane, minus the handler timeout. */
   leaseLeftMs?: number;
   slot?: string;
 }
@@ -34,7 +34,7 @@ export type LogEvent =
   | { what: 'end'; n: string; run: number; result: RunResult }
   /** The after-commit hook ran for the transaction that enqueued these jobs. */
   | { what: 'hook'; jobs: string[] }
-  /** A transaction was aborted after it enqueued these jobs, so none of them may exist. */
+  /** A transaction was aborted after it enqueued these jobs, so they must not exist. */
   | { what: 'aborted'; jobs: string[] }
   /**
    * A business transaction ended. `ms` is how long the caller waited, including the time to send lossy jobs to Redis.
@@ -47,7 +47,7 @@ export type LogEvent =
   | { what: 'dead'; id: string; reason: string }
   /** A Kafka send failed with this error. The record may still have arrived. */
   | { what: 'not_sent'; target: string; error: string }
-  /** The engine reported that it skipped a schedule slot. */
+  /** The engine reported that it skipped a scheduled run. `slot` is the scheduled time. */
   | { what: 'skipped'; code: string; slot: string }
   | { what: 'poisoned'; n: string }
   | { what: 'trouble'; text: string }

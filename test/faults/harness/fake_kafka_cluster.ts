@@ -21,7 +21,7 @@ import { TcpProxy, type Network } from './tcp_proxy.js';
  */
 export type ProduceMode = 'normal' | 'late' | 'no_response' | 'reset' | 'ignore' | 'hang_up' | 'stale';
 
-/** The broker ids. Each broker leads at least one partition of every topic, until `takeOver` is called. */
+/** The broker ids. Each broker leads at least one partition of every topic, unless a test makes one the only leader. */
 export const BROKERS = [0, 1] as const;
 export type Broker = (typeof BROKERS)[number];
 
@@ -42,7 +42,7 @@ export class FakeKafkaCluster {
   private leaders = Array.from({ length: PARTITIONS }, (_, partition) => partition % 2);
   private soleLeader: Broker | undefined;
   private accepted = 0;
-  /** Called for every produce request. */
+  /** Called for every produce request, to decide how the broker handles it. */
   produceMode: () => ProduceMode = () => 'normal';
   lateMs = 0;
   /** The error code that metadata requests return, by topic. */
@@ -92,7 +92,7 @@ export class FakeKafkaCluster {
     this.proxies[broker]!.become(this.networks[broker]!);
   }
 
-  /** Restores normal network and produce behaviour on both brokers, and undoes `takeOver`. */
+  /** Removes all faults: both brokers are reachable, handle produce requests normally and lead partitions again. */
   heal(): void {
     this.produceMode = () => 'normal';
     this.soleLeader = undefined;
@@ -114,7 +114,9 @@ export class FakeKafkaCluster {
     return this.counts.get(`refused ${topic}`) ?? 0;
   }
 
-  /** Returns how many connections the broker has received, including black-holed ones but not refused ones. */
+  /**
+   * Returns how many connections the broker has received. Counts those whose data was dropped, but not refused ones.
+   */
   connections(broker: Broker): number {
     return this.counts.get(`${broker}`) ?? 0;
   }

@@ -20,8 +20,8 @@ export function checkHealthyPods(evidence: Evidence, runs: readonly Run[]): Viol
 const TIMEOUT_MS = 1_000;
 
 /**
- * Finds jobs that call `ctx.complete` and exceeded the handler timeout. That transaction needs several commands, so a
- * slow database can cause a legitimate timeout.
+ * Finds jobs that call `ctx.complete` and exceeded the handler timeout. The stricter checks skip these jobs:
+ * `ctx.complete` runs a transaction of several commands, so a slow database alone can cause the timeout.
  */
 function findTimedOutCompletions({ produced }: Evidence, runs: readonly Run[]): Set<string> {
   const completing = new Set(produced.flatMap(({ n, behaviour }) => (behaviour === 'complete' ? n : [])));
@@ -46,14 +46,14 @@ function findRepeatedRuns(evidence: Evidence, runs: readonly Run[]): Violation[]
   );
 }
 
-/** No claim may expire. */
+/** When no pod has a fault, no lease on a long-lane job (claim) may expire. */
 function findExpiredClaims({ lines }: Evidence): Violation[] {
   return lines.flatMap((line): Violation[] =>
     line.what === 'reclaimed' ? [{ invariant: 'calm', text: `${line.pod} reclaimed ${line.jobs} jobs` }] : [],
   );
 }
 
-/** No business transaction may fail. */
+/** When no pod has a fault, none of the application's transactions may fail. */
 function findFailedTransactions({ lines }: Evidence): Violation[] {
   return lines.flatMap((line): Violation[] =>
     line.what === 'business' && line.error ? [{ invariant: 'calm', text: `${line.pod}: ${line.error}` }] : [],

@@ -1,6 +1,6 @@
 /**
- * The data that is collected after a round for the invariant checks (invariants.ts), and helpers that the checks share.
- * Throughout the suite, `n` is the unique name that the test gave a job.
+ * The data that is collected after a scenario run for the invariant checks (invariants.ts), and helpers that the checks
+ * share. Throughout the suite, `n` is the unique name that the test gave a job.
  */
 import type { RunResult, LogLine, RunStart } from './event_log.js';
 
@@ -40,16 +40,17 @@ export interface Evidence {
   /** Jobs that an admin removed. `at` is the monotonic time at which the test saw that the job was gone. */
   removed: readonly { n: string; at: number }[];
   /**
-   * Partition lease tokens, in the order in which the sampler first saw them. `at` is the time when that read returned.
+   * Partition lease tokens, in the order in which the test first read them from the database. `at` is the time when
+   * that read returned.
    */
   leaseTokens: readonly { partition: number; leaseToken: string; at: number }[];
-  /** Per schedule: every `last_slot_at` that was seen, the slots recorded as skipped, and the next slot. */
+  /** For each schedule: the scheduled times that it processed, those that it skipped, and its next run time. */
   schedules: readonly ScheduleHistory[];
   /** The jobs of scheduled runs that are still in the database. */
   slot_jobs: readonly SlotJob[];
 }
 
-/** The slots that were observed for one schedule. All times are ISO 8601 strings. */
+/** The scheduled times (slots) that the test observed for one schedule. All times are ISO 8601 strings. */
 export interface ScheduleHistory {
   code: string;
   slots: readonly string[];

@@ -94,14 +94,14 @@ function findDuplicateDeliveries(evidence: Evidence, runsByJob: Map<string, Run[
   });
 }
 
-/** `ctx.complete` must not enqueue the next job of a chain more than once. */
+/** A follow-up job that a handler enqueues inside `ctx.complete` must not be enqueued more than once. */
 function findDuplicateChainJobs({ produced }: Evidence): Violation[] {
   return [...groupBy(produced, ({ n }) => n)]
     .filter(([, jobs]) => jobs.length > 1)
     .map(([n, jobs]) => ({ invariant: 'chain', text: `${n} was enqueued ${jobs.length} times` }));
 }
 
-/** After `ctx.complete` succeeds, the next job of the chain must exist and the completed job must be gone. */
+/** After `ctx.complete` succeeds, the follow-up job that it enqueued must exist, and the completed job must be gone. */
 function findBrokenChains({ produced, left }: Evidence, runs: readonly Run[]): Violation[] {
   const jobs = new Map(produced.map((job) => [job.n, job]));
   const ended = new Set(runs.filter((run) => run.ended?.result === 'ok').map(({ n }) => n));
@@ -116,7 +116,7 @@ function findBrokenChains({ produced, left }: Evidence, runs: readonly Run[]): V
   ];
 }
 
-/** Batch handlers never call `ctx.complete`, and Kafka jobs have no handler. */
+/** Whether the job's handler calls `ctx.complete`. Batch handlers never do, and Kafka jobs have no test handler. */
 const callsComplete = (job: ProducedJob | undefined): boolean =>
   job?.behaviour === 'complete' && !isBatch(job.target) && !job.target.startsWith('kafka:');
 

@@ -1,4 +1,4 @@
-/** Plans all Kafka faults of a round in advance, so that they depend only on the random seed. */
+/** Plans all Kafka faults of a scenario run in advance, so that they depend only on the random seed. */
 import { BROKERS, type Broker, type ProduceMode } from './fake_kafka_cluster.js';
 import type { SeededRandom } from './seeded_random.js';
 
@@ -41,7 +41,7 @@ export type KafkaFault = ProduceFault | BrokerOutage | SlowBroker | ClusterOutag
 const PRODUCE_FAULTS: readonly ProduceFault['kind'][] = ['late', 'no_response', 'reset', 'ignore', 'hang_up', 'stale'];
 const NETWORK_FAULTS = ['one silent', 'one down', 'one slow', 'both down'] as const;
 
-/** Each of these faults must take effect in every round. */
+/** All kinds of Kafka faults. Each kind must take effect in every run of the scenario. */
 export const KAFKA_FAULT_KINDS: readonly KafkaFault['kind'][] = [...PRODUCE_FAULTS, ...NETWORK_FAULTS];
 
 export function planKafkaFaults(random: SeededRandom, length: number): KafkaFault[] {

@@ -1,6 +1,6 @@
 /**
- * Checks that a round ran every kind of job: each lane in each delivery mode. Otherwise an invariant could pass only
- * because nothing exercised it. Scheduled runs do not count, because they happen in every round.
+ * Checks that a scenario ran every kind of job: each lane in each delivery mode. Otherwise an invariant could pass only
+ * because nothing exercised it. The jobs of cron schedules do not count, because they run in every scenario.
  */
 import type { Violation } from './invariant_evidence.js';
 import type { LogLine } from './event_log.js';

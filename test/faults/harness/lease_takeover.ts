@@ -34,8 +34,8 @@ export async function waitForLeases(world: World, pod: PodProcess): Promise<stri
 }
 
 /**
- * Waits until the pod owns half of the partitions, which means that two pods have finished rebalancing. Returns its
- * lease tokens.
+ * Waits until the pod owns half of the partitions, which means that two pods have finished rebalancing. Returns the
+ * pod's lease tokens.
  */
 export async function waitForBalancedLeases(world: World, pod: PodProcess): Promise<string[]> {
   let leaseTokens: string[] = [];
@@ -53,8 +53,8 @@ export async function expectLeasesKept(world: World, pod: PodProcess, leaseToken
 }
 
 /**
- * Waits until other pods have taken over these leases. If the pod recovered earlier, it would just renew its expired
- * leases.
+ * Waits until other pods have taken over these leases. Call it before the fault ends: a pod that recovers first just
+ * renews its expired leases, and no takeover happens.
  */
 export async function expectTakeover(world: World, pod: PodProcess, leaseTokens: readonly string[]): Promise<void> {
   const partitions = world.connection.collection('job_partitions');

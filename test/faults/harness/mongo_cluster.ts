@@ -1,10 +1,13 @@
-/** Starts a dedicated replica set or sharded cluster for one round of a scenario. */
+/** Starts a dedicated replica set or sharded cluster for one run of a scenario. */
 import { startReplicaSet, type ReplicaSet, type ReplicaSetOptions } from '../../support/cluster/replica_set.js';
 import { startShardedCluster } from '../../support/cluster/sharded_cluster.js';
 import { JobChunks } from './shard_chunks.js';
 import type { Topology } from './mongo_topologies.js';
 
-/** With this delay, secondaries learn of a majority commit noticeably later than the client does. */
+/**
+ * The network delay between replica set members. It makes the secondaries learn of a majority commit noticeably later
+ * than the client does.
+ */
 export const MEMBER_DELAY_MS = 40;
 /** Frequent heartbeats let a restarted member rejoin quickly. The election timeout stays at MongoDB's 10 s. */
 const FOR_FAILOVERS: ReplicaSetOptions = { delay_ms: MEMBER_DELAY_MS, heartbeat_ms: 500 };
@@ -14,9 +17,9 @@ export interface Cluster {
   readonly uri: string;
   /** `host:port` of mongos or of the first primary. */
   readonly host: string;
-  /** The replica set, or all shards. The first one stores the unsharded collections. */
+  /** The only replica set, or one replica set per shard. The first one stores the unsharded collections. */
   readonly sets: readonly ReplicaSet[];
-  /** Only on a sharded cluster. */
+  /** Moves the chunks of the `jobs` collection between shards. Set only on a sharded cluster. */
   readonly chunks?: JobChunks;
   close(): Promise<void>;
 }
@@ -30,7 +33,7 @@ export async function startCluster(topology: Exclude<Topology, 'single'>, failov
 }
 
 async function startSharded(shard: ReplicaSetOptions): Promise<Cluster> {
-  // Sharding a collection takes hundreds of majority writes, so the delay starts afterwards.
+  // Sharding a collection takes hundreds of majority writes, so add the network delay between members only afterwards.
   const undelayed = { ...shard, ...(shard.delay_ms && { delay_ms: 0 }) };
   const cluster = await startShardedCluster({ shards: [undelayed, undelayed] });
   try {

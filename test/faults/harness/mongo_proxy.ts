@@ -76,7 +76,7 @@ export class MongoProxy {
     this.matchers.push({ matcher, left: times });
   }
 
-  /** Cancels all pending `loseReplies` requests. */
+  /** Cancels all `loseReplies` calls that are still waiting for a matching command. */
   clearMatchers(): void {
     this.matchers.splice(0);
   }

@@ -15,15 +15,17 @@ export function checkOrdering({ left, ...evidence }: Evidence, runs: readonly Ru
   const keyed = runs.filter((run) => run.key !== undefined && isOrdered(run) && !unknown.has(run.n));
   return [...groupBy(keyed, ({ target, key }) => `${target} ${key}`).values()].flatMap((keyRuns) =>
     [...groupBy(findOvertakenRuns(keyRuns), ({ run }) => run.n)].flatMap(([n, found]) =>
-      // A DEAD job does not block its key, so each admin retry allows one out-of-order run.
+      // Later jobs of an ordering key may run while an earlier job is DEAD. So each admin retry of that job allows one
+      // out-of-order run.
       found.slice(retries(n)).map(toViolation),
     ),
   );
 }
 
 /**
- * Finds runs that started after a higher version of the same key, which ran either between two attempts of the job or
- * before its first attempt. The latter also counts, because versions are assigned in commit order.
+ * Finds runs that started after a job with the same ordering key and a higher version. That newer job may have run
+ * between two attempts of the older job, or before its first attempt. The second case is also a violation, because
+ * versions are assigned in commit order.
  */
 function findOvertakenRuns(keyRuns: readonly Run[]): Overtaken[] {
   const last = new Map<string, number>();
@@ -38,8 +40,9 @@ function findOvertakenRuns(keyRuns: readonly Run[]): Overtaken[] {
 }
 
 /**
- * Returns the first run in `since` that should have waited for the job of `before`. Kafka is exempt, because it may
- * receive a record again.
+ * `before` is an attempt of a job, and `since` lists the runs of the same ordering key until that job's next attempt.
+ * Returns the first of these runs that should have waited for the job. Kafka targets are not checked, because a broker
+ * may receive the same record again.
  */
 function findOvertaker(before: Run, since: readonly Run[]): Run | undefined {
   if (before.target.startsWith('kafka:')) return undefined;
@@ -47,8 +50,9 @@ function findOvertaker(before: Run, since: readonly Run[]): Run | undefined {
 }
 
 /**
- * Whether both runs can belong to the same in-flight marker: the later run is in the same batch as `before`, or follows
- * its success. The outcomes of one marker are written together, so all its jobs are sent again if the pod dies.
+ * Whether the pod may have sent both jobs under one in-flight marker. This is the case if the later run is in the same
+ * batch as `before`, or started after `before` succeeded. The outcomes of all jobs in a marker are written together, so
+ * if the pod dies, all of them are sent again.
  */
 function sharesMarker(before: Run, { pod, leaseToken, at }: Run): boolean {
   if (before.pod !== pod || before.leaseToken !== leaseToken) return false;

@@ -62,8 +62,8 @@ function findStartsAfterTakeover({ leaseTokens }: Evidence, runs: readonly Run[]
   const ofPartition = groupBy(leaseTokens, ({ partition }) => String(partition));
   const replacedAt = new Map<string, number>();
   for (const list of ofPartition.values()) {
-    // The key includes the partition: a pod acquires several partitions with one token, and may lose them at different
-    // times.
+    // The map key includes the partition, because a pod acquires several partitions with one lease token and may lose
+    // them at different times.
     list.slice(1).forEach(({ at, partition }, index) => replacedAt.set(`${partition} ${list[index]!.leaseToken}`, at));
   }
   return runs
@@ -78,8 +78,9 @@ function findStartsAfterTakeover({ leaseTokens }: Evidence, runs: readonly Run[]
 }
 
 /**
- * Two jobs with the same exclusive code, or two runs of one long-lane job, must not overlap while the claim that the
- * first run started with is valid. If all pods are healthy, claims are renewed, so no overlap is allowed at all.
+ * Finds runs that must not overlap: two runs of one long-lane job, or two exclusive jobs of the same job type (`code`).
+ * An overlap is allowed only after the claim that the first run started with has expired. If all pods are healthy,
+ * claims are always renewed, so no overlap is allowed at all.
  */
 function findOverlappingRuns({ pods, healthyPods }: Evidence, runs: readonly Run[]): Violation[] {
   const endOf = new Map(pods.map(({ name, endedAt }) => [name, endedAt]));

@@ -1,6 +1,6 @@
 /**
  * The NestJS application of a test pod: targets for all lanes and delivery modes, schedules, admin services and a
- * producer.
+ * producer that keeps enqueueing jobs.
  */
 import 'reflect-metadata';
 import {

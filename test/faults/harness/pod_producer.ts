@@ -1,7 +1,7 @@
 /**
  * Generates a pod's workload: small transactions that enqueue jobs and record them in the `produced` collection. Some
- * abort after the enqueue. The seed determines the jobs and their order. Targets are drawn without replacement, so that
- * every target gets jobs.
+ * transactions abort after the enqueue. The random seed determines the jobs and their order. Every target is picked
+ * once before any target repeats, so that every target gets jobs.
  */
 import { inTransaction, type Tx } from '../../../src/index.js';
 import { monotonicMs } from './event_log.js';
@@ -144,7 +144,9 @@ export class WorkloadProducer {
     return this.random.chance(BURST_SHARE) ? this.asBurst(jobs) : jobs;
   }
 
-  /** Gives all jobs the same key and makes the first one fail. The later jobs are due, but must wait for its retry. */
+  /**
+   * Gives all jobs the same ordering key and makes the first fail. The later jobs are due, but must wait for its retry.
+   */
   private asBurst(jobs: PlannedJob[]): PlannedJob[] {
     const head = jobs.find(({ key, target }) => key !== undefined && target.startsWith('fast:'));
     if (!head) return jobs;

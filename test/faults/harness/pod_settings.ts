@@ -37,8 +37,8 @@ export interface PodSettings {
   /** Overrides `handler_ms` on the long lane. */
   long_handler_ms?: number;
   /**
-   * Handler timeout on the long lane. The default of 2 s is shorter than a lease, so a normal run needs no claim
-   * renewal.
+   * Handler timeout on the long lane. The default of 2 s is shorter than the lease on a claimed job, so a normal run
+   * ends without renewing that lease.
    */
   long_timeout_ms?: number;
   /** Overrides the lease times of partitions and long-lane claims. */
@@ -93,8 +93,8 @@ export interface PlannedJob {
   code?: string;
   delay_ms?: number;
   /**
-   * The name of a pending job whose dedupe key is reused. The engine must drop the duplicate, so it is not recorded in
-   * `produced`.
+   * If set, this job reuses the dedupe key of the pending job with this name. The engine must drop this job as a
+   * duplicate, so the test does not record it in the `produced` collection.
    */
   duplicate_of?: string;
   behaviour: Behaviour;
@@ -165,7 +165,7 @@ export const FAST_TARGETS = [
   'fast:batch:at_most_once',
 ] as const;
 export const LONG_TARGETS = ['long:at_most_once', 'long:at_least_once', 'long:exclusive'] as const;
-/** Each target is listed twice, so that it gets a larger share of the jobs. */
+/** Each target is listed twice, so that the test's producer picks it twice as often. */
 export const KAFKA_TARGETS = ['kafka:once', 'kafka:again', 'kafka:once', 'kafka:again'] as const;
 /** A target with `max_running: 2`. */
 export const PAIR_TARGET = 'long:pair';
@@ -175,7 +175,7 @@ export const LIMIT = { limit: 3, window_ms: 6_000 };
 export const LENGTHY_MS = 12_500;
 /** Targets that exist only in version 2 of the test application. */
 export const NEW_TARGETS = ['fast:new', 'fast:new:at_most_once', 'long:new', 'long:new:at_most_once'] as const;
-/** Targets whose `on_end` writes a document. */
+/** Targets with an `on_end` hook. The hook writes a document each time a job becomes DEAD. */
 export const ON_END_TARGETS: readonly string[] = [
   'fast:at_most_once',
   'fast:batch:at_most_once',
@@ -186,7 +186,7 @@ export const ON_END_TARGETS: readonly string[] = [
 export const LOSSY_TARGET = 'lossy:seen';
 export const EXCLUSIVE_CODES = ['x1', 'x2'] as const;
 
-/** Whether the target runs only one job per `code` at a time. */
+/** Whether the target runs only one job of each job type (`code`) at a time. */
 export const isExclusive = (target: string): boolean => target === 'long:exclusive';
 /** Whether the target's handler receives several jobs in one call, under one in-flight marker. */
 export const isBatch = (target: string): boolean => target.startsWith('fast:batch');

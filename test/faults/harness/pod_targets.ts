@@ -45,7 +45,7 @@ export interface PodContext {
   readonly settings: PodSettings;
   readonly eventLog: EventLog;
   readonly connection: Connection;
-  /** Returns an application collection whose commands time out like the engine's. */
+  /** Returns one of the application's collections, with the same command timeout that the engine uses. */
   collection(name: string): mongo.Collection;
   readonly sideEffect: SideEffectService;
   readonly leases: PartitionLeaseService;
@@ -147,7 +147,7 @@ export class TestTargets {
     return errors;
   }
 
-  /** Completes the job and enqueues the next job of its chain in one transaction. */
+  /** Completes the job and enqueues a follow-up job, in one transaction. */
   private async complete(run: Run, job: Job, context: JobContext): Promise<void> {
     const { n } = job.payload as unknown as Payload;
     const next: Payload = { n: `${n}+`, behaviour: 'ok' };

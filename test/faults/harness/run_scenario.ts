@@ -1,7 +1,7 @@
 /**
- * Runs one round of a scenario: starts pods, injects faults, removes them, drains the queue, stops the pods, checks the
- * invariants and cleans up. If a step throws, the round fails but continues, so that a rare failure is reported with
- * its evidence.
+ * Runs a scenario once (one "round"): starts pods, injects faults, removes the faults, drains the queue, stops the
+ * pods, checks the invariants and cleans up. If a step throws, the round counts as failed but still continues, so that
+ * the logs and data of a rare failure are saved.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startCluster, type Cluster } from './mongo_cluster.js';
@@ -20,11 +20,11 @@ import { topologiesOf, type Topology } from './mongo_topologies.js';
 import { World } from './scenario_environment.js';
 
 const STOP_MS = 20_000;
-/** Timeout for the first job of each lane and delivery mode. They are usually enqueued within two seconds. */
+/** How long to wait until a job has been enqueued for each lane and delivery mode. This usually takes under 2 s. */
 const LOAD_MS = 10_000;
-/** A round must enqueue more jobs than this to be meaningful. */
+/** A scenario run must enqueue more jobs than this. With fewer, its checks would prove little. */
 export const MIN_JOBS = 20;
-/** A round must sample the database more often than this to be meaningful. */
+/** A scenario run must check the database for invalid states more often than this. Otherwise it could miss them. */
 const MIN_SAMPLES_PER_S = 1;
 
 interface Round {
@@ -34,7 +34,7 @@ interface Round {
   topology: Topology;
 }
 
-/** Throws only if the database or the scenario's other resources cannot be set up. */
+/** Runs the scenario once and returns its report. Throws only if the database or another resource cannot be set up. */
 export async function runRound(
   scenario: Scenario,
   seed: string,
@@ -76,8 +76,8 @@ async function runOn(cluster: Cluster | undefined, round: Round): Promise<RoundR
 }
 
 /**
- * Starts the pods, injects the faults, removes them and drains the queue. Returns undefined if the pods could not be
- * restored.
+ * Starts the pods, injects the faults, removes the faults and drains the queue. Returns undefined if restarting the
+ * pods or draining the queue throws.
  */
 async function injectAndRecover(
   world: World,
@@ -99,8 +99,8 @@ async function injectAndRecover(
 }
 
 /**
- * Waits until jobs exist for each lane and delivery mode, so that the faults affect them all. `missingKinds` reports
- * any gap later.
+ * Waits until jobs exist for each lane and delivery mode, so that the faults affect all of them. A timeout is not an
+ * error here, because a later check reports every kind of job that never ran.
  */
 async function waitForLoad(world: World, { kinds }: Scenario): Promise<void> {
   const produced = world.connection.collection<{ target: string }>('produced');
@@ -116,7 +116,7 @@ async function waitForLoad(world: World, { kinds }: Scenario): Promise<void> {
   await until(all, LOAD_MS);
 }
 
-/** Runs one step of a round. If the step throws, records a violation and returns false. */
+/** Runs one step of a scenario run. If the step throws, records a violation and returns false. */
 export async function runRoundStep(
   world: Pick<World, 'addViolation'>,
   invariant: Violation['invariant'],

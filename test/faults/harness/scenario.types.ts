@@ -8,7 +8,7 @@ export interface Scenario {
   readonly name: string;
   /** A one-line description, shown in the usage text and the test title. */
   readonly about: string;
-  /** The number of pods at the start and at the end of a round. Default 2. */
+  /** The number of pods at the start and at the end of the scenario. Default 2. */
   readonly pods?: number;
   /**
    * True if the scenario injects no process faults and cuts no database connections. Stricter invariants then apply: no
@@ -28,15 +28,15 @@ export interface Scenario {
   readonly failovers?: boolean;
   /** Called before the first pod starts. */
   prepare?(world: World): Promise<void> | void;
-  /** Injects the faults. `length` is 1 for a short round, and higher for longer rounds. */
+  /** Injects the faults. `length` multiplies the number of faults, and is 1 for the shortest run. */
   run(world: World, length: number): Promise<void>;
   /** Runs the scenario's own checks after all pods have stopped. */
   verify?(world: World, lines: readonly LogLine[]): Promise<void> | void;
-  /** Releases the scenario's resources. Called even if the round failed. */
+  /** Releases the scenario's resources. Called even if the scenario failed. */
   release?(world: World): Promise<void>;
 }
 
-/** The results of one round, as printed by `--json`. */
+/** The results of one run of a scenario, as printed by `--json`. */
 export interface RoundReport {
   scenario: string;
   seed: string;
@@ -55,7 +55,7 @@ export interface RoundReport {
   dead: number;
   /** DEAD jobs that never reached their target. */
   dead_unsent: number;
-  /** The number of repeated successful runs. At-least-once delivery allows them. */
+  /** How many times a job succeeded again after an earlier success. At-least-once delivery allows this. */
   repeated: number;
   /** How long the queue took to drain after the faults were removed. */
   drained_ms: number;

@@ -28,7 +28,10 @@ export type PodOverrides = Partial<Omit<PodSettings, 'name' | 'uri' | 'db' | 'fo
 
 /** Frequent heartbeats let the driver reconnect soon after a server restarts. */
 const FAST_RECONNECT = { heartbeatFrequencyMS: 500 };
-/** With an arbiter the default is w:1. The connect timeout also limits how long a frozen member goes unnoticed. */
+/**
+ * Client options for a cluster. `w` is set because MongoDB defaults to `w: 1` if the replica set has an arbiter. The
+ * short connect timeout lets the driver notice a frozen member quickly.
+ */
 const CLUSTER_OPTIONS = { w: 'majority', connectTimeoutMS: 3_000 } as const;
 
 export class World {
@@ -45,7 +48,7 @@ export class World {
   readonly removed: { n: string; at: number }[] = [];
   readonly locks: Locks = { met: false };
   readonly violations: Violation[] = [];
-  /** Whether the job is allowed to be DEAD at the end of the round. */
+  /** Whether the job is allowed to be DEAD at the end of the scenario. */
   expectDead: (job: ProducedJob) => boolean = (job) => job.behaviour === 'reject';
   /** Default settings for new pods. The argument of `start` overrides them. */
   defaults: Partial<PodSettings> = {};
@@ -55,7 +58,10 @@ export class World {
   /** True if the scenario injects no process faults and cuts no database connections. */
   healthyPods = false;
 
-  /** Set to false to connect pods directly, so that they can follow a failover. A proxy reaches only one member. */
+  /**
+   * Whether pods connect to MongoDB through a fault-injecting proxy. Set to false if they must follow a failover,
+   * because a proxy reaches only one replica set member.
+   */
   proxied = true;
 
   private keepFolder = false;
@@ -87,7 +93,7 @@ export class World {
     return new World(seed, connection, uri, db, server, cluster);
   }
 
-  /** Matches the MongoDB `appName` of every pod in this round. */
+  /** Matches the MongoDB `appName` of every pod in this scenario run. */
   get podNames(): RegExp {
     return new RegExp(`^${this.db}\\.`);
   }
@@ -120,7 +126,7 @@ export class World {
       clock_offset_ms: 0,
       produce_per_s: 5,
       max_crashes: 50,
-      // These scenarios need no lease to expire. Long leases keep a short stall of the machine from failing the test.
+      // Without pod faults, no lease should expire. Use long leases, so that a short stall of the machine expires none.
       ...(this.healthyPods && { leases: { partition_ms: 10 * LEASE_MS, claim_ms: 20 * LEASE_MS } }),
       ...this.defaults,
       ...overrides,

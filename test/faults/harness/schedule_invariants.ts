@@ -1,8 +1,8 @@
-/** Checks that each schedule slot gets exactly one job, that the job runs, and that the schedule continues. */
+/** Checks that each scheduled time (slot) gets exactly one job, that the job runs, and that the schedule continues. */
 import { groupBy, type Evidence, type Run, type Violation } from './invariant_evidence.js';
 import { LEASE_MS } from './pod_settings.js';
 
-/** A scheduled job counts as stuck if it is still RUNNING when its schedule has advanced by this many ms. */
+/** A scheduled job counts as stuck if it is still RUNNING when its schedule has reached a run time this much later. */
 const STUCK_MS = 4 * LEASE_MS;
 
 export function checkSchedules(evidence: Evidence, runs: readonly Run[]): Violation[] {
@@ -15,7 +15,7 @@ export function checkSchedules(evidence: Evidence, runs: readonly Run[]): Violat
   ];
 }
 
-/** Each schedule slot must get only one job, regardless of the number of pods. */
+/** Each scheduled time (slot) must get only one job, regardless of the number of pods. */
 function findDuplicateSlots(runs: readonly Run[]): Violation[] {
   const slots = groupBy(
     runs.filter(({ slot }) => slot !== undefined),
@@ -27,7 +27,10 @@ function findDuplicateSlots(runs: readonly Run[]): Violation[] {
   });
 }
 
-/** Each slot that the scheduler processed must have succeeded, still have its job, or have been recorded as skipped. */
+/**
+ * For each scheduled time (slot) that the scheduler processed, the job must have succeeded or still be stored, or the
+ * slot must be recorded as skipped.
+ */
 function findLostSlots({ lines, schedules, slot_jobs }: Evidence, runs: readonly Run[]): Violation[] {
   const ran = runs.filter(({ ended, slot }) => slot !== undefined && ended?.result === 'ok');
   const seen = new Set([

@@ -13,7 +13,10 @@ export class JobChunks {
     private readonly namespace: string,
   ) {}
 
-  /** At-most-once targets start on the second shard, apart from the leases and in-flight markers that protect them. */
+  /**
+   * Shards the `jobs` collection and splits it into chunks. The jobs of at-most-once targets start on the second shard,
+   * so that they are on a different shard from their partition leases and in-flight markers.
+   */
   static async create(router: Server, db: string, uri: string): Promise<JobChunks> {
     const chunks = new JobChunks(router, `${db}.jobs`);
     await router.command({ balancerStop: 1 }); // the balancer would merge the chunks again
@@ -36,7 +39,10 @@ export class JobChunks {
     this.shards.set(target, to);
   }
 
-  /** How many moves MongoDB has committed. `moveChunk` also succeeds if the chunk is already at its destination. */
+  /**
+   * Counts the chunk moves in MongoDB's changelog. A successful `moveChunk` does not prove a move, because it also
+   * succeeds if the chunk is already at its destination.
+   */
   async committedMoves(): Promise<number> {
     const query = { what: 'moveChunk.commit', ns: this.namespace };
     return (await this.router.command({ count: 'changelog', query }, 'config'))['n'] as number;

@@ -38,7 +38,7 @@ export class TcpProxy {
     private readonly onData: (chunk: Buffer) => void,
   ) {}
 
-  /** `onData` is called with each chunk that is forwarded from a client to the server. */
+  /** Starts a proxy to the port `target`. `onData` gets each chunk that is forwarded from a client to the server. */
   static async open(target: number, onData: (chunk: Buffer) => void = () => undefined): Promise<TcpProxy> {
     const proxy = new TcpProxy(target, onData);
     await new Promise<void>((resolve) => proxy.server.listen(0, '127.0.0.1', resolve));
@@ -52,7 +52,7 @@ export class TcpProxy {
   become(network: Network): void {
     const before = this.network;
     this.network = network;
-    // Dropped data leaves a gap in the stream, so the connections are unusable after the mode `hole`.
+    // Also reset the connections when the mode `hole` ends. That mode drops data, which leaves a gap in each stream.
     if (network === 'reset' || (before === 'hole' && network !== 'hole')) this.resetConnections();
   }
 
@@ -110,7 +110,7 @@ export class TcpProxy {
     return 'drop';
   }
 
-  /** `inspect` is called before each chunk is forwarded, and may drop it. */
+  /** Forwards data from one socket to the other. `inspect` is called for each chunk and decides whether to drop it. */
   private forward(from: net.Socket, to: net.Socket, inspect: (chunk: Buffer) => ChunkAction): void {
     let queue = Promise.resolve(); // keeps the chunks in order when the delay changes
     const write = async (chunk: Buffer, due: number): Promise<void> => {

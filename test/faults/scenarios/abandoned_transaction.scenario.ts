@@ -8,15 +8,21 @@ import { waitForBalancedLeases, until } from '../harness/lease_takeover.js';
 import { quantile, startLatencies } from '../harness/job_latency.js';
 import type { World } from '../harness/scenario_environment.js';
 
-/** As in production, an abandoned lock lasts longer than a partition lease, but not as long as a claim. */
+/**
+ * Lease times that match production in one respect: the locks of an abandoned transaction last longer than a partition
+ * lease, but not as long as the claim on a long-lane job.
+ */
 const LEASES = { partition_ms: 12_000, claim_ms: 60_000 };
-/** The jobs become due one by one after the client has locked them, so that each lane hits a lock repeatedly. */
+/**
+ * The delay of the first test job. The jobs become due one by one after a frozen MongoDB client has locked them, so
+ * that each lane runs into a locked job several times.
+ */
 const DUE_MS = 2_000;
 const SPACING_MS = 250;
 const JOBS_WHILE_LOCKED = 20;
 /**
- * The extra latency that is allowed for jobs that the client has not locked. It covers a busy machine, but not a
- * stalled lane.
+ * The extra start latency that is allowed for jobs that are not locked. It is long enough for a busy machine, but short
+ * enough to detect a lane that the locks have stalled.
  */
 const MAX_WAIT_MS = 7_000;
 
@@ -65,8 +71,8 @@ class FrozenClient {
 }
 
 /**
- * Plans two jobs per target. Each fast-lane job has its own key, and is omitted if that key belongs to the locked
- * partition.
+ * Plans two jobs per target. Each fast-lane job has its own ordering key. A job is omitted if its key belongs to
+ * `partition`, which the test will lock.
  */
 function plan(round: number, partition: number): PlannedJob[] {
   const targets = [...FAST_TARGETS, ...LONG_TARGETS];

@@ -9,7 +9,7 @@ import { verifyMaxRunning } from './timeouts_and_limits.scenario.js';
 const DAY_MS = 86_400_000;
 const MOVE_TIMEOUT_MS = 120_000;
 
-/** Plans a delayed job that keeps its dedupe key in use until all chunks have moved. */
+/** Plans a job that is delayed by a day, so that its dedupe key stays in use while the shard chunks move. */
 const originalOf = (target: string): PlannedJob => ({
   n: `original ${target}`,
   target,

@@ -10,16 +10,18 @@ import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
 const FAST_MS = 700;
 const LONG_MS = 1_400;
-/** A run must have at least this much time left, so that it does not finish between the check and the kill. */
+/** The test kills the pod only if its running jobs have at least this much time left, so that none finishes first. */
 const MARGIN_MS = 200;
 /** Time for the server to apply commands that a pod sent just before it was killed. */
 const LATE_MS = 1_500;
-/** Jobs per fast-lane target in one burst. With this many, some land in the pod's own partitions. */
+/** Jobs to enqueue at once per fast-lane target. With this many, some land in the partitions of the upgraded pod. */
 const WAVE = 12;
 const WAVE_MS = 3_000;
 const MAX_WAVES = 8;
 
-/** Settings of the first upgraded pod. It enqueues jobs only for the new targets, and runs them slowly. */
+/**
+ * Settings of the first upgraded pod. It enqueues jobs only for the targets that version 2 adds, and runs them slowly.
+ */
 const UPGRADED_POD: PodOverrides = {
   version: 2,
   targets: NEW_TARGETS,
@@ -28,20 +30,22 @@ const UPGRADED_POD: PodOverrides = {
   long_handler_ms: LONG_MS,
 };
 
-/** The in-flight work that a killed pod left for targets that only its application version knows. */
+/**
+ * The jobs, in-flight markers and claims that a killed pod left behind, for targets that the older pods do not know.
+ */
 interface OrphanedWork {
-  /** Job names. */
+  /** The names of the jobs that were running when the pod was killed. */
   jobs: string[];
   markers: string[];
   claims: string[];
-  /** How many of these jobs already had a crash counted or were DEAD. */
+  /** How many of the interrupted jobs already had a crash counted, or were DEAD, right after the pod was killed. */
   penalized: number;
 }
 
 const openRuns = (world: World, { name }: PodProcess): { n: string; target: string; at: number }[] =>
   runsOf(readEventLogs(world.folder)).filter((run) => run.pod === name && !run.ended && isNew(run.target));
 
-/** Whether the pod is running a job of every new target, each with at least `MARGIN_MS` left. */
+/** Whether the pod is running a job of every target that version 2 adds, and none of these jobs is about to finish. */
 function isRunningAllNewTargets(world: World, pod: PodProcess): boolean {
   const lasting = openRuns(world, pod).filter(({ at, target }) => {
     const ms = target.startsWith('fast:') ? FAST_MS : LONG_MS;
@@ -51,8 +55,8 @@ function isRunningAllNewTargets(world: World, pod: PodProcess): boolean {
 }
 
 /**
- * Enqueues bursts until the pod runs jobs of all new targets at once. It owns few partitions, so this rarely happens by
- * chance.
+ * Enqueues bursts of jobs until the pod is running jobs of all version 2 targets at the same time. The pod owns few
+ * partitions, so this rarely happens by chance.
  */
 async function loadUntilBusy(world: World, pod: PodProcess): Promise<void> {
   for (let wave = 1; wave <= MAX_WAVES; wave++) {
@@ -93,7 +97,8 @@ async function findOrphanedWork(world: World, pod: PodProcess): Promise<Orphaned
 }
 
 /**
- * Pods that do not know a target cannot apply its rules. They must keep its markers and claims, and count no crashes.
+ * Checks that the older pods left the killed pod's jobs alone. They do not know these targets or their delivery modes,
+ * so they must keep the in-flight markers and claims, and must not count a crash against the jobs.
  */
 async function expectUntouched(
   world: World,
@@ -118,7 +123,8 @@ async function expectUntouched(
 }
 
 /**
- * Waits until the markers and claims of the killed pod are gone. The general invariants check the outcomes of the jobs.
+ * Waits until the in-flight markers and claims of the killed pod are gone. The outcomes of its jobs are checked later,
+ * by the invariants that apply to every scenario.
  */
 async function expectRecovered(world: World, { markers, claims }: OrphanedWork): Promise<void> {
   const recovered = await until(async () => {

@@ -7,15 +7,15 @@ import type { Scenario } from '../harness/scenario.types.js';
 import { waitForLeases, until } from '../harness/lease_takeover.js';
 import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
-/** How many pods with a crash point run concurrently. */
+/** How many pods that are set to crash run at the same time. */
 const CONCURRENCY = 4;
 const WAIT_TIMEOUT_MS = 40_000;
 /** Time for a lease to expire, plus a few heartbeats for another pod to take over and recover the jobs. */
 const TAKEOVER_MS = 2 * LEASE_MS;
 const PRODUCE_PER_S = 10;
 /**
- * How many busy pods may be killed to trigger takeover recovery. One may not be enough: its jobs can finish just before
- * the kill, or a single pod can take over all of them.
+ * How many busy pods the test may kill to make other pods recover in-flight jobs. One kill may not be enough: the jobs
+ * can finish just before it, or one pod can take over all of them and leave the other pods nothing to recover.
  */
 const MAX_BUSY_KILLS = 4;
 const BATCH = 'fast:batch:at_most_once';
@@ -26,7 +26,7 @@ const MAX_BURSTS = 30;
 const RECOVERY_POINTS: ReadonlySet<CrashPoint> = new Set(['before_judge', 'after_judge']);
 /** Crash points that a pod reaches when it releases its partitions at shutdown. */
 const RELEASE_POINTS: ReadonlySet<CrashPoint> = new Set(['before_release', 'after_release']);
-/** Crash points that are reached rarely, so the pod must crash the first time. */
+/** Crash points that a pod rarely reaches, so it must crash the first time that it gets there. */
 const RARE_POINTS: ReadonlySet<CrashPoint> = new Set([
   ...RECOVERY_POINTS,
   ...RELEASE_POINTS,
@@ -83,7 +83,7 @@ async function loadUntilBusy(world: World, pod: PodProcess, minPartitions: numbe
   return false;
 }
 
-/** Kills a pod with many jobs in flight. The only pods that can take over are set to crash during takeover recovery. */
+/** Kills a pod with many jobs in flight. Every pod that can take over is set to crash while it recovers those jobs. */
 async function crashDuringRecovery(world: World, crashes: readonly Crash[]): Promise<void> {
   const others = world.alive;
   const pods = await Promise.all(crashes.map((crash) => world.start({ crash })));
@@ -159,7 +159,7 @@ function crashesAt(
 const ENQUEUE = /insert|commit|hook|slot/;
 const RUN = /mark|send|answer/;
 
-/** Mostly at-most-once targets, because a crash in the middle of a run is most dangerous for them. */
+/** A target mix with mostly at-most-once targets, because a crash in the middle of a run is most dangerous for them. */
 const AT_MOST_ONCE_MOSTLY = [
   'fast:at_most_once',
   'fast:at_most_once',
@@ -182,7 +182,7 @@ export const crashPoints: readonly Scenario[] = [
     'hand_over',
     CRASH_POINTS.filter((point) => !ENQUEUE.test(point) && !RUN.test(point)),
   ),
-  // The crashing pods have no producer, so their only commits come from `ctx.complete`, `on_end` and schedules.
+  // The pods that crash generate no load, so their only commits come from `ctx.complete`, `on_end` and schedules.
   crashesAt('end', ['before_commit', 'before_commit', 'after_commit', 'after_commit'], {
     workload: { behaviours: { reject: 0.25, complete: 0.25 } },
     victims: { produce_per_s: 0 },

@@ -7,13 +7,16 @@ import type { World } from '../harness/scenario_environment.js';
 import { findDstTransitions, type DstTransition } from '../harness/dst_transitions.js';
 
 const MINUTE = 60_000;
-/** Berlin and New York shift by an hour, Lord Howe shifts by 30 minutes, and Santiago skips midnight. */
+/**
+ * At a daylight saving change, clocks move by an hour in Berlin and New York, and by 30 minutes on Lord Howe Island. In
+ * Santiago, the change skips midnight.
+ */
 const ZONES = ['Europe/Berlin', 'Australia/Lord_Howe', 'America/Santiago', 'America/New_York'];
 const YEAR = 2028; // must be in the future, because the database clock may only move forward
-/** Pods run from about `LEAD_MS` before the instant under test until `TAIL_MS` after it. */
+/** Each test case checks one moment near a clock change. Pods run from about `LEAD_MS` before it to `TAIL_MS` after. */
 const LEAD_MS = 1_500;
 const TAIL_MS = 4_000;
-/** The pods must be ready at least this long before the instant under test. */
+/** The pods must be ready at least this long before the moment that a test case checks. */
 const MIN_LEAD_MS = 500;
 
 /** Returns a cron expression, with seconds, that fires daily at this local time. */
@@ -35,7 +38,7 @@ interface Year {
   overlap: DstTransition;
 }
 
-/** An instant around which the pods run, and the slots that the schedule `code` must produce in that period. */
+/** `at` is the moment to test, and `slots` are the run times that the schedule named `code` must produce around it. */
 interface TestCase {
   code: string;
   at(year: Year): number;
@@ -64,8 +67,8 @@ const expectations = new WeakMap<World, Expected[]>();
 const databaseNow = (world: World): number => Date.now() + world.databaseClockMs;
 
 /**
- * Shifts the database clock to just before the instant under test, and runs pods with skewed clocks until just after
- * it. Returns undefined if the pods started too late.
+ * Sets the database clock to just before the moment that the test case checks, and runs pods with skewed clocks until
+ * just after that moment. Returns undefined if the pods started too late.
  */
 async function runPodsAround(
   world: World,
@@ -81,8 +84,8 @@ async function runPodsAround(
   const from = databaseNow(world);
   if (from > instant - MIN_LEAD_MS) return undefined;
   await sleep(instant + TAIL_MS - from);
-  // If several slots are due at once, only the newest runs. A busy machine may skip several seconds, so wait for the
-  // runs.
+  // Wait until the expected scheduled runs have started. A busy machine may fall several seconds behind, and if several
+  // runs of a schedule are due at once, only the newest one starts.
   const expected = slots(year).length;
   await until(() => {
     const lines = readEventLogs(world.folder);
@@ -98,7 +101,7 @@ async function stop(world: World): Promise<void> {
   await Promise.all(pods.map((pod) => pod.ended));
 }
 
-/** Each schedule slot must get exactly one job, even if daylight saving time skips or repeats its local time. */
+/** Each scheduled occurrence must get exactly one job, even if daylight saving time skips or repeats its local time. */
 export const daylightSaving: Scenario = {
   name: 'daylight_saving',
   about: 'daylight saving time starts and ends while pod clocks are five minutes off; each slot must get one job',
@@ -164,7 +167,7 @@ function schedulesOf(
   ];
 }
 
-/** Returns the slot time of each job of the schedule that started. A slot with two jobs appears twice. */
+/** Returns the scheduled time of each job that this schedule started. A time that got two jobs appears twice. */
 function slotsOf(lines: readonly LogLine[], code: string, { from, to }: { from: number; to: number }): number[] {
   const jobs = new Map<string, number>();
   for (const line of lines) {

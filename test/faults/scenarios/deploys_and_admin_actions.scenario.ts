@@ -58,7 +58,8 @@ export const rollingRestart: Scenario = {
 };
 
 /**
- * The admin actions to run at each database latency. They repeat, so that each takes effect at least once per round.
+ * The admin actions to run for each level of simulated database latency. Each is listed several times, so that it takes
+ * effect at least once in every run of the scenario.
  */
 const JOB_ACTIONS = ['retry', 'retry', 'skip', 'skip', 'cancel', 'cancel', 'cancel', 'cancel'] as const;
 const TARGET_ACTIONS = ['pause', 'pause', 'resume', 'resume', 'resume'] as const;
@@ -90,7 +91,8 @@ export const admins: Scenario = {
     world.defaults = { produce_per_s: 6, behaviours: { reject: 0.15 } };
   },
   async run(world, length) {
-    // Use a separate generator, because the number of draws depends on the traffic.
+    // Use a separate random generator for latencies. How often it is called depends on the traffic, which would change
+    // the sequence of faults for a given seed.
     const latencyRandom = new SeededRandom(`slow ${world.seed}`);
     for (let round = 0; round < length; round++) {
       for (const [from, to] of world.random.shuffle(LATENCY_RANGES)) {

@@ -7,7 +7,7 @@ import type { World } from '../harness/scenario_environment.js';
 
 /** The lease time in this scenario. It lets a busy machine stall for a few seconds without losing a lease. */
 const SCENARIO_LEASE_MS = 2 * LEASE_MS;
-/** More than the size of the application's connection pool. */
+/** The number of concurrent updates that block on a lock. It exceeds the size of the application's connection pool. */
 const UPDATES = 14;
 /** How many jobs the pod must finish on each lane while the application's pool is exhausted. */
 const MIN_RUNS = 3;
@@ -17,7 +17,9 @@ interface Locked {
   updates: number;
 }
 
-/** Locks the document in a transaction. Returns a function that releases the lock. */
+/**
+ * Locks the document that the pod will try to update, by writing to it in a transaction. Returns an unlock function.
+ */
 async function lock(world: World): Promise<() => Promise<void>> {
   const session = await world.connection.startSession();
   session.startTransaction();

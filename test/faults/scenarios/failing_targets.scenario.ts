@@ -34,7 +34,10 @@ async function enqueueBacklog(world: World, targets: readonly string[], count: n
   }
 }
 
-/** Tests the circuit breaker: while a target is down, its jobs use no attempts and only probes are sent. */
+/**
+ * Tests the circuit breaker: while a target is down, only occasional trial runs (probes) start, and they do not count
+ * as attempts.
+ */
 export const targetDown: Scenario = {
   name: 'target_down',
   healthyPods: true,
@@ -55,8 +58,8 @@ export const targetDown: Scenario = {
     if (penalized > 0) world.addViolation('scenario', `${penalized} jobs used an attempt while their target was down`);
     for (const end of ends) end();
     const tried = countStarts(world, down, from, monotonicMs());
-    // Before the circuit breaker opens, each pod may try once per partition. After that, all pods share one probe per
-    // interval.
+    // Before the circuit breaker opens, each pod may start one job per partition. After that, only one trial run
+    // (probe) may start per probe interval, across all pods.
     const expectedStarts = world.alive.length * 8 + (monotonicMs() - from) / PROBE_MS;
     for (const [target, count] of tried) {
       if (count > expectedStarts * 1.5)
@@ -110,8 +113,8 @@ async function runUntilDead(world: World, jobs: readonly PlannedJob[]): Promise<
 }
 
 /**
- * Runs only two poison jobs at a time. Each crash also counts against the other jobs on that pod, so more could make a
- * healthy job DEAD.
+ * Tests poison jobs, whose handlers kill their pod. Only two are enqueued at a time: each crash also counts against the
+ * other jobs running on that pod, so more crashes could make a healthy job DEAD.
  */
 export const poison: Scenario = {
   name: 'poison',

@@ -18,8 +18,8 @@ import { quiesce, resumeSchedule } from '../failover/traffic.js';
 type Plan = (random: SeededRandom, length: number) => (readonly [Fault, InjectionPoint])[];
 
 /**
- * Production lease times, which outlast an election. A crashed pod is excluded from partition balancing after
- * `worker_ms`.
+ * The production lease times, which are longer than a MongoDB election. `worker_ms` is how soon after its last
+ * heartbeat a crashed pod is left out when partitions are distributed.
  */
 const LEASES = {
   partition_ms: JOBS_DEFAULTS.lease.ttl_ms,
@@ -54,8 +54,8 @@ const repeat =
     planInjectionPoints(random, perLength * length, first).map((injection) => [fault, injection]);
 
 /**
- * Plans the two failovers that are most likely to cause a duplicate delivery, then mixed faults at all injection
- * points.
+ * Plans the two failovers that are most likely to cause a duplicate delivery. After them come step-downs, kills and
+ * rollbacks in random order, at the other crash points.
  */
 export const mixed =
   (perLength: number): Plan =>
@@ -83,7 +83,8 @@ export const failovers: readonly Scenario[] = [
   failoverScenario({
     name: 'primary_freeze',
     about: 'the primary freezes at a crash point; both lanes must resume within 5 s of the next majority write',
-    // An arbiter leaves no write majority, and behind mongos the engine does not choose the member.
+    // Only a three-member replica set fits. With an arbiter, a frozen primary leaves no majority for writes. In a
+    // sharded cluster, mongos chooses the member to talk to, not the engine.
     topologies: ['three'],
     plan: repeat(freeze, 1),
   }),

@@ -9,7 +9,10 @@ import type { World } from '../harness/scenario_environment.js';
 const TOPIC_ERRORS = { missing: ErrorCode.unknownTopic, forbidden: ErrorCode.topicForbidden } as const;
 const BAD_TARGETS = Object.keys(TOPIC_ERRORS).map((topic) => `kafka:${topic}`);
 const GOOD_TOPICS: readonly string[] = ['once', 'again'];
-/** The minimum number of failed metadata requests per bad topic, and of records accepted per good topic. */
+/**
+ * The scenario needs at least this many failed metadata requests for each missing or forbidden topic, and this many
+ * accepted records for each working topic.
+ */
 const MIN_COUNT = 5;
 const WAIT_TIMEOUT_MS = 60_000;
 

@@ -17,7 +17,7 @@ const REQUEST_MS = 400;
 /** One at-most-once topic and one at-least-once topic. Each fault must affect both. */
 const TOPICS = ['once', 'again'] as const;
 const TARGETS = TOPICS.map((topic) => `kafka:${topic}`);
-/** Timeout for a fault to take effect. It is long because a paused target sends only occasional probes. */
+/** Timeout for a fault to take effect. It is long because a target with an open circuit breaker rarely sends. */
 const EFFECT_TIMEOUT_MS = 30_000;
 
 const brokers = new WeakMap<World, FakeKafkaCluster>();
@@ -34,7 +34,8 @@ function startFault(kafka: FakeKafkaCluster, fault: KafkaFault, seed: string): v
     case 'both down':
       return BROKERS.forEach((broker) => kafka.become(broker, fault.network));
     default: {
-      const random = new SeededRandom(seed); // Use a separate generator, because the number of draws depends on timing.
+      // Use a separate random generator. How often it is called depends on timing, which would change later faults.
+      const random = new SeededRandom(seed);
       kafka.produceMode = () => (random.chance(fault.share) ? fault.kind : 'normal');
       if (fault.moves) kafka.moveLeaders();
     }
@@ -75,7 +76,8 @@ async function injectFault(
 }
 
 /**
- * Waits until both targets have failed to reach the broker and, if it accepts connections, a client has reconnected.
+ * Waits until both Kafka targets have failed to reach the faulty broker. If that broker still accepts connections, also
+ * waits until a client has reconnected to it.
  */
 async function waitForFailedSends(
   kafka: FakeKafkaCluster,
@@ -89,8 +91,9 @@ async function waitForFailedSends(
 }
 
 /**
- * Makes the remaining broker the leader of all partitions, and checks that it receives records of both topics. Until
- * then, jobs for the failed broker may block the others, because the circuit breaker pauses the whole target.
+ * Makes the remaining broker the leader of all Kafka partitions, and checks that it receives records of both topics.
+ * Before this leader change, jobs for the failed broker may block jobs for the healthy one, because the circuit breaker
+ * pauses the whole target.
  */
 async function failOverToOtherBroker(world: World, { kind, broker }: BrokerOutage): Promise<boolean> {
   const kafka = brokers.get(world)!;
@@ -108,8 +111,8 @@ async function waitForRecords(kafka: FakeKafkaCluster, broker: Broker): Promise<
 }
 
 /**
- * Checks that probes use no attempts while both brokers are down. Jobs that were already in flight may use an attempt
- * or become DEAD, so the check repeats until the totals are stable.
+ * Checks that circuit-breaker probes do not count as job attempts while both brokers are down. Jobs that were already
+ * in flight may still use an attempt or become DEAD, so the check repeats until those two counts stop changing.
  */
 async function expectNoAttemptsUsed(world: World): Promise<boolean> {
   const isStable = await until(async () => {
@@ -149,8 +152,8 @@ export const kafkaTrouble: Scenario = {
       const [tookEffect] = await Promise.all([effect, sleep(fault.ms)]).finally(() => kafka.heal());
       if (tookEffect) missing.delete(fault.kind);
       await sleep(fault.healthy_ms);
-      // Wait for the targets to resume only after a network fault. After other faults, the next one may start during
-      // recovery.
+      // After a network fault, wait until the targets are no longer paused. After a fault in produce requests, the next
+      // fault may start while the targets are still recovering.
       if (!('share' in fault) && !(await breakers.waitForResume(EFFECT_TIMEOUT_MS)))
         world.addViolation('scenario', `a target is still paused ${EFFECT_TIMEOUT_MS} ms after the brokers recovered`);
     }

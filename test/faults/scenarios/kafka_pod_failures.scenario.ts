@@ -59,7 +59,7 @@ async function loseReplies(world: World): Promise<void> {
   }
 }
 
-/** Returns the commands for which a reply must be dropped but has not been yet. */
+/** The scenario must drop MongoDB's reply to two kinds of engine writes. Returns the kinds that it has not hit yet. */
 function findUndropped(world: World): string[] {
   const lost = new Set(world.pods.flatMap(({ proxy }) => proxy.lost));
   return ['mark', 'outcome: delete'].filter((name) => !lost.has(name));

@@ -64,7 +64,9 @@ const WAIT_TIMEOUT_MS = 20_000;
 /** The number of jobs that killed pods had claimed. These claims are expected to expire. */
 const orphaned = new WeakMap<World, number>();
 
-/** Kills one pod, and drops replies while the other pod takes over its partitions and in-flight jobs. */
+/**
+ * Kills one pod, and drops MongoDB's replies to the other pod while it takes over the partitions and in-flight jobs.
+ */
 async function killOne(world: World): Promise<void> {
   const index = world.random.int(0, 1);
   const pod = world.alive[index]!;
@@ -83,7 +85,7 @@ async function killOne(world: World): Promise<void> {
   await world.boot(1);
 }
 
-/** Returns the commands for which no reply has been dropped yet. */
+/** Returns the kinds of engine writes for which the proxies have not dropped a reply yet. */
 function findUndropped(world: World): CommandMatcher[] {
   const lost = new Set(world.pods.flatMap(({ proxy }) => proxy.lost));
   return ENGINE_WRITES.filter(({ name }) => !lost.has(name));
@@ -97,7 +99,8 @@ export const lostReplies: Scenario = {
     // Generate more of the jobs that a lost reply could break: jobs that finish in a transaction, and jobs that need a
     // claim.
     world.defaults = {
-      // Claims last long enough for a pod to discover one whose reply was lost, even on a busy machine.
+      // If the reply to a claim is lost, the pod needs time to find that claim before it expires, even on a busy
+      // machine.
       leases: { partition_ms: LEASE_MS, claim_ms: 2 * LEASE_MS, renew_ms: 500 },
       produce_per_s: 10,
       behaviours: { reject: 0.15, complete: 0.15, slow: 0.25 },
@@ -115,13 +118,15 @@ export const lostReplies: Scenario = {
       }
       if (round % 2 === 0) await killOne(world);
     }
-    // If a command has not lost a reply yet, drop its next reply on every pod and wait for that.
+    // For each kind of write that has not lost a reply yet, drop the next reply on every pod and wait until that
+    // happens.
     for (const matcher of findUndropped(world)) for (const { proxy } of world.alive) proxy.loseReplies(matcher);
     await until(() => findUndropped(world).length === 0, WAIT_TIMEOUT_MS);
     for (const { name } of findUndropped(world)) world.addViolation('scenario', `no reply of ${name} was lost`);
   },
   /**
-   * No pod is frozen in this scenario. If a live pod's claim expired, the pod lost track of it after a dropped reply.
+   * Checks that only the claims of killed pods expired. No pod is frozen in this scenario, so a live pod's claim can
+   * expire only if the pod lost track of it after a dropped reply.
    */
   verify(world, lines) {
     const reclaimed = lines.reduce((sum, line) => sum + (line.what === 'reclaimed' ? line.jobs : 0), 0);

@@ -13,10 +13,13 @@ import { quantile, startLatencies } from '../harness/job_latency.js';
 import type { World } from '../harness/scenario_environment.js';
 
 const FAULTS: readonly (Network | 'lost replies')[] = ['delay', 'hole', 'reset', 'lost replies'];
-/** How many times per fault Redis stores a job but its reply is dropped. */
+/** How many replies the `lost replies` fault drops. Each time, Redis has stored the job but the pod is not told. */
 const LOST_REPLIES = 4;
 const QUEUE = 'bull:side_effect_lossy';
-/** The engine's `lossy.handover_timeout_ms`. The two margins below allow for a busy machine. */
+/**
+ * How long the engine waits for Redis to accept a lossy job (`lossy.handover_timeout_ms`). A Redis fault may slow a
+ * transaction by this much, plus one of the margins below, which allow for a busy machine.
+ */
 const HANDOVER_MS = 200;
 const P90_MARGIN_MS = 600;
 const MAX_MARGIN_MS = 6_000;
@@ -75,8 +78,8 @@ function verifyLatency(world: World, lines: readonly LogLine[], produced: readon
 }
 
 /**
- * Stops a pod, which must work without Redis. The producer stops first, so that errors from the shutdown are not blamed
- * on Redis.
+ * Shuts a pod down gracefully, which must work while Redis is unavailable. The pod first stops enqueueing, so that the
+ * test does not mistake errors from the shutdown for errors caused by Redis.
  */
 async function stopPod(world: World, pod: PodProcess): Promise<void> {
   pod.send({ do: 'produce', per_s: 0 });
@@ -101,7 +104,7 @@ async function injectNetworkFault(world: World, network: Network, length: number
   const { proxy } = states.get(world)!;
   proxy.become(network);
   const boots = network === 'hole';
-  // The client closes an unresponsive connection after 5 s. Only longer rounds have outages that test this.
+  // The Redis client closes an unresponsive connection after 5 s. Outages that long occur only if `length` is above 1.
   const ms = length > 1 ? world.random.int(1_000, 8_000) : world.random.int(1_000, 2_000);
   const [extraPod] = boots ? await world.boot(1) : [];
   await world.wait(ms);

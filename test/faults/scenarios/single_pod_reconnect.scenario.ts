@@ -40,7 +40,10 @@ async function disconnect(world: World, pod: PodProcess): Promise<string[]> {
   return left.map(nameOf).filter((n) => ok.has(n));
 }
 
-/** A pod renews expired leases that no other pod has taken, so none of the jobs that it delivered may become DEAD. */
+/**
+ * After a database outage, a pod renews its expired leases if no other pod has taken them. It can then record the jobs
+ * that it delivered, so none of them may become DEAD.
+ */
 export const ownJudgement: Scenario = {
   name: 'own_judgement',
   pods: 1,

@@ -14,8 +14,9 @@ export const frozenPod: Scenario = {
   name: 'frozen_pod',
   about: 'a pod is frozen (SIGSTOP) until another pod takes over, then resumes in the middle of its jobs',
   prepare(world) {
-    // Handlers are slow, so that the pod freezes during a job and resumes while another pod runs that job. A stale
-    // write would then do damage. Few jobs are exclusive, because those run one at a time.
+    // Handlers are slow, so that the pod freezes during a job and resumes while another pod is running the same job.
+    // That is when a stale write from the first pod would do damage. The exclusive target gets few jobs, because they
+    // run one at a time.
     world.defaults = {
       handler_ms: 80,
       long_handler_ms: 1_400,

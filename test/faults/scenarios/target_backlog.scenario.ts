@@ -10,7 +10,7 @@ const BACKLOG_SIZE = 1_000;
 /** Jobs per transaction. */
 const BATCH_SIZE = 500;
 const EXTRA_DOWNTIME_MS = 2_000;
-/** Excludes the exclusive target, which would drain its backlog one job at a time. */
+/** The targets that the scenario may take down. The exclusive target would drain too slowly, one job at a time. */
 const MAY_BE_DOWN = [...FAST_TARGETS, ...LONG_TARGETS.filter((target) => target !== 'long:exclusive')];
 
 interface Flood {
@@ -80,8 +80,8 @@ export const targetFlood: Scenario = {
     const tried = lines.filter(
       (worker) => worker.what === 'start' && worker.target === target && worker.at > from && worker.at < to,
     );
-    // Before the circuit breaker opens, each pod may try one batch per partition. After that, all pods share one probe
-    // per interval.
+    // Before the circuit breaker opens, each pod may start one batch per partition. After that, only one trial run
+    // (probe) may start per probe interval, across all pods.
     const maxStarts = 2 * 8 * 20 + ((to - from) / PROBE_MS) * 1.5;
     if (tried.length > maxStarts)
       world.addViolation(

@@ -16,13 +16,13 @@ import type { World } from '../harness/scenario_environment.js';
 
 type Run = ReturnType<typeof runsOf>[number];
 
-/** Less than half the duration of a `lengthy` job, so that its claim must be renewed. */
+/** The lease time of a claim. It is less than half the run time of the longest test jobs, so they need renewals. */
 const CLAIM_MS = LENGTHY_MS / 2 - 250;
-/** A handler logs its start slightly later than the engine starts the run. */
+/** Tolerance for measured run times, because a handler logs its start slightly after the engine starts the run. */
 const TOLERANCE_MS = 200;
 /**
- * Allowed delay between taking a rate-limit ticket and starting the job: three round trips, one second, and a margin
- * for a machine that stalls.
+ * How long a job may take to start after it gets its rate-limit ticket (a permit to run). This allows for three
+ * database round trips, plus one second, plus a short stall of the machine.
  */
 const TICKET_TO_START_MS = 4_000;
 const LENGTHY_TARGETS = ['long:at_most_once', 'long:at_least_once', 'long:exclusive'];
@@ -32,7 +32,8 @@ const planJob = (behaviour: Behaviour, target: string, index = 0): PlannedJob =>
   n: `${behaviour} ${target} ${index}`,
   target,
   behaviour,
-  ...(target === 'long:exclusive' && { code: 'lengthy' }), // a separate code, so that it blocks no other job
+  // its own job type (`code`), so that this exclusive job blocks no other job
+  ...(target === 'long:exclusive' && { code: 'lengthy' }),
   ...(target === PAIR_TARGET && { code: 'pair' }),
 });
 
