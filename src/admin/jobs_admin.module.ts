@@ -33,7 +33,7 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collection
 import { AdminAudit } from './services/audit.service.js';
 import { SCHEDULES_ADMIN_PROVIDER } from './services/schedules_admin.provider.js';
 
-/** Everything that the controllers need, except `ADMIN_HTTP`. */
+/** The providers that the admin controllers need, except the HTTP settings (`ADMIN_HTTP`), which `forRoot()` adds. */
 export const ADMIN_SERVICES: Provider[] = [
   UnroutedErrorHandler,
   AdminAudit,
@@ -65,7 +65,7 @@ export const ADMIN_SERVICES: Provider[] = [
   },
 ];
 
-/** Serves the admin HTTP API for jobs and schedules. Also works in an API-only process that runs no lanes. */
+/** Serves the admin HTTP API for jobs and schedules. Also works in an API-only process that runs no jobs. */
 @Module({
   // Routes match in this order, so fixed paths must come before `/jobs/:id`.
   controllers: [

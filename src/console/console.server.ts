@@ -18,7 +18,10 @@ export interface AdminAddress {
 /** Express rewrites `url` during routing. Express and Fastify both keep the requested URL in `originalUrl`. */
 type Request = IncomingMessage & { originalUrl?: string };
 
-/** Blocks other origins, inline code and framing, so that markup injected through a job payload cannot run. */
+/**
+ * Forbids resources from other origins, inline scripts and styles, and embedding the page in a frame. Markup that is
+ * injected through a job payload therefore cannot run code.
+ */
 const CONTENT_SECURITY_POLICY = [
   "default-src 'none'",
   "script-src 'self'",

@@ -10,7 +10,8 @@ export interface PageFile {
   readonly gzipped?: Buffer;
 }
 
-// The published build has `__dirname`. In this repository the sources run as ES modules, which do not, and use dist/.
+// The published build is CommonJS and finds the console's files through `__dirname`. In this repository, the sources
+// run as ES modules, which have no `__dirname`, so the files are read from dist/.
 export const PAGE_FOLDER = join(typeof __dirname === 'string' ? __dirname : `${process.cwd()}/dist/console`, 'app');
 
 const CONTENT_TYPES: Readonly<Record<string, string>> = {

@@ -10,7 +10,7 @@ export interface Skipped<Id = string> {
 export interface Cancelled<Id = string> {
   _id: Id;
   cancelled: true;
-  /** `deleted` for a waiting job. `cancel_requested` for a running job, which is aborted and does not run again. */
+  /** `deleted` if the job was waiting. `cancel_requested` if it is running: the run is then aborted and not retried. */
   state: 'deleted' | 'cancel_requested';
 }
 
@@ -30,7 +30,9 @@ interface BulkResultBase {
   changed: number;
   /** The number of jobs that still match the filter. */
   remaining: number;
-  /** True if counting stopped at `admin.count_limit` or at its time limit. */
+  /**
+   * True if `remaining` is a lower bound, because counting reached the option `admin.count_limit` or ran out of time.
+   */
   remaining_at_least: boolean;
   /** The id of the audit entry. Absent if no job was changed. */
   action_id?: string;
@@ -41,11 +43,16 @@ interface BulkResultBase {
 
 /** The result of a bulk retry or bulk skip. Only a retry sets the fields below. */
 export interface DeadJobsBulkResult<Time = string> extends BulkResultBase {
-  /** Jobs that were excluded because they may have been delivered. Filter by `class` or `ids` to retry them. */
+  /**
+   * Jobs that were not retried because they may already have been delivered. To retry them anyway, select them with
+   * `class` or `ids` in the filter.
+   */
   left_out?: Count;
-  /** Jobs that were excluded because their `start_before` has passed. */
+  /** Jobs that were not retried because their start deadline (`start_before`) has passed. */
   too_late?: Count;
-  /** Jobs that were excluded because, at the requested `rate_per_s`, they would miss their `start_before`. */
+  /**
+   * Jobs that were not retried because they would miss their start deadline at the requested retry rate (`rate_per_s`).
+   */
   too_slow?: Count;
   /** When the last retried job becomes due. Set only if the request has `rate_per_s`. */
   until?: Time;
@@ -71,10 +78,10 @@ export interface AuditedJob<Time = string, Id = string> extends Pick<
 export interface AuditEntry<Time = string, Id = string> extends Attribution<Time> {
   _id: Id;
   action: string;
-  /** The job id, target, schedule or pod. For a bulk action, its filter as JSON. */
+  /** What the action changed: a job id, target, schedule or pod. For a bulk action, the action's filter as JSON. */
   subject: string;
   count: number;
-  /** The new value, such as the cron expression of an override. */
+  /** The new value that the action set, such as the cron expression of a schedule override. */
   detail?: string;
   jobs?: AuditedJob<Time, Id>[];
 }
@@ -89,6 +96,9 @@ export interface ActionOutcome {
   removed: number;
   /** Jobs that were deleted for an unknown reason. They may have succeeded. */
   gone: number;
-  /** True if the action affected more jobs than its audit entry lists. */
+  /**
+   * True if the counts are lower bounds. They cover only the jobs that the audit entry lists, and the action affected
+   * more jobs.
+   */
   at_least: boolean;
 }

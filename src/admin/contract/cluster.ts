@@ -32,7 +32,10 @@ export interface PodState<Time = string> {
   quiet?: Attribution<Time>;
 }
 
-/** Opaque values that a client compares with the previous ones to find out what it must reload. */
+/**
+ * Opaque values that show whether data has changed. A client reloads its data when a value differs from the one that it
+ * received before.
+ */
 export interface ChangeTokens {
   /** Changes when a job is enqueued. */
   jobs?: string;
@@ -42,7 +45,7 @@ export interface ChangeTokens {
   changes?: string;
 }
 
-/** The data of a server-sent `pulse` event. */
+/** The data of one change notification. The server sends it as a server-sent event named `pulse`. */
 export interface ChangeNotification<Time = string> extends ChangeTokens {
   at: Time;
 }

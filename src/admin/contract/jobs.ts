@@ -17,13 +17,13 @@ export const WAIT_REASONS = [
   'scheduled',
   'rate_limited',
   'target_paused',
-  /** An earlier job with the same key must run first. */
+  /** An earlier job with the same ordering key must run first. */
   'behind_key',
-  /** A dead job with the same key blocks this job (`after_dead: 'block'`). */
+  /** A dead job with the same ordering key blocks this job, because the target has the option `after_dead: 'block'`. */
   'behind_dead',
-  /** The job's code or key has reached the target's concurrency limit. */
+  /** The target limits concurrent runs per job type (`code`) or per ordering key, and that limit is reached. */
   'max_running',
-  /** No live pod has registered the job's target, or owns its partition. */
+  /** No live pod has registered the job's target, or no live pod owns the job's partition. */
   'no_owner',
 ] as const;
 export type WaitReason = (typeof WAIT_REASONS)[number];
@@ -75,7 +75,7 @@ export interface Job<Time = string, Id = string> {
   interrupted_at?: Time;
   closed_at?: Time;
   death?: Death;
-  /** True if this dead job blocks later jobs with the same key. */
+  /** True if this dead job blocks later jobs with the same ordering key. */
   holds_key?: boolean;
   expire_at?: Time;
   trace_id?: string;
@@ -134,7 +134,7 @@ export interface DeadGroup<Time = string> extends Death {
   last: Time;
 }
 
-/** The first job of a blocked key. */
+/** The first job of a blocked ordering key. The later jobs of that key wait for this job. */
 export type BlockedHead<Id = string> = Pick<Job<string, Id>, '_id' | 'code' | 'version' | 'attempts' | 'crashes'>;
 
 export interface BlockedKey<Time = string, Id = string> {
@@ -142,7 +142,10 @@ export interface BlockedKey<Time = string, Id = string> {
   key: string;
   partition: number;
   head: BlockedHead<Id>;
-  /** No job of the key starts before this time. Absent if `head` is DEAD and must be retried or skipped. */
+  /**
+   * No job with this ordering key starts before this time. Absent if the first job (`head`) is DEAD: the key then stays
+   * blocked until that job is retried or skipped.
+   */
   until?: Time;
   reason: WaitReason;
   last_error?: string;
@@ -153,7 +156,7 @@ export interface RunningJob<Time = string, Id = string> extends Pick<
   Job<Time, Id>,
   '_id' | 'target' | 'code' | 'key' | 'version' | 'lane' | 'attempts' | 'progress' | 'cancel_requested'
 > {
-  /** Null if the pod is gone and no other pod has taken over yet. */
+  /** The pod that runs the job. Null if that pod is gone and no other pod has taken over yet. */
   pod: string | null;
   since: Time;
   timeout_ms?: number;

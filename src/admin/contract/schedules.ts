@@ -14,7 +14,7 @@ export type SkipReason =
 export interface SlotRun<Time = string> {
   slot: Time;
   result: 'success' | 'failure' | 'skipped';
-  /** Set on a manual run, which is not a regular slot. */
+  /** Set if the run was started manually ("run now") and not by the cron expression. */
   run_now?: true;
   started_at?: Time;
   ms?: number;
@@ -34,7 +34,7 @@ export interface Schedule<Time = string, Id = string> {
   code: string;
   /** The target that runs the schedule's jobs. */
   target: string;
-  /** Set only on dynamic schedules. Unique within the target. */
+  /** Set only on dynamic schedules, which are created at runtime. The name is unique within the target. */
   name?: string;
   cron: string;
   timezone: string;
@@ -49,9 +49,9 @@ export interface Schedule<Time = string, Id = string> {
   last_skipped_at?: Time;
   last_skip_reason?: SkipReason;
   last_success_at?: Time;
-  /** Recent slots, oldest first. */
+  /** The results of the most recent scheduled occurrences (slots), oldest first. */
   runs: SlotRun<Time>[];
-  /** Up to 24 slots within the next 24 hours. Empty while the schedule is disabled. */
+  /** The next run times: up to 24, all within the next 24 hours. Empty while the schedule is disabled. */
   next_slots: Time[];
   running_since?: Time;
   disabled?: Attribution<Time>;
@@ -59,12 +59,12 @@ export interface Schedule<Time = string, Id = string> {
   updated_at: Time;
   /** True if no live pod declares the schedule, so it cannot run. */
   orphaned: boolean;
-  /** Set if the next slots cannot be computed. */
+  /** The error message, if the schedule's next run times cannot be computed. */
   error?: string;
 }
 
 export interface ScheduleRuns<Time = string> extends Pick<Schedule<Time>, 'code' | 'last_success_at' | 'disabled'> {
-  /** Recent slots, newest first. */
+  /** The results of the most recent scheduled occurrences (slots), newest first. */
   data: SlotRun<Time>[];
 }
 
@@ -76,10 +76,10 @@ export interface ManualRun<Time = string> {
 
 export interface SchedulePreview<Time = string> {
   code: string;
-  /** The effective expression: the override, if there is one. */
+  /** The cron expression in effect: the admin's override if there is one, otherwise the schedule's own expression. */
   cron: string;
   timezone: string;
   slots: Time[];
-  /** A warning, if the expression is easy to misread. */
+  /** A warning, if the cron expression is easy to misread. */
   note?: string;
 }

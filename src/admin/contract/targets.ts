@@ -14,7 +14,7 @@ export interface Totals {
 /** A target's registration and pause state. */
 export interface TargetStatus<Time = string> {
   name: string;
-  /** False if no live pod has registered the target, and only its jobs or its pause state refer to it. */
+  /** False if no live pod has registered the target. Its name is then known only from stored jobs or a stored pause. */
   known: boolean;
   lane?: string;
   delivery_mode?: string;
@@ -51,7 +51,7 @@ export interface TargetSettings {
 
 export interface TargetDetail<Time = string> extends Target<Time> {
   pods: string[];
-  /** Absent if the target is not registered on the responding pod. */
+  /** Absent if the target is not registered on the pod that handles the request. */
   settings?: TargetSettings;
   wait_reasons: WaitReasonCounts;
 }

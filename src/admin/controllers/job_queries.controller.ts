@@ -1,6 +1,6 @@
 /**
- * Read-only admin routes that summarize or search jobs. Register them before `JobsController`, whose `/jobs/:id` would
- * also match their paths.
+ * Read-only admin routes that summarize or search jobs. Register these controllers before `JobsController`. Otherwise
+ * its route `/jobs/:id` would match paths such as `/jobs/stats`.
  */
 import { Get, Inject } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';

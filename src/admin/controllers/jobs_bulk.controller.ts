@@ -1,6 +1,6 @@
 /**
- * Admin routes that retry, skip or cancel jobs in bulk. Register them before `JobsController`, whose `/jobs/:id/retry`
- * would also match their paths.
+ * Admin routes that retry, skip or cancel jobs in bulk. Register this controller before `JobsController`. Otherwise its
+ * route `/jobs/:id/retry` would match `/jobs/bulk/retry`.
  */
 import { HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';

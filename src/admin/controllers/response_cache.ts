@@ -1,6 +1,6 @@
 /**
- * Caches the responses of expensive GET routes for a few seconds, so that ten admins who watch the same incident cause
- * the database load of one.
+ * Caches the responses of expensive GET routes for a few seconds. Ten admins who watch the same incident then cause the
+ * same database load as one admin.
  *
  * A client opts in with `Cache-Control: max-age=15`. The console omits that header for 15 s after each admin action, so
  * no pod shows the admin a response from before the action.
@@ -23,7 +23,10 @@ import { ChangeFeed } from '../services/status/change_feed.service.js';
 
 interface CachePolicy {
   readonly fresh_ms: number;
-  /** A longer cache lifetime that applies while the change feed reports no new dead job, admin action or pause. */
+  /**
+   * A cache lifetime that is longer than `fresh_ms`. It applies only if no job has become DEAD, no admin has acted and
+   * no target was paused or resumed since the response was cached.
+   */
   readonly idle_ms?: number;
 }
 
@@ -40,7 +43,10 @@ const POLICY_METADATA = 'sidelane:shared';
 
 interface CacheEntry {
   readonly response: Promise<unknown>;
-  /** The change tokens, read just before the response was computed. */
+  /**
+   * The change tokens, read just before the response was computed. If the current tokens differ, the data has changed
+   * since then.
+   */
   readonly tokens: Promise<string> | undefined;
   readonly at: number;
 }

@@ -150,7 +150,7 @@ export class SchedulesController {
   }
 }
 
-/** Returns the code of the last schedule on the previous page. Rejects a cursor from another target's list. */
+/** Returns the name (`code`) of the last schedule on the previous page. Rejects a cursor from another target's list. */
 function decodeScheduleCursor(cursor: string, target: string): string {
   const code = Buffer.from(cursor, 'base64url').toString();
   if (!code.startsWith(`${target}/`)) throw invalidCursor();

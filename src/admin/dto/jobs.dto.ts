@@ -80,7 +80,7 @@ export class JobsQueryDto extends PagingDto {
 
   @ApiPropertyOptional({
     enum: ['created_at', 'closed_at'],
-    enumName: 'JobSort', // without a name, the OpenAPI document omits the allowed values
+    enumName: 'JobSort', // without `enumName`, the OpenAPI document omits the allowed values
     description: 'Sort field, newest first. `closed_at` requires `status=DEAD` and is the default for that status',
     example: 'created_at',
   })

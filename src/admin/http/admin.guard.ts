@@ -60,7 +60,7 @@ export class AdminGuard implements CanActivate, OnModuleInit {
     try {
       return this.moduleRef.get<CanActivate>(guard, { strict: false });
     } catch {
-      return this.create(guard); // no module provides the guard
+      return this.create(guard); // no Nest module has the guard as a provider, so instantiate it here
     }
   }
 

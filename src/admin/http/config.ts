@@ -5,14 +5,18 @@ import type { AdminRole } from './role.js';
 
 export interface RoleChoice {
   /**
-   * Returns the role of a request that has passed the guards: `role: ({ user }) => (user.isSupport ? 'view' :
-   * 'admin')`. Returning `undefined` or an unknown role gives a 403. Default: every request has the role `admin`.
+   * Returns the caller's role for a request that has passed the guards. If it returns `undefined` or an unknown role,
+   * the request fails with 403. Default: every request has the role `admin`.
+   *
+   * Example: `role: ({ user }) => (user.isSupport ? 'view' : 'admin')`.
    */
   role?(request: object): AdminRole | undefined | Promise<AdminRole | undefined>;
 }
 
 export interface AdminHttpConfig extends RoleChoice {
-  /** The path prefix that follows the application's global prefix and the version. May be empty. */
+  /**
+   * The path prefix of all admin routes. It follows the application's global prefix and the API version. May be empty.
+   */
   readonly path: string;
   /** Guard classes (resolved through Nest) or instances. If empty, every admin route returns 403. */
   readonly guards: readonly (Type<CanActivate> | CanActivate)[];
@@ -21,7 +25,9 @@ export interface AdminHttpConfig extends RoleChoice {
   readonly context: ContextStore;
   /** Runs a cheap command to check that the database is available. */
   readonly pingDatabase: () => Promise<unknown>;
-  /** Set for the deprecated routes in `src/compat`, which the console cannot use. */
+  /**
+   * Set if this configuration belongs to the deprecated routes in `src/compat`. The console cannot use those routes.
+   */
   readonly legacy?: true;
 }
 

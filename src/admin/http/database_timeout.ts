@@ -37,7 +37,10 @@ export class DatabaseTimeoutInterceptor implements NestInterceptor {
   }
 }
 
-/** A write is reported as "outcome unknown": its handler keeps running and may commit when the database recovers. */
+/**
+ * Creates the error for a request during which the database stopped responding. A write request gets "outcome unknown",
+ * because its handler keeps running and may commit when the database recovers.
+ */
 function unavailableError(method: string): Error {
   const message = 'the database did not respond';
   return isRead(method) ? new NoAnswerError(message, PING_TIMEOUT_MS) : new CommitUnknownError(message);

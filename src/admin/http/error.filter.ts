@@ -17,7 +17,10 @@ import { isDatabaseUnavailable } from '../../common/mongo/database_unavailable.j
 import { AdminError } from './error.js';
 import type { AdminErrorBody } from './error.dto.js';
 
-/** Limits the response size: validation errors echo field names, and a request can contain thousands. */
+/**
+ * The maximum number of messages in an error response. Validation returns a message for each invalid field, and a
+ * request can contain thousands of fields.
+ */
 const MAX_MESSAGES = 20;
 const MAX_MESSAGE_CHARS = 300;
 
@@ -60,7 +63,8 @@ export class AdminErrorFilter implements ExceptionFilter {
 export function adminErrorBody(error: unknown): AdminErrorBody {
   if (error instanceof AdminError) return bodyOf(error.getStatus(), error.code, error.messages);
   if (error instanceof InvalidInputError) return bodyOf(400, error.code, [error.message]);
-  // Do not report a plain failure: the admin would try again, and a repeated "run now" would run twice.
+  // The commit may have been applied. Do not report a plain failure: the admin would repeat the action, and a repeated
+  // "run now" would run the job twice.
   if (error instanceof CommitUnknownError) return bodyOf(503, error.code, [COMMIT_UNKNOWN_MESSAGE]);
   if (error instanceof RowLockedError) return bodyOf(409, error.code, [error.message]);
   if (isDatabaseUnavailable(error)) return bodyOf(503, 'unavailable', [UNAVAILABLE_MESSAGE]);

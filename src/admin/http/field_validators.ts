@@ -3,7 +3,7 @@ import { applyDecorators } from '@nestjs/common';
 import { Transform } from 'class-transformer';
 import { IsDate, IsInt, Max, Min, ValidateBy } from 'class-validator';
 
-/** The engine's length limit for names, keys and codes. */
+/** The engine's length limit for names, keys and job types (`code`). */
 export const MAX_TEXT_CHARS = 500;
 
 /** Checks that MongoDB can store the string unchanged. The engine applies the same rule to names and keys. */

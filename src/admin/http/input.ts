@@ -20,7 +20,7 @@ interface RawRequest {
   params?: Record<string, unknown>;
 }
 
-/** Limits validation time. No valid request body is nested this deeply. */
+/** The maximum nesting depth of a request body. It keeps validation fast, and no valid body is nested this deeply. */
 const MAX_DEPTH = 8;
 const FORBIDDEN_NAMES = new Set(['__proto__', 'constructor', 'prototype']);
 
@@ -40,7 +40,10 @@ const Body = createParamDecorator((dto: Type<object>, context: ExecutionContext)
 });
 
 export interface AdminParamRule {
-  /** A value that does not match gives a 404. Default: any string that `isPlainText` accepts. */
+  /**
+   * If the path parameter does not match, the request fails with 404. Default: any string that MongoDB can store
+   * unchanged is accepted, unless it is empty.
+   */
   readonly pattern?: RegExp;
   /** Maximum length in characters. Default: 500. */
   readonly max_chars?: number;
@@ -124,8 +127,9 @@ function findValidationErrors(instance: object): ValidationError[] {
 }
 
 /**
- * Rejects fields that validation would silently ignore: class-transformer drops `FORBIDDEN_NAMES`, and `@IsOptional`
- * accepts `null`. An ignored filter field would match more jobs than the admin intended.
+ * Rejects fields that validation would silently ignore: class-transformer drops names such as `__proto__`, and
+ * `@IsOptional` accepts `null`. If a field of a filter were ignored, the filter would match more jobs than the admin
+ * intended.
  */
 function rejectIgnoredFields(value: object, depth: number): void {
   if (depth > MAX_DEPTH) throw invalidInput([`body: expected at most ${MAX_DEPTH} levels`]);

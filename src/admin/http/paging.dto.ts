@@ -4,7 +4,10 @@ import { IsOptional } from 'class-validator';
 import { adminError } from './error.js';
 import { IsPlainText, IsWholeNumber, MAX_TEXT_CHARS } from './field_validators.js';
 
-/** The longest cursor contains two strings. Each character takes up to 6 bytes in JSON, or 8 after base64 encoding. */
+/**
+ * The maximum length of a pagination cursor. The longest cursor holds a target name and an ordering key. Each of their
+ * characters takes up to 6 bytes in JSON, which become 8 characters in base64.
+ */
 export const MAX_CURSOR_CHARS = 2 * MAX_TEXT_CHARS * 8 + 100;
 
 export class PagingDto {

@@ -1,7 +1,7 @@
 /**
  * Protects the admin API from cross-site request forgery (CSRF), which matters if the application authenticates by
- * cookie. Runs before the application's guards. It rejects writes from untrusted origins and requires JSON bodies,
- * which a browser sends cross-origin only after a CORS preflight.
+ * cookie. This guard runs before the application's guards. It rejects writes from untrusted origins. It also requires
+ * JSON bodies, because a browser sends JSON to another origin only after a CORS preflight.
  */
 import { Inject, Injectable, type CanActivate, type ExecutionContext } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
@@ -46,7 +46,10 @@ export const isRead = (method: string): boolean => method === 'GET' || method ==
 
 const JSON_TYPE = /^application\/json\s*(;|$)/i;
 
-/** Modern browsers send `Sec-Fetch-Site` and older ones `Origin`. Non-browser clients send neither and are allowed. */
+/**
+ * Checks whether a browser sent the request from an untrusted origin. Modern browsers send the header `Sec-Fetch-Site`,
+ * and older browsers only `Origin`. Other clients send neither header and are allowed.
+ */
 export function isUntrustedOrigin(headers: Headers, trusted: readonly string[]): boolean {
   const origin = headerValue(headers['origin']);
   if (trusted.includes(origin)) return false;

@@ -1,8 +1,9 @@
 /**
  * Returns copies of payloads and headers with their secret values masked.
  *
- * In a payload path, `*` matches any one property name, and also a primitive value. Array indexes are optional:
- * `items.secret` masks `secret` in every item. Paths also match property names that contain dots.
+ * The secrets of a payload are given as dotted paths, such as `user.password`. In a path, `*` matches any one property
+ * name. A trailing `*` also matches if there is no object: `user.*` masks `user` if it is a string or a number. Array
+ * indexes are optional: `items.secret` masks `secret` in every item. Paths also match property names that contain dots.
  */
 import type { JsonValue } from '../../jobs/jobs.types.js';
 
@@ -12,7 +13,7 @@ export function redact(payload: JsonValue, paths: readonly string[]): JsonValue 
   return paths.reduce<JsonValue>((value, path) => mask(value, path.split('.')), payload);
 }
 
-/** Header names are case-insensitive. `*` masks all headers. */
+/** Masks the values of the headers listed in `names`, ignoring case. The name `*` masks all headers. */
 export function redactHeaders(
   headers: Readonly<Record<string, string>>,
   names: readonly string[],
@@ -42,7 +43,10 @@ function mask(value: JsonValue, path: readonly string[]): JsonValue {
   );
 }
 
-/** Returns the possible numbers of path segments that `name` matches. The name `a.b` matches both `*` and `a.b`. */
+/**
+ * Returns how many segments at the start of `path` the property `name` can match. A name with dots can have two
+ * results: `a.b` matches one segment of the path `*.b` (the `*`), or both segments.
+ */
 function matchLengths(name: string, path: readonly string[]): number[] {
   const parts = name.split('.');
   const singleSegment = path[0] === '*' || path[0] === name ? [1] : [];

@@ -15,7 +15,10 @@ export interface WaitContext {
   readonly now: Date;
   readonly served: boolean;
   readonly paused: boolean;
-  /** Set if an earlier job with the same key blocks this job: `key` if that job is waiting, `dead` if it is DEAD. */
+  /**
+   * Set if an earlier job with the same ordering key blocks this job. The value is `'key'` if the earlier job is
+   * waiting, and `'dead'` if it is DEAD.
+   */
   readonly behind?: 'key' | 'dead' | undefined;
   readonly full: boolean;
 }
@@ -37,7 +40,7 @@ export function waitReason(job: RetryState, { now, served, paused, behind, full 
   return full ? 'max_running' : 'due';
 }
 
-/** Returns the wait reason of a job that is first in its key but not due yet. */
+/** Returns the wait reason of a job that is not due yet, and that no earlier job with the same ordering key blocks. */
 export function delayReason({
   attempts,
   crashes,
@@ -46,8 +49,11 @@ export function delayReason({
   retried_at,
   last_error,
 }: RetryState): Api.WaitReason {
-  if (next_run_at <= run_at && !retried_at) return 'scheduled'; // a throttled bulk retry also sets `run_at`
-  const failed = attempts > 0 || last_error !== undefined; // an unreachable target sets an error but uses no attempt
-  // Suspected poison jobs are delayed to run one at a time, and a bulk retry can be throttled. Both count as `retry`.
+  // Exclude jobs that an admin retried (`retried_at`), because a throttled bulk retry also sets a future `run_at`.
+  if (next_run_at <= run_at && !retried_at) return 'scheduled';
+  // If the target was unreachable, the job has a `last_error` although no attempt was counted.
+  const failed = attempts > 0 || last_error !== undefined;
+  // Two other delays also count as `retry`. A job that was running during several pod crashes is delayed, so that such
+  // jobs run one at a time. A job that an admin retried is delayed if the bulk retry was throttled.
   return failed || crashes >= SUSPECT_CRASHES || retried_at ? 'retry' : 'rate_limited';
 }

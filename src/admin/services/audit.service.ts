@@ -15,12 +15,15 @@ export interface AdminChange {
   readonly actor: string;
   /** For example `job.retry`, `target.pause` or `schedule.override`. */
   readonly action: string;
-  /** The job id, target name or schedule code. For a bulk action, its filter as JSON. */
+  /**
+   * What the action changed: a job id, a target name or a schedule name. For a bulk action, the action's filter as
+   * JSON.
+   */
   readonly subject: string;
   /** The number of changed items. Default: 1. */
   readonly count?: number;
   readonly reason?: string | undefined;
-  /** The new value, such as the cron expression of an override. */
+  /** The new value that the action set, such as the cron expression of a schedule override. */
   readonly detail?: string | undefined;
   /** The affected jobs in their state before the change. */
   readonly jobs?: readonly AuditedJob[];
@@ -33,14 +36,19 @@ export class AdminAudit {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  /** If this write fails, the transaction fails too, so no change commits without an audit entry. */
+  /**
+   * Writes an audit entry in the transaction `tx`. If this write fails, the transaction fails too, so no change commits
+   * without an audit entry.
+   */
   async record(tx: Tx, change: AdminChange): Promise<void> {
     await queueOnSession(tx.session, () =>
       insertAudit(tx.session, this.collections, this.toDocument(this.newId(), change)),
     );
   }
 
-  /** Adds one batch's `count` and `jobs` to the audit entry `id`, which all batches of a bulk action share. */
+  /**
+   * Adds the `count` and `jobs` of one batch to the audit entry `id`. All batches of a bulk action share that entry.
+   */
   async add(tx: Tx, id: mongoose.Types.ObjectId, change: AdminChange): Promise<void> {
     await queueOnSession(tx.session, () => addToAudit(tx.session, this.collections, this.toDocument(id, change)));
   }

@@ -1,4 +1,7 @@
-/** Reads the state of target pauses, pods and partitions, so that the services behind one request can share it. */
+/**
+ * Reads a snapshot of target pauses, pods and partitions. The services that handle one request can share the snapshot
+ * instead of each reading the same data.
+ */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../jobs/jobs.options.js';
@@ -17,7 +20,10 @@ export interface ClusterSnapshot {
   readonly pauses: readonly TargetDoc[];
   readonly pods: readonly WorkerDoc[];
   readonly live: ReadonlySet<WorkerDoc>;
-  /** The lanes in which live pods run each target. Undefined if a pod has too many targets to list in its heartbeat. */
+  /**
+   * Maps each target name to the lanes in which live pods run that target. Undefined if any live pod has too many
+   * targets to list them in its heartbeat.
+   */
   readonly known: ReadonlyMap<string, ReadonlySet<JobLane>> | undefined;
   readonly partitions: readonly PartitionDoc[];
   /** Partitions without a live owner. */

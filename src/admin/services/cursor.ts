@@ -11,7 +11,10 @@ import type { LanePosition } from '../../jobs/store/job_control.store.js';
 import { parseLanePosition, formatLanePosition } from '../../jobs/store/list_cursor.js';
 import type { ScanPosition } from '../store/bounded_scan.store.js';
 
-/** The length of a scan cursor that contains only an `_id`. Job cursors (`encodeJobCursor`) are always longer. */
+/**
+ * The length of a cursor that contains only an `_id`. The length tells it apart from a cursor of `encodeJobCursor`,
+ * which is always longer.
+ */
 export const ID_CURSOR_CHARS = 16;
 
 /** Encodes the id (12 bytes), followed by `closed_at` (8 bytes) if the list is sorted by that field. */
@@ -21,7 +24,10 @@ export function encodeScanCursor({ _id, closed_at }: ScanPosition): string {
   return Buffer.concat([Buffer.from(_id.toHexString(), 'hex'), time]).toString('base64url');
 }
 
-/** Rejects a cursor that was created for a different sort order than `by`. */
+/**
+ * Decodes a cursor into a scan position. `by` is the list's sort field (default: `_id`). A cursor that was created for
+ * another sort field is rejected.
+ */
 export function decodeScanCursor(cursor: string | undefined, by?: 'closed_at'): ScanPosition | undefined {
   if (cursor === undefined) return undefined;
   if (!/^[\w-]+$/.test(cursor) || cursor.length !== (by ? 27 : ID_CURSOR_CHARS)) throw invalidCursor();

@@ -1,8 +1,9 @@
 /**
  * Reads and changes schedules for the admin API. Each change shares a transaction with its audit entry.
  *
- * Any stored schedule can be changed, but "run now" requires a live pod that declares it. For a dynamic schedule, "run
- * now" also requires the target to be registered on this pod, which needs its lane and payload schema.
+ * Any stored schedule can be changed, but "run now" requires a live pod that declares the schedule. For a dynamic
+ * schedule (one created at runtime), "run now" also requires the target to be registered on this pod. This pod needs
+ * the target's lane and payload schema to enqueue the job.
  */
 import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
@@ -39,7 +40,8 @@ const MAX_LISTED_PODS = 3;
 const DAY_MS = 24 * 3_600_000;
 
 /**
- * A change is retried because a scheduler tick, a starting pod or another admin can write between its read and write.
+ * How many times a change to a schedule is attempted. An attempt fails if the scheduler, a starting pod or another
+ * admin writes the schedule after the attempt has read it.
  */
 const MAX_CHANGE_ATTEMPTS = 5;
 
@@ -63,19 +65,22 @@ export class SchedulesAdmin {
     private readonly audit: AdminAudit,
   ) {}
 
-  /** Lists only the declared schedules, because there can be a million dynamic ones. */
+  /**
+   * Lists the schedules declared in code. Dynamic schedules (created at runtime) are omitted: there can be a million.
+   */
   async list(): Promise<Api.Schedule<Date, Types.ObjectId>[]> {
     return this.views(await listDeclaredSchedules(this.collections));
   }
 
   /**
-   * Lists the declared schedules for the overview. Omits the next slots, which take longer to compute than the query.
+   * Lists the schedules declared in code, for the overview. Omits their next run times, because computing those takes
+   * longer than the database query.
    */
   async listForOverview(): Promise<CheckedSchedule[]> {
     return this.checkOwnership(await listDeclaredSchedules(this.collections));
   }
 
-  /** Returns a page of the target's dynamic schedules, sorted by code. */
+  /** Returns a page of the target's dynamic schedules (those created at runtime), sorted by their `code` field. */
   async listDynamic(
     target: string,
     page: { after: string | undefined; limit: number },
@@ -98,7 +103,9 @@ export class SchedulesAdmin {
     };
   }
 
-  /** The schedule continues with its next future slot. Slots that were missed while it was disabled do not run. */
+  /**
+   * Enables a schedule. It continues at its next future run time. Occurrences that it missed while disabled do not run.
+   */
   enable(code: string, actor: string, reason?: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.change({ code, actor, reason }, (schedule, now) =>
       schedule.enabled
@@ -107,7 +114,7 @@ export class SchedulesAdmin {
     );
   }
 
-  /** Stops enqueuing new slots. A slot that is already enqueued still runs. */
+  /** Disables a schedule, so that it enqueues no more jobs. A job that is already enqueued still runs. */
   disable(code: string, actor: string, reason?: string): Promise<Api.Schedule<Date, Types.ObjectId>> {
     return this.change({ code, actor, reason }, (schedule, at) => {
       if (!schedule.enabled) return undefined;
@@ -116,7 +123,10 @@ export class SchedulesAdmin {
     });
   }
 
-  /** Throws `invalid_cron` before any write if the expression is invalid. */
+  /**
+   * Overrides the schedule's cron expression. If the new expression is invalid, throws `invalid_cron` and writes
+   * nothing.
+   */
   override(
     code: string,
     cron_override: string,
@@ -163,7 +173,7 @@ export class SchedulesAdmin {
     );
   }
 
-  /** Computes the next `count` slots, even if the schedule is disabled. */
+  /** Computes the schedule's next `count` run times, even if the schedule is disabled. */
   async preview(code: string, count: number): Promise<Api.SchedulePreview<Date>> {
     const schedule = await this.require(code);
     const { next, either_day } = slotsOf(schedule);
@@ -233,7 +243,10 @@ export class SchedulesAdmin {
   }
 }
 
-/** The stored order is not reliable: a delayed write can append a run after newer ones. */
+/**
+ * Sorts runs by their scheduled time (`slot`). The stored order is not reliable, because a delayed write can append a
+ * run after newer runs.
+ */
 const sortBySlot = (runs: readonly SlotRunDoc[] = []): SlotRunDoc[] =>
   [...runs].sort((a, b) => a.slot.getTime() - b.slot.getTime());
 

@@ -73,7 +73,7 @@ function afterFilter({ target, version, _id }: JobPosition): mongo.Filter<JobDoc
   return { $or: [{ target: { $gt: target } }, ...sameTarget.map((more) => ({ target: { $eq: target }, ...more }))] };
 }
 
-/** The last key that a scan has read. */
+/** The last ordering key that a scan has read. The next scan continues after it. */
 export interface KeyPosition {
   readonly target: string;
   readonly partition: number;
@@ -81,8 +81,9 @@ export interface KeyPosition {
 }
 
 /**
- * Reads the jobs of the keys that follow `after`, in index order. `only` restricts the scan to one target. Takes up to
- * three queries, because the remaining keys span three index ranges.
+ * Reads the waiting jobs of the ordering keys that follow `after`, in index order. `only` restricts the scan to one
+ * target. It needs up to three queries: the rest of the partition, the target's later partitions, and the later
+ * targets.
  */
 export async function readKeysAfter(
   { jobs }: JobsCollections,

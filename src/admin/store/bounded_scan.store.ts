@@ -89,8 +89,8 @@ const equalTo = (values: Readonly<Record<string, string>>): object[] =>
   Object.entries(values).map(([name, value]) => ({ $eq: [`$${name}`, { $literal: value }] }));
 
 /**
- * Converts `{ field: { $operator: value } }` to aggregation expressions. As in a query filter, a missing field matches
- * only `$not`.
+ * Converts a query filter of the form `{ field: { $operator: value } }` to aggregation expressions. As in a query
+ * filter, a document that lacks the field matches only a `$not` condition.
  */
 function asExpressions(matching: mongo.Filter<JobDoc>): object[] {
   return Object.entries(matching).flatMap(([name, given]): object[] => {
@@ -111,7 +111,10 @@ const sortOf = ({ by, order }: BoundedScan): Record<string, 1 | -1> => ({ ...(by
 
 const positionOf = ({ _id, closed_at }: ScanPosition): ScanPosition => ({ _id, ...(closed_at && { closed_at }) });
 
-/** Returns the more restrictive of two `_id` bounds. A cursor may come from a list with a wider range. */
+/**
+ * Returns the more restrictive of two `_id` bounds. One bound comes from the filter and the other from the cursor,
+ * which may have been created for a list with a wider range.
+ */
 function tighterBound(
   order: 1 | -1,
   a: Types.ObjectId | undefined,
@@ -135,7 +138,10 @@ function rangeOf({ range, by, order, after }: BoundedScan): mongo.Filter<JobDoc>
   return { ...range, closed_at: { ...closed_at, [`${operator}e`]: at }, $or: further } as mongo.Filter<JobDoc>;
 }
 
-/** Finds the last job within the scan limit, if the range has that many jobs. The index covers this query. */
+/**
+ * Returns the position where a scan reaches `scan_limit`, or nothing if the range has fewer jobs than that. The index
+ * covers this query.
+ */
 async function findScanEnd(jobs: JobsCollections['jobs'], scan: BoundedScan): Promise<{ scanned_to?: ScanPosition }> {
   const { by, hint } = scan;
   const options = {

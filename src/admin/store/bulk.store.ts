@@ -1,7 +1,7 @@
 /**
  * Queries for bulk actions. They work in batches, so that transactions stay small. A batch of dead jobs is read before
- * its transaction, which changes only the jobs that are still DEAD with the same `closed_at`. Jobs that another admin
- * changed in between are not counted.
+ * its transaction starts. The transaction then changes only the jobs that are still DEAD with the same `closed_at`.
+ * Jobs that another admin changed in between are neither changed nor counted.
  */
 import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
@@ -38,12 +38,12 @@ const BATCH_FIELDS = {
   start_before: 1,
 } as const;
 export type BulkJob = Pick<JobDoc, keyof typeof BATCH_FIELDS>;
-/** Identifies a dead job and, through `closed_at`, the particular failure that the caller read. */
+/** Identifies a dead job. A job can become DEAD more than once, so `closed_at` identifies the failure that was read. */
 type DeadJobRef = Pick<JobDoc, '_id' | 'target' | 'closed_at'>;
 
 /**
  * Reads the next batch of dead jobs, oldest failure first. Unindexed conditions are checked on at most `scan_limit`
- * jobs, so a short or empty batch can still have a `scanned_to` to continue from.
+ * jobs. More matches may therefore follow even a short or empty batch: continue from `scanned_to` if it is set.
  */
 export async function readDeadBatch(
   collections: JobsCollections,
@@ -150,8 +150,9 @@ export async function removeWaiting(
 }
 
 /**
- * Matches on `closed_at` to exclude jobs that were retried and became DEAD again since the read. That attempt may have
- * been delivered, so the admin must review it first.
+ * Matches the jobs of the batch that are still DEAD with the same `closed_at`. This excludes a job that was retried and
+ * became DEAD again after the batch was read. Its new attempt may have reached the receiver, so the admin must review
+ * the new failure first.
  */
 const sameFailureFilter = (batch: readonly DeadJobRef[]) =>
   ({
@@ -161,8 +162,8 @@ const sameFailureFilter = (batch: readonly DeadJobRef[]) =>
   }) as const;
 
 /**
- * Returns exactly the jobs that the transaction's next write will change. A concurrent change to one of them causes a
- * write conflict, and the transaction is retried.
+ * Reads the jobs of the batch that are still DEAD. These are exactly the jobs that the transaction's next write
+ * changes: a concurrent change to one of them causes a write conflict, and the transaction is retried.
  */
 function findStillDead(
   session: ClientSession,
@@ -174,7 +175,10 @@ function findStillDead(
     .toArray();
 }
 
-/** Splits a filter into `range`, which the index `hint` covers in `closed_at` order, and the unindexed `others`. */
+/**
+ * Chooses an index (`hint`) that is sorted by `closed_at`. Splits the filter into the conditions that this index covers
+ * (`range`) and the unindexed conditions (`others`).
+ */
 function planScan({ target, from, to, ids: _, ...rest }: DeadFilter): Pick<BoundedScan, 'range' | 'hint' | 'by'> & {
   others: mongo.Filter<JobDoc>;
 } {

@@ -3,7 +3,10 @@ import type { mongo } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 
-/** Runs one aggregation that reads the newest entry of three indexes, and the targets that were ever paused. */
+/**
+ * Reads all change tokens in one aggregation: the newest job, the most recent dead job, the newest audit entry, and the
+ * last time that a target was paused or resumed.
+ */
 export async function readChangeTokens({ jobs, audit, targets }: JobsCollections): Promise<Api.ChangeTokens> {
   const pipeline = [
     { $sort: { _id: -1 } },

@@ -18,7 +18,7 @@ import {
 
 export interface JobCounts {
   readonly statuses: ReadonlyMap<JobStatus, Api.Count>;
-  /** Counts by status, then by target. Includes any unexpected target that was found on a job. */
+  /** Job counts by status, then by target. Includes targets that are not registered but were found on stored jobs. */
   readonly targets: ReadonlyMap<JobStatus, ReadonlyMap<string, Api.Count>>;
 }
 
@@ -30,17 +30,21 @@ interface TargetCount {
 
 const LANES: readonly JobLane[] = ['fast', 'long'];
 const STATUSES: readonly JobStatus[] = ['PENDING', 'RUNNING', 'DEAD', 'DONE'];
-/** The maximum number of target names to discover from jobs. Each name costs one index seek. */
+/** The maximum number of unexpected target names to look up in the stored jobs. Each name costs one index seek. */
 const MAX_TARGET_NAMES = 100;
 
-/** Finds the targets that have waiting jobs. Takes a single command if all of them are in `likely`. */
+/**
+ * Finds the targets that have waiting jobs. `likely` lists the targets that the caller expects. If no other target has
+ * waiting jobs, one database command is enough.
+ */
 export async function findTargetsWithWaitingJobs(
   collections: JobsCollections,
   likely: readonly LikelyTarget[] = [],
 ): Promise<StoredTargetNames> {
   const found = await findWaitingTargetNames(collections, { maxUnexpected: MAX_TARGET_NAMES, likely });
   if (found.complete) return found;
-  // The lookup hit its limit, so assume that all the likely targets have waiting jobs too.
+  // The lookup stopped at its limit and may have missed targets. Assume that every target in `likely` has waiting jobs
+  // too.
   const withLikely = (lane: JobLane): string[] => {
     const others = likely.filter((target) => (target.lane ?? lane) === lane).map(({ name }) => name);
     return [...new Set([...found[lane], ...others])];
@@ -48,7 +52,10 @@ export async function findTargetsWithWaitingJobs(
   return { ...found, fast: withLikely('fast'), long: withLikely('long') };
 }
 
-/** Pass `names` to save a query if the targets with waiting jobs are already known. */
+/**
+ * Counts jobs by status and target. If you already know which targets have waiting jobs, pass them as `names` to save a
+ * query.
+ */
 export async function countByTarget(
   collections: JobsCollections,
   expected: readonly LikelyTarget[],
@@ -105,8 +112,8 @@ async function findTargetsWithDeadJobs(
 }
 
 /**
- * RUNNING and DONE are counted only among the newest jobs. If that sample was truncated, a target that is missing from
- * it may still have jobs.
+ * Returns the count for one status and target. RUNNING and DONE jobs are counted only in a sample of the newest jobs.
+ * If the sample did not cover all jobs, a target that is missing from it gets the count "at least 0".
  */
 export function countOf({ statuses, targets }: JobCounts, status: JobStatus, target: string): Api.Count {
   const uncounted = !isCountedPerTarget(status) && (statuses.get(status)?.at_least ?? false);

@@ -15,7 +15,8 @@ export type GroupedDeadJob = Pick<JobDoc, '_id' | 'target' | 'code' | 'last_erro
 };
 
 /**
- * Reads jobs from the groups whose id starts with `prefix` and sorts after `after`. Each group is sorted newest first.
+ * Reads dead jobs in order of group id, and newest first within a group. Only groups whose id starts with `prefix` and
+ * is greater than `after` are read.
  */
 export async function readGroups(
   { jobs }: JobsCollections,

@@ -10,7 +10,10 @@ import { INTERNAL, LISTED, type ListedJob } from '../../jobs/store/projections.j
 
 export interface JobFilter extends JobConditions {
   readonly status?: JobStatus | undefined;
-  /** `from` and `to` apply to the sort field. For `created_at`, their precision is one second. */
+  /**
+   * `from` and `to` limit the time range of the field that the list is sorted by. For `created_at`, they are rounded
+   * down to whole seconds.
+   */
   readonly from?: Date | undefined;
   readonly to?: Date | undefined;
   /** Default: `closed_at` for dead jobs, otherwise `created_at`. */
@@ -20,12 +23,16 @@ export interface JobFilter extends JobConditions {
 export const sortedBy = ({ status, sort }: Pick<JobFilter, 'status' | 'sort'>): 'created_at' | 'closed_at' =>
   sort ?? (status === 'DEAD' ? 'closed_at' : 'created_at');
 
-/** A scan by key excludes waiting fast-lane jobs, because blocked_keys.store.ts finds them through an index. */
+/**
+ * Matches waiting fast-lane jobs. A scan for an ordering key excludes them, because `listWaitingByKey` finds them
+ * through an index.
+ */
 const WAITING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
 /**
  * Lists jobs newest first, starting from the position `before`. Unindexed conditions are checked on at most
- * `scan_limit` jobs, so a short or empty page can still have a `scanned_to` to continue from.
+ * `scan_limit` jobs. More matches may therefore follow even a short or empty page: continue from `scanned_to` if it is
+ * set.
  */
 export async function listJobs(
   collections: JobsCollections,
@@ -38,7 +45,10 @@ export async function listJobs(
   return scanJobs<ListedJob>(collections, { ...lookup, order: -1, after, scan_limit }, conditionsOf(others), options);
 }
 
-/** Counts the matches among the newest `maxCount` jobs with the filter's status (and its target, for dead jobs). */
+/**
+ * Counts the jobs that match the filter. It examines only the newest `maxCount` jobs that have the filter's status. For
+ * dead jobs sorted by `closed_at`, it examines only jobs of the filter's target.
+ */
 export async function countJobs(collections: JobsCollections, filter: JobFilter, maxCount: number): Promise<Api.Count> {
   const { others, ...lookup } = planScan(filter);
   const scan = { ...lookup, order: -1, scan_limit: maxCount + 1 } as const;
@@ -72,7 +82,10 @@ export async function isTargetUsed({ jobs }: JobsCollections, target: string): P
   return false;
 }
 
-/** Splits a filter into `range`, which the index `hint` covers in list order, and the unindexed `others`. */
+/**
+ * Chooses an index (`hint`) that has the sort order of the list. Splits the filter into the conditions that this index
+ * covers (`range`) and the unindexed conditions (`others`).
+ */
 function planScan({
   from,
   to,

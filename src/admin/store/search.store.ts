@@ -1,4 +1,4 @@
-/** Queries that find jobs by id, key, dedupe key, trace id or code. */
+/** Queries that find jobs by id, ordering key, dedupe key, trace id or job type (`code`). */
 import type { mongo, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
@@ -11,7 +11,7 @@ export async function findById({ jobs }: JobsCollections, _id: Types.ObjectId): 
   return jobs.find<ListedJob>({ _id }, { projection: LISTED }).toArray();
 }
 
-/** Finds only dedupe keys that the application supplied. Generated keys are not indexed. */
+/** Finds jobs by a dedupe key that the application supplied. Dedupe keys that the engine generated are not indexed. */
 export async function findByExplicitDedupeKey({ jobs }: JobsCollections, dedupe_key: string): Promise<ListedJob[]> {
   const filter = { dedupe_key: { $eq: dedupe_key }, generated_key: null } as unknown as mongo.Filter<JobDoc>;
   return jobs.find<ListedJob>(filter, { projection: LISTED, hint: 'dedupe' }).toArray();
@@ -20,8 +20,8 @@ export async function findByExplicitDedupeKey({ jobs }: JobsCollections, dedupe_
 const FINISHED_INDEXES = { key: 'ended_by_key', trace_id: 'ended_by_trace' } as const;
 
 /**
- * Returns finished jobs, newest first. Queries one status at a time, so that the many DONE jobs of a busy key cannot
- * push a dead job out of the result.
+ * Finds finished jobs by ordering key or trace id, newest first. It queries one status at a time, so that many DONE
+ * jobs with the same key cannot push a dead job out of the result.
  */
 export async function findFinished(
   { jobs }: JobsCollections,

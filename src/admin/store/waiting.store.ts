@@ -9,7 +9,7 @@ import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 import { SORTS, type ByLane } from '../../jobs/store/target_names.store.js';
 
-/** Returns the id of the first waiting job of each key. */
+/** Returns the id of the first waiting job of each ordering key. */
 export async function findHeadIds(
   { jobs }: JobsCollections,
   keys: readonly OrderingKeyRef[],
@@ -23,7 +23,7 @@ export async function findHeadIds(
   });
 }
 
-/** Finds the dead jobs that block these keys. Without `extraFields`, the index covers the query. */
+/** Finds the dead jobs that block these ordering keys. Without `extraFields`, the index covers the query. */
 export async function findDeadHeads<Field extends keyof JobDoc = never>(
   { jobs }: JobsCollections,
   keys: readonly OrderingKeyRef[],
@@ -41,7 +41,7 @@ export async function findDeadHeads<Field extends keyof JobDoc = never>(
     .toArray();
 }
 
-/** Returns the given concurrency slots that a running job occupies. */
+/** Checks the concurrency slots in `slots`, and returns those that a running job occupies. */
 export async function findOccupiedSlots({ jobs }: JobsCollections, slots: readonly string[]): Promise<string[]> {
   if (slots.length === 0) return [];
   const running = { status: 'RUNNING', running_code: { $in: [...slots] } } as const;
@@ -81,7 +81,9 @@ export async function countWaitingByTarget(
 const mapTargets = <T>(targets: ByLane, make: (lane: JobLane, target: string) => T): T[] =>
   (['fast', 'long'] as const).flatMap((lane) => targets[lane].map((target) => make(lane, target)));
 
-/** Returns each target's earliest past due time among the oldest `sampleSize` waiting jobs. */
+/**
+ * Reads the oldest `sampleSize` waiting jobs. Returns the due time of each target's most overdue job in that sample.
+ */
 export async function sampleOldestDue(
   { jobs }: JobsCollections,
   now: Date,

@@ -41,7 +41,8 @@ function viewOf([name, id]: readonly string[]): ReactNode {
 export function App(): ReactNode {
   const session = useSession();
   const disconnected = useConnectionError() !== undefined;
-  // Deferred to avoid the Suspense fallback, which React would keep visible for at least 300 ms.
+  // Defer the session state so that React does not show the Suspense fallback. Once shown, the fallback would stay
+  // visible for at least 300 ms.
   const state = useDeferredValue(session.state, 'unknown');
   const route = useRouteTransition();
   const leaving = useRequestedRoute() !== route;

@@ -1,6 +1,6 @@
 /**
- * Reports the current state of the jobs that an admin action affected. Successful jobs are usually deleted, so a
- * missing job counts as done only if nothing else could have deleted it.
+ * Reports the current state of the jobs that an admin action affected. A job is usually deleted when it succeeds, but
+ * it can also be deleted for other reasons. A missing job therefore counts as done only if no other reason is possible.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
@@ -24,7 +24,10 @@ export class ActionResults {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** For a bulk action, covers only the first 100 jobs. Throws 404 `not_found`. */
+  /**
+   * Counts the jobs of the audit entry `id` by their current state. For a bulk action, only the first 100 jobs are
+   * counted. Throws 404 `not_found`.
+   */
   async read(id: string): Promise<Api.ActionOutcome> {
     const entry = await readAudit(this.collections, parseJobId(id));
     if (!entry) throw notFound('no audit entry has this id');
@@ -62,7 +65,10 @@ export class ActionResults {
     return { done, removed: jobs.length - others.length };
   }
 
-  /** Checks whether retention could already have deleted a job that became DEAD again after `since`. */
+  /**
+   * Suppose that a job of this target became DEAD again after `since`. Returns true if the retention cleanup could
+   * already have deleted that job.
+   */
   private async mayHaveExpired(target: string, since: Date, now: Date): Promise<boolean> {
     const registered = this.targets.get(target);
     if (!registered) return true;

@@ -55,8 +55,9 @@ export class BlockedKeys {
   }
 
   /**
-   * Shows the dead job as the head of each key that one blocks. Otherwise the first waiting job would appear as the
-   * head with a misleading due time, because the engine keeps delaying it by an hour.
+   * If a dead job blocks an ordering key, reports that dead job as the first job (`head`) of the key. Otherwise the
+   * first waiting job would be reported. Its due time is misleading, because the engine keeps delaying that job by an
+   * hour.
    */
   private async withDeadHeads(
     keys: Api.BlockedKey<Date, Types.ObjectId>[],
@@ -80,7 +81,10 @@ export class BlockedKeys {
     });
   }
 
-  /** Avoids a useless scan: after a long pause, a target can have a million due jobs and no blocked key. */
+  /**
+   * Checks whether the target has a fast-lane job that is not due yet. If it has none, no ordering key is blocked and
+   * the scan can be skipped. After a long pause, that scan could cover a million due jobs.
+   */
   private hasDelayedJobs(target: string, now: Date): Promise<boolean> {
     const partitions = Array.from({ length: this.config.partitions }, (_, partition) => partition);
     return hasJobsDueLater(this.collections, { target, partitions, now });
@@ -103,7 +107,8 @@ export class BlockedKeys {
       for (const key of groupByKey(jobs)) {
         if (data.length === limit) return pageOf(data, encodeKeyCursor(after!));
         after = keyPositionOf(key[0]!);
-        // The read limit may have truncated the last key, so its follower count is a lower bound.
+        // The batch may end in the middle of its last ordering key. The number of later jobs (`followers`) of that key
+        // is then a lower bound.
         const isTruncated = !isLastBatch && key.at(-1) === jobs.at(-1);
         const blocked = toBlockedKey(key, now, isTruncated);
         if (blocked) data.push(blocked);
@@ -114,7 +119,9 @@ export class BlockedKeys {
   }
 }
 
-/** Expects the jobs in index order: the jobs of a key are adjacent, with the head first. */
+/**
+ * Groups jobs by ordering key. The input must be in index order, where the jobs of a key are adjacent and in run order.
+ */
 function groupByKey(jobs: readonly WaitingKeyJob[]): WaitingKeyJob[][] {
   const keys: WaitingKeyJob[][] = [];
   for (const job of jobs) {

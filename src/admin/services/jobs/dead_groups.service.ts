@@ -18,11 +18,13 @@ export interface DeadGroupSample {
 
 const GROUP_ID_PATTERN = /^[\w-]{12}\.[\w-]{12}$/;
 
-/** Dead jobs per read. A group that fits in one read needs no separate count query. */
+/** The number of dead jobs that one query reads. If a whole group is among them, it needs no separate count query. */
 const SCAN_BATCH_SIZE = 100;
-/** Once the sample has this many groups of a target, it skips to the next target. */
+/** When `samplePerTarget` has found this many groups of dead jobs for one target, it continues with the next target. */
 const GROUPS_PER_TARGET = 10;
-/** Limits sampling to about half a second. */
+/**
+ * The maximum number of queries that `samplePerTarget` uses to find groups of dead jobs. They take about half a second.
+ */
 const MAX_READS = 100;
 
 interface ScannedGroup {
@@ -89,7 +91,10 @@ export class DeadGroups {
   }
 }
 
-/** `size` is given if the group was counted by a separate query, because it is too large to read in full. */
+/**
+ * Builds the API object for a group of dead jobs. `size` is set if the group was too large to read in full and was
+ * counted by a separate query.
+ */
 function toDeadGroup({ jobs }: ScannedGroup, size: GroupSize | undefined): Api.DeadGroup<Date> {
   const { target, code, death, last_error, closed_at: last } = jobs[0]!;
   const lastError = last_error === undefined ? {} : { last_error };
@@ -101,7 +106,10 @@ function toDeadGroup({ jobs }: ScannedGroup, size: GroupSize | undefined): Api.D
 const upperBoundOf = (target: string): string => `${deathGroupPrefix(target)}\uffff`;
 const groupIdOf = ({ jobs }: ScannedGroup): string => jobs[0]!.death.group;
 
-/** Splits a batch that is sorted by group. Its last group may be incomplete, unless this is the last batch. */
+/**
+ * Splits a batch of dead jobs, sorted by group, into its groups. The last group may have more jobs than this batch
+ * contains, unless this is the last batch.
+ */
 function splitIntoGroups(jobs: readonly GroupedDeadJob[], isLastBatch: boolean): ScannedGroup[] {
   const starts = jobs.flatMap(({ death }, index) => (death.group === jobs[index - 1]?.death.group ? [] : index));
   return starts.map((start, index) => ({

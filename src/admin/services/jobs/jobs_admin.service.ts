@@ -27,7 +27,10 @@ export interface JobActionRequest {
 }
 
 export interface DeadJobActionRequest extends JobActionRequest {
-  /** The `closed_at` that the admin last saw. The action is rejected if it has changed. */
+  /**
+   * The time when the job became DEAD, as the admin last saw it. If the job has become DEAD again since then, the
+   * action is rejected.
+   */
   readonly closed_at?: Date | undefined;
 }
 
@@ -66,8 +69,9 @@ export class JobsAdminService {
   }
 
   /**
-   * Makes a waiting job due now, whether a backoff, its `run_at` or a rate limit delayed it. Throws 404 `not_found`,
-   * 409 `invalid_status`, or 409 `behind_key` if an earlier job with the same key is waiting.
+   * Makes a waiting job due now, even if a retry backoff, its `run_at` or a rate limit delays it. Throws 404
+   * `not_found` or 409 `invalid_status`. Throws 409 `behind_key` if an earlier job with the same ordering key is
+   * waiting.
    */
   async runNow({ id, actor, reason }: JobActionRequest): Promise<ListedJob> {
     const { _id, status } = await this.requireJob(id);
@@ -80,7 +84,8 @@ export class JobsAdminService {
       if (isOrdered && !(await change.isHead(tx.session, this.collections, job, _id))) throw behindKey();
       const due = await change.makeDue(tx.session, this.collections, job, now);
       if (!due) throw concurrentChange();
-      // Later jobs of the key may have been deferred to this job's old due time, so notify the partition's owner.
+      // Later jobs with the same ordering key may have been delayed until this job's old due time. Notify the pod that
+      // owns the partition, so that they can run earlier too.
       if (isOrdered) await this.changes.announce(tx, [job]);
       await this.audit.record(tx, { actor, action: 'job.run_now', subject: id, reason, jobs: [job] });
       this.wakeAfterCommit(tx, due);
@@ -191,8 +196,8 @@ function expectStatus(status: JobStatus, ...expected: JobStatus[]): void {
 }
 
 /**
- * Checks that the job is still DEAD from the failure that the admin saw. If it was retried and failed again in the
- * meantime, that attempt may have been delivered, and the admin must review it first.
+ * Checks that the job is still DEAD from the failure that the admin saw. The job may have been retried and failed again
+ * in the meantime. That new attempt may have reached the receiver, so the admin must review the new failure first.
  */
 function expectSameFailure({ status, closed_at }: change.ReadJob, expectedClosedAt: Date | undefined): void {
   expectStatus(status, JobStatus.dead);

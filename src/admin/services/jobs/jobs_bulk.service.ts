@@ -1,10 +1,10 @@
 /**
- * Retries or skips dead jobs in bulk. The filter must contain a target, code, key or ids, so an empty filter never
- * means "all jobs". Each batch is a small transaction that also updates the request's audit entry. If a request is
- * interrupted, the remaining jobs stay DEAD and the next request continues with them.
+ * Retries or skips dead jobs in bulk. The filter must contain `target`, `code`, `key` or `ids`, so an empty filter
+ * never means "all jobs". Each batch is a small transaction that also updates the request's audit entry. If a request
+ * is interrupted, the remaining jobs stay DEAD and the next request continues with them.
  *
- * Some jobs are DEAD because their delivery outcome is unknown, so retrying them could deliver them twice. A retry
- * excludes and counts these jobs, unless the filter selects them by class or id.
+ * Some jobs are DEAD because their delivery outcome is unknown, so a retry could deliver them twice. A bulk retry only
+ * counts these jobs. It retries them only if the filter selects them by failure class or by id.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
@@ -47,7 +47,7 @@ export interface BulkRequest {
   /** Retry only: how many jobs become due per second, starting at `start_at`. Default: all at once. */
   readonly rate_per_s?: number | undefined;
   readonly start_at?: Date | undefined;
-  /** The `next_cursor` of the request to continue. */
+  /** To continue an earlier request, the `next_cursor` from its response. */
   readonly cursor?: string | undefined;
 }
 
@@ -79,7 +79,10 @@ export class JobsBulkService {
     @Inject(WakeUp) private readonly wakeUp: WakeUp,
   ) {}
 
-  /** Throws 400 `invalid_input` if the filter is too broad or the limit exceeds `admin.bulk_limit`. */
+  /**
+   * Retries or skips the dead jobs that match the request's filter. Throws 400 `invalid_input` if the filter has none
+   * of `target`, `code`, `key` and `ids`, or if the limit exceeds the option `admin.bulk_limit`.
+   */
   async run(action: BulkAction, request: BulkRequest, actor: string): Promise<Api.DeadJobsBulkResult<Date>> {
     const matching = this.parseFilter(request);
     const excludesUnknownOutcomes = action === 'retry' && matching.classes === undefined && matching.ids === undefined;
@@ -116,7 +119,7 @@ export class JobsBulkService {
     };
   }
 
-  /** Counts in batches, so that no single command scans a whole backlog. */
+  /** Counts the matching dead jobs in batches, so that no single database command scans a whole backlog. */
   private async count(filter: bulk.DeadFilter, maxCount: number, from?: ScanPosition): Promise<Api.Count> {
     let count = 0;
     let after = from;
@@ -156,7 +159,8 @@ export class JobsBulkService {
   }
 
   /**
-   * If another transaction has locked a job, splits the batch in half recursively until only locked jobs are omitted.
+   * Retries or skips the jobs of a batch, except those that another transaction has locked. After a lock conflict, it
+   * splits the batch in half and tries each half in the same way. Returns the number of changed jobs.
    */
   private async changeUnlocked(context: BulkContext, batch: readonly bulk.BulkJob[]): Promise<number> {
     try {
@@ -242,8 +246,8 @@ export class JobsBulkService {
 }
 
 /**
- * Throttles a retry by staggering the jobs' due times, so the rate holds even if this pod stops. Due times advance in
- * whole seconds, so the jobs of each second share one write.
+ * Throttles a bulk retry by giving the jobs increasing due times. The due times are stored, so the rate still applies
+ * if this pod stops. They advance in whole seconds, so that one write can update a batch's jobs with the same due time.
  */
 function staggerDueTimes({ rate_per_s, start_at }: BulkRequest, now: Date): BulkContext['dueAt'] {
   if (rate_per_s === undefined) return () => now;
@@ -251,14 +255,17 @@ function staggerDueTimes({ rate_per_s, start_at }: BulkRequest, now: Date): Bulk
   return (index) => new Date(begin.getTime() + 1_000 * Math.floor(index / rate_per_s));
 }
 
-/** Omits jobs that would become due after their `start_before` and never run. They do not count toward the rate. */
+/**
+ * Omits the jobs that would become due after their start deadline (`start_before`), because they would never run. An
+ * omitted job does not use up any of the retry rate.
+ */
 function selectWithinDeadline(batch: readonly bulk.BulkJob[], { dueAt }: BulkContext): bulk.BulkJob[] {
   const selected: bulk.BulkJob[] = [];
   for (const job of batch) if (!job.start_before || job.start_before > dueAt(selected.length)) selected.push(job);
   return selected;
 }
 
-/** Returns a copy of the context whose due times start `count` jobs later. */
+/** Returns a copy of the context for a later batch. Its `dueAt` skips the due times of the first `count` jobs. */
 const withOffset = (context: BulkContext, count: number): BulkContext => ({
   ...context,
   dueAt: (index) => context.dueAt(index + count),

@@ -1,7 +1,7 @@
 /**
- * Cancels waiting jobs in bulk, by target or by id. Running jobs are not affected, and in-flight jobs are only counted.
- * Each batch is a small transaction that also updates the request's audit entry, so an interrupted request can be
- * repeated.
+ * Cancels waiting jobs in bulk, by target or by id. Running long-lane jobs are not affected. Jobs that the fast lane is
+ * sending (in flight) are counted but not cancelled. Each batch is a small transaction that also updates the request's
+ * audit entry, so an interrupted request can be repeated.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
@@ -23,7 +23,10 @@ import { CHANGE_BUDGET_MS, BULK_CONFLICT_RETRY, COUNT_BUDGET_MS, BULK_BATCH_SIZE
 import { AdminAudit } from '../audit.service.js';
 import { encodeLaneCursor, decodeLaneCursor } from '../cursor.js';
 
-/** Jobs per read. Larger than a batch, because the filter is applied in memory and may match few of them. */
+/**
+ * The number of waiting jobs that one query reads. This is more than one transaction cancels, because the filter is
+ * applied in memory and may match only a few of these jobs.
+ */
 const PAGE_SIZE = 1_000;
 /** The maximum length of `in_flight_ids` in the response. */
 const MAX_IN_FLIGHT_IDS = 100;
@@ -40,7 +43,7 @@ export interface BulkCancelRequest {
   readonly limit?: number | undefined;
   readonly dry_run?: boolean | undefined;
   readonly reason?: string | undefined;
-  /** The `next_cursor` of the request to continue. */
+  /** To continue an earlier request, the `next_cursor` from its response. */
   readonly cursor?: string | undefined;
 }
 
@@ -73,11 +76,13 @@ export class JobsBulkCancel {
     const context = { request, actor, auditId: this.audit.newId() };
     const result = { changed: 0, remaining: 0, remaining_at_least: false, in_flight: 0, dry_run };
     const inFlightJobs: WaitingBulkJob[] = [];
-    // The time budget starts after the first read, so that a request makes progress even if that read is slow.
+    // The request's time limit is measured from the end of the first read. The request then cancels some jobs even if
+    // that read is slow.
     let startedAt: number | undefined;
     const hasElapsed = (ms: number): boolean => this.clock.monotonic() - startedAt! >= ms;
-    // Stop cancelling once any job is left for the next request. That request resumes at this job, and would cancel
-    // later jobs that this request had already reported as in flight.
+    // Returns how many more jobs this request may cancel. The result is 0 as soon as one job is left for the next
+    // request, because the next request resumes at that job. If this request went on and reported later jobs as in
+    // flight, the next request would read them again and could cancel them after all.
     const capacity = (): number =>
       dry_run || result.remaining > 0 || hasElapsed(CHANGE_BUDGET_MS) ? 0 : limit - result.changed - result.in_flight;
     const matches = createMatcher(filter, this.clock.now());
@@ -91,8 +96,8 @@ export class JobsBulkCancel {
         result.remaining += batch.length - selected.length;
         if (selected.length === 0) continue;
         lastProcessed = selected.at(-1);
-        // Re-read the later batches of a page: their jobs may have run, or been replaced by a new enqueue, since the
-        // page was read.
+        // Read the jobs again for every batch of a page except the first. Since the page was read, a job may have run,
+        // or a new enqueue may have replaced it.
         const stillWaiting = start === 0 ? selected : (await this.read(selected.map(({ _id }) => _id))).filter(matches);
         const cancelledIds = new Set(
           stillWaiting.length === 0 ? [] : await this.cancelAvailable(context, stillWaiting),
@@ -148,7 +153,10 @@ export class JobsBulkCancel {
     return findWaiting(this.collections, ids);
   }
 
-  /** Returns the ids of the cancelled jobs. Splits the batch in half recursively to omit locked and in-flight jobs. */
+  /**
+   * Cancels the jobs that are neither locked nor in flight, and returns their ids. If the batch contains a locked or
+   * in-flight job, it is split in half and each half is tried in the same way.
+   */
   private async cancelAvailable(context: BulkContext, docs: readonly WaitingBulkJob[]): Promise<string[]> {
     try {
       return await this.cancelBatch(context, docs);
@@ -164,8 +172,11 @@ export class JobsBulkCancel {
   }
 
   /**
-   * The order of the steps prevents a race with the fast lane, as when cancelling a single job: lock the jobs by
-   * deleting them, notify the partition owners, then check the in-flight markers. If a send has started, roll back.
+   * Cancels a batch of waiting jobs in one transaction. The fast lane may start sending one of them at the same time.
+   * As for a single job, the order of the steps prevents that race:
+   * 1. Delete the jobs, which locks them.
+   * 2. Notify the pods that own their partitions.
+   * 3. Check the in-flight markers, and roll back if a send has started.
    */
   private async cancelBatch(
     { request, actor, auditId }: BulkContext,

@@ -30,7 +30,7 @@ import { WaitReasons } from './wait_reasons.service.js';
 
 /** The maximum offset for numbered pages, because MongoDB scans every skipped job. Deeper pages require a cursor. */
 const MAX_SKIP = 100_000;
-/** The maximum number of target names to discover from waiting jobs. Each name costs one index seek. */
+/** The maximum number of unregistered target names to look up in the waiting jobs. Each name costs one index seek. */
 const MAX_TARGET_NAMES = 100;
 
 @Injectable()
@@ -42,7 +42,10 @@ export class JobsReader {
     @Inject(WaitReasons) private readonly reasons: WaitReasons,
   ) {}
 
-  /** Lists jobs newest first, and dead jobs by `closed_at`. Accepts either `cursor` or a 1-based `page`. */
+  /**
+   * Lists jobs, newest first. By default, dead jobs are sorted by the time they became DEAD (`closed_at`). Accepts
+   * either a `cursor` or a 1-based `page`.
+   */
   async list(
     filter: JobFilter,
     paging: { page?: number; cursor?: string; limit: number },
@@ -89,7 +92,10 @@ export class JobsReader {
     };
   }
 
-  /** Reads each lane's own index, so that the backlogs of other targets do not slow the query. */
+  /**
+   * Lists the waiting jobs of one target. It uses the index of each lane, which is sorted by target, so the backlogs of
+   * other targets do not slow the query.
+   */
   private async listWaitingByTarget(
     target: string,
     { cursor, limit }: { cursor?: string | undefined; limit: number },
@@ -123,7 +129,8 @@ export class JobsReader {
   }
 
   /**
-   * Lists the key's waiting fast-lane jobs first, because an index finds them directly. Then scans for its other jobs.
+   * Lists the jobs of one ordering key. The waiting fast-lane jobs come first, because an index finds them directly.
+   * The other jobs of the key are then found by a scan.
    */
   private async listByKey(
     filter: JobFilter & { key: string },
@@ -156,7 +163,7 @@ export class JobsReader {
     };
   }
 
-  /** Returns the key's waiting fast-lane jobs in run order. */
+  /** Returns the waiting fast-lane jobs of one ordering key, in run order. */
   async findWaitingByKey(key: string, limit: number): Promise<ListedJob[]> {
     const keyFilter = {
       key,

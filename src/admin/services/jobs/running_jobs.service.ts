@@ -1,4 +1,7 @@
-/** Lists the running jobs of both lanes. Fast-lane jobs are found through their partitions' in-flight markerers. */
+/**
+ * Lists the running jobs of both lanes. Fast-lane jobs are found through the in-flight markers, in which each partition
+ * records the jobs that are being sent.
+ */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
 import type * as Api from '../../contract/index.js';
@@ -8,7 +11,9 @@ import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/coll
 import { listPartitions, readRunning, findUnsettledByMarker } from '../../../jobs/store/engine_state.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 
-/** The read limit for running long-lane jobs. It is higher than a cluster is expected to run concurrently. */
+/**
+ * The maximum number of running long-lane jobs to read. A cluster is not expected to run this many at the same time.
+ */
 const MAX_LONG_LANE_JOBS = 1_000;
 
 @Injectable()
@@ -56,7 +61,10 @@ export class RunningJobs {
   }
 }
 
-/** Falls back to `updated_at`, because a claimed job has no `started_at` until it gets its rate-limit ticket. */
+/**
+ * Builds the API object for a running long-lane job. Its start time (`since`) falls back to `updated_at`, because a
+ * claimed job has no `started_at` until the rate limit allows it to start.
+ */
 function toRunningJob(job: ListedJob): Api.RunningJob<Date, Types.ObjectId> {
   const { _id, target, code, key, version, lane, attempts, claimed_by, started_at, updated_at, progress } = job;
   const { cancel_requested } = job;

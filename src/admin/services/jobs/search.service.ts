@@ -1,7 +1,8 @@
 /**
- * Searches jobs by id, key, dedupe key, trace id or code, at a bounded cost. It uses the available indexes and scans
- * the newest `admin.count_limit` running and waiting jobs. If that finds nothing, it scans as many finished jobs for a
- * code or a generated dedupe key, which have no index.
+ * Searches jobs by id, ordering key, dedupe key, trace id or job type (`code`), at a bounded cost. It uses the
+ * available indexes, and it scans the newest running and waiting jobs. If that finds nothing, it scans the newest
+ * finished jobs for a job type or a generated dedupe key, because no index covers those. The option `admin.count_limit`
+ * limits the number of jobs in each scan.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose, { type Types } from 'mongoose';
@@ -36,7 +37,8 @@ export class JobSearch {
     const jobs = new Map(found.flat().map((job) => [job._id.toHexString(), job]));
     const newest = [...jobs.values()].sort((a, b) => b.created_at.getTime() - a.created_at.getTime());
     const withReasons = await this.reasons.annotate(newest);
-    // A scan that stopped at the result limit is reported as `more`, and one that hit the scan limit as `only_newest`.
+    // A scan can stop early for two reasons. If it found the maximum number of results, the response sets `more`. If it
+    // examined the maximum number of jobs, the response sets `only_newest`.
     const hitScanLimit = active.some((scan) => scan.scanned_to && scan.docs.length < MAX_RESULTS);
     return {
       data: withReasons.map((job) => ({ ...job, found_by: foundBy(job, text) })),
@@ -61,7 +63,10 @@ export class JobSearch {
     ]);
   }
 
-  /** Running and waiting jobs need a scan: they have no index by trace id, and long-lane jobs have none by key. */
+  /**
+   * Scans the newest running and waiting jobs for the text. No index finds these jobs by trace id, and no index finds
+   * the long-lane jobs among them by ordering key.
+   */
   private scanActive(text: string): Promise<ScanResult<ListedJob>[]> {
     return Promise.all([
       this.scan(JobStatus.running, text, ['key', 'dedupe_key', 'trace_id', 'code']),

@@ -23,7 +23,10 @@ import {
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 
-/** The sample size per request. It is enough to show the main reasons; reading more jobs would slow the pod down. */
+/**
+ * The maximum number of waiting jobs that one request samples to count wait reasons. This is enough to show the main
+ * reasons, and reading more jobs would slow the pod down.
+ */
 const MAX_SAMPLED_JOBS = 2_000;
 
 const mapReasons = (count: (reason: Api.WaitReason) => Api.Count): Api.WaitReasonCounts =>
@@ -75,7 +78,8 @@ export class WaitReasons {
   }
 
   /**
-   * Counts wait reasons in an equal-sized sample of each target. If a target has more jobs, its counts are `at_least`.
+   * Counts each target's waiting jobs by wait reason. It samples the same number of jobs for every target. If a target
+   * has more jobs than that, its counts are lower bounds (`at_least`).
    */
   async countByTarget(
     targets: ByLane | Promise<ByLane>,
@@ -123,7 +127,10 @@ export class WaitReasons {
     );
   }
 
-  /** `jobs` must be the first jobs of each target in index order, so that they include the first job of each key. */
+  /**
+   * Returns the wait reason of each job. `jobs` must start at the beginning of each target's index range and have no
+   * gaps. Only then does it include the first job of each ordering key that occurs in it.
+   */
   private async reasonsOf(
     jobs: readonly WaitingJob[],
     snapshot: ClusterSnapshot,
@@ -161,7 +168,8 @@ export class WaitReasons {
   }
 
   /**
-   * Finds the keys that a dead job blocks. Queries only targets that this pod registered with `after_dead: 'block'`.
+   * Finds the ordering keys that a dead job blocks. Checks only the targets that are registered on this pod with the
+   * option `after_dead: 'block'`.
    */
   private async findKeysBlockedByDead(jobs: readonly OrderingKeyRef[]): Promise<Set<string>> {
     const blocked = jobs.filter(({ target }) => this.targets.get(target)?.after_dead === 'block');
@@ -172,7 +180,10 @@ export class WaitReasons {
     return concurrencyGroupOf(this.targets.get(job.target), job);
   }
 
-  /** Finds the codes or keys that have reached `max_running`. Considers only targets registered on this pod. */
+  /**
+   * Finds the job types (`code`) or ordering keys that have reached their target's concurrency limit (`max_running`).
+   * Checks only the targets that are registered on this pod.
+   */
   private async findFullGroups(
     jobs: readonly Pick<ListedJob, 'target' | 'lane' | 'code' | 'key'>[],
   ): Promise<Set<string>> {
@@ -201,8 +212,8 @@ const isKnown = ({ target, lane }: TargetLane, { known }: ClusterSnapshot): bool
   !known || known.get(target)?.has(lane) === true;
 
 /**
- * Returns the wait reason that all jobs of a target and lane share, if there is one. While some partitions have no
- * owner, fast-lane jobs share none, because the reason depends on the partition.
+ * Returns the wait reason that applies to all jobs of a target in one lane, if there is such a reason. While any
+ * partition has no owner, a registered fast-lane target has no such reason: each job's reason depends on its partition.
  */
 function targetWaitReason(targetLane: TargetLane, snapshot: ClusterSnapshot): Api.WaitReason | undefined {
   const served = isKnown(targetLane, snapshot);

@@ -11,7 +11,8 @@ import { readChangeTokens } from '../../store/change_feed.store.js';
 
 const POLL_INTERVAL_MS = 1_000;
 /**
- * An unchanged event is repeated at this interval, because proxies typically close connections after an idle minute.
+ * If nothing changes, the last event is sent again at this interval. This keeps the stream open, because proxies
+ * typically close a connection that is idle for a minute.
  */
 const KEEP_ALIVE_MS = 15_000;
 
@@ -45,7 +46,9 @@ export class ChangeFeed implements OnModuleDestroy {
     });
   }
 
-  /** While the feed has subscribers, reuses the result of the last poll instead of querying the database. */
+  /**
+   * Returns the current change tokens. While the feed has subscribers, they come from its last poll and need no query.
+   */
   async currentTokens(): Promise<Api.ChangeTokens> {
     return this.last && this.timer ? this.last.data : readChangeTokens(this.collections);
   }
@@ -65,7 +68,7 @@ export class ChangeFeed implements OnModuleDestroy {
   private async poll(): Promise<void> {
     if (this.isPolling) return;
     this.isPolling = true;
-    // Ignore errors: while the database is unavailable, subscribers could not read a change anyway.
+    // Ignore errors. While the database is unavailable, subscribers could not load the changed data anyway.
     const tokens = await readChangeTokens(this.collections).catch(() => undefined);
     this.isPolling = false;
     if (this.subscribers.size === 0) return;

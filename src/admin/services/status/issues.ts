@@ -65,7 +65,10 @@ function unservedIssues({ now, partitions, ownerless }: IssueInputs, live: reado
   return abandoned.length === 0 ? [] : [{ kind: 'unserved', partitions: abandoned }];
 }
 
-/** Omits the dead jobs of a schedule that has a `schedule_failed` issue, which already reports the same failure. */
+/**
+ * Returns one issue for each target that has dead jobs. Omits the target of a schedule that already has a
+ * `schedule_failed` issue, because both issues would report the same failure.
+ */
 function deadJobIssues({ groups, truncated }: DeadGroupSample, schedules: readonly Issue[]): Issue[] {
   const targets = new Set(groups.map(({ target }) => target));
   for (const issue of schedules) if (issue.kind === 'schedule_failed') targets.delete(`schedule:${issue.code}`);

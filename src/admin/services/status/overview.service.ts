@@ -16,7 +16,7 @@ import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot
 import { TargetStates } from './target_states.service.js';
 import { WaitReasons } from '../jobs/wait_reasons.service.js';
 
-/** The console polls the overview every few seconds, so its counts stop at a low limit. */
+/** The overview stops counting jobs at this number. The limit is low, because the console polls every few seconds. */
 const MAX_COUNT = 1_000;
 const MAX_RUNNING = 1_000;
 

@@ -30,7 +30,7 @@ export class TargetDetails {
     const registered = this.registry.get(name);
     return {
       ...state,
-      // A pod with too many targets does not list them, so assume that it runs this one.
+      // A pod with too many targets does not list them in its heartbeat. Assume that such a pod runs this target.
       pods: live.filter(({ targets }) => targets?.includes(name) ?? true).map(({ pod_id }) => pod_id),
       ...(registered && { settings: settingsOf(registered) }),
       wait_reasons: reasons,

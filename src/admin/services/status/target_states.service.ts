@@ -27,7 +27,10 @@ import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.j
 import { NO_TOTALS, HistoryReader } from './history.service.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 
-/** How many of the oldest waiting jobs are sampled first. They usually include each target's most overdue job. */
+/**
+ * The search for each target's most overdue job starts by reading this many of the oldest waiting jobs. The most
+ * overdue job is usually among them.
+ */
 const OLDEST_SAMPLE_SIZE = 1_000;
 
 export interface TargetPauseRequest {
@@ -37,7 +40,7 @@ export interface TargetPauseRequest {
 }
 
 export interface TargetResumeRequest extends TargetPauseRequest {
-  /** The start of the pause that the admin saw. A newer pause is not lifted. */
+  /** The start time of the pause that the admin saw. If the target was paused again since then, it is not resumed. */
   readonly since?: Date | undefined;
 }
 
@@ -204,13 +207,16 @@ export class TargetStates {
   }
 }
 
-/** Includes who paused the target and why, because the admin who lost the race may not know that reason. */
+/**
+ * Builds the error message for a pause or resume that was rejected. It says who paused the target and why, because the
+ * admin may not have seen that pause yet.
+ */
 const conflictMessage = (pause: TargetDoc | undefined): string =>
   pause?.state === 'paused'
     ? `the target was paused by ${pause.actor ?? 'the engine'}: ${pause.reason}`
     : 'the target is not paused';
 
-/** Returns the sorted names of the expected targets and of any other target that has jobs. */
+/** Returns the sorted names of the targets in `expected` and of any other target that has jobs. */
 function allTargetNames(expected: readonly LikelyTarget[], { targets }: JobCounts): string[] {
   const used = [...targets.values()].flatMap((byName) => [...byName.keys()]);
   return [...new Set([...expected.map(({ name }) => name), ...used])].sort();

@@ -1,7 +1,8 @@
 /**
  * Retries, skips or cancels the selected jobs. A bulk route changes a limited number of jobs per request, so it is
- * called until none remain. The loop ends because the filter has a fixed cutoff time. Individually selected dead jobs
- * use the single-job routes, which do not need the role for bulk actions.
+ * called until no job remains. The loop ends because the filter has a fixed cutoff time, which excludes newer jobs.
+ * Dead jobs that were selected one by one use the single-job routes, so the user can retry them without the `admin`
+ * role.
  */
 import { ApiError, sendAction, withQuery, getJson } from './client.js';
 import type { BulkResult, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
@@ -16,14 +17,18 @@ export interface BulkActionResult {
   /** Ids of the jobs that were changed through the single-job routes. */
   ids: string[];
   /**
-   * Selected jobs that were not changed: another user changed them first, or they became DEAD after the cutoff time.
+   * The number of selected jobs that were not changed. Either another user changed them first, or they became DEAD
+   * again after the list was loaded.
    */
   missed: number;
   /** Selected jobs that stay DEAD because their start deadline has passed. */
   late: Count;
   /** Selected jobs that stay DEAD because they would miss their start deadline at the requested retry rate. */
   slow: Count;
-  /** For a throttled retry: when the next batch may start, even if it belongs to another group. */
+  /**
+   * For a throttled retry: the earliest due time for the next batch of jobs. It carries over from one selected group to
+   * the next, so that the rate applies to the whole selection.
+   */
   next_at?: string;
   /** The error that interrupted the action after some jobs were changed. */
   error?: ApiError;
@@ -40,7 +45,7 @@ export interface BulkOptions {
   progress?(count: number): boolean;
 }
 
-/** Also true if the server reached its scan limit before it found a remaining job. */
+/** True if matching jobs may remain. This includes the case that the server stopped counting before it found any. */
 const mayRemain = ({ remaining, remaining_at_least }: BulkResult): boolean => remaining > 0 || remaining_at_least;
 
 /** True if jobs may remain and the last request, which started at `cursor`, made progress. */
@@ -66,7 +71,10 @@ function waitingFilter(selection: readonly SelectionItem[]): BulkFilter {
   return group ? filterWithCutoff(group) : { ids: selection.map(({ id }) => id) };
 }
 
-/** Counts with a dry run of the cancel request, so that counting and cancelling use the same filter. */
+/**
+ * Counts the selected jobs that are still waiting. It sends the cancel request as a dry run, so that counting and
+ * cancelling use the same filter.
+ */
 export async function countWaiting(selection: readonly SelectionItem[]): Promise<Count> {
   const body = { filter: waitingFilter(selection), dry_run: true };
   const { remaining, remaining_at_least } = await sendAction<BulkResult>('POST', 'jobs/bulk/cancel', body);
@@ -131,7 +139,10 @@ export async function changeSelected(action: 'retry' | 'skip', options: BulkOpti
   return changed;
 }
 
-/** Returns a 404 or 409 error instead of throwing it, so that a conflict on one job does not stop the others. */
+/**
+ * Retries or skips one job. Returns a 404 or 409 error instead of throwing it, so that a conflict on this job does not
+ * stop the action for the other selected jobs.
+ */
 async function changeOne(
   action: string,
   { id, closed_at }: SelectionItem,
@@ -146,7 +157,10 @@ async function changeOne(
   }
 }
 
-/** Adds the group's results to `changed`. Returns an error if some jobs are past their start deadline. */
+/**
+ * Retries or skips a selected group of dead jobs, and adds the results to `changed`. Returns an error if some jobs are
+ * past their start deadline.
+ */
 async function changeGroup(
   action: string,
   item: SelectionItem,

@@ -20,7 +20,10 @@ export function onFeedEvent(listener: () => void): () => void {
 
 let last: Partial<ChangeNotification> = {};
 const changedAt = new Map<string, number>();
-/** Milliseconds since the last change in any of the topics, including changes from before the current view opened. */
+/**
+ * Returns the milliseconds since the feed last reported a change in any of `topics`. Changes that arrived before the
+ * current view opened count too.
+ */
 export const msSinceTopicChange = (topics: readonly string[]): number =>
   Math.min(...topics.map((topic) => ageOf(changedAt.get(topic) ?? 0)));
 

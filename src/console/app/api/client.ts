@@ -72,7 +72,10 @@ export const SIGN_IN_PAGE = 'sign_in_page';
 const isRedirect = ({ type }: Response): boolean => type === 'opaqueredirect';
 const isPage = ({ headers }: Response): boolean => /html/.test(headers.get('content-type') ?? '');
 
-/** Sends a read-only request to distinguish a harmless redirect (such as an added slash) from one to a sign-in page. */
+/**
+ * Checks whether a redirect still leads to the API, by following it with a read-only request. A redirect can be
+ * harmless (it may only add a slash), or it can lead to a sign-in page.
+ */
 async function redirectsToApi(headers: Record<string, string>): Promise<boolean> {
   // The Content Security Policy makes this fetch fail if it is redirected to another origin.
   const response = await fetch(new URL('me', API), { headers }).catch(() => undefined);

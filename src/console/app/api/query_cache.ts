@@ -16,15 +16,23 @@ export interface QueryResult<T> {
   at: number;
   error?: ApiError;
   loading: boolean;
-  /** True if fetched just after the user's own action. Such data is shown even while list updates are deferred. */
+  /**
+   * True if the data was fetched just after the user's own action. A list shows such data immediately, even while it
+   * holds back other updates to keep its rows from moving.
+   */
   after_action?: boolean;
 }
 
-/** Timestamps use the browser's clock, because the first requests start before the database time is known. */
+/**
+ * The cached state of one API path. Its timestamps use the browser's clock, because the first requests start before the
+ * database time is known.
+ */
 interface Entry {
   data?: unknown;
   at: number;
-  /** Start of the last request. Failed requests set it too, so that they are throttled like successful ones. */
+  /**
+   * When the last request started. A failed request sets it too, so that refetches are also throttled after a failure.
+   */
   requested_at: number;
   error?: ApiError;
   loading: boolean;
@@ -56,7 +64,7 @@ function entryOf(path: string): Store<Entry> {
   return entry;
 }
 
-/** The oldest visible entry whose refetch failed. */
+/** Among the cache entries on screen whose last refetch failed, the entry with the oldest data. */
 const stale = store<Entry | undefined>(undefined);
 export function useStale(): Entry | undefined {
   const entry = useStore(stale);
@@ -79,14 +87,15 @@ function load(path: string): Promise<void> {
 }
 
 async function fetchEntry(path: string): Promise<void> {
-  // Yield first: this may be called during a render, when React forbids updating other components.
+  // Continue asynchronously. This function may be called during a render, when React forbids updating other components.
   await Promise.resolve();
   const entry = entryOf(path);
   const requested_at = browserTime();
   const after_action = sinceChange() < AFTER_ACTION_MS;
   entry.set({ ...entry.get(), requested_at, loading: true });
   try {
-    // Bypass the server's cache after a user action and while disconnected: only a fresh response proves recovery.
+    // Bypass the server's cache after a user action, so that its effect is visible. Also bypass it while disconnected,
+    // because only an uncached response proves that the database is available again.
     const max_age_s = isDisconnected() || sinceChange() < MAX_CACHE_AGE_S * 1_000 ? 0 : MAX_CACHE_AGE_S;
     const { data, age_ms } = await requestJson(path, { max_age_s });
     const read = { data, at: requested_at - age_ms };
@@ -114,8 +123,9 @@ export async function getOrFetch<T>(path: string): Promise<T | undefined> {
 }
 
 /**
- * Refetches the visible entries, except those requested recently. Without that exception, one endpoint that always
- * fails while others succeed would cause an endless loop of disconnects, reconnects and refetches.
+ * Refetches the cache entries on screen, except those that were requested recently. The exception prevents an endless
+ * loop if one endpoint always fails while others succeed: its failure would mark the API as disconnected, a success
+ * would mark it as connected, and that would start the next refetch.
  */
 function refetchVisible(): void {
   for (const path of subscriberCounts.keys())
@@ -135,9 +145,15 @@ onSession(() => {
   if (isSignedIn() && isDisconnected()) refetchVisible();
 });
 
-/** Maximum accepted age of a response from the server's cache. After a user action, bypass the cache for this long. */
+/**
+ * Maximum accepted age of a response from the server's cache. After a user action, the console bypasses that cache for
+ * the same length of time.
+ */
 const MAX_CACHE_AGE_S = 15;
-/** For this long after a user action, lists update immediately, even under the mouse pointer. */
+/**
+ * For this long after a user action, lists update immediately. Normally, a list holds back updates that move its rows
+ * while the mouse pointer is over it.
+ */
 const AFTER_ACTION_MS = 6_000;
 /** Time of the user's last action. Stored in localStorage so that it reaches other tabs and survives a reload. */
 let changedAt = persistedStore('localStorage', 'changed_at');
@@ -166,7 +182,8 @@ export function useQuery<T>(
       const { at, requested_at, error } = source.get();
       const age = ageOf(requested_at);
       if (document.hidden || !isLive() || !isSignedIn() || age < MIN_REFETCH_MS) return;
-      // Compare with the age of the data, not of the request: a cached response may predate the last change event.
+      // Refetch if a change was reported after the data was read. Use the age of the data, not of the request: a
+      // response from the server's cache may be older than the last change.
       if (msSinceTopicChange(topicList.split(',')) < ageOf(error ? requested_at : at) || age >= every_ms)
         void load(path);
     };

@@ -43,10 +43,15 @@ function stopTimer(): void {
 }
 
 const reconnectListeners = new Set<() => void>();
-/** Calls the listener after a reconnect or sign-in, when the visible data may be out of date. */
+/**
+ * Registers a listener that is called after each reconnect or sign-in, because the visible data may then be outdated.
+ */
 export const onReconnect = (listener: () => void): void => void reconnectListeners.add(listener);
 
-/** Clears the connection error. Call it only for responses that needed the database, so not for `me` or `events`. */
+/**
+ * Clears the connection error. Call it only after a response that needed the database. Responses from the routes `/me`
+ * and `/events` do not prove that the database is available.
+ */
 export function markConnected(): void {
   if (!isDisconnected() || !isSignedIn()) return; // keep polling until `GET me` succeeds
   stopTimer();
@@ -77,7 +82,7 @@ export function reconnect(): void {
   else void signIn();
 }
 
-onClockJump(reconnect); // `GET me` returns the database time
+onClockJump(reconnect); // if the browser's clock jumps, fetch the database time again with `GET me`
 
 export async function signIn(): Promise<void> {
   stopTimer();

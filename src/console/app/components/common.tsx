@@ -83,7 +83,10 @@ export function Loading(): ReactNode {
   );
 }
 
-/** Replaces a view whose data has not loaded. During an outage, the banner above it shows the cause. */
+/**
+ * Shown instead of a view whose data has not loaded: a loading skeleton or the error. During an outage, it omits the
+ * error, because the page's status banner already shows it.
+ */
 export function LoadingOrError({ error }: { error?: Error }): ReactNode {
   const disconnected = useConnectionError() !== undefined;
   if (!error) return <Loading />;

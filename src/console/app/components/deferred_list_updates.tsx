@@ -1,6 +1,7 @@
 /**
- * Keeps list rows from moving while the user works with them. If the list is hovered, focused, has a selection or shows
- * extra pages, added and removed rows appear only after the user clicks a notice. Other changes appear immediately.
+ * Keeps list rows from moving while the user works with them. A list is in use if it is hovered or focused, has
+ * selected rows, or shows more than its first page. An update that adds, removes or reorders rows then waits until the
+ * user clicks a notice. An update that keeps the rows in place appears immediately.
  */
 import { useRef, useState, type ReactNode, type RefObject } from 'react';
 import type { QueryResult } from '../api/query_cache.js';
@@ -10,7 +11,7 @@ import { pendingUpdateText } from '../messages/job_lists.js';
 
 export interface StableList<T> extends QueryResult<T> {
   region: RefObject<HTMLDivElement | null>;
-  /** The "N more since …" notice that applies the deferred update. Undefined if no update is pending. */
+  /** The "N more since …" notice. A click on it applies the deferred update. Undefined if no update is pending. */
   notice?: ReactNode;
 }
 
@@ -23,7 +24,7 @@ export interface StableListOptions<T> {
   path: string;
   rows(data: T): readonly string[];
   total(data: T): Count;
-  /** Defers updates even without hover or focus. Set while rows are selected. */
+  /** If true, updates are deferred even if the list is neither hovered nor focused. Set while rows are selected. */
   frozen?: boolean;
 }
 

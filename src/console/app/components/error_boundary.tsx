@@ -7,7 +7,9 @@ interface ErrorBoundaryState {
 }
 
 interface ErrorBoundaryProps {
-  /** The error is cleared when this value changes. */
+  /**
+   * Identifies the current view. When this value changes, the boundary clears its error and renders its children again.
+   */
   view: unknown;
   children: ReactNode;
 }

@@ -1,4 +1,4 @@
-/** Pretty-prints JSON with muted keys and highlighted redactions. */
+/** Pretty-prints JSON. Property names have a muted colour, and redacted values are highlighted. */
 import type { ReactNode } from 'react';
 
 const SECRET = '[redacted]';

@@ -1,4 +1,4 @@
-/** Lists the jobs that share one key across all targets, for example all jobs for one order. */
+/** Lists the jobs of all targets that have the same ordering key, for example all jobs for one order number. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/time_formatter.js';

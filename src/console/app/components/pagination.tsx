@@ -1,6 +1,6 @@
 /**
- * Cursor pagination with a "Show more" button. Later pages depend on the cursor of the first page, so `useStableList`
- * defers updates to the first page while they are open.
+ * Cursor pagination with a "Show more" button. Later pages depend on the cursor of the first page. While they are open,
+ * `useStableList` therefore defers updates to the first page.
  */
 import type { ReactNode } from 'react';
 import { useQuery } from '../api/query_cache.js';
@@ -16,7 +16,7 @@ interface ShowMoreProps<T> {
   children(items: T[]): ReactNode;
 }
 
-/** A button that loads the next page and is then replaced by it. */
+/** A button that loads the next page. The loaded page then replaces the button. */
 export function ShowMore<T>({ path, cursor, text = 'Show more', children }: ShowMoreProps<T>): ReactNode {
   const [open, setOpen] = useExpandedState(`${path} ${cursor}`, () => false);
   if (cursor === undefined) return null;

@@ -1,4 +1,7 @@
-/** A schedule's recent runs as small squares, newest on the right. Results differ in shape as well as in colour. */
+/**
+ * Shows a schedule's recent runs as small squares, newest on the right. Each kind of result has its own shape as well
+ * as its own colour.
+ */
 import type { ReactNode } from 'react';
 import type { SlotRun } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/time_formatter.js';

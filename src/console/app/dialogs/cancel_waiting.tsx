@@ -1,4 +1,7 @@
-/** Dialog for cancelling waiting jobs. It counts them again, because some may have run since the list was loaded. */
+/**
+ * Dialog for cancelling waiting jobs. It counts the selected jobs when it opens, because some may have run since the
+ * list was loaded.
+ */
 import type { ReactNode } from 'react';
 import { useQuery } from '../api/query_cache.js';
 import type { Target } from '../../../admin/contract/index.js';

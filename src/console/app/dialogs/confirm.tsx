@@ -53,7 +53,8 @@ export function Confirm({
     setFailure(undefined);
     try {
       await onConfirm(field.current?.value.trim() || undefined, reportProgress);
-      if (open.current) closeDialog(); // if this dialog is closed, `close()` could close a different one
+      // If the user has already closed this dialog, `closeDialog()` could close another dialog that is open now.
+      if (open.current) closeDialog();
     } catch (error) {
       const failure = describeActionError(
         error instanceof ApiError ? error : new ApiError(400, 'failed', String(error)),

@@ -15,19 +15,30 @@ import { Checks } from './confirmation_checklist.js';
 import { Confirm, type ReportProgress } from './confirm.js';
 import { useFetchOnce } from './use_fetch_once.js';
 
-/** Retries of this many jobs or more are throttled by default, to protect a receiver that has just recovered. */
+/**
+ * A retry of this many jobs or more is throttled by default, to protect a receiving service that has just recovered.
+ */
 const THROTTLE_THRESHOLD = 1_000;
 const THROTTLED_RATE_PER_S = 50;
 
-/** Maximum number of jobs to check for newer versions. Each check costs one request. */
+/**
+ * Before a retry, the dialog checks whether a newer job with the same ordering key was already sent. It checks at most
+ * this many of the selected jobs, because each check costs one request.
+ */
 const MAX_CHECKED = 20;
 
-/** Used if the check fails. It makes the dialog warn that a newer version may have been sent. */
+/**
+ * The result to use if the check for newer jobs with the same ordering key fails. It makes the dialog warn that a newer
+ * version may have been sent.
+ */
 const NOT_CHECKED: NewerVersionCheck = { count: 0, checked: 0, keyed: true, more: true, died_at: 0 };
 
 const SENT = ['RUNNING', 'DONE'];
 
-/** Counts how many of the newest selected jobs have a newer version of their key that was already sent. */
+/**
+ * Checks the newest selected jobs. Counts those for which a job with the same ordering key and a higher `version` was
+ * already sent.
+ */
 async function checkNewerVersions(selection: readonly SelectionItem[]): Promise<NewerVersionCheck> {
   const jobs = (await Promise.all(selection.slice(0, MAX_CHECKED).map((item) => fetchNewestJobs(item, MAX_CHECKED))))
     .flat()
@@ -48,8 +59,8 @@ async function checkNewerVersions(selection: readonly SelectionItem[]): Promise<
 }
 
 /**
- * Subtracts the trial jobs from the selection's counts. The filters need no change: a retried job is no longer DEAD, or
- * became DEAD again after the cutoff time.
+ * Returns the selection that remains after a trial retry of its first `tried` jobs. Only the counts change. The filters
+ * no longer match a retried job: it is either not DEAD, or it became DEAD again after the filter's cutoff time.
  */
 function withoutTrialJobs(selection: readonly SelectionItem[], tried: number): SelectionItem[] {
   let left = tried;

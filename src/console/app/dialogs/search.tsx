@@ -1,4 +1,4 @@
-/** Global search dialog. Shows the job history for a key, and links to matching jobs, targets and schedules. */
+/** Global search dialog. Shows the jobs of an ordering key, and links to matching jobs, targets and schedules. */
 import {
   Fragment,
   Suspense,
@@ -152,7 +152,10 @@ const SearchError = ({ message = 'no response' }: { message?: string }): ReactNo
   </>
 );
 
-/** Links to the paginated list of waiting jobs with this key, which can reach jobs that the search did not scan. */
+/**
+ * Links to the list of waiting jobs with the ordering key `of`. That list is paginated, so it can reach older jobs that
+ * the search did not scan.
+ */
 const OlderJobsLink = ({ of, children = 'Search older jobs' }: { of: string; children?: ReactNode }): ReactNode => (
   <a href={jobsLink({ key: of, status: 'PENDING' })}>{children}</a>
 );
@@ -188,7 +191,7 @@ function Jobs({ found }: { found: SearchResult }): ReactNode {
   );
 }
 
-/** Warns that the results may be incomplete. `of` is the key that all results share, if any. */
+/** Warns that the search results may be incomplete. If all results have the same ordering key, `of` is that key. */
 const IncompleteNotice = ({
   found: { data, more, only_newest },
   of,
@@ -218,7 +221,8 @@ interface ResultLink {
 function useNameMatches(text: string): ResultLink[] {
   const { data: overview } = useQuery<Overview>('overview');
   const { data: schedules } = useQuery<List<Schedule>>('schedules');
-  // The list omits dynamic schedules, because there may be millions. Fetch such a schedule by its full name.
+  // The schedule list omits dynamic schedules, because there may be millions. Their full names have the form
+  // `target/name`, so if the text contains a slash, fetch the schedule with exactly that name.
   const { data: named } = useQuery<Schedule>(text.includes('/') ? `schedules/${encodeURIComponent(text)}` : undefined);
   const term = text.toLowerCase();
   const targets = (overview?.targets ?? []).map(({ name, state }) => ({

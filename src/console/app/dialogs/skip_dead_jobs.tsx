@@ -67,7 +67,10 @@ export function useCountConfirmation({ count }: Count): [confirmed: boolean, fie
   return [typed.replaceAll(/[^\d]/g, '') === String(count), field];
 }
 
-/** The download includes this many of the newest jobs per group, with payloads, so they can be enqueued again. */
+/**
+ * Before jobs are deleted, the user can download them with their payloads, to enqueue them again later. The download
+ * includes at most this many of the newest jobs of each selected group.
+ */
 const MAX_DOWNLOADED = 100;
 
 interface DownloadJobsProps {

@@ -48,8 +48,8 @@ const pauseSuggestion = ({ name, state }: Pick<Target, 'name' | 'state'>, them: 
 });
 
 /**
- * Describes the result of a bulk cancel. `done` and `waiting` count the jobs that were in flight during the cancel and
- * have or have not finished since. `remaining` counts the other jobs that were not cancelled.
+ * Describes the result of a bulk cancel. Jobs that were being sent at that moment could not be cancelled: `done` of
+ * them have finished since, and `waiting` of them have not. `remaining` counts the other jobs that were not cancelled.
  */
 export function cancelResultMessage({ done, waiting }: Outcome, count: number, remaining?: Count): ProgressMessage {
   const inFlight = done + waiting;

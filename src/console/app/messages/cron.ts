@@ -27,7 +27,8 @@ export function cronText(cron: string): string {
 }
 
 const every = (count: number, unit: string): string => (count === 1 ? `every ${unit}` : `every ${count} ${unit}s`);
-// A step of 45 minutes means :00 and :45, not every 45 minutes.
+// A cron step means "every N" only if it divides its range evenly. A step of 45 minutes runs at :00 and :45 of each
+// hour, not every 45 minutes.
 const dividesEvenly = (step: string | undefined, range: number): boolean =>
   step === undefined || range % Number(step) === 0;
 const padTwo = (value: string): string => value.padStart(2, '0');

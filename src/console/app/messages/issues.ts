@@ -1,4 +1,7 @@
-/** Texts for the issues on the overview: a card if the issue needs attention, one line if the engine handles it. */
+/**
+ * Texts for the issues on the overview. An issue that needs attention is shown as a card. An issue that the engine
+ * handles automatically is shown as one line.
+ */
 import type { Issue } from '../../../admin/contract/index.js';
 import { jobsLink, scheduleLink } from '../state/links.js';
 import { podName } from './pods.js';

@@ -7,12 +7,13 @@ import { podName } from './pods.js';
 import { msOf, formatDuration, type TimeFormatter } from './times.js';
 
 /**
- * Counts a dead job's runs. `attempts` counts only definite failures, so a last run with an unknown outcome is added.
+ * Counts a dead job's runs. `attempts` counts only the runs that definitely failed, so add one if the outcome of the
+ * last run is unknown.
  */
 export const countRuns = ({ attempts, death }: Pick<Job, 'attempts' | 'death'>): number =>
   attempts + (isOutcomeUnknown(death?.class) ? 1 : 0);
 
-/** Returns the code of the schedule that created the job, if any. */
+/** Returns the name (`code`) of the schedule that created the job, if any. */
 export function scheduleOf({ target, headers }: Pick<JobDetail, 'target' | 'headers'>): string | undefined {
   if (target.startsWith('schedule:')) return target.slice('schedule:'.length);
   return headers?.['schedule'] === undefined || !headers['slot'] ? undefined : `${target}/${headers['schedule']}`;
@@ -81,7 +82,7 @@ function runningHeadline(job: JobDetail, name: string, times: TimeFormatter): He
   return { icon: 'running', title: `${name} is running.`, lead: `Running${since}${podText}.${progressText}` };
 }
 
-/** A short status text for a job in the key history or in search results. */
+/** A short status text for a job in search results, or in the list of jobs with the same ordering key. */
 export function stateText(job: Job, times: TimeFormatter): string {
   if (job.status === 'DONE') return `done ${times.date(job.closed_at ?? job.updated_at)}`;
   if (job.status === 'RUNNING') return job.started_at ? `running since ${times.date(job.started_at)}` : 'running';

@@ -16,7 +16,10 @@ const filterText = ({ target, key, code }: ListFilter = {}): string =>
     .filter(Boolean)
     .join('');
 
-/** If no index covers the filter, the server scans only the newest jobs and sets `at_least`. */
+/**
+ * Returns a note for a list's headline if the count is incomplete (`at_least`). This happens if no index covers the
+ * filter, because the server then scans only the newest jobs.
+ */
 const scanLimitText = ({ at_least }: Count): string => (at_least ? ' (only the newest were searched)' : '');
 
 export function deadTitle(count: Count, reasons: Count | undefined, listFilter?: ListFilter): string {
@@ -25,7 +28,9 @@ export function deadTitle(count: Count, reasons: Count | undefined, listFilter?:
   return `${plural(count, 'job')}${filterText(listFilter)} ${singularOrPlural(count, 'is', 'are')} dead${reasonText}.`;
 }
 
-/** Headline phrases for a wait reason that applies to more than half of the jobs. */
+/**
+ * Phrases for the headline of the waiting list. A phrase is used if more than half of the jobs wait for that reason.
+ */
 const MAIN_REASONS: Partial<Record<WaitReason, string>> = {
   retry: 'for a retry',
   scheduled: 'for their scheduled time',
@@ -37,7 +42,7 @@ const MAIN_REASONS: Partial<Record<WaitReason, string>> = {
   no_owner: 'for a partition owner',
 };
 
-/** Phrases used instead when the list is filtered to one target. */
+/** Headline phrases that replace the general wait reason phrases when the list is filtered to one target. */
 const SINGLE_TARGET_REASONS: Partial<Record<WaitReason, string>> = {
   rate_limited: 'because of the rate limit',
   target_paused: 'because the target is paused',
@@ -133,7 +138,10 @@ interface Selected extends Count {
   filter?: object;
 }
 
-/** Describes the selection. For groups, it also states the cutoff time after which jobs are not affected. */
+/**
+ * Describes the selected jobs. If a whole group is selected, the text also states the cutoff time: jobs that joined the
+ * group after that time are not affected.
+ */
 export function selectedText(
   selection: readonly Selected[],
   times: TimeFormatter,
@@ -180,14 +188,15 @@ const WAIT_EXPLANATIONS: Record<WaitReason, (job: Waiting, times: TimeFormatter)
   no_owner: () => ({ icon: 'dead', text: 'waiting for a partition owner' }),
 };
 
-/** Infers the wait reason from the job's fields if the server did not supply one, as in search results. */
+/** Infers the wait reason from the job's fields. Used if the server did not supply a `wait_reason`. */
 function likelyReason(
   { run_at, next_run_at, attempts, last_error }: Waiting,
   { now }: TimeFormatter,
 ): WaitReason | undefined {
   if (msOf(next_run_at) <= now) return undefined;
   if (attempts > 0 || last_error) return 'retry';
-  // A job that is due but was deferred is waiting for the first job of its key.
+  // If `run_at` has passed but `next_run_at` has not, assume that the job waits for an earlier job with the same
+  // ordering key.
   return msOf(run_at) > now ? 'scheduled' : 'behind_key';
 }
 
@@ -197,7 +206,10 @@ export function explainWait(job: Waiting, times: TimeFormatter): WaitExplanation
   return explain ? explain(job, times) : { icon: 'late', text: 'queued' };
 }
 
-/** Labels for the counts above the list, such as `96 rate limited`. The optional second label is the singular. */
+/**
+ * Labels for the wait reason counts above the job list, such as `96 rate limited`. If an entry has a second label, that
+ * label is used for a count of one.
+ */
 const REASONS: readonly (readonly [WaitReason, WaitExplanation['icon'], string, string?])[] = [
   ['no_owner', 'dead', 'without a partition owner'],
   ['target_paused', 'paused', 'in paused targets', 'in a paused target'],
@@ -223,7 +235,7 @@ export const waitReasonLabels = (reasons: Partial<Record<WaitReason, Count>>, ta
       : [];
   });
 
-/** Text of the notice that a list shows while its updates are deferred. */
+/** Text of the notice that a list shows while it holds back an update to keep its rows from moving. */
 export function pendingUpdateText(before: Count, after: Count, since: string): string {
   const more = numberOf(after) - numberOf(before);
   return more > 0 && !after.at_least ? `${countText(more)} more since ${since}` : `Changed since ${since}`;

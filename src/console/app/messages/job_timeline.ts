@@ -48,7 +48,10 @@ function runsOf({ history = [], first_failure: first }: JobDetail): Run[] {
   return first && !runs.some(({ at }) => at === first.at) ? [first, ...runs] : runs;
 }
 
-/** Numbers the runs backwards from the total, because runs after the first may be missing from the history. */
+/**
+ * Gives each run its attempt number. Only the first and the most recent runs are stored. The first run is number 1, and
+ * the others are numbered backwards from the total number of runs.
+ */
 function numberRuns(runs: readonly Run[], job: JobDetail): { run: Run; number: number }[] {
   const ended = Math.max(runs.length, countRuns(job));
   return runs.map((run, i) => ({ run, number: i === 0 ? 1 : ended - (runs.length - 1 - i) }));
@@ -95,7 +98,10 @@ function withWaits(events: TimelineEvent[], runs: readonly Run[]): TimelineEvent
   });
 }
 
-/** The application defines the shape of `actor`, so try the common field names. */
+/**
+ * Returns "by <name>" for the user who enqueued the job. The application defines the shape of `actor`, so this tries
+ * common field names.
+ */
 export function actorText(actor: Record<string, unknown> | undefined): string | undefined {
   const name = ['name', 'email', 'username', 'login', 'id', 'type']
     .map((key) => actor?.[key])

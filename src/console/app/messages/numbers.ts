@@ -15,7 +15,7 @@ export function countText(amount: Amount): string {
     : `${FORMAT.format(amount.count)}${amount.at_least ? '+' : ''}`;
 }
 
-/** True for exactly one, false for "at least one". */
+/** True if the amount is exactly 1. False if 1 is only a lower bound. */
 export const isOne = (amount: Amount): boolean => countText(amount) === '1';
 
 export const plural = (amount: Amount, one: string, many = `${one}s`): string =>

@@ -9,7 +9,10 @@ export function overviewTitle(needs: number): string {
   return `${capitalize(numberWord(needs))} ${needs === 1 ? 'issue needs' : 'issues need'} attention.`;
 }
 
-/** The summary below the headline. `at` is when the data was read: the night-time all-clear requires fresh data. */
+/**
+ * The summary below the headline. If nothing needs attention at night, it adds "You can go back to sleep", but only if
+ * the data is less than a minute old. `at` is when the data was read.
+ */
 export function overviewLead(overview: Overview, times: TimeFormatter, at = times.now): string {
   const { needs, handled, last_hour } = overview;
   const done = last_hour.succeeded;

@@ -13,12 +13,13 @@ export interface Check {
 }
 
 /**
- * Result of the newer-version check: for `count` of the `checked` jobs, a newer version of the key was already sent.
+ * Result of the check whether a retry would send outdated jobs. `checked` dead jobs were examined. For `count` of them,
+ * a job with the same ordering key and a higher `version` was already sent.
  */
 export interface NewerVersionCheck {
   count: number;
   checked: number;
-  /** True if at least one checked job has a key. */
+  /** True if at least one checked job has an ordering key. */
   keyed: boolean;
   /** True if a search result was truncated, so the check may have missed a newer version. */
   more: boolean;
@@ -72,16 +73,25 @@ export function retryChecks({ total, maybe_delivered, newer, target, now }: Retr
 
 const checkedAll = ({ checked, more }: NewerVersionCheck, total: Count): boolean => checked >= numberOf(total) && !more;
 
-/** How long the target retains completed jobs. A newer version that was sent before that period cannot be detected. */
+/**
+ * How long the target keeps completed jobs. If a newer version of a dead job was sent longer ago than this, it has been
+ * deleted and the console cannot warn about it.
+ */
 const retentionMs = (target: RetryContext['target']): number => target?.settings?.keep_done_ms ?? 0;
 
-/** With at-least-once delivery, an earlier attempt may have been delivered even though the last attempt failed. */
+/**
+ * Says that the receiver rejected the jobs. Only at-most-once delivery rules out duplicates: with at-least-once
+ * delivery, an earlier attempt may have been delivered even though the last attempt failed.
+ */
 const rejectedText = (target: Target | undefined): string =>
   target?.delivery_mode === 'at_most_once'
     ? 'No risk of duplicates: the receiver rejected every attempt.'
     : 'The receiver rejected the last attempt.';
 
-/** Time for a pause to reach all pods: the 10 s polling interval plus a margin for slow queries. */
+/**
+ * How long it takes until all pods know that a target is paused: their 10 s polling interval plus a margin for slow
+ * queries.
+ */
 const PAUSE_PROPAGATION_MS = 15_000;
 
 function targetCheck({ name, state, since, last_hour }: Target, total: Count, now: number): Check | undefined {
@@ -132,7 +142,7 @@ export interface ProgressMessage {
 
 /** Counts of selected jobs that were not retried, by reason. */
 export interface ExcludedJobs {
-  /** Jobs that another user changed first, or that became DEAD after the selection's cutoff time. */
+  /** Jobs that another user changed first, or that became DEAD again after the list was loaded. */
   missed: number;
   /** Jobs whose start deadline has passed. */
   late: Count;

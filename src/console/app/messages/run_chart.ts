@@ -18,10 +18,13 @@ export interface ChartAnnotation {
   text: string;
 }
 
-/** Width of an annotation's label, measured on the time axis. */
+/** Width of an annotation's label, expressed as the time span that it covers on the chart's time axis. */
 const LABEL_WIDTH_MS = 25 * MINUTE;
 
-/** Chart annotations for the first dead job and the last lost pod. If their labels overlap, the earlier one is kept. */
+/**
+ * Returns chart annotations that mark when the first job became DEAD and when a pod was last lost. If the two labels
+ * would overlap, only the earlier annotation is kept.
+ */
 export function chartAnnotations(
   { needs, handled }: Pick<Overview, 'needs' | 'handled'>,
   now: number,

@@ -1,4 +1,7 @@
-/** Resolves runbook links. The server supplies a default for each issue kind, and the application can add its own. */
+/**
+ * Resolves runbook links. The server supplies a default link for each kind of issue, and the application can add its
+ * own links.
+ */
 import type { Issue } from '../../../admin/contract/index.js';
 
 export type RunbookTopic = Issue['kind'] | 'stuck_key';
@@ -10,6 +13,6 @@ export const runbookUrl = (
   name = '',
 ): string | undefined => runbook[name] ?? runbook[topic];
 
-/** Returns the target name or schedule code that an issue refers to. */
+/** Returns the name of the target or schedule that an issue refers to. */
 export const issueSubject = (issue: Issue): string | undefined =>
   'target' in issue ? issue.target : 'code' in issue ? issue.code : undefined;

@@ -6,7 +6,8 @@ import { capitalize, joinWithAnd, numberWord, plural } from './numbers.js';
 import { DAY, HOUR, msOf, formatDuration, type TimeFormatter } from './times.js';
 
 /**
- * Returns the run that determines the schedule's status: the latest run, except that skipped runs never hide a failure.
+ * Returns the run that determines the schedule's status. This is normally the latest run. If a failed run is followed
+ * only by skipped runs, it is the failed run.
  */
 export function statusRun({ runs }: Schedule): SlotRun | undefined {
   const ran = runs.findLast(({ result }) => result !== 'skipped');
@@ -63,7 +64,10 @@ export function schedulesTitle(schedules: readonly Schedule[], times: TimeFormat
 
 const capitalIfWord = (subject: string): string => (subject.endsWith(' schedules') ? capitalize(subject) : subject);
 
-/** True if the slot was between 20:00 and 08:00, is less than 16 hours old, and the current time is before 20:00. */
+/**
+ * Checks whether a scheduled run time (`slot`) can be called "last night". It must be between 20:00 and 08:00 and less
+ * than 16 hours ago, and the current time must be before 20:00.
+ */
 function isLastNight(slot: string, times: TimeFormatter): boolean {
   const hour = times.hour(slot);
   return (hour >= 20 || hour < 8) && times.hour(times.now) < 20 && times.now - msOf(slot) < 16 * HOUR;
@@ -85,8 +89,10 @@ export function schedulesLead(schedules: readonly Schedule[], times: TimeFormatt
   const names = (list: readonly Schedule[]): string =>
     list.length <= 2 ? joinWithAnd(list.map(({ code }) => code)) : numberWord(list.length);
   const parts = [
-    schedules.some(lastFailed) && succeeded.length > 0 && `${names(succeeded)} succeeded`, // otherwise the title says so
-    schedules.some((schedule) => failed(schedule) || isOrphaned(schedule)) && // otherwise the title says so
+    // Name the successful schedules only if another schedule failed. Otherwise the headline is enough.
+    schedules.some(lastFailed) && succeeded.length > 0 && `${names(succeeded)} succeeded`,
+    // The headline names the schedules that run again after a failure, unless it has a worse problem to report.
+    schedules.some((schedule) => failed(schedule) || isOrphaned(schedule)) &&
       again.length > 0 &&
       `${names(again)} ${again.length === 1 ? 'is' : 'are'} running again after a failure`,
     running.length > 0 && `${names(running)} ${running.length === 1 ? 'is' : 'are'} still running`,

@@ -10,27 +10,31 @@ export function searchVariants(text: string): string[] {
   return [...new Set([text, bare, bare.toUpperCase()])].filter((variant) => variant !== '');
 }
 
-/** Returns the key if all jobs have the same one. */
+/** Returns the jobs' ordering key if they all have the same one. */
 export function commonKey(jobs: readonly Job[]): string | undefined {
   const [first] = jobs;
   return first?.key !== undefined && jobs.every(({ key }) => key === first.key) ? first.key : undefined;
 }
 
 /**
- * The "no results" message. It rules out a waiting job only if all waiting jobs were searched, because the user might
- * otherwise enqueue a duplicate.
+ * Builds the "no results" message. It says that no waiting job matches only if all waiting jobs were searched. A wrong
+ * claim could make the user enqueue a duplicate.
  */
 export const noResultsText = (text: string, { only_newest }: Pick<SearchResult, 'only_newest'>): string =>
   only_newest === undefined
     ? `No waiting, running or dead jobs match “${text}”.`
     : `No match for “${text}” in running jobs, dead jobs or the newest ${countText(only_newest)} waiting jobs.`;
 
-/** Number of unfinished jobs that a shortened summary names. The list below the summary shows all jobs. */
+/**
+ * If an ordering key has many unfinished jobs, its summary sentence names only this many. The list below the sentence
+ * shows all jobs.
+ */
 const SUMMARY_JOBS = 3;
 
 /**
- * Summarizes the jobs of one key: "The invoice failed, dead since 02:41; the mail is queued." Each target is
- * represented by its newest version, or by an older dead job if the newer versions are unfinished.
+ * Summarizes the jobs of one ordering key: "The invoice failed, dead since 02:41; the mail is queued." The summary
+ * names one job per target, normally the job with the highest `version`. An older dead job is named instead if the
+ * newer jobs are still waiting or running.
  */
 export function keySummary(
   jobs: readonly Job[],
@@ -61,7 +65,10 @@ export function keySummary(
   return text.startsWith('the ') ? capitalize(text) : text; // never capitalize a target name
 }
 
-/** A dead job needs attention, so it takes priority over a waiting or running job. */
+/**
+ * True if the summary should name the first job instead of the second. A dead job needs attention, so it takes priority
+ * over a waiting or running job.
+ */
 const takesPriority = (dead: Job, other: Job): boolean =>
   dead.status === 'DEAD' && !['DEAD', 'DONE'].includes(other.status);
 
@@ -73,7 +80,7 @@ function statePhrase(job: Job, times: TimeFormatter): string {
   return job.status === 'DEAD' ? text.replace(/^rejected/, 'was rejected') : `is ${text}`;
 }
 
-/** Interprets filter input as a target if a target has that name, and otherwise as a key. */
+/** Interprets filter input as a target if a target has that name, and otherwise as an ordering key. */
 export function parseFilterInput(text: string, targets: readonly string[]): { target: string } | { key: string } {
   const target = targets.find((name) => name.toLowerCase() === text.toLowerCase());
   return target === undefined ? { key: text } : { target };

@@ -4,7 +4,7 @@ import { capitalize, countText, joinWithAnd, numberWord, plural, singularOrPlura
 import type { RunbookTopic } from './runbook.js';
 import { HOUR, MINUTE, SECOND, formatDuration, type TimeFormatter } from './times.js';
 
-/** A target that is not paused, but that no live pod has registered, has the state `unknown`. */
+/** Returns the state to display. It is `unknown` if the target is not paused and no live pod has registered it. */
 export const stateOf = ({ state, known }: Pick<Target, 'state' | 'known'>): 'open' | 'paused' | 'unknown' =>
   state === 'open' && !known ? 'unknown' : state;
 
@@ -136,7 +136,7 @@ export function rateText({ limit, window_ms }: { limit: number; window_ms: numbe
     : `${countText(limit)} per ${formatDuration(window_ms)} per key`;
 }
 
-/** Shown in the Resume dialog, so that the user sees who paused the target and why. */
+/** Returns the text for the Resume dialog that says who paused the target and why. */
 export function pauseReasonText(target: Target, times: TimeFormatter): string {
   const { paused, text, note } = targetState(target, times);
   return paused ? `${text}, ${note}.` : 'The target is no longer paused.';

@@ -40,7 +40,10 @@ export function createTimeFormatter(now: number, zone: string): TimeFormatter {
     return `${date.getUTCDate()} ${MONTHS[date.getUTCMonth()]}${year}`;
   };
   const day = (at: Instant): string => dayOf(wall(at));
-  /** Adds days in wall-clock time, so that daylight saving changes have no effect. */
+  /**
+   * Formats the date that is `days` days from today. It adds the days to the local time, so that a daylight saving
+   * change does not affect the result.
+   */
   const dayFromNow = (days: number): string => dayOf(new Date(wall(now).getTime() + days * DAY));
   const date = (at: Instant, seconds = false): string => {
     const near = { [day(now)]: '', [dayFromNow(-1)]: 'yesterday ', [dayFromNow(1)]: 'tomorrow ' }[day(at)];

@@ -16,11 +16,11 @@ export interface TrackedAction {
    * For a retry: the state of the retried jobs. For a cancel: the state of the in-flight jobs that were not cancelled.
    */
   outcome: Outcome;
-  /** Selected jobs that the action has not been applied to yet. */
+  /** Selected jobs that are still to be retried or cancelled, for example after a trial retry of a few jobs. */
   rest?: readonly SelectionItem[];
   /** For a retry: selected jobs that could not be retried. */
   left?: ExcludedJobs;
-  /** For a cancel: matching jobs that it did not reach. */
+  /** For a cancel: matching jobs that are still waiting, because the action stopped before it reached them. */
   remaining?: Count;
 }
 
@@ -30,7 +30,10 @@ export interface Notice {
   text: string;
 }
 
-/** The polling interval grows from this value, because jobs of a paused target may wait for days. */
+/**
+ * The first interval for polling an action's outcome. Later intervals are longer, because the jobs of a paused target
+ * may wait for days.
+ */
 const INITIAL_POLL_MS = 1_500;
 const MAX_POLL_MS = 30_000;
 
@@ -83,7 +86,8 @@ export function trackRetry(retried: Retried, rest?: readonly SelectionItem[]): v
 }
 
 /**
- * Tracks the jobs that were in flight during a cancel. If they fail and wait for a retry, they can be cancelled then.
+ * Tracks the jobs that could not be cancelled because they were being sent. If such a job fails and waits for a retry,
+ * the user can cancel it then.
  */
 export function trackCancel({ count, in_flight_ids: left, remaining }: BulkCancelResult, target: string): void {
   const rest = left.map((id) => ({ id, ...exactly(1), name: 'the job that was in flight', target, seen_at: now() }));
@@ -127,7 +131,7 @@ async function outcomeOfOne(id: string): Promise<Outcome> {
     return { ...NONE, [OUTCOME_FIELDS[status]]: 1 };
   } catch (error) {
     if (!(error instanceof ApiError && error.status === 404)) throw error;
-    // The job's latest audit entry may show which of the two happened.
+    // The job no longer exists. Its latest audit entry may show whether it succeeded or was removed.
     const [last] = (await getJson<List<AuditEntry>>(withQuery('audit', { subject: id, limit: 1 }))).data;
     return last ? getJson<Outcome>(`audit/${last._id}/outcome`) : { ...NONE, gone: 1 };
   }

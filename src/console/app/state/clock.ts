@@ -1,6 +1,6 @@
 /**
- * Estimates the database time from the browser's clock. Data ages use only the browser's clock, because the offset to
- * the database is unknown at startup and changes if that clock is adjusted.
+ * Estimates the database time as the browser's time plus an offset. The age of loaded data is measured with the
+ * browser's clock alone, because the offset is unknown at startup and changes if the browser's clock is adjusted.
  */
 import { store } from './store.js';
 
@@ -29,7 +29,10 @@ export function ageOf(browser_time: number): number {
   return age < 0 ? Infinity : age;
 }
 
-/** This value changes only if the system clock is adjusted or the computer sleeps. */
+/**
+ * Returns the difference between the system clock and the page's monotonic clock. It changes only if the system clock
+ * is adjusted or the computer sleeps, so a change reveals a clock jump.
+ */
 const readTimeOrigin = (): number => browserTime() - performance.now();
 const timeOrigin = store(readTimeOrigin());
 export const onClockJump = timeOrigin.subscribe;

@@ -1,4 +1,7 @@
-/** Like `useState`, but the value survives navigation. Remembers which groups and pages the user has expanded. */
+/**
+ * Remembers which job groups and list pages the user has expanded. The hook works like `useState`, but its value
+ * survives navigation to another view.
+ */
 import { useState } from 'react';
 
 const savedValues = new Map<string, boolean>();

@@ -15,7 +15,10 @@ export function parseRoute(hash: string): Route {
   return { path: parts.map(decode), params: Object.fromEntries(new URLSearchParams(query)) };
 }
 
-/** Tolerates invalid percent-encoding, so that a truncated link does not cause a blank page. */
+/**
+ * Decodes a path segment. Invalid percent-encoding is left as it is, so that a truncated link does not cause a blank
+ * page.
+ */
 function decode(part: string): string {
   try {
     return decodeURIComponent(part);
@@ -40,8 +43,8 @@ export function navigate(link: string): void {
 }
 
 /**
- * The filters to use when building links. They come from the URL, because the visible view still shows a removed filter
- * until the next list has loaded.
+ * Returns the list filters to use when building links. They come from the URL and not from the visible view, because
+ * that view still shows a removed filter until the next list has loaded.
  */
 export function useFilters(): Route['params'] {
   const [shown, requested] = [useVisibleRoute(), useRequestedRoute()];
@@ -58,7 +61,7 @@ let focusedLabel: string | null | undefined;
 
 history.scrollRestoration = 'manual'; // the browser would scroll before the next view is rendered
 addEventListener('click', ({ target, button, metaKey, ctrlKey, shiftKey }) => {
-  const opensNewTab = button !== 0 || metaKey || ctrlKey || shiftKey; // opens a new tab or window
+  const opensNewTab = button !== 0 || metaKey || ctrlKey || shiftKey;
   if (!opensNewTab && (target as Element).closest?.('a[href^="#/"]')) forward = true;
 });
 addEventListener('hashchange', () => {

@@ -1,6 +1,6 @@
 /**
- * The selected jobs and groups. A group is stored as a filter with a cutoff time, not as the visible rows. Jobs that
- * become DEAD after the user saw the group are therefore not included.
+ * The jobs and groups of jobs that the user has selected. A group is stored as a filter, not as its visible rows. The
+ * filter has a cutoff time, so it does not include jobs that become DEAD after the user saw the group.
  */
 import type { BulkFilter, Count, DeathClass, Job } from '../../../admin/contract/index.js';
 import { exactly, sumOf } from '../messages/numbers.js';
@@ -12,11 +12,16 @@ export interface SelectionItem extends Count {
   name: string;
   target: string;
   death?: DeathClass;
-  /** For a single job: when it became DEAD. Lets the server detect that the job was retried and failed again since. */
+  /**
+   * For a single job: when it became DEAD. The server uses this time to detect that the job was retried and failed
+   * again in the meantime.
+   */
   closed_at?: string;
   /** Set for a group. A single job is identified by `id`. */
   filter?: BulkFilter;
-  /** When the displayed data was read, in database time. This is the cutoff time of a group. */
+  /**
+   * When the displayed data was read, in database time. An action on a group ignores jobs that joined the group later.
+   */
   seen_at: number;
 }
 
@@ -43,7 +48,10 @@ export const toSelectionItem = (
   seen_at,
 });
 
-/** Selects or deselects an item. Selecting a group removes the single jobs for which `covered` returns true. */
+/**
+ * Selects or deselects a job or a group. Selecting a group deselects the single jobs that it contains. `covered`
+ * returns true for the ids of those jobs.
+ */
 export function toggle(item: SelectionItem, covered: (id: string) => boolean = () => false): void {
   const others = selection.get().filter(({ id }) => id !== item.id);
   selection.set(others.length < selection.get().length ? others : [...others.filter(({ id }) => !covered(id)), item]);

@@ -53,7 +53,10 @@ export function Audit(): ReactNode {
 const filteredTitle = (actor?: string, about?: string): string =>
   `Changes${actor ? ` by ${actor}` : ''}${about ? ` matching ${about}` : ''}`;
 
-/** Input that matches an actor in the list filters by `actor`. Any other input uses the general `about` filter. */
+/**
+ * The filter bar of the audit log. If the input is the name of a user in `entries`, it filters by that user (`actor`).
+ * Any other input becomes a general search (`about`).
+ */
 function AuditFilters({
   entries,
   actor,
@@ -126,7 +129,7 @@ function Days({ rows }: { rows: readonly AuditEntry[] }): ReactNode {
   ));
 }
 
-/** Only this many retries per page show their outcome, because each outcome costs one request. */
+/** Only this many retry entries per page show what became of their jobs, because each entry needs one more request. */
 const MAX_OUTCOMES = 5;
 
 function Outcome({ of: { _id, count } }: { of: AuditEntry }): ReactNode {

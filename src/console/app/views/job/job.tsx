@@ -116,7 +116,7 @@ function RelatedJobs({ of, currentId }: { of: string; currentId: string }): Reac
   );
 }
 
-/** Shown if the job does not exist. This usually means success, because most jobs are deleted when they succeed. */
+/** Shown if the job does not exist. Usually the job has succeeded, because most jobs are deleted when they succeed. */
 const JobNotFound = ({ last, id }: { last?: JobDetail; id: string }): ReactNode => (
   <EmptyState title={last?._id === id ? 'This job has completed or was deleted.' : 'Job not found.'}>
     <p>

@@ -5,7 +5,10 @@ import { useTimes } from '../../state/time_formatter.js';
 import { buildTimeline, type TimelineEvent } from '../../messages/job_timeline.js';
 import { MINUTE, formatDuration } from '../../messages/times.js';
 
-/** Height of a wait in pixels. It grows with the square root and is capped, so that long waits fit on the screen. */
+/**
+ * Height in pixels of the line that represents a wait. It grows with the square root of the duration and is capped, so
+ * that long waits fit on the screen.
+ */
 const waitHeight = (ms: number): number => Math.round(14 + 9 * Math.sqrt(Math.min(60, ms / MINUTE)));
 
 export function Timeline({ job }: { job: JobDetail }): ReactNode {

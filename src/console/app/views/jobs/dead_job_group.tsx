@@ -25,7 +25,7 @@ const WIDE = '(min-width: 861px)';
 
 export function Group({ group, seen_at, first }: { group: DeadGroup; seen_at: number; first: boolean }): ReactNode {
   const { target, code, class: death, error, count } = group;
-  // The server accepts any error text of the group as a filter, so use the one that is displayed.
+  // The error message of any job in the group works as a filter for the whole group, so use the displayed message.
   const errorText = group.last_error ?? error;
   const times = useTimes();
   const [members, setMembers] = useState<readonly string[]>([]);

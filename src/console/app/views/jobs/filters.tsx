@@ -12,7 +12,8 @@ const CHIPS = ['target', 'code', 'key', 'class', 'error'] as const;
 export function JobsFilters({ filter, stats }: { filter: JobsFilter; stats?: Stats }): ReactNode {
   const filters = useFilters();
   const applyFilter = async (text: string): Promise<void> => {
-    // Target names are needed to tell a target from a key. The stats can be slow, so fall back to the overview.
+    // The target names are needed to decide whether the input is a target or an ordering key. If the job statistics
+    // have not loaded yet, take the names from the overview.
     const { targets = [] } = stats ?? (await getOrFetch<Overview>('overview')) ?? {};
     const { path, params } = requestedRoute();
     if (path.join() !== 'jobs') return; // the user has navigated away

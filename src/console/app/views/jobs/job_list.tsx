@@ -1,4 +1,6 @@
-/** A paginated job list, newest first. New rows are deferred while the user works with the list. */
+/**
+ * A paginated job list, newest first. While the user works with the list, new rows are held back so that no row moves.
+ */
 import type { ReactNode } from 'react';
 import { type RefetchOptions, useSuspenseQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
@@ -19,7 +21,7 @@ export const totalOf = ({ total, total_at_least }: List<unknown>): Count => ({
 interface JobListProps extends RefetchOptions {
   status: Status;
   filter: JobsFilter;
-  /** Defers list updates. Set while jobs are selected. */
+  /** If true, updates that would move rows are held back. Set while jobs are selected. */
   frozen?: boolean;
   /** Renders the header above the list. */
   head(total: Count, seen_at: number): ReactNode;

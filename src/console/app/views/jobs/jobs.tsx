@@ -22,7 +22,7 @@ export function Jobs(): ReactNode {
   const status = STATUSES.find((each) => each === params['status']) ?? 'DEAD';
   const filter: JobsFilter = { ...params, status };
   const { data: stats } = useQuery<Stats>('jobs/stats', { topics: ['jobs', 'dead'], every_ms: 10_000 });
-  const hasCounts = !filter.key && !filter.code; // the server has no counts by key or code
+  const hasCounts = !filter.key && !filter.code; // the server has no counts by ordering key or job type
   const List = VIEWS[status];
   const head = (title: string): ReactNode => (
     <>

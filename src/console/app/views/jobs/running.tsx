@@ -15,7 +15,8 @@ import type { TabProps } from './tab_props.js';
 
 export function Running({ filter, head }: TabProps): ReactNode {
   const { target, code, key } = filter;
-  // The route filters only by target. To filter by code or key, fetch the maximum and filter in the browser.
+  // The API route filters only by target. To filter by job type (`code`) or ordering key, fetch as many jobs as the
+  // route allows and filter them in the browser.
   const path = withQuery('jobs/running', { target, ...((code || key) && { limit: 1_000 }) });
   const { data, error } = useSuspenseQuery<List<RunningJob>>(path, { topics: ['jobs', 'changes'], every_ms: 3_000 });
   if (!data) return <LoadingOrError error={error} />;

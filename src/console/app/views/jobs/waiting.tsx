@@ -23,7 +23,7 @@ export function Waiting({ filter, head }: TabProps): ReactNode {
   const { target, code, key } = filter;
   const selection = useSelection();
   const allSelected = selection.some((item) => item.filter);
-  // The server counts wait reasons overall or by target, but not by code or key.
+  // The server counts wait reasons overall or by target, but not by job type (`code`) or ordering key.
   const path = code || key ? undefined : withQuery('jobs/wait_reasons', { target });
   const { data } = useQuery<WaitReasons>(path, { every_ms: POLL_MS });
   const reasons = (path && data?.reasons) || {};

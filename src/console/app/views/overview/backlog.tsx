@@ -6,7 +6,7 @@ import { jobsLink } from '../../state/links.js';
 import { countText } from '../../messages/numbers.js';
 import { DAY, HOUR, MINUTE, msOf, SECOND, formatDuration } from '../../messages/times.js';
 
-/** Same threshold as the backlog alert. */
+/** A target is shown as late if its oldest due job has waited this long. The backlog alert uses the same threshold. */
 const LATE_MS = 5 * MINUTE;
 const MAX_TARGETS = 10;
 

@@ -20,7 +20,8 @@ export function Overview(): ReactNode {
   const times = useTimes();
   const result = useSuspenseQuery<OverviewData>('overview', { topics: ['jobs', 'dead', 'changes'], every_ms: POLL_MS });
   const { data, error, at } = result;
-  // Defer updates to the list only. The headline must stay current, or it could hide a new issue.
+  // While the user works with the issue list, hold back updates to that list only. The headline must stay current, or
+  // the user could miss a new issue.
   const list = useStableList(result, {
     path: 'overview',
     rows: ({ needs }) => needs.map(issueId),

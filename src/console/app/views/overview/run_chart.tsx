@@ -9,9 +9,12 @@ import { countText, plural } from '../../messages/numbers.js';
 import { HOUR, MINUTE } from '../../messages/times.js';
 
 const POLL_MS = 20_000;
-/** Minimum range of the failure scale, so that a few failures do not fill the chart. */
+/** The chart's scale for failures goes up to at least this count, so that a few failures do not fill the chart. */
 const MIN_FAILURE_SCALE = 20;
-/** Half the width of an hour label, measured on the time axis. Labels closer than this to an edge are omitted. */
+/**
+ * Half the width of an hour label, expressed as a time span on the time axis. A label is omitted if it is closer than
+ * this to the edge of the chart.
+ */
 const LABEL_MS = 15 * MINUTE;
 
 export function RunChart({
@@ -23,7 +26,7 @@ export function RunChart({
 }): ReactNode {
   const times = useTimes();
   const [hovered, setHovered] = useState<Bin>();
-  // The route's default time range matches the chart's range.
+  // The request needs no time range, because the API's default (the last six hours) matches the chart.
   const { data } = useQuery<History>(withQuery('stats/history', { target, step: 'minute' }), { every_ms: POLL_MS });
   const bins = binsOf(data?.data ?? [], times.now);
   const successScale = Math.max(1, ...bins.map(({ success }) => success));

@@ -18,7 +18,10 @@ import {
 } from '../../messages/schedules.js';
 import { DAY, HOUR, msOf } from '../../messages/times.js';
 
-/** With this many upcoming runs in less than a day, one continuous bar replaces the individual ticks. */
+/**
+ * The timeline shows a tick mark for each upcoming run. If a schedule has this many runs in less than a day, it shows
+ * one continuous bar instead.
+ */
 const MAX_TICKS = 24;
 
 /** Sort order: schedules with a problem, then running, idle and disabled schedules. */

@@ -1,4 +1,7 @@
-/** Lists the keys whose first job blocks later jobs. Jobs with the same key run in order. */
+/**
+ * Lists the blocked ordering keys. Jobs with the same key run in order, so a delayed or dead first job blocks the later
+ * jobs.
+ */
 import type { ReactNode } from 'react';
 import { useQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
