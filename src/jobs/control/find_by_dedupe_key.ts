@@ -1,7 +1,7 @@
 /**
  * Finds the jobs that a key passed to `JobControl` refers to. A job with that `dedupe_key` takes precedence. Otherwise
  * the key is treated as a debounce key: it matches the waiting job or, if there is none, the running one. Two jobs with
- * the same debounce key can briefly wait at the same time (docs/decisions/0025).
+ * the same debounce key can briefly wait at the same time.
  */
 import type { ClientSession } from 'mongoose';
 import { waitingKeyOf } from '../enqueue/build_job.js';
@@ -11,7 +11,7 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import * as store from '../store/job_control.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 
-/** Keys that match no job are missing from the result. */
+/** Returns the matching jobs for each key. Keys that match no job are missing from the result. */
 export async function findByDedupeKey(
   collections: HostCollections,
   targets: readonly Pick<RegisteredTarget, 'name' | 'lane'>[],
@@ -26,7 +26,7 @@ export async function findByDedupeKey(
   const unmatchedKeys = keys.filter((key) => !matches.has(key));
   const long = targets.filter(({ lane }) => lane === JobLane.long);
   const keyOf = new Map(long.flatMap(({ name }) => unmatchedKeys.map((key) => [waitingKeyOf(name, key), key])));
-  // This is a separate query because a combined one would scan all dedupe keys, regardless of the indexes.
+  // Debounce keys get their own query. One query for both kinds of key would scan all dedupe keys, despite the indexes.
   const debounced = keyOf.size > 0 ? await store.findDebounced(collections, [...keyOf.keys()], session) : [];
   const isWaiting = ({ status }: JobDoc): boolean => status === JobStatus.pending;
   for (const job of [...debounced.filter(isWaiting), ...debounced.filter((one) => !isWaiting(one))]) {

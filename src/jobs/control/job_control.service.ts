@@ -28,14 +28,15 @@ type CallHooks = OnEndCaller['callHooks'];
 
 const MAX_KEYS = 1_000;
 
-/** The actor that events and the audit log show for these changes. */
+/** The name that events and the audit log show as the author of changes made through `JobControl`. */
 const actor = 'the application';
 
 /**
  * Lets the application find, cancel, reschedule and retry its jobs by target and key.
  *
- * A change joins the caller's transaction, if there is one. That transaction may stay open for a minute, because it
- * locks only the job's document. The result holds once it commits: a job reported as `cancelled` never starts.
+ * A change joins the caller's transaction, if there is one. That transaction may stay open for a minute, because the
+ * change locks only the job's document. The returned result is final once the transaction commits: a job reported as
+ * `cancelled` never starts.
  */
 @Injectable()
 export class JobControl {
@@ -214,7 +215,10 @@ export class JobControl {
     return ([targets].flat() as Target[]).map((target) => this.requireTarget(target));
   }
 
-  /** Throws `unknown_target` if the target is not registered, and `lossy_target` if it does not store its jobs. */
+  /**
+   * Looks up the target. Throws `unknown_target` if it is not registered. Throws `lossy_target` if it is a best-effort
+   * target, whose jobs are not stored in MongoDB.
+   */
   private requireTarget(target: Target): RegisteredTarget {
     const registered = this.targets.require(typeof target === 'string' ? target : target?.name);
     if (!registered.lossy) return registered;

@@ -13,7 +13,7 @@ import { parsePayload } from '../targets/payload_schema.js';
 
 /**
  * Debounces enqueues. While a job with this key is waiting, a new enqueue replaces that job's payload and options
- * instead of inserting a second job. The job then runs no earlier than the new enqueue requests, but at most
+ * instead of inserting a second job. The job is then delayed to the start time of the new enqueue, but to at most
  * `max_wait_ms` after the first enqueue. A running job is never changed: the enqueue inserts a new job.
  */
 export interface Debounce {
@@ -73,8 +73,9 @@ export interface EnqueueCallContext {
 }
 
 /**
- * `field` is the item's path for error messages, such as `items[2]`. The input is copied, because the caller may change
- * its objects before the job is written or sent to Redis.
+ * Validates one enqueue item and builds its job document. `field` is the item's path for error messages, such as
+ * `items[2]`. The input is copied, because the caller may change its objects before the job is written or sent to
+ * Redis.
  */
 export function buildJob(
   target: RegisteredTarget,
@@ -124,7 +125,7 @@ export function buildJob(
   return job;
 }
 
-/** A space is a safe separator, because target names cannot contain whitespace. */
+/** Joins a target name and a debounce key. The result is unambiguous, because target names contain no whitespace. */
 export const waitingKeyOf = (target: string, key: string): string => `${target} ${key}`;
 
 /**
@@ -178,8 +179,8 @@ const MAX_KEY_CHARS = 500;
 const MAX_DELAY_MS = 10 * 365 * 24 * 3600 * 1000;
 
 /**
- * Throws `invalid_options` for an invalid or unknown option. Allows the `target` and `payload` of an `enqueueMany`
- * item.
+ * Throws `invalid_options` for an invalid or unknown option. `target` and `payload` are also accepted, because an
+ * `enqueueMany` item has them next to its options.
  */
 export function checkEnqueueOptions(options: EnqueueOptions, field: string, now: Date): void {
   for (const name of Object.keys(options))
@@ -209,10 +210,10 @@ export function checkEnqueueOptions(options: EnqueueOptions, field: string, now:
 }
 
 function checkTime(time: unknown, field: string, name: string, now: Date): void {
-  // bson stores an invalid Date as 1970, which would mean "run now".
+  // The `bson` library stores an invalid Date as 1 January 1970, so the job would run immediately.
   if (!(time instanceof Date && Number.isFinite(time.getTime())))
     throw invalidOption(field, name, 'expected a valid Date');
-  // This is probably a timestamp in the wrong unit, and the job would wait forever.
+  // A time this far in the future probably comes from a timestamp in the wrong unit. The job would wait forever.
   if (time.getTime() > now.getTime() + MAX_DELAY_MS)
     throw invalidOption(field, name, `expected a time within ten years from now, got ${time.toISOString()}`);
 }
@@ -231,13 +232,13 @@ function checkDebounce(target: RegisteredTarget, { dedupe, dedupe_key }: Enqueue
   )
     throw invalidOption(field, 'dedupe.max_wait_ms', `expected a whole number from 0 to ${MAX_DELAY_MS}`);
   if (dedupe_key !== undefined) throw invalidOption(field, 'dedupe', 'expected either dedupe or dedupe_key');
-  // A fast-lane job document does not show whether the job is running. A payload merged into a running job would be
-  // lost.
+  // The fast lane cannot debounce, because its job documents do not show whether a job is running. A new payload that
+  // is written to an already running job would be lost.
   if (target.lossy || target.lane !== JobLane.long)
     throw invalidOption(field, 'dedupe', 'only long-lane targets that are not lossy support debouncing');
 }
 
-/** Lossy jobs run immediately and in any order, so timing and priority options are rejected. */
+/** Rejects timing and priority options, because lossy (best-effort) jobs run immediately and in any order. */
 function checkLossyOptions(options: EnqueueOptions, field: string): void {
   for (const name of ['run_at', 'delay_ms', 'start_before', 'priority'] as const) {
     if (options[name] !== undefined)

@@ -118,14 +118,14 @@ export class SideEffectService {
     const prepared = this.prepareJobs(items, trace);
     const transaction = resolveTransaction(tx);
     const lossy = firstOfEachKey(prepared.filter(isLossy)).map(({ job, item }) => toLossyJob(job, item));
-    // Register the hook before the first `await`. If the caller does not await this enqueue, the transaction may end in
-    // the meantime and accept no more hooks.
+    // Register the commit hook for lossy jobs before the first `await`. If the caller does not await this enqueue, the
+    // transaction may end in the meantime and accept no more hooks.
     if (transaction && lossy.length > 0) this.lossyCommits.add(transaction, lossy);
     const unique = firstOfEachKey(lossy.length > 0 ? prepared.filter((entry) => !isLossy(entry)) : prepared);
     const written: JobDoc[] = [];
     if (unique.length > 0) {
-      // Register this hook before the first `await` too. The commit waits for the write, so `written` is filled in
-      // time.
+      // Register the `afterCommit` hook before the first `await`, while the transaction is still open. The commit waits
+      // for the write below, so `written` is filled before the hook runs.
       if (transaction) afterCommit(transaction, () => this.notifyCommitted(written));
       written.push(...(await this.writeAll(unique, transaction)));
       if (!transaction) outsideTransaction(() => this.notifyCommitted(written));
@@ -165,7 +165,7 @@ export class SideEffectService {
     return inSession(transaction, () => bumpCounter(this.collections, key, transaction.session));
   }
 
-  /** Returns the jobs that were inserted. */
+  /** Writes the jobs to the database, and returns those that were inserted as new documents. */
   private async writeAll(prepared: readonly PreparedJob[], tx: Tx | ForeignTx | undefined): Promise<JobDoc[]> {
     const debounced = prepared.filter(({ job }) => job.waiting_key !== undefined);
     const plain = (debounced.length > 0 ? prepared.filter((entry) => !debounced.includes(entry)) : prepared).map(
@@ -196,8 +196,9 @@ export class SideEffectService {
     const withExplicitKey = jobs.filter((job) => !job.generated_key);
     const keys = withExplicitKey.map((job) => job.dedupe_key);
     const targets = new Set(withExplicitKey.map((job) => job.target));
-    // Inserting an existing dedupe key aborts the transaction attempt. Always check the keys first if the engine cannot
-    // retry the transaction, or is already retrying it. Otherwise check only if these targets had duplicates recently.
+    // Inserting an existing dedupe key aborts the transaction attempt. So look for existing keys first if the engine
+    // cannot retry the transaction, or is already retrying it. Otherwise look only if these targets had duplicates
+    // recently.
     const shouldPrecheck = !(tx instanceof Tx) || tx.careful || this.knownKeys.isNeeded(targets);
     const inserted = await inSession(tx, () =>
       insertInTransaction(this.collections, jobs, keys, tx.session, shouldPrecheck),

@@ -2,11 +2,11 @@
  * Shuts a Nest application down gracefully on SIGTERM and SIGINT, with a deadline in case something hangs.
  *
  * By default Nest raises the signal again after its shutdown hooks, so a graceful shutdown looks like a kill. Here the
- * process exits with code 0 instead. The engine stops within `shutdown_grace_ms` + 3 s, but the driver can take a
- * minute to close a connection to an unresponsive database. So 4 s after the grace period the process exits with code
- * 1, which is no worse than a crash.
+ * process exits with code 0 instead. The engine stops within `shutdown_grace_ms` + 3 s, but the MongoDB driver can take
+ * a minute to close a connection to an unresponsive database. So if the process is still running 4 s after the grace
+ * period, it exits with code 1. That is no worse than a crash.
  *
- * After the signal, every HTTP response closes its connection. A closing server ends only idle connections, so a client
+ * After the signal, every HTTP response closes its connection. `server.close()` ends only idle connections, so a client
  * that keeps one connection busy, such as a load balancer, would block the shutdown.
  */
 import type { INestApplicationContext } from '@nestjs/common';

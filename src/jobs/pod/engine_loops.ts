@@ -1,6 +1,7 @@
 /**
  * Registry of this pod's background loops. Loops created here emit their errors as events. The health check monitors
- * them, because jobs would wait forever if a loop stalled unnoticed. The caller starts and stops its own loop.
+ * the loops, because jobs would wait forever if a loop stalled unnoticed. The code that creates a loop also starts and
+ * stops it.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';

@@ -1,4 +1,7 @@
-/** Tracks how many pods accept new work, and this pod's rank among them by name. The heartbeat updates it. */
+/**
+ * Tracks how many pods accept new work, and this pod's position among them when sorted by id. Each heartbeat updates
+ * both values.
+ */
 import { Injectable } from '@nestjs/common';
 import type { Share } from '../policy/claim_plan.js';
 

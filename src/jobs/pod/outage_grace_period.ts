@@ -1,18 +1,22 @@
 /**
- * Delays takeovers after a database outage. During the outage no pod could renew, so a lease that expired in it does not
+ * Delays takeovers after a database outage. No pod can renew its leases during an outage, so an expired lease does not
  * show that its owner died. Only the owner knows which of its jobs were sent: another pod would have to mark unsent
- * at-most-once jobs as DEAD. So the owners get one heartbeat interval to renew their leases and return their claims.
+ * at-most-once jobs as DEAD. So after the outage, the owners get one heartbeat interval to renew their leases and
+ * release their claims.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 
-/** Tracked separately, because on a sharded cluster the heartbeat can fail while the sweep works, or the reverse. */
+/**
+ * The loop that made a database request: the heartbeat, or the sweep for expired claims. Their failures are tracked
+ * separately, because on a sharded cluster one can fail while the other works.
+ */
 type Source = 'heartbeat' | 'sweep';
 
 @Injectable()
 export class OutageGrace {
-  // All times are monotonic.
+  // All times in this class come from the monotonic clock.
   private readonly failingSince = new Map<Source, number>();
   private readonly succeededAt = new Map<Source, number>();
   private grace = { since: Infinity, until: -Infinity };
@@ -27,8 +31,8 @@ export class OutageGrace {
   }
 
   /**
-   * Records a failed request that began at `started`. Ignored if another one succeeded since: the database is only
-   * slow.
+   * Records a failed database request that began at `started`. The failure is ignored if another request of the same
+   * source has succeeded since then, because that means the database is only slow.
    */
   failed(source: Source, started: number): void {
     if (this.failingSince.has(source) || started < (this.succeededAt.get(source) ?? -Infinity)) return;
@@ -44,7 +48,10 @@ export class OutageGrace {
     this.succeededAt.set(source, now);
   }
 
-  /** A lease may be taken over if it expired by this time: now, or the start of a current or recent outage. */
+  /**
+   * Returns the time by which a lease must have expired before it may be taken over. This is normally now. During and
+   * shortly after a database outage, it is the start of the outage.
+   */
   takeoverCutoff(): Date {
     const now = this.clock.monotonic();
     return new Date(this.clock.now().getTime() - (now - this.outageStart(now)));
@@ -56,7 +63,8 @@ export class OutageGrace {
   }
 
   /**
-   * Failures count as an outage after a third of the lease TTL. Shorter ones cannot make a healthy pod lose a lease.
+   * Database failures count as an outage once they have lasted a third of the lease duration. A shorter interruption
+   * cannot make a healthy pod lose a lease.
    */
   private isOutage(since: number, now: number): boolean {
     return now - since >= this.config.lease.ttl_ms / 3;

@@ -23,9 +23,9 @@ export function createPodIdentity(ids: IdSource): Pod {
 }
 
 /**
- * Returns true if the pod id belongs to a process on this machine that has exited. An unknown id with our own pid is
- * from an earlier process, because containers reuse pids. Use this only for messages: two machines can share a
- * hostname.
+ * Returns true if the pod id belongs to an exited process on this machine. An id that has our pid, but was not created
+ * by this process, belongs to an earlier process, because containers reuse pids. Two machines can share a hostname, so
+ * use the result only to word messages.
  */
 export function hasPodExited(id: string, { host }: Pod): boolean {
   const pid = Number(/:(\d+):\w+$/.exec(id)?.[1]);

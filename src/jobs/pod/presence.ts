@@ -10,7 +10,10 @@ import { DATA_FORMAT } from '../store/jobs.schema.js';
 import { writeHeartbeat, removeWorker, clearPodLanes } from '../store/partition_lease.store.js';
 import { POD, type Pod } from './pod_identity.js';
 
-/** A pod with more targets than this stores no target names, because a truncated list would look complete. */
+/**
+ * A pod with more targets than this stores no target names, because readers would mistake a partial list for a complete
+ * one.
+ */
 const MAX_LISTED_TARGETS = 500;
 
 const DAY_MS = 24 * 3_600_000;
@@ -43,15 +46,15 @@ export class Presence {
       lanes: this.lanes,
       ...(names.length <= MAX_LISTED_TARGETS && { targets: names, long_targets }),
     };
-    // An admin's transaction, possibly from a crashed pod, may have locked the record to change `quiet`. Keep the last
-    // known value in that case, because lease renewal must not wait.
+    // The write returns `undefined` if an admin's transaction has locked the record to change the drain flag (`quiet`).
+    // That transaction may come from a crashed pod. Lease renewal must not wait for it, so keep the last known flag.
     this.quiet = (await writeHeartbeat(this.collections, record, now)) ?? this.quiet;
     return this.quiet;
   }
 
   /**
-   * Announces at the start of a shutdown that this pod takes no new work. The record stays, because code that cancels a
-   * job must know that this pod may still be running it.
+   * Announces at the start of a shutdown that this pod takes no new work. The pod's `job_workers` record is not deleted
+   * yet, because a caller that cancels a job must know that this pod may still be running that job.
    */
   async announceShutdown(): Promise<void> {
     this.lanes = [];

@@ -1,7 +1,7 @@
 /**
- * Deletes expired jobs, because the server's TTL monitor may be slow or missing. The two can safely run concurrently.
- * Each pod makes one pass per minute, in small batches that do not delay the lanes. Jobs without `expire_at` never
- * expire.
+ * Deletes expired jobs, because MongoDB's TTL monitor may be slow or missing. This worker and the TTL monitor can
+ * safely run concurrently. Each pod makes one pass per minute, in small batches that do not delay other jobs. Jobs
+ * without `expire_at` never expire.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -69,7 +69,10 @@ export class RetentionWorker {
     return count;
   }
 
-  /** Delays the first pass by a random time, so that pods that boot together do not all delete at once. */
+  /**
+   * Runs one cleanup pass and returns the delay until the next. The first call only returns a random delay, so that
+   * pods that boot together do not all delete at once.
+   */
   private async step(): Promise<number> {
     if (!this.hasStarted) {
       this.hasStarted = true;

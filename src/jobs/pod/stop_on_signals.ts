@@ -2,8 +2,8 @@
  * Stops the engine on SIGTERM and SIGINT without any setup in the application's `main.ts`. Otherwise a pod would exit
  * while holding its leases, and after each restart in watch mode the new process would wait for them to expire.
  *
- * A Nest module cannot close its application. So only the engine stops, while the handlers' dependencies are still
- * available, and then it exits the process. If the application handles the signal itself (`enableShutdownHooks()`,
+ * A Nest module cannot close its application. So this class stops only the engine, while the handlers' dependencies are
+ * still available, and then exits the process. If the application handles the signal itself (`enableShutdownHooks()`,
  * `endOnSignals()` or its own listener), exiting is left to the application.
  */
 import { Inject, Injectable } from '@nestjs/common';
@@ -24,7 +24,8 @@ const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
  */
 const DUPLICATE_SIGNAL_MS = 1_000;
 /**
- * How long to wait for in-flight HTTP requests. It is short because a browser's open socket would delay every restart.
+ * How long a shutdown waits for running HTTP requests. The wait is short, because otherwise a browser's open connection
+ * would delay every restart.
  */
 const REQUEST_DRAIN_MS = 1_000;
 
@@ -53,7 +54,8 @@ export class StopOnSignals {
   listen(stop: () => Promise<void>): void {
     if (this.config.signals === 'off') return;
     this.stop = stop;
-    // Run before the application's listeners. One added with `once` is removed when it runs, so we would not see it.
+    // Run before the application's listeners, so that we can tell whether there are any. A listener added with `once`
+    // is removed when it runs, so afterwards we would not see it.
     for (const signal of SIGNALS) process.prependListener(signal, this.listener);
   }
 
@@ -85,8 +87,8 @@ export class StopOnSignals {
     clearTimeout(timer);
     this.removeListeners();
     const listening = process.rawListeners(signal);
-    // Exit only if no other listener will. Nest removes its listener after closing the application, then raises the
-    // signal again.
+    // Exit the process only if no other signal listener is going to. Nest's listener counts only while it is
+    // registered: after closing the application, Nest removes it and raises the signal again.
     const appWillExit = appListeners.some((listener) => isOnce(listener) || listening.includes(listener));
     if (!appWillExit && !listening.some(isEngineListener)) process.exit(0);
   }
@@ -121,8 +123,8 @@ function findAppListeners(signal: NodeJS.Signals): Listener[] {
 }
 
 /**
- * Counts the listeners of the `signal-exit` package (versions 3 and 4), which many tools load. They do not exit the
- * process while another listener exists. The package publishes their number in these globals.
+ * Counts the signal listeners of the `signal-exit` package (versions 3 and 4), which many tools load. Those listeners
+ * do not exit the process while another listener exists. The package stores their number in the globals below.
  */
 function countSignalExitListeners(): number {
   const v3 = (process as { __signal_exit_emitter__?: { count?: number } }).__signal_exit_emitter__;

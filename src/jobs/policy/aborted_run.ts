@@ -3,7 +3,7 @@ import { DeliveryMode } from '../jobs.types.js';
 import type { RunResult } from './outcome.js';
 
 /**
- * The abort itself may have caused the handler's failure, so it does not count as an attempt. An at-least-once job
+ * The abort itself may have made the handler fail, so the failure does not count as an attempt. An at-least-once job
  * becomes due again. An at-most-once job may already have had its effect, so it must not run again. Other results
  * (success, unreachable target, rejected job) are unchanged.
  */
@@ -18,8 +18,8 @@ export const withoutTargetBlame = (result: RunResult): RunResult =>
   result.kind === 'unknown' && result.broken_off ? { ...result, target_up: true } : result;
 
 /**
- * Returns the result of a handler that finished after its timeout. Success, skip and rejection are kept. Any other
- * result may have been caused by the abort signal, so it counts as a timeout.
+ * Returns the result of a handler that finished after its timeout. The results `success`, `skipped` and `rejected` are
+ * kept. Any other result may have been caused by the abort signal, so it counts as a timeout.
  */
 export function resultAfterTimeout(result: RunResult, timedOut: RunResult): RunResult {
   return ['success', 'skipped', 'rejected'].includes(result.kind) ? result : timedOut;

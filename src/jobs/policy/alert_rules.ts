@@ -18,7 +18,7 @@ export type Issue =
       error: string;
       error_count: Count;
     }
-  /** The schedule's latest slot failed on all its attempts. */
+  /** The schedule's latest occurrence (`slot`) failed on all its attempts. */
   | { kind: 'schedule_failed'; code: string; slot: Date; since: Date; runs: number; error?: string; next_run_at?: Date }
   /** The schedule is enabled, but no live pod declares it. */
   | { kind: 'schedule_orphaned'; code: string }
@@ -40,7 +40,7 @@ export type Issue =
   /** The target has waiting jobs, but no live pod has registered it. */
   | { kind: 'unknown_target'; target: string; waiting: Count }
   | { kind: 'no_pods' }
-  /** A target that is not paused has due jobs. `since` is the earliest time when the oldest one could have run. */
+  /** A target that is not paused has due jobs. `since` is the earliest time at which the oldest job could have run. */
   | { kind: 'backlog'; target: string; since: Date; oldest_due_at: Date; waiting: Count }
   | { kind: 'pod_lost'; pod: string; since: Date }
   /** Failed jobs are waiting for a retry. */
@@ -65,7 +65,8 @@ interface ClusterState {
 }
 
 /**
- * Returns the partitions that no live pod is going to take over. `ownerless` lists those with due jobs and no owner.
+ * Returns the partitions that no live pod is going to take over. `ownerless` lists the candidates: the partitions that
+ * have due jobs but no owner.
  */
 export function findUnservedPartitions(
   ownerless: readonly number[],
@@ -80,8 +81,9 @@ export function findUnservedPartitions(
 }
 
 /**
- * Returns the time from which a backlog's age is measured. Resuming after an admin pause resets it, because the
- * accumulated jobs need time to run. Automatic pauses do not reset it, or a flapping target would never raise an alert.
+ * Returns the time from which a backlog's age is measured. The end of an admin pause resets the age, because the
+ * accumulated jobs need time to run. Automatic pauses do not reset the age. Otherwise a target that keeps failing and
+ * recovering would never raise an alert.
  */
 export const couldRunSince = (oldest_due_at: Date, resumed: Date = oldest_due_at): Date =>
   resumed > oldest_due_at ? resumed : oldest_due_at;
@@ -90,7 +92,8 @@ export function needsAttention(issue: Issue, now: Date): boolean {
   const lastsFor = (ms: number, since: Date): boolean => now.getTime() - since.getTime() >= ms;
   switch (issue.kind) {
     case 'target_down': {
-      // A flapping target resets `since` with each outage, so also check how long its oldest job has been waiting.
+      // `since` restarts with each outage of a target that keeps failing and recovering. So also check how long the
+      // target's oldest job has been waiting.
       const { since, oldest_due_at = since, resumed_at, waiting } = issue;
       const stuck_since = couldRunSince(oldest_due_at, resumed_at);
       return waiting.count > 0 && (lastsFor(DOWN_MS, since) || lastsFor(DOWN_MS, stuck_since));
@@ -124,7 +127,10 @@ const URGENCY: readonly Issue['kind'][] = [
   'rate_limited',
 ];
 
-/** Splits issues into those that need attention and those that the engine handles, each with the most urgent first. */
+/**
+ * Splits issues into those that need an operator's attention and those that the engine handles itself. Both lists start
+ * with the most urgent issue.
+ */
 export function triageIssues(issues: readonly Issue[], now: Date): { needs: Issue[]; handled: Issue[] } {
   const sorted = [...issues].sort((a, b) => URGENCY.indexOf(a.kind) - URGENCY.indexOf(b.kind));
   return {

@@ -1,10 +1,13 @@
-/** Chooses the due jobs that a pod claims: the most urgent ones that fit the pod, target and `max_running` limits. */
+/**
+ * Chooses which due jobs a pod claims: the most urgent ones that fit within the pod's concurrency, the target's
+ * concurrency and `max_running`.
+ */
 
 export interface Candidate {
   readonly _id: { toHexString(): string };
   readonly target: string;
   readonly code: string;
-  /** The concurrency group that `max_running` applies to. Defaults to the job's code; see `groupOfKey`. */
+  /** The group of jobs that share one `max_running` limit. By default, this is the job type (`code`). */
   readonly group?: string;
   readonly priority: number;
   readonly next_run_at: Date;
@@ -17,7 +20,7 @@ export interface ClaimLimits {
   readonly perTarget: ReadonlyMap<string, number>;
   /** `max_running` of the targets that have one. */
   readonly maxRunning: ReadonlyMap<string, number>;
-  /** Running jobs per concurrency group (code or key), across all pods. */
+  /** Number of running jobs in each concurrency group (a job type or an ordering key), across all pods. */
   readonly running: ReadonlyMap<string, number>;
 }
 
@@ -28,9 +31,11 @@ export interface Share {
 }
 
 /**
- * Reduces claim conflicts. In a backlog all pods read the same jobs, but only one pod can claim each. So a pod claims
- * only its own share, chosen by job id, if that fills at least half of its free slots. Otherwise it claims any job, so
- * the share of a busy or crashed pod still runs. Higher-priority jobs are claimed from any share.
+ * Returns the jobs that this pod should try to claim. In a backlog all pods read the same jobs, but only one pod can
+ * claim each. To reduce conflicts, the jobs are divided among the pods by job id.
+ *
+ * A pod takes only its own share if that share fills at least half of its free concurrency slots. Otherwise it takes
+ * any job, so that the share of a busy or crashed pod still runs. Higher-priority jobs are taken from any share.
  *
  * `jobs` must be sorted with the most urgent first.
  */
@@ -43,7 +48,10 @@ export function selectOwnShare<T extends Candidate>(jobs: readonly T[], slots: n
   return jobs.filter((job) => job.priority > last.priority || isOwn(job));
 }
 
-/** Chooses jobs by priority, then due time, then age. Skips jobs whose target or concurrency group is full. */
+/**
+ * Chooses the jobs to claim, by priority, then due time, then age. Skips a job if its target's concurrency or its
+ * `max_running` limit is used up.
+ */
 export function planClaims<T extends Candidate>(candidates: readonly T[], limits: ClaimLimits): T[] {
   const left = new Map(limits.perTarget);
   const running = new Map(limits.running);
@@ -65,8 +73,8 @@ export function planClaims<T extends Candidate>(candidates: readonly T[], limits
 }
 
 /**
- * Returns the jobs that fit under `maxRunning`, in fair order: the group with the fewest running jobs comes first, even
- * if another group has more urgent jobs.
+ * Returns the jobs that fit within the per-group limit `maxRunning`, in fair order. Jobs of the concurrency group with
+ * the fewest running jobs come first, even if another group has more urgent jobs.
  */
 export function orderFairly<T extends Candidate>(
   candidates: readonly T[],
@@ -79,7 +87,7 @@ export function orderFairly<T extends Candidate>(
     taken.set(groupOf(job), turn + 1);
     return { job, turn };
   });
-  // The sort is stable, so jobs with the same turn stay in order of urgency.
+  // The sort is stable, so jobs with the same `turn` stay in order of urgency.
   return turns
     .filter(({ turn }) => turn < maxRunning)
     .sort((a, b) => a.turn - b.turn)
@@ -95,29 +103,35 @@ export function byUrgency(a: Candidate, b: Candidate): number {
   );
 }
 
-/** Job codes cannot contain NUL, so a slot name never collides with another code. */
+/** A job type (`code`) cannot contain NUL, so a concurrency slot name with this separator never equals a job type. */
 const SEPARATOR = '\0';
 
 export const groupOf = ({ group, code }: Pick<Candidate, 'group' | 'code'>): string => group ?? code;
 
 const OF_TARGET = `${SEPARATOR}key of `;
 
-/** The concurrency group of a key, for targets with `running_per: 'key'`. It cannot collide with a job code. */
+/**
+ * Names the concurrency group of an ordering key, for targets with `running_per: 'key'`. Other groups are named after a
+ * job type (`code`), and this name never equals one.
+ */
 export const groupOfKey = (target: string, key: string): string => `${key}${OF_TARGET}${target}`;
 
-/** Returns a job's concurrency group: its key if the target has `running_per: 'key'`, otherwise its code. */
+/**
+ * Returns the group whose `max_running` limit applies to a job: its ordering key if the target has
+ * `running_per: 'key'`, otherwise its job type (`code`).
+ */
 export const concurrencyGroupOf = (
   target: { readonly name: string; readonly running_per?: 'code' | 'key' | undefined } | undefined,
   { code, key = '' }: { readonly code: string; readonly key?: string | undefined },
 ): string => (target?.running_per === 'key' ? groupOfKey(target.name, key) : code);
 
-/** The inverse of `groupOfKey`: extracts the keys from the groups that belong to this target. */
+/** Extracts the ordering keys from the concurrency group names that belong to this target. Other names are ignored. */
 export function keysOf(target: string, groups: Iterable<string>): string[] {
   const end = `${OF_TARGET}${target}`;
   return [...groups].filter((group) => group.endsWith(end)).map((group) => group.slice(0, -end.length));
 }
 
-/** Returns the concurrency group of a slot name, by removing the slot number. */
+/** Returns the concurrency group that a concurrency slot belongs to, by removing the number from the slot's name. */
 export const groupOfSlot = (slot: string): string => {
   const end = slot.lastIndexOf(SEPARATOR);
   return end >= 0 && /^\d+$/.test(slot.slice(end + 1)) ? slot.slice(0, end) : slot;
@@ -127,7 +141,7 @@ export const groupOfSlot = (slot: string): string => {
 export const concurrencySlotName = (code: string, slot: number): string =>
   slot === 1 ? code : `${code}${SEPARATOR}${slot}`;
 
-/** Returns the names of a code's free concurrency slots, lowest first. */
+/** Returns the names of the free concurrency slots of one concurrency group (`code`), lowest slot number first. */
 export function listFreeSlots(code: string, maxRunning: number, taken: ReadonlySet<string>): string[] {
   return Array.from({ length: maxRunning }, (_, index) => concurrencySlotName(code, index + 1)).filter(
     (slot) => !taken.has(slot),

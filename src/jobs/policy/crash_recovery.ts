@@ -11,12 +11,15 @@ export type TakeoverVerdict =
  */
 export const SUSPECT_CRASHES = 2;
 
-/** After this many pods crashed in a job's `on_end` hook, the job is finalized without calling the hook. */
+/** If this many pods have crashed while running a job's `on_end` hook, the job is finalized without the hook. */
 export const MAX_ON_END_TRIES = 3;
 
 export const TAKEN_OVER = 'in flight when its partition was taken over';
 
-/** Fast lane: decides on a job that a takeover found in an in-flight marker of the partition's previous owner. */
+/**
+ * Fast lane: decides whether a job runs again or becomes DEAD after a takeover of its partition. Applies to the jobs
+ * that the previous owner had marked as in flight.
+ */
 export function decideAfterTakeover(mode: DeliveryMode, crashes: number, maxCrashes: number): TakeoverVerdict {
   const counted = crashes + 1;
   // The job may have been sent before the crash, so an at-most-once job must not be sent again.
@@ -41,14 +44,17 @@ interface LastRun {
   readonly interrupted_at?: Date;
 }
 
-/** Returns a verdict if the claim expired because its pod shut down during this run. That does not count as a crash. */
+/**
+ * If the claim expired because its pod shut down during this run, returns the decision to run the job again without
+ * counting a crash. Otherwise returns `undefined`.
+ */
 export function decideAfterShutdown({ crashes, started_at, interrupted_at }: LastRun): ReclaimVerdict | undefined {
   // An `interrupted_at` before `started_at` belongs to an earlier run.
   if (!started_at || !interrupted_at || interrupted_at <= started_at) return undefined;
   return { do: 'count', crashes, reason: 'its pod stopped while it ran' };
 }
 
-/** Long lane: decides on a job whose claim expired. */
+/** Long lane: decides whether a job whose claim expired runs again or becomes DEAD. */
 export function decideAfterExpiry(mode: DeliveryMode, crashes: number, maxCrashes: number): ReclaimVerdict {
   const counted = crashes + 1;
   // The handler may have done its work before the crash, so an at-most-once job must not run again.

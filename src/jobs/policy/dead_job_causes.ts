@@ -2,13 +2,18 @@
 import { hash } from 'node:crypto';
 import { truncateText, errorText } from '../../common/errors.js';
 
-/** The target or the handler refused the job. It had no effect, so a retry cannot cause a duplicate. */
+/**
+ * Failure classes in which the target or the handler refused the job. The run had no effect, so a retry cannot cause a
+ * duplicate.
+ */
 export const REFUSED = ['answered', 'rejected'] as const;
 
-/** Crash recovery marked the job DEAD, because the pod that ran it stopped renewing its lease. */
+/** Failure classes in which crash recovery marked the job DEAD, because the job's pod stopped renewing its lease. */
 export const CRASH_CLASSES = ['taken_over', 'lease_expired'] as const;
 
-/** The outcome of the last run is unknown, so a retry may repeat its effect, such as a payment. */
+/**
+ * Failure classes in which the last run's outcome is unknown. A retry may repeat the job's effect, such as a payment.
+ */
 export const MAY_HAVE_ARRIVED = ['unknown', 'timed_out', ...CRASH_CLASSES] as const;
 
 export const DEATH_CLASSES = [...REFUSED, ...MAY_HAVE_ARRIVED] as const;
@@ -19,7 +24,7 @@ export interface Death {
   readonly class: DeathClass;
   /** The error of the last run, normalized by `normalizeErrorText`. */
   readonly error: string;
-  /** A hash shared by all dead jobs with the same target, code, class and error. */
+  /** A hash shared by all dead jobs with the same target, job type (`code`), failure class and normalized error. */
   readonly group: string;
 }
 
@@ -36,7 +41,7 @@ export function deathOf(
   };
 }
 
-/** The prefix of all group ids of a target, which keeps them adjacent in the index. */
+/** Returns the prefix that the ids of all dead-job groups of a target share. It keeps them adjacent in the index. */
 export const deathGroupPrefix = (target: string): string => `${digest(target)}.`;
 
 const digest = (text: string): string => hash('md5', text, 'base64url').slice(0, 12);
@@ -45,8 +50,8 @@ const MAX_INPUT_CHARS = 500;
 const MAX_OUTPUT_CHARS = 200;
 
 /**
- * Replaces numbers and ids with `#`, so that jobs with the same problem get the same text. It is idempotent, so an
- * admin can search by either `last_error` or the normalized text.
+ * Replaces numbers and ids in an error message with `#`, so that jobs with the same problem get the same text.
+ * Normalizing twice changes nothing, so an admin can search by either `last_error` or the normalized text.
  */
 export function normalizeErrorText(error: unknown): string {
   const text = errorText(error).replaceAll('\0', '').slice(0, MAX_INPUT_CHARS);

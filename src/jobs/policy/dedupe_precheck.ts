@@ -4,7 +4,10 @@
  * that has had no recent duplicates, and enabled again at the next duplicate.
  */
 
-/** The check is skipped after this many enqueues without a duplicate, so at most one transaction in 50 is retried. */
+/**
+ * The check for existing dedupe keys is skipped after this many consecutive enqueues without a duplicate. So skipping
+ * it makes at most one transaction in 50 retry.
+ */
 const SKIP_CHECK_AFTER = 50;
 
 export class DedupePrecheck {

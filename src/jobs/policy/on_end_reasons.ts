@@ -24,13 +24,15 @@ export const TOO_LATE: Ended = { state: 'removed', why: 'too_late' };
 export const SKIPPED: Ended = { state: 'removed', why: 'skipped' };
 export const RETRIED: Ended = { state: 'waiting', why: 'retried' };
 
-/** Pass the job as it is stored after it became DEAD. */
+/** Returns the `state` and `why` that `on_end` receives for a dead job. Pass the job as stored after it became DEAD. */
 export const endOfDeadJob = ({ death }: { readonly death?: { readonly class: string } }): Ended => ({
   state: 'dead',
   why: WHY_DEAD[death?.class as DeathClass],
 });
 
-/** Pass the job with the attempts, crashes and last error that it had when it ended. */
+/**
+ * Builds the argument of `on_end`. Pass the job with the attempts, crashes and last error that it had when it ended.
+ */
 export const toJobEnd = (ended: Ended, { attempts, crashes, last_error }: EndedJob): JobEnd => ({
   ...ended,
   ...(last_error !== undefined && { error: last_error }),

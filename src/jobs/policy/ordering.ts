@@ -1,9 +1,9 @@
 /**
- * Decides which fast-lane jobs of a page may run, and splits them into batches.
+ * Decides which fast-lane jobs of a page (the result of one query) may run, and splits them into batches.
  *
- * A page is sorted by (order_key, version, _id) and contains each key's jobs from the first one on, without gaps. So
- * one rule guarantees per-key order: run a key's jobs up to the first one that is not due. That job (the head) blocks
- * the later ones (its followers).
+ * A page is sorted by (order_key, version, _id). For each ordering key, it contains the jobs from the first one on,
+ * without gaps. So one rule guarantees per-key order: run a key's jobs, and stop at the first one that is not due. That
+ * job (the head) blocks the later jobs of the same key (its followers).
  */
 export interface OrderedJob {
   readonly order_key: string;
@@ -14,7 +14,7 @@ export interface OrderedJob {
 
 export interface HeldKey<T> {
   readonly head: T;
-  /** True if a later job of this key is due, or if the key may continue on the next page. */
+  /** True if a later job of the head's ordering key is due, or if that key may have more jobs on the next page. */
   readonly may_have_due_followers: boolean;
 }
 
@@ -50,7 +50,7 @@ interface SortableJob extends OrderedJob {
   readonly version: number;
 }
 
-/** Inserts jobs that block their key into the page, at their position in the sort order. */
+/** Inserts each blocker (a dead job that blocks its ordering key) into the page, at its position in the sort order. */
 export function insertBlockers<T extends SortableJob>(page: readonly T[], blockers: readonly T[]): T[] {
   const jobs = [...page];
   for (const blocker of blockers) {
@@ -69,9 +69,9 @@ const isBefore = (a: SortableJob, b: SortableJob): boolean =>
 const HOUR_MS = 3_600_000;
 
 /**
- * Returns when to recheck the jobs that a dead job blocks: every full hour after the dead job's creation. The time is
- * deterministic, so a retry or skip can compute it to find and release the blocked jobs. The recheck is needed because
- * no event reports that a target no longer has `after_dead: 'block'`.
+ * Returns when to recheck the jobs that a dead job blocks: at the next whole number of hours after the dead job's
+ * creation. The recheck is needed because no event reports that a target no longer has `after_dead: 'block'`. The time
+ * is deterministic, so a retry or skip of the dead job can compute it again to find and release the blocked jobs.
  */
 export function nextBlockedKeyCheck({ _id }: { readonly _id: { getTimestamp(): Date } }, now: Date): Date {
   const createdAt = _id.getTimestamp().getTime();
@@ -86,8 +86,9 @@ export interface BatchLimits {
 }
 
 /**
- * Takes the next batch from the sequences and returns the remainder as `rest`. A job for which `isSuspect` is true runs
- * alone, so that its failure or crash is not counted against other jobs.
+ * Takes the next batch from `sequences` (one list of jobs per ordering key), and returns the remaining jobs as `rest`.
+ * A job for which `isSuspect` is true gets a batch of its own, so that its failure or crash is not counted against
+ * other jobs.
  */
 export function takeBatch<T extends OrderedJob>(
   sequences: readonly (readonly T[])[],

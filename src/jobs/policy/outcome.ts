@@ -12,11 +12,13 @@ export type RunResult =
   /** A definite failure. `speaks_for_many` means that a whole batch failed and it is unknown which job caused it. */
   | { readonly kind: 'answered'; readonly error: unknown; readonly speaks_for_many?: boolean }
   | { readonly kind: 'rejected'; readonly error: unknown }
-  /** Nothing was sent. `until` is set if other jobs reach the target, so that only this job is delayed. */
+  /**
+   * Nothing was sent. `until` is set if other jobs do reach the target: then only this job is delayed, until that time.
+   */
   | { readonly kind: 'unreachable'; readonly error: unknown; readonly until?: Date }
   /**
-   * The request may have arrived. `broken_off` means that the connection was interrupted; the next run shows whether
-   * this affects only this job or the whole target.
+   * The request may have arrived. `broken_off` means that the connection was interrupted. The target's next run shows
+   * whether the problem affects only this job or the whole target.
    */
   | { readonly kind: 'unknown'; readonly error: unknown; readonly target_up: boolean; readonly broken_off?: boolean }
   /** Long lane: the handler did not finish within `timeout_ms`. This does not pause the target. */
@@ -25,7 +27,7 @@ export type RunResult =
   | { readonly kind: 'completed' }
   /** The job did not start because its `start_before` deadline has passed. */
   | { readonly kind: 'too_late' }
-  /** The job belongs to a schedule slot that no longer needs to run. */
+  /** The job is an occurrence of a schedule, and that occurrence no longer needs to run. */
   | { readonly kind: 'skipped' }
   /** The handler asked to be called again later, or a database failure (`error`) interrupted it. */
   | { readonly kind: 'postponed'; readonly delay_ms: number; readonly error?: unknown }
@@ -44,11 +46,13 @@ export type JobDecision =
   | { readonly do: 'retry'; readonly attempts: number; readonly next_run_at: Date; readonly error: unknown }
   | { readonly do: 'dead'; readonly attempts: number; readonly error: unknown }
   /**
-   * The job keeps its attempts and due time. The fast lane records it as not sent; the long lane releases its claim.
+   * Requeue the job with its attempt count and due time unchanged. The fast lane records the job as not sent. The long
+   * lane releases the job's claim.
    */
   | { readonly do: 'stamp' }
   /**
-   * Delay the job without using an attempt. The long lane releases its claim. `error` is set if a failure caused this.
+   * Delay the job without using an attempt. The long lane releases the job's claim. `error` is set if a failure caused
+   * the delay.
    */
   | { readonly do: 'postpone'; readonly next_run_at: Date; readonly run_at?: Date; readonly error?: unknown }
   /** Delete the job without running it. */
@@ -64,11 +68,11 @@ export interface OutcomeRules {
   readonly retry: RetryPolicy;
 }
 
-/** Overrides the target's retry settings for jobs with one `code`. */
+/** Overrides the target's retry settings for one job type (`code`). */
 export interface CodeRules {
   /**
-   * Number of failed attempts after which the job becomes DEAD. Default: the length of this code's `retry.delays_ms`
-   * plus one if that is set, otherwise the target's `max_attempts`.
+   * Number of failed attempts after which the job becomes DEAD. Default: if this job type has its own
+   * `retry.delays_ms`, the number of delays plus one. Otherwise the target's `max_attempts`.
    */
   max_attempts?: number;
   /** The backoff between attempts. Default: the target's `retry`. */
@@ -79,7 +83,7 @@ interface TargetRules extends OutcomeRules {
   readonly codes: Readonly<Record<string, CodeRules>>;
 }
 
-/** Returns the target's rules with the overrides for this job code applied. */
+/** Returns the target's rules with the overrides for this job type (`code`) applied. */
 export function rulesFor(target: TargetRules, code: string): OutcomeRules {
   const overrides = Object.hasOwn(target.codes, code) ? target.codes[code] : undefined;
   return {
@@ -89,7 +93,10 @@ export function rulesFor(target: TargetRules, code: string): OutcomeRules {
   };
 }
 
-/** A code's `delays_ms` also sets its attempt limit. Otherwise the target's lower limit would cut the list short. */
+/**
+ * Returns the attempt limit that a job type's own list of retry delays implies. If the target's `max_attempts` applied
+ * instead and were lower, the last delays would never be used.
+ */
 function attemptsOf(retry: RetryPolicy | undefined): number | undefined {
   return retry && 'delays_ms' in retry ? retry.delays_ms.length + 1 : undefined;
 }
@@ -116,8 +123,9 @@ export function classifyError(error: unknown, mode: DeliveryMode): RunResult {
 const DATABASE_RETRY_MS = 1_000;
 
 /**
- * The handler failed on a database error inside an engine call, such as an enqueue. This uses no attempt and does not
- * pause the target. The handler may already have sent its request, so an at-most-once job must not run again.
+ * Returns the result for a handler that failed on a database error inside an engine call, such as an enqueue. The
+ * failure uses no attempt and does not pause the target. The handler may already have sent its request, so an
+ * at-most-once job must not run again.
  */
 function afterDatabaseFailure(error: unknown, mode: DeliveryMode): RunResult {
   return mode === DeliveryMode.atMostOnce
@@ -167,8 +175,8 @@ function isInterruptedRequest(error: unknown): boolean {
 }
 
 /**
- * Classifies an error that a batch handler returned for one job. `JobHeldBack` on the first job of a key is a normal
- * failure, because no earlier job can have blocked it.
+ * Classifies an error that a batch handler returned for one job. `JobHeldBack` means that an earlier job of the same
+ * key blocked this one. The first job of a key has no earlier job, so for it the error is a normal failure.
  */
 export function classifyInBatch(
   error: Error,
@@ -176,7 +184,8 @@ export function classifyInBatch(
 ): RunResult {
   const name = fieldOf(error, 'name');
   if (name === 'JobHeldBack' && !job.first_of_key) return { kind: 'not_started', called: true };
-  // If the job ran alone, it caused the failure and uses an attempt. Otherwise it would be retried forever.
+  // `SharedFailure` means that the whole batch failed. A job that was alone in its batch caused the failure, so it uses
+  // an attempt. Without this rule, that job would be retried forever.
   if (name === 'SharedFailure') {
     return { kind: 'answered', error: fieldOf(error, 'cause'), speaks_for_many: !job.alone };
   }
@@ -241,7 +250,10 @@ function retryOrMarkDead(
   return { do: 'retry', attempts, next_run_at, error };
 }
 
-/** Also sets `run_at`, as if the job had been enqueued for that time, so that the engine never makes it due earlier. */
+/**
+ * Postpones a job as if it had been enqueued for that time: `run_at` is set too, so the engine never makes the job due
+ * earlier.
+ */
 const postponedTo = (run_at: Date): JobDecision => ({ do: 'postpone', next_run_at: run_at, run_at });
 
 /**

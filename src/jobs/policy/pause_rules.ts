@@ -3,15 +3,17 @@
 export type Gate = 'open' | 'closed' | 'probe';
 
 export interface ProbeTimes {
-  /** The earliest time for the next probe. `Infinity` for an admin pause. */
+  /** The earliest time for the next circuit-breaker probe. `Infinity` for an admin pause, which has no probes. */
   readonly probe_at: number;
-  /** When the current probe permit expires. 0 if no pod holds the permit. */
+  /** When the current permit to run a circuit-breaker probe expires. 0 if no pod holds the permit. */
   readonly probe_until: number;
 }
 
 /**
- * Returns whether the target's jobs may start: all (`open`), none (`closed`), or one on the pod with the permit
- * (`probe`).
+ * Returns which of the target's jobs may start:
+ * - `open`: all, because the target is not paused.
+ * - `closed`: none.
+ * - `probe`: one job as a circuit-breaker probe, on the pod that gets the probe permit.
  */
 export function gateOf(pause: ProbeTimes | undefined, now: number): Gate {
   if (!pause) return 'open';
@@ -22,7 +24,7 @@ export function nextProbeAt({ probe_at, probe_until }: ProbeTimes): number {
   return Math.max(probe_at, probe_until);
 }
 
-/** Caps the pause that a target can request, so that one bad Retry-After header cannot pause it for days. */
+/** Caps the pause that a target can request, so that one bad Retry-After header cannot pause the target for days. */
 const MAX_RETRY_AFTER_MS = 3_600_000;
 
 /**
@@ -34,8 +36,9 @@ export function pauseDurationMs(probe_ms: number, retry_after_ms: unknown): numb
 }
 
 /**
- * Returns how long a probe permit lasts: one probe interval or the longest fast-lane send, whichever is longer. A
- * long-lane probe may outlast its permit. The next probe then runs concurrently, and the first result decides.
+ * Returns how long a pod's permit to run a circuit-breaker probe lasts: the probe interval or the longest possible
+ * fast-lane send, whichever is longer. A long-lane probe may outlast its permit. The next probe then runs concurrently,
+ * and the result that arrives first decides whether the pause ends.
  */
 export function permitMs({ probe_ms, send_ms }: { probe_ms: number; send_ms: number }): number {
   return Math.max(probe_ms, send_ms);
@@ -44,9 +47,9 @@ export function permitMs({ probe_ms, send_ms }: { probe_ms: number; send_ms: num
 /** Limits the concurrency of a target that has just recovered, because its full backlog could overload it again. */
 export interface Ramp {
   readonly slots: number;
-  /** Number of responses since `slots` last grew. */
+  /** Number of responses from the target since the concurrency limit (`slots`) last grew. */
   readonly responses: number;
-  /** When `slots` last grew. */
+  /** When the concurrency limit (`slots`) last grew. */
   readonly since: number;
 }
 
@@ -54,28 +57,33 @@ export function startRamp(now: number): Ramp {
   return { slots: 1, responses: 0, since: now };
 }
 
-/** Doubles the slots after one response per slot. */
+/** Counts a response of the recovering target. Doubles the concurrency limit (`slots`) after one response per slot. */
 export function rampAfterResponse(ramp: Ramp, now: number): Ramp {
   const responses = ramp.responses + 1;
   return responses < ramp.slots ? { ...ramp, responses } : { slots: ramp.slots * 2, responses: 0, since: now };
 }
 
-/** Also doubles the slots after each period without a new pause, because jobs may be slow or there may be none. */
+/**
+ * Doubles a recovering target's concurrency limit (`slots`) for each `period_ms` that passed without a new pause.
+ * Responses alone might never raise the limit, because jobs may be slow or there may be no jobs.
+ */
 export function rampAfterTime(ramp: Ramp, now: number, period_ms: number): Ramp {
   const periods = Math.floor((now - ramp.since) / period_ms);
   if (periods < 1) return ramp;
   return { slots: ramp.slots * 2 ** Math.min(periods, 30), responses: 0, since: ramp.since + periods * period_ms };
 }
 
-/** Returns the batch size that keeps all concurrent batches of the target within `slots` jobs in total. */
+/**
+ * Returns the batch size for a recovering target, so that its concurrent batches hold at most `slots` jobs in total.
+ */
 export function rampBatchSize(slots: number, target: { concurrency: number; max_in_flight: number }): number {
   return Math.min(target.max_in_flight, Math.max(1, Math.floor(slots / target.concurrency)));
 }
 
 /**
- * Orders the candidates for probing a paused target. Jobs that may have caused the failure come last. The others are
- * rotated by the pause token, which changes with each failed probe. Without rotation, two bad jobs could alternate as
- * probes and keep the target paused for all other jobs.
+ * Orders the jobs that could be the circuit-breaker probe of a paused target. Jobs that may have caused the failure
+ * come last. The other jobs are rotated by an offset taken from the pause's `token`, which changes with each failed
+ * probe. Without rotation, two bad jobs could alternate as probes and keep the target paused for all other jobs.
  */
 export function inProbeOrder<T>(jobs: readonly T[], isSuspect: (job: T) => boolean, token = ''): T[] {
   const others = jobs.filter((job) => !isSuspect(job));

@@ -15,7 +15,10 @@ export function toJsonValue(payload: unknown, field: string): JsonValue {
   return value;
 }
 
-/** The path of a value, as a linked list. It is formatted only for errors, because doing so for every value is slow. */
+/**
+ * The path of a value within the payload, as a linked list. It is turned into a string only for an error message,
+ * because building a string for every value is slow.
+ */
 interface PathNode {
   readonly up?: PathNode;
   readonly step: string | number;
@@ -71,12 +74,12 @@ function convertContainer(value: object, at: PathNode, parents: Set<object>): Js
 }
 
 /**
- * Detects class instances that have methods but no enumerable fields, so JSON would lose their state. An empty DTO has
- * no methods and is accepted.
+ * Detects class instances that have methods but no enumerable fields. JSON would lose the state of such an instance. An
+ * empty DTO has no methods, so it is not reported.
  */
 function hasOnlyHiddenState(value: object): boolean {
   const prototype = Object.getPrototypeOf(value) as object | null;
-  // This also recognizes plain objects from another realm, such as a `vm` context.
+  // Unlike a comparison with `Object.prototype`, this check also recognizes plain objects from a `vm` context.
   const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
   return !isPlain && Object.keys(value).length === 0 && Object.getOwnPropertyNames(prototype).length > 1;
 }

@@ -1,6 +1,6 @@
 /** Computes how long a lane waits before it polls for due jobs again. */
 
-/** Backs off by one step after each empty poll, up to the last step. */
+/** Returns the delay before the next poll. Each empty poll selects the next delay in `steps`; the last one repeats. */
 export function idleDelayMs(emptyChecks: number, steps: readonly number[]): number {
   return steps[Math.min(emptyChecks, steps.length - 1)]!;
 }

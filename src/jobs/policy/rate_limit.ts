@@ -1,13 +1,15 @@
 /**
- * Sliding-window rate limits. A job needs a ticket to start, and all pods together take at most `limit` tickets per
- * rate key in any `window_ms`. `takeTickets` mirrors the update in store/rate_limit.store.ts; a test compares them.
+ * Sliding-window rate limits. A job needs a ticket (a permit) to start. All pods together take at most `limit` tickets
+ * per rate-limit key in any `window_ms`. `takeTickets` mirrors the update in store/rate_limit.store.ts; a test compares
+ * them.
  *
- * A ticket becomes free exactly `window_ms` after it was taken. If the pod knows that the job did not start, it returns
- * the ticket early by decrementing `n`. In case of doubt the ticket stays taken, so the limit is never exceeded.
+ * A ticket becomes free exactly `window_ms` after it was taken. If the pod knows that the job did not start, it frees
+ * the ticket early by decrementing the stored count `n`. If the pod is not sure, the ticket stays taken, so the limit
+ * is never exceeded.
  */
 import type { Job, JsonValue } from '../jobs.types.js';
 
-/** Allows at most `limit` job starts per rate key in any `window_ms`, across all pods. */
+/** Allows at most `limit` job starts per rate-limit key in any `window_ms`, across all pods. */
 export interface RateLimit<Payload = JsonValue> {
   /**
    * Returns the key to limit by (1 to 500 characters), such as a recipient, a tenant, or a constant for the whole
@@ -15,9 +17,9 @@ export interface RateLimit<Payload = JsonValue> {
    */
   key(job: Job<Payload>): string;
   /**
-   * Maximum number of tickets (permits to start) per window, from 1 to 100,000. A job starts up to three database round
-   * trips plus one second after requesting its ticket. So the target may see more than `limit` starts in a full window,
-   * but never in a window shortened by that delay.
+   * Maximum number of tickets (permits to start a job) per window, from 1 to 100,000. A job may start with a delay
+   * after it requests its ticket: up to three database round trips plus one second. So the target may see more than
+   * `limit` starts within `window_ms`, but never within `window_ms` minus that delay.
    */
   limit: number;
   /** Length of the sliding window, in ms. At most 31 days. */
@@ -36,13 +38,13 @@ export interface RateLimit<Payload = JsonValue> {
 
 export type RateWindow = Pick<RateLimit, 'limit' | 'window_ms'>;
 
-/** Tickets that were taken together. */
+/** `n` rate-limit tickets that were taken together, at the time `at`. */
 export interface TakenTickets {
   readonly at: Date;
   readonly n: number;
 }
 
-/** A ticket must be used within three database round trips plus this margin. */
+/** A job must start within three database round trips plus this margin after requesting its rate-limit ticket. */
 const START_WITHIN_MS = 1_000;
 
 const MAX_LIMIT = 100_000;
@@ -53,10 +55,11 @@ const MAX_SCOPE_CHARS = 100;
 const MIN_HORIZON_MS = 60_000;
 
 /**
- * Takes up to `want` tickets, and returns all tickets in the current window as `taken`.
+ * Takes up to `want` rate-limit tickets, and returns all tickets in the current window as `taken`.
  *
- * Pod clocks differ slightly. A pod whose clock is behind uses the time of the latest ticket, because older tickets in
- * its own window may already have been dropped. So the latest entry is kept even if its count is 0.
+ * Pod clocks differ slightly. If the latest ticket is newer than this pod's `now`, the window ends at that ticket's
+ * time, because the pod that took it may already have dropped older tickets. To preserve that time, the latest entry is
+ * kept even if its count is 0.
  */
 export function takeTickets(
   taken: readonly TakenTickets[],
@@ -74,9 +77,10 @@ export function takeTickets(
 }
 
 /**
- * Returns a new due time for each rate-limited job. Each job gets the time at which the next ticket becomes free, so
- * the whole backlog does not compete for every ticket. Beyond one window (at least a minute) the times repeat, because
- * earlier jobs may end without using their ticket. Call this only if `taken` exhausts the limit.
+ * Returns a new due time for each rate-limited job. Each job gets the time at which another ticket becomes free, so
+ * that the whole backlog does not compete for every ticket. Times are planned only one window (at least a minute)
+ * ahead, because earlier jobs may end without using their ticket. Further jobs get the same times again. Call this only
+ * if the tickets in `taken` have reached the limit.
  */
 export function ticketTimes(
   taken: readonly TakenTickets[],
@@ -106,15 +110,15 @@ function count(tickets: readonly TakenTickets[]): number {
 }
 
 /**
- * Returns the deadline for starting a job, given when its ticket was requested and granted. One more write precedes the
- * start, and it may take twice as long as the ticket request. A fixed deadline would let no job start while the network
- * or replication is slow.
+ * Returns the deadline for starting a job, given when its rate-limit ticket was requested and granted. The pod makes
+ * one more database write before the start, and the deadline allows that write twice the duration of the ticket
+ * request. With a fixed deadline, no job could start while the network or replication is slow.
  */
 export function startBy(requestedAt: number, grantedAt: number): number {
   return grantedAt + 2 * (grantedAt - requestedAt) + START_WITHIN_MS;
 }
 
-/** Calls the application's `key` function. Throws if it returns an invalid key. */
+/** Returns a job's rate-limit key by calling the application's `key` function. Throws if the key is invalid. */
 export function rateKeyOf({ key }: RateLimit, job: Job): string {
   const value: unknown = key(job);
   if (typeof value !== 'string' || value.length === 0 || value.length > MAX_KEY_CHARS) {
@@ -128,14 +132,18 @@ export function rateKeyOf({ key }: RateLimit, job: Job): string {
 }
 
 /**
- * Returns the name under which a target's tickets are stored. Scopes get a "$" prefix, which no target name can have.
+ * Returns the name under which a target's rate-limit tickets are stored: the target's name, or its `scope` if it has
+ * one. A scope gets the prefix "$", which no target name can have.
  */
 export function ticketScopeOf(target: { readonly name: string; readonly rate_limit?: RateLimit | undefined }): string {
   const scope = target.rate_limit?.scope;
   return scope === undefined ? target.name : `$${scope}`;
 }
 
-/** With `per: 'job'`, returns true if the ticket of an earlier attempt is still valid, so the job needs no new one. */
+/**
+ * With `per: 'job'`, returns true if the job's rate-limit ticket from an earlier attempt is still valid. The job then
+ * needs no new ticket.
+ */
 export function hasTicket({ per, window_ms }: RateLimit, { ticket_at }: { ticket_at?: Date }, now: Date): boolean {
   return per === 'job' && ticket_at !== undefined && now.getTime() < ticket_at.getTime() + window_ms;
 }
@@ -164,7 +172,8 @@ export function validateRateLimit(raw: RateLimit): string | undefined {
 }
 
 /**
- * Truncates each key's jobs at the first rate-limited one, which blocks the rest. Returns the blocking jobs as `heads`.
+ * Cuts each ordering key's list of jobs before its first rate-limited job, which blocks the later ones. Returns the
+ * jobs that may start as `start`, and the blocking jobs as `heads`.
  */
 export function cutAtRefused<T>(
   sequences: readonly (readonly T[])[],

@@ -54,8 +54,9 @@ export function isDelay(value: unknown): value is number {
 const MAX_RETRY_AFTER_MS = 24 * 3600 * 1000;
 
 /**
- * Returns a policy for the error's `retry_after_ms`, which overrides the target's backoff. It adds up to 10% jitter, so
- * that jobs that failed together do not retry together. Undefined if the error has no valid `retry_after_ms`.
+ * Returns a retry policy that waits for the error's `retry_after_ms` and overrides the target's backoff. The policy
+ * adds up to 10% jitter, so that jobs that failed together do not retry together. Returns `undefined` if the error has
+ * no valid `retry_after_ms`.
  */
 export function retryAfter(error: unknown): DelaysPolicy | undefined {
   const requestedMs = fieldOf(error, 'retry_after_ms');

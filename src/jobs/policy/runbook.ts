@@ -22,7 +22,10 @@ export type RunbookTopic =
   | 'weak_commits'
   | 'clock';
 
-/** The keys are public: they are `doctor` codes and keys of the `runbook` option of `ConsoleModule`. */
+/**
+ * The runbook section of each problem. The keys are public API: `sidelane doctor` reports them as codes, and the
+ * `runbook` option of `ConsoleModule` accepts them.
+ */
 export const SECTIONS: Readonly<Record<RunbookTopic, string>> = {
   dead_jobs: 'dead-jobs',
   schedule_failed: 'schedule-fails-or-does-not-run',

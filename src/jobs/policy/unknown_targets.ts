@@ -8,8 +8,8 @@ export interface NamedTarget {
 }
 
 /**
- * Lists the targets of stored jobs. Targets of abandoned jobs get no lane, because they can be recovered in either
- * lane.
+ * Combines the target names of stored jobs into one list. `abandoned` holds the targets of running jobs whose claim
+ * expired long ago. These get no lane, because a pod can recover such a job whichever lane it runs the target in.
  */
 export function namedTargets(names: {
   readonly fast: readonly string[];
@@ -24,8 +24,8 @@ export function namedTargets(names: {
 }
 
 /**
- * Returns the targets that no live pod has registered in the lane of their jobs. `known` maps the targets of live pods
- * to their lanes.
+ * Returns the targets whose jobs no live pod can run, because no pod has registered the target in the lane where the
+ * jobs wait. `known` maps each target of a live pod to its lanes.
  */
 export function unknownTargets(
   named: readonly NamedTarget[],

@@ -66,7 +66,10 @@ function conditionsOf(
   return { ...Object.fromEntries(equal.map(([name, value]) => [name, { $eq: value }])), ...others };
 }
 
-/** A search by job scans only this many recent entries, because the `jobs` field has no index. */
+/**
+ * A search for a job's target, key or id scans only this many recent audit entries, because their `jobs` field has no
+ * index.
+ */
 const MAX_SCANNED_ENTRIES = 1_000;
 
 /** Like `listAudit`, but also matches `text` against the actor, the subject, and each job's target, key and id. */
@@ -109,7 +112,7 @@ export async function addToAudit(
   await audit.updateOne({ _id }, { $setOnInsert: fields, $inc: { count }, $push: named }, { session, upsert: true });
 }
 
-/** Maximum number of audit entries that `removalsSince` reads. */
+/** Maximum number of audit entries to read when checking which jobs were cancelled or skipped after an action. */
 const MAX_LATER_ENTRIES = 200;
 const REMOVALS = new Set(['job.cancel', 'job.skip', 'jobs.cancel', 'jobs.skip']);
 
@@ -117,12 +120,13 @@ const REMOVALS = new Set(['job.cancel', 'job.skip', 'jobs.cancel', 'jobs.skip'])
 export interface Removals {
   /** Ids of the removed jobs that the audit log lists. */
   readonly listedIds: ReadonlySet<string>;
-  /** Whether jobs of this target may have been removed without being listed. */
+  /** Whether jobs of this target may have been removed although their ids are not in `listedIds`. */
   mayHaveUnlisted(target: string): boolean;
 }
 
 export async function removalsSince({ audit }: JobsCollections, change: Types.ObjectId): Promise<Removals> {
-  // Start at the full second, because ObjectIds from different pods are unordered within a second.
+  // Read from the start of the second in which the entry `change` was created, because ObjectIds from different pods
+  // are unordered within a second.
   const from = mongo.ObjectId.createFromTime(change.getTimestamp().getTime() / 1_000);
   const projection = { action: 1, subject: 1, count: 1, 'jobs._id': 1 } as const;
   const options = { projection, sort: { _id: 1 }, ...oneBatch(MAX_LATER_ENTRIES), hint: '_id_' } as const;

@@ -1,6 +1,6 @@
 /**
- * Postpones and releases followers: the jobs that wait behind the first job (the head) of their key. If blocked jobs
- * stayed due, every poll would find them again.
+ * Postpones and releases blocked jobs. If the first job of an ordering key (the head) is not due, it blocks the later
+ * jobs of that key (its followers). If the blocked jobs stayed due, every poll would find them again.
  */
 import type { mongo, Types } from 'mongoose';
 import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
@@ -20,7 +20,10 @@ export interface Head extends CellId {
 
 type Jobs = JobsCollections['jobs'];
 
-/** Postpones the due jobs that each head blocks. `matched` is 0 if nothing changed for the next read. */
+/**
+ * Postpones the due jobs that are blocked by `heads`, the first jobs of their ordering keys. If the result's `matched`
+ * is 0, nothing changed, so reading the jobs again would give the same result.
+ */
 export function deferBehind<H extends Head>(
   { jobs, writer }: JobsCollections,
   heads: readonly H[],
@@ -28,7 +31,8 @@ export function deferBehind<H extends Head>(
 ): Promise<BatchResult<H>> {
   const defer = async (subset: readonly H[], options: WriteOptions): Promise<number> => {
     const deferred = await deferFollowers(jobs, subset, now, options);
-    // An admin may have cancelled a head since it was read. The later jobs of its key must not wait for a deleted job.
+    // An admin may have cancelled the first job of a key since it was read. The later jobs of that key must not wait
+    // for a deleted job.
     const gone = await findGoneHeads(jobs, subset, options);
     if (gone.length > 0) await release(jobs, gone, now, options);
     return deferred + gone.length;
@@ -37,8 +41,8 @@ export function deferBehind<H extends Head>(
 }
 
 /**
- * Sets the due time of blocked jobs to that of their key's first job, and returns their number. Only the partition's
- * owner calls this. If it crashes midway, the next owner postpones the rest.
+ * Gives each blocked job the due time of the first job of its ordering key. Returns the number of postponed jobs. Only
+ * the pod that owns the partition calls this. If that pod crashes midway, the next owner postpones the rest.
  */
 async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, options: WriteOptions): Promise<number> {
   const { matchedCount } = await jobs.bulkWrite(
@@ -50,7 +54,8 @@ async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, opt
           partition,
           order_key,
           version: { $gte: version },
-          // Match only later jobs. An earlier job may have been committed or retried since the head was read.
+          // Match only jobs that sort after the blocking job. A job that sorts before it may have been enqueued or
+          // retried since the read, and must stay due.
           $or: [{ version: { $gt: version } }, { _id: { $gt: _id } }],
           next_run_at: { $lte: now },
         },
@@ -64,14 +69,16 @@ async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, opt
 }
 
 /**
- * Returns the heads that no longer block their key. Call it after `deferFollowers`.
+ * Returns the heads (first jobs of their ordering keys) that no longer block their key. Call it after postponing the
+ * later jobs of those keys.
  *
- * A concurrent cancel of a head releases only the postponed jobs that it sees. Jobs that it misses would wait for a
- * deleted head. So this function writes every head: a cancel in progress conflicts and retries, and a completed cancel
- * shows up as a missing head. It uses `$inc`, because MongoDB skips a no-op update, which would cause no conflict.
+ * A concurrent cancel of a head releases only the jobs that it sees as postponed. Jobs that it misses would wait for a
+ * deleted head. So this function writes to every head: a cancel in progress gets a write conflict and retries, and a
+ * completed cancel shows up as a missing head. The write uses `$inc`, because MongoDB skips an update that changes
+ * nothing, and a skipped update causes no conflict.
  */
 async function findGoneHeads<H extends Head>(jobs: Jobs, heads: readonly H[], options: WriteOptions): Promise<H[]> {
-  // A rescheduled head counts as gone, because the jobs behind it were postponed to its old due time.
+  // If the first job of a key was rescheduled, it counts as gone: the later jobs were postponed to its old due time.
   const waiting: mongo.Filter<JobDoc> = {
     _id: { $in: heads.map(({ _id }) => _id) },
     $or: heads.flatMap(({ _id, next_run_at }) => [
@@ -91,7 +98,9 @@ export interface KeyRef extends CellId {
   readonly next_run_at: Date;
 }
 
-/** Makes the postponed jobs of unblocked keys due again, but never before their own `run_at`. */
+/**
+ * For ordering keys that are no longer blocked, makes the postponed jobs due again, but never before a job's `run_at`.
+ */
 export function releaseFollowers(
   { jobs, writer }: JobsCollections,
   keys: readonly KeyRef[],
@@ -111,12 +120,12 @@ async function release(jobs: Jobs, keys: readonly KeyRef[], now: Date, options: 
           partition,
           order_key,
           next_run_at: { $gt: now },
-          // A job that has failed may be in its own retry backoff. Release it only if it has the blocking job's due
-          // time.
+          // A job with failed attempts may be waiting for its own retry backoff. Release such a job only if its due
+          // time equals that of the job that blocked it.
           $or: [{ attempts: 0 }, { next_run_at }],
         },
         update: [{ $set: { next_run_at: { $max: ['$run_at', now] } } }],
-        // The `due_fast` index would scan all of the target's waiting jobs in the partition.
+        // Force this index, because the `due_fast` index would scan all of the target's waiting jobs in the partition.
         hint: 'in_order',
       },
     })),

@@ -39,7 +39,10 @@ Then run this once:
   );
 }
 
-/** A TTL long enough for any test's fake clock. MongoDB rejects a TTL that is longer than the time since 1970. */
+/**
+ * A TTL so long that no document expires, whatever date a test's fake clock uses. It cannot be arbitrarily large,
+ * because MongoDB rejects a TTL that is longer than the time since 1970.
+ */
 const NEVER_EXPIRE_S = 40 * 365 * 24 * 3_600;
 
 export async function ensureIndexes(collections: HostCollections, config: Expiry = {}): Promise<void> {
@@ -58,10 +61,12 @@ export async function ensureIndexes(collections: HostCollections, config: Expiry
 type Expiry = Pick<BootConfig, 'expires'>;
 
 /**
- * With `expires: 'never'` (tests), a new TTL index gets a 40-year delay and an existing one is left unchanged. Changing
- * it needs an exclusive lock, which can wait a minute for the transaction of a killed test. The next normal boot
- * removes exactly this delay. An index with any other delay may belong to the application, and changing it would delete
- * its data.
+ * Creates indexes, including TTL indexes. With `expires: 'never'` (tests), a new TTL index gets a TTL of 40 years, and
+ * an existing one is left unchanged. Changing a TTL needs an exclusive lock, which can wait a minute for the open
+ * transaction of a killed test.
+ *
+ * The next normal boot resets a TTL of exactly 40 years to 0. An index with any other TTL may belong to the
+ * application, and resetting it would delete the application's data.
  */
 async function createExpiring(
   { setZeroTtl }: HostCollections,
@@ -79,7 +84,7 @@ async function createExpiring(
       (await findIndexProblems(collection, specs.filter(isTtlIndex).map(withExpiryDisabled))).length === 0
     ) {
       const restoreExpiry = (): Promise<unknown> => setZeroTtl(collection, 'expiry');
-      // Retry once, so that a slow database is not reported as an index conflict.
+      // Retry once after a lock timeout, so that a slow database is not reported as an index conflict.
       await restoreExpiry()
         .catch((firstError: unknown) => (isLocked(firstError) ? restoreExpiry() : Promise.reject(firstError)))
         .catch(rethrowIfUnavailable);

@@ -17,7 +17,10 @@ import type {
   WorkerDoc,
 } from './jobs.schema.js';
 
-/** The collections on the engine's client, so that lease and outcome writes never queue behind application queries. */
+/**
+ * The engine's collections, opened on its own MongoDB client so that lease and outcome writes never queue behind
+ * application queries.
+ */
 export interface JobsCollections extends Pick<EngineDatabase, 'writer' | 'majority' | 'isBehindRouter'> {
   readonly jobs: mongo.Collection<JobDoc>;
   readonly partitions: mongo.Collection<PartitionDoc>;
@@ -33,8 +36,9 @@ export interface JobsCollections extends Pick<EngineDatabase, 'writer' | 'majori
 }
 
 /**
- * The collections on the application's client. Transactions must use these, because a session belongs to its client.
- * Application and admin queries also use them, because their number is unbounded.
+ * The engine's collections, opened on the application's MongoDB client. Transactions must use these, because a session
+ * works only with the client that created it. Queries for the application and the admin API also use them, because
+ * there can be any number of such queries.
  */
 export interface HostCollections extends JobsCollections {
   readonly inTransaction: EngineTransaction;
@@ -46,7 +50,8 @@ export interface HostCollections extends JobsCollections {
   readonly shardCatalog: EngineDatabase['shardCatalog'];
   readonly setZeroTtl: EngineDatabase['setZeroTtl'];
   /**
-   * Creates the collections whose first write is transactional. Two transactions that both create one would conflict.
+   * Creates the collections that would otherwise be created by a write inside a transaction. Two transactions that both
+   * create the same collection would conflict.
    */
   createTransactionalCollections(): Promise<void>;
 }
@@ -135,8 +140,9 @@ export function ownCollections(collections: JobsCollections): OwnCollection[] {
     collection: collections[name] as unknown as OwnCollection['collection'],
     fields: FIELDS[name],
     ...(name === 'rateLimits' && { former_names: { tickets: 'slots' } }),
-    // The legacy migration converts partitions last, so a partition without `rev` means that it has not finished. A job
-    // without our fields proves nothing, because a leftover legacy pod may have written it afterwards.
+    // The migration from the legacy engine converts partitions last, so a partition without `rev` shows that the
+    // migration has not finished. Jobs cannot show this: a legacy pod that is still running may write a job in the old
+    // format after the migration.
     ...(name === 'partitions' && { non_legacy_fields: ['rev'] }),
   }));
 }

@@ -3,17 +3,21 @@ import { mapLimit } from '../../common/async/map_limit.js';
 import type { JobsCollections } from './collections.js';
 
 export type Stage = Readonly<Record<string, unknown>>;
-/** Must have a `$limit`, and a `$sort` that matches an index. An index hint would apply to the first pipeline only. */
+/**
+ * One aggregation pipeline of a combined query. It must have a `$limit`, and a `$sort` that matches an index. The sort
+ * selects the index, because an index hint would apply only to the first pipeline of the command.
+ */
 export type Subquery = readonly Stage[];
 
-/** Subqueries per command. Each takes about 0.25 ms. */
+/** Maximum number of subqueries in one command. Each subquery takes about 0.25 ms. */
 export const MAX_SUBQUERIES = 100;
-/** Documents that one command may examine, so that counting a backlog does not slow down the workers. */
+/** Maximum number of documents that one command may examine, so that counting a backlog does not slow down the pods. */
 const MAX_DOCS = 10_001;
 
 /**
- * Returns the results of all subqueries in no particular order. To identify its results, a subquery must project a
- * label. `maxDocs` limits the documents that one command may examine.
+ * Runs the subqueries and returns all their results in one list, in no particular order. If the caller needs to know
+ * which subquery found a document, that subquery must project an identifying field. `maxDocs` limits the documents that
+ * one command may examine.
  */
 export async function runCombinedQuery<Doc extends object>(
   { jobs }: JobsCollections,

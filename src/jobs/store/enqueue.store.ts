@@ -6,8 +6,9 @@
  * - Outside a transaction, the index rejects the duplicates and the error lists them (one round trip).
  * - Inside a transaction, a rejected insert would abort the transaction, so only new keys are inserted. A single job
  *   uses an upsert (one round trip). Several jobs need a read of their keys first (two round trips). A duplicate can
- *   still occur if it was committed after the snapshot or the read was skipped. The driver then retries the caller's
- *   callback: write conflicts are transient, and this file labels duplicate key errors as transient too.
+ *   still occur if the other job was committed after this transaction's snapshot, or if the read was skipped. The
+ *   driver then runs the caller's transaction again, because the error is labeled as transient: write conflicts already
+ *   have that label, and this file adds it to duplicate key errors.
  */
 import type { ClientSession, mongo } from 'mongoose';
 import { TransactionEndedError } from '../../common/errors.js';
@@ -21,10 +22,13 @@ type Jobs = JobsCollections['jobs'];
 /** One entry per job, in input order: true if this call inserted the job. */
 export type Inserted = boolean[];
 
-/** The partial filter of the `dedupe` index. A query without it scans the whole collection. */
+/** The `dedupe` index is partial. A query by dedupe key must include this filter, or it scans the whole collection. */
 const DEDUPE_INDEX_FILTER = { generated_key: null } as unknown as mongo.Filter<JobDoc>;
 
-/** `precheck: false` skips the read of existing dedupe keys. A duplicate then makes the whole transaction retry. */
+/**
+ * Inserts the jobs in the caller's transaction, except those whose dedupe key exists. `precheck: false` skips the read
+ * of existing dedupe keys. A duplicate then makes the whole transaction retry.
+ */
 export async function insertInTransaction(
   { jobs }: HostCollections,
   docs: JobDoc[],
@@ -57,13 +61,16 @@ export async function insertWithoutTransaction({ jobs }: JobsCollections, docs: 
   }
 }
 
-/** Uses `insertOne` for a single job, because `insertMany` costs the driver twice as much. */
+/** Uses `insertOne` for a single job, because `insertMany` has twice the overhead in the driver. */
 async function insert(jobs: Jobs, docs: JobDoc[], options: mongo.BulkWriteOptions): Promise<void> {
   if (docs.length === 1) await jobs.insertOne(docs[0]!, options);
   else await jobs.insertMany(docs, options);
 }
 
-/** Dedupe keys are scoped to a target. Target names contain no spaces, so the result is unambiguous. */
+/**
+ * Joins a job's target and dedupe key, because a dedupe key is unique only within its target. Target names contain no
+ * spaces, so the result is unambiguous.
+ */
 export const scopedDedupeKey = ({ target, dedupe_key }: Pick<JobDoc, 'target' | 'dedupe_key'>): string =>
   `${target} ${dedupe_key}`;
 
@@ -88,7 +95,7 @@ async function insertNewKeys(
   const attempt = attemptOf(session);
   // Transactions must read from the primary, but the application's connection string may prefer secondaries.
   const options = { session, readPreference: 'primary', projection: { _id: 0, dedupe_key: 1, target: 1 } } as const;
-  // Without the shard key, every shard would join the caller's transaction.
+  // Filter on `target`, the shard key. Otherwise the query would make every shard join the caller's transaction.
   const target = { $in: [...new Set(docs.map((doc) => doc.target))] };
   const filter = { dedupe_key: { $in: [...givenKeys] }, target, ...DEDUPE_INDEX_FILTER };
   const found = await jobs.find(filter, { ...options, hint: 'dedupe' }).toArray();
@@ -101,8 +108,8 @@ async function insertNewKeys(
 }
 
 /**
- * The fields that a debounced enqueue overwrites on the waiting job. The other fields hold the job's progress.
- * `ticket_at` is cleared, because the new payload may have a different rate-limit key.
+ * The fields that a debounced enqueue overwrites on the waiting job. The other fields hold the job's progress. The time
+ * of the job's rate-limit ticket (`ticket_at`) is cleared, because the new payload may have a different rate-limit key.
  */
 const OVERWRITTEN_FIELDS = [
   'code',
@@ -126,10 +133,11 @@ const OVERWRITTEN_FIELDS = [
 /**
  * Debounced enqueue: updates the waiting job with the same `waiting_key`, or inserts a new job. Returns true on insert.
  *
- * Two transactions that find no waiting job would both insert. So each first writes the key's debounce document: the
- * second conflicts, retries, and finds the first one's job. This update and a claim exclude each other through the
- * document lock, and claims skip locked jobs. The due time never moves earlier, because a retry, a pause or a rate
- * limit may have delayed the job.
+ * Two transactions that find no waiting job would both insert. So each first writes a lock document for the debounce
+ * key. The second transaction gets a write conflict, retries, and then finds the job of the first.
+ *
+ * This update and a claim of the job cannot overlap, because both lock the job's document. Claims skip locked jobs. The
+ * due time never moves earlier, because a retry, a pause or a rate limit may have delayed the job.
  */
 export async function upsertDebounced(
   collections: HostCollections,
@@ -157,7 +165,10 @@ export async function upsertDebounced(
   return true;
 }
 
-/** Keeps the later of two `start_before` deadlines. With the earlier one, the merged job might never run. */
+/**
+ * Builds the expression that keeps the later of two start deadlines: the waiting job's and the new enqueue's. With the
+ * earlier deadline, the debounced job might never run.
+ */
 const laterDeadline = (limit: Date | undefined): unknown =>
   limit === undefined
     ? '$$REMOVE'
@@ -166,7 +177,8 @@ const laterDeadline = (limit: Date | undefined): unknown =>
 const DAY_MS = 24 * 3_600_000;
 
 /**
- * Serializes concurrent enqueues of one key. The document expires after one or two days, long after any transaction.
+ * Writes a lock document, so that concurrent enqueues of one debounce key run one after another. The document expires
+ * after one to two days, long after any transaction has ended.
  */
 async function lockDebounceKey(
   { debounces }: HostCollections,
@@ -181,7 +193,10 @@ async function lockDebounceKey(
     .catch(rethrowDuplicateAsTransient);
 }
 
-/** If two transactions upsert the same new document, labels the duplicate key error so that the loser retries. */
+/**
+ * If two transactions upsert the same new document, one gets a duplicate key error. Labels that error as transient, so
+ * that the driver retries the transaction.
+ */
 function rethrowDuplicateAsTransient(error: unknown): never {
   if (isDuplicateKey(error)) labelTransient(error);
   throw error;

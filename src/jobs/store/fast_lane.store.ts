@@ -18,9 +18,9 @@ export interface CellId {
 }
 
 /**
- * Finds the target and partition pairs that have due jobs, in one query. The sort matches the index; otherwise the
- * server may read the whole backlog. `full` means that the limit was reached, so a large backlog may hide other pairs.
- * `next` is the earliest due time among the other pairs, if it is within `ahead_ms`.
+ * Finds the cells (one target in one partition) that have due jobs, in one query. The sort must match the index, or the
+ * server may read the whole backlog. `full` means that the query reached `limit`, so one cell's large backlog may hide
+ * other cells. `next` is the earliest due time among the cells without due jobs, if it is at most `ahead_ms` from now.
  */
 export async function findCellsWithWork(
   { jobs }: JobsCollections,
@@ -58,8 +58,8 @@ export async function findCellsWithWork(
 }
 
 /**
- * Returns the key of each due job, oldest first, so keys can repeat. The index covers the query. `next` is the due time
- * of the next delayed job, if it is within `ahead_ms`.
+ * Returns the ordering key of each due job, earliest due time first. A key appears once per job. The index covers the
+ * query. `next` is the due time of the next delayed job, if it is at most `ahead_ms` from now.
  */
 export async function findDueKeys(
   { jobs }: JobsCollections,
@@ -86,7 +86,10 @@ export async function findDueKeys(
 /** Selects the jobs of the given keys, or of all keys that sort after `after`. */
 export type ReadRange = { readonly keys: readonly string[] } | { readonly after: string };
 
-/** Reads waiting jobs in (order_key, version, _id) order. Each key starts at its first job and has no gaps. */
+/**
+ * Reads waiting jobs in (order_key, version, _id) order. For each ordering key, the result starts with the key's first
+ * job and leaves out no job in between.
+ */
 export async function readOrdered(
   { jobs }: JobsCollections,
   { target, partition }: CellId,
@@ -123,7 +126,9 @@ export async function findDeadHeads(
     .then((docs) => docs.map((doc) => Object.assign(doc, { target, partition })));
 }
 
-/** Excludes the fields that a run does not need, or whose values are known from the filter. */
+/**
+ * A projection that excludes the job fields that a run does not need, or whose values are known from the query filter.
+ */
 const RUN_FIELDS = {
   lane: 0,
   status: 0,
@@ -137,7 +142,10 @@ const RUN_FIELDS = {
   deferrals: 0,
 } as const;
 
-/** Returns the jobs of an in-flight marker that have no result recorded under its token. They may have been sent. */
+/**
+ * Returns the jobs of an in-flight marker that have no result recorded under the marker's token. These jobs may have
+ * been sent.
+ */
 export async function findUnsettled(
   { jobs }: JobsCollections,
   ids: readonly Types.ObjectId[],
@@ -152,10 +160,13 @@ export async function findUnsettled(
 }
 
 /**
+ * The result of writing an in-flight marker:
+ * - `marked`: the marker was written.
  * - `lost`: this pod no longer holds the lease.
  * - `locked`: another transaction has locked the partition document.
- * - `changed`: an admin changed jobs of the partition after `rev` was read, so the jobs must be read again.
- * - `occupied`: the target already has a marker that is not in `replaces`. `by` is its token.
+ * - `changed`: an admin or the application changed jobs of the partition after its revision (`rev`) was read, so the
+ *   jobs must be read again.
+ * - `occupied`: the target already has a marker that the request may not replace. `by` is that marker's token.
  */
 export type MarkerWriteResult =
   | { result: 'marked' | 'lost' | 'locked' }
@@ -164,12 +175,12 @@ export type MarkerWriteResult =
 
 export interface MarkerRequest {
   readonly term: LeaseTerm;
-  /** The partition's revision from before the jobs were read. */
+  /** The partition's revision number from before the jobs were read. The write fails if the revision has changed. */
   readonly rev: number;
   readonly marker: InflightMarker;
-  /** Tokens of earlier markers whose batches have finished. The new marker may replace only these. */
+  /** Tokens of earlier in-flight markers whose batches have finished. The new marker may replace only these markers. */
   readonly replaces: readonly string[];
-  /** Markers to preserve, because the outcomes of their jobs are not written yet (fast_lane/locked_jobs.ts). */
+  /** In-flight markers to keep, because a lock has so far prevented writing the outcomes of their jobs. */
   readonly locked?: readonly InflightMarker[];
 }
 

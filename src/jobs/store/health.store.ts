@@ -22,8 +22,8 @@ export async function findUnownedWithDueJobs(
     return docs.map(({ target }) => target);
   };
   let remaining = await unownedPartitions(collections, now);
-  // First find one due job per target. Most targets have none, and one busy target usually covers nearly all
-  // partitions.
+  // First find one due job per target, which rules out most targets. Then check each remaining partition for one target
+  // that has due jobs: a busy target usually has jobs in nearly all partitions.
   for (let open = targets; open.length > 0 && remaining.length > 0;) {
     const [busy, ...others] = await query(open.map((target) => dueFast(target, remaining, now)));
     remaining = remaining.filter((partition) => !found.has(partition));
@@ -42,7 +42,7 @@ export async function unownedPartitions({ partitions }: JobsCollections, now: Da
   return docs.map(({ partition }) => partition).sort((a, b) => a - b);
 }
 
-/** Reads the live pods. `targets` is missing if a pod has too many to store; assume that it may run any target. */
+/** Reads the live pods. `targets` is missing if a pod has too many targets to store. Such a pod may run any target. */
 export async function readLivePods(
   { workers }: JobsCollections,
   since: Date,
@@ -92,9 +92,10 @@ export async function countStates(
 }
 
 /**
- * Returns the due time of each target's oldest due job. In the fast lane, only `partitions` are searched: each query
- * returns the oldest job of one partition, and the next query searches for an older job. With randomly spread jobs, 64
- * partitions need about five round trips for all targets together. Good starting values in `known` reduce that.
+ * Returns the due time of each target's oldest due job. In the fast lane, only `partitions` are searched. Each query
+ * returns the oldest job of one partition, and the next query searches for an even older job. With randomly spread
+ * jobs, 64 partitions need about five round trips for all targets together. Fewer are needed if `known` already holds
+ * an early due time for each target.
  */
 export async function oldestDue(
   collections: JobsCollections,
@@ -103,7 +104,7 @@ export async function oldestDue(
 ): Promise<Map<string, Date>> {
   const { fast = [], long = [] } = targets;
   const oldest = new Map(known);
-  // Subtract 1 ms instead of using `$lt`, which may scan all jobs with the same due time.
+  // To find an older job, subtract 1 ms and use `$lte`. `$lt` may scan all jobs that have the same due time.
   const older = (target: string): Subquery => {
     const oldestSoFar = oldest.get(target);
     return dueFast(target, partitions, oldestSoFar ? new Date(oldestSoFar.getTime() - 1) : now);
@@ -132,7 +133,7 @@ function dueFast(target: string, partitions: readonly number[], until: Date): Su
   ];
 }
 
-/** Builds one index seek per target and priority. */
+/** Builds subqueries that find the oldest due long-lane job of each target and priority, with one index seek each. */
 function dueLong(targets: readonly string[], now: Date): Subquery[] {
   const prefixes = targets.flatMap((target) => [1, 2, 3].map((priority) => ({ target: { $eq: target }, priority })));
   return prefixes.map((prefix) => [

@@ -12,15 +12,18 @@ import type { HistoryDoc, HistoryStep } from './jobs.schema.js';
 const HOUR_MS = 3_600_000;
 const KEEP_MS = { minute: 24 * HOUR_MS, hour: 14 * 24 * HOUR_MS } as const;
 
-/** Enough for a full day of one-minute points. */
+/** Maximum number of data points that one query returns. It is enough for a full day at one point per minute. */
 const MAX_POINTS = 1_500;
-/** Maximum number of documents read for the last hour, across all targets. */
+/** Maximum number of per-minute documents that are read for the last hour's statistics, across all targets. */
 const MAX_RECENT_DOCS = 20_000;
 
 export const startOfStep = (step: HistoryStep, at: Date): Date =>
   new Date(at.getTime() - (at.getTime() % (step === 'hour' ? HOUR_MS : 60_000)));
 
-/** Target names contain no spaces, so the ids of one target and step are adjacent and sort by time. */
+/**
+ * Builds the `_id` of a statistics document. Target names contain no spaces, so the ids of one target and step (minute
+ * or hour) are adjacent and sort by time.
+ */
 const idOf = (target: string, step: HistoryStep, at: Date): string => `${target} ${step} ${at.toISOString()}`;
 
 export interface TargetMinuteStats {
@@ -30,8 +33,8 @@ export interface TargetMinuteStats {
 }
 
 /**
- * Adds the counts in one command. If two pods upsert the same new document, one gets a duplicate key error. That
- * increment was not applied, so it is sent again.
+ * Adds the counts to the stored statistics in one command. If two pods upsert the same new document, one gets a
+ * duplicate key error. That increment was not applied, so it is sent again.
  */
 export async function addToHistory({ history }: JobsCollections, minutes: readonly TargetMinuteStats[]): Promise<void> {
   const operations = minutes.flatMap((minute) => [buildIncrement(minute, 'minute'), buildIncrement(minute, 'hour')]);

@@ -23,7 +23,10 @@ export type ReadJob = Omit<JobDoc, keyof typeof WITHOUT_LARGE_FIELDS>;
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
-/** Reads a job outside a transaction. Its partition never changes, and its lane changes only with its target's lane. */
+/**
+ * Reads a job outside a transaction, so the result may be stale. However, a fast-lane job's `partition` never changes,
+ * and a job's `lane` changes only if its target moves to the other lane.
+ */
 export async function readJobById({ jobs }: JobsCollections, _id: Types.ObjectId): Promise<ReadJob | undefined> {
   return ((await jobs.findOne({ _id }, { projection: WITHOUT_LARGE_FIELDS })) as ReadJob | null) ?? undefined;
 }
@@ -37,16 +40,17 @@ export async function readJobInTransaction(
 }
 
 /**
- * Builds the update that retries a dead job and resets its attempts. Without `retried_at`, a schedule would treat the
- * run as a first attempt and skip it as too late. `outcome_token` is kept; otherwise a takeover that finds the job in
- * an old in-flight marker would treat it as sent.
+ * Builds the update that retries a dead job and resets its attempts. It sets `retried_at`, because otherwise a schedule
+ * would treat the run as a first attempt and skip it as too late. It keeps `outcome_token`, because otherwise a
+ * takeover that finds the job in an old in-flight marker would treat the job as sent.
  */
 export function buildRetryUpdate(
   now: Date,
   next_run_at = now,
 ): { $set: Partial<JobDoc>; $unset: typeof CLEARED_ON_RETRY } {
   const fresh = { status: 'PENDING', attempts: 0, crashes: 0 } as const;
-  // Also set `run_at`. Otherwise the job would become due as soon as an earlier job of its key finishes.
+  // For a delayed retry, also set `run_at`. Otherwise the job would become due as soon as an earlier job of its
+  // ordering key finishes.
   const paced = next_run_at > now && { run_at: next_run_at };
   return { $set: { ...fresh, next_run_at, ...paced, retried_at: now, updated_at: now }, $unset: CLEARED_ON_RETRY };
 }
@@ -60,10 +64,16 @@ const CLEARED_ON_RETRY = {
   cancel_requested: '',
 } as const;
 
-/** Matches only the failure that the caller saw. The job may since have been retried and failed for another reason. */
+/**
+ * Matches the job only if it became DEAD at the time that the caller saw (`closed_at`). Since then, the job may have
+ * been retried and failed for another reason.
+ */
 const closedAtFilter = (closed_at: Date | undefined) => ({ ...(closed_at && { closed_at }) });
 
-/** Returns `undefined` if the job is no longer dead, has become DEAD again, or is past its `start_before`. */
+/**
+ * Retries a dead job and returns it. Returns `undefined` if the job is no longer DEAD, is past its `start_before`, or
+ * became DEAD at a different time than `closed_at`.
+ */
 export async function retryDeadJob(
   session: ClientSession,
   { jobs }: HostCollections,
@@ -80,7 +90,10 @@ export async function retryDeadJob(
   return (doc as ListedJob | null) ?? undefined;
 }
 
-/** Returns the deleted job, or `undefined` if its status has changed or it has become DEAD again. */
+/**
+ * Deletes a job and returns it. Returns `undefined` if the job no longer has this status, or became DEAD at a different
+ * time than `closed_at`.
+ */
 export async function deleteJobInStatus(
   session: ClientSession,
   { jobs }: HostCollections,

@@ -6,10 +6,10 @@ import { keyOf, type JobKey } from './shard_targeted_writes.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { InflightMarker, JobDoc } from './jobs.schema.js';
 
-/** The partial filter of the `dedupe` index. A query without it scans the whole collection. */
+/** The `dedupe` index is partial. A query by dedupe key must include this filter, or it scans the whole collection. */
 const DEDUPE_INDEX_FILTER = { generated_key: null } as unknown as mongo.Filter<JobDoc>;
 
-/** Returns complete documents, because the caller may pass them to an `on_end` hook. */
+/** Finds jobs by `dedupe_key`. Returns complete documents, because the caller may pass them to an `on_end` hook. */
 export async function findByKeys(
   { jobs }: HostCollections,
   targets: readonly string[],
@@ -22,7 +22,7 @@ export async function findByKeys(
   return found.filter((doc) => targets.includes(doc.target));
 }
 
-/** Finds debounced jobs. A key can have one waiting and one running job, and briefly two waiting jobs. */
+/** Finds jobs by debounce key. One key can have a waiting job and a running job, and briefly two waiting jobs. */
 export async function findDebounced(
   { jobs }: HostCollections,
   waitingKeys: readonly string[],
@@ -50,7 +50,10 @@ export async function rescheduleWaiting(
 const SUMMARY_FIELDS = { payload: 0, headers: 0, history: 0, first_failure: 0 } as const;
 export type JobSummaryDoc = Omit<JobDoc, keyof typeof SUMMARY_FIELDS>;
 
-/** A job's position in its lane's index: (partition, key, version, id) or (priority, due time, id). */
+/**
+ * A job's position in the sort order of waiting jobs. Fast lane: (partition, ordering key, version, id). Long lane:
+ * (priority, due time, id).
+ */
 export type LanePosition = readonly unknown[];
 
 const ORDER: Readonly<Record<JobLane, { hint: string; fields: readonly (readonly [keyof PositionFields, 1 | -1])[] }>> =
@@ -63,8 +66,9 @@ type PositionFields = Pick<JobDoc, 'lane' | '_id' | 'partition' | 'order_key' | 
 export const lanePositionOf = (doc: PositionFields): LanePosition => ORDER[doc.lane].fields.map(([name]) => doc[name]);
 
 /**
- * Lists a target's waiting jobs after a cursor position. Runs up to one range query per index field, starting with the
- * longest prefix shared with the cursor, until the page is full.
+ * Lists a target's waiting jobs after a cursor position. Runs up to one range query per sort field, until the page is
+ * full. The first query finds jobs that differ from the cursor only in the last field, the next one jobs that differ in
+ * the field before it, and so on.
  */
 export async function listWaiting(
   { jobs }: JobsCollections,
@@ -100,7 +104,10 @@ export async function countWaiting(
   return jobs.countDocuments({ status: 'PENDING', lane, target }, { limit, hint: ORDER[lane].hint });
 }
 
-/** Lists a target's running long-lane jobs. The pods' total concurrency bounds the scan. */
+/**
+ * Lists a target's running long-lane jobs. The scan is short, because it reads only running jobs, and the pods' total
+ * concurrency limits their number.
+ */
 export async function listClaimed({ jobs }: JobsCollections, target: string, limit: number): Promise<JobSummaryDoc[]> {
   const options = { projection: SUMMARY_FIELDS, sort: { lease_until: 1 }, ...oneBatch(limit), hint: 'leases' } as const;
   return jobs.find({ status: 'RUNNING', target, lease_until: { $gt: new Date(0) } }, options).toArray();

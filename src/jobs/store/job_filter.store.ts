@@ -13,8 +13,8 @@ export interface JobConditions {
   /** Matches dead jobs by their error message, with numbers and ids masked. */
   readonly error?: string | undefined;
   /**
-   * `too_late` matches jobs whose start deadline has passed at that time, but had not passed at `since`. `in_time`
-   * matches jobs with a later deadline or none.
+   * Filters by start deadline. `too_late` matches jobs whose deadline is at or before the given time, and after `since`
+   * if that is set. `in_time` matches jobs whose deadline is after the given time, or that have no deadline.
    */
   readonly start_before?: { readonly in_time: Date } | { readonly too_late: Date; readonly since?: Date } | undefined;
 }

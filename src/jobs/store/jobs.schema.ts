@@ -42,7 +42,10 @@ export interface JobDoc {
   target: string;
   lane: JobLane;
   key?: string;
-  /** The ordering key: `key`, or `dedupe_key` if the job has no key. It determines the partition and the read order. */
+  /**
+   * The ordering key: the job's `key`, or its `dedupe_key` if it has no key. The ordering key determines the job's
+   * partition and the order in which jobs are read.
+   */
   order_key: string;
   partition: number;
   /** The sequence number. The fast lane runs the jobs of a key in ascending `version`, then `_id`. */
@@ -52,7 +55,8 @@ export interface JobDoc {
   /** Set if the engine generated `dedupe_key` because the caller gave none. The `dedupe` index excludes these jobs. */
   generated_key?: true;
   /**
-   * Debounced jobs only: the target and debounce key. While the job is PENDING, an enqueue with this key updates it.
+   * Debounced jobs only: the target name and the debounce key. While the job is PENDING, an enqueue with the same
+   * target and debounce key updates this job.
    */
   waiting_key?: string;
   /** A fast-lane job stays PENDING while it runs. Only its partition's `inflight` list shows that it is running. */
@@ -66,14 +70,19 @@ export interface JobDoc {
   priority: JobPriority;
   /** The start time that the caller requested. `next_run_at` is never earlier. */
   run_at: Date;
-  /** When the job is due. A retry backoff, a rate limit or a waiting earlier job of its key moves this later. */
+  /**
+   * When the job is due. This time moves later during a retry backoff, under a rate limit, or while an earlier job of
+   * the same ordering key is waiting.
+   */
   next_run_at: Date;
   /** The start deadline. From this time on, the job is deleted instead of being run. */
   start_before?: Date;
   last_error?: string;
   /**
-   * Fast lane: token of the last in-flight marker for which a result was recorded, including "not sent". A job listed
-   * in a marker with a different token may be running. Long lane: token of the expired claim that made the job DEAD.
+   * Fast lane: the token of the last in-flight marker for which this job's result was recorded ("not sent" is also a
+   * result). If a marker with a different token lists the job, the job may be running.
+   *
+   * Long lane: the token of the expired claim that made the job DEAD.
    */
   outcome_token?: string;
   /** Incremented to lock the job or to force a write conflict with a concurrent cancel. The value has no meaning. */
@@ -84,11 +93,13 @@ export interface JobDoc {
   claim_token?: string;
   /** When the claim expires unless it is renewed. */
   lease_until?: Date;
-  /** When the current run started. Missing while a claimed job is still waiting for its rate-limit key and ticket. */
+  /**
+   * When the current run started. Missing while a claimed job is still waiting for the rate limit to allow its start.
+   */
   started_at?: Date;
   /**
-   * While RUNNING with `max_running`: the job's concurrency slot, made of its code or key and a slot number. The unique
-   * index `running` enforces the limit across all pods.
+   * While RUNNING with `max_running`: the name of the job's concurrency slot. It consists of the job type (`code`) or
+   * ordering key, and a slot number. The unique index `running` enforces the limit across all pods.
    */
   running_code?: string;
   /** Set only for targets with `running_per: 'key'`: the job's key, or `''` if it has none. */
@@ -100,7 +111,8 @@ export interface JobDoc {
   retried_at?: Date;
   /**
    * Long lane: when a run was last interrupted without using an attempt. A scheduled job then runs again no matter how
-   * late it is. Also set if the pod crashed between the claim and the start, which looks the same.
+   * late it is. Also set if the pod crashed between the claim and the start, because recovery cannot distinguish that
+   * from an interrupted run.
    */
   interrupted_at?: Date;
   /**
@@ -126,7 +138,9 @@ export interface JobDoc {
   headers?: Record<string, string>;
   /** The most recent failed runs. */
   history?: HistoryEntry[];
-  /** The first failed run. It is kept separately, because later errors may only be consequences of it. */
+  /**
+   * The first failed run. It is kept separately from `history`, because later errors may only be consequences of it.
+   */
   first_failure?: HistoryEntry;
   /** BSON size of the job at enqueue. Used to limit the size of a batch. */
   bytes: number;
@@ -137,9 +151,9 @@ export interface JobDoc {
 /** Lists the jobs of a fast-lane batch. Written before the send, so a takeover knows what may have been sent. */
 export interface InflightMarker {
   target: string;
-  /** Decides how a takeover recovers the jobs. Missing on markers migrated from the legacy engine. */
+  /** The delivery mode, which decides how a takeover recovers the jobs. Missing if migrated from the legacy engine. */
   mode?: DeliveryMode;
-  /** Identifies the marker. Copied to a job's `outcome_token` when its result is recorded. */
+  /** Identifies the in-flight marker. It is copied to a job's `outcome_token` when that job's result is recorded. */
   token: string;
   ids: Types.ObjectId[];
   at: Date;
@@ -153,7 +167,8 @@ export interface PendingJobChange {
   order_key: string;
   version: number;
   /**
-   * The job's due time before the change, to which later jobs of its key may be postponed. Missing if it blocked none.
+   * The job's due time before the change. Later jobs of the same ordering key may have been postponed to this time.
+   * Missing if the job blocked no other jobs.
    */
   next_run_at?: Date;
   /** The target's jobs are moving to the long lane. None of them may start in this partition. */
@@ -169,13 +184,19 @@ export interface PartitionDoc {
   /** The fencing token. It changes each time a pod acquires the partition. */
   lease_token?: string;
   lease_until: Date | null;
-  /** The latest in-flight marker of each target, plus markers of locked jobs. Their jobs may already have finished. */
+  /**
+   * The latest in-flight marker of each target, plus older markers of jobs whose outcome could not be written because
+   * of a lock. The jobs that a marker lists may already have finished.
+   */
   inflight: InflightMarker[];
-  /** Pending job changes. Each blocks its job's key, or the whole target if `leaves` is set. */
+  /**
+   * Job changes whose transaction may still be open. Each entry stops the jobs of one ordering key from starting, or
+   * all jobs of the target if `leaves` is set.
+   */
   changes?: PendingJobChange[];
   /**
-   * The revision, incremented whenever entries are added to `changes`. Jobs read at an older revision cannot be marked
-   * in flight, because that read may include a cancelled job or miss a retried one.
+   * The partition's revision number, incremented whenever entries are added to `changes`. Jobs that were read at an
+   * older revision cannot be marked in flight, because that read may include a cancelled job or miss a retried one.
    */
   rev: number;
 }
@@ -199,11 +220,14 @@ export interface WorkerDoc {
   format?: number;
 }
 
-/** Must remain the only document in `job_meta`: pods of format 2 refuse to boot if a document lacks `partitions`. */
+/**
+ * `job_meta`: settings that all pods share. This must remain the collection's only document, because pods of data
+ * format 2 refuse to boot if any document there lacks `partitions`.
+ */
 export interface MetaDoc {
   _id: string;
   partitions: number;
-  /** A pod whose `DATA_FORMAT` is lower refuses to boot. Missing before format 3. */
+  /** The format of the stored data. A pod whose `DATA_FORMAT` is lower refuses to boot. Missing before format 3. */
   format?: number;
   /** The ids of the completed migration steps. */
   migrations?: string[];
@@ -223,17 +247,24 @@ export interface TargetDoc {
   by: 'engine' | 'admin';
   /** The admin who paused or resumed the target. */
   actor?: string;
-  /** When the last admin pause ended. The lateness of jobs that it delayed counts from here, even after a new pause. */
+  /**
+   * When the last admin pause ended. For jobs that the pause delayed, lateness is measured from this time. A new pause
+   * does not clear it.
+   */
   resumed_at?: Date;
-  /** Automatic pause: a fencing token that changes on each failure. Only a probe started under it may end the pause. */
+  /**
+   * Automatic pause: a fencing token that changes on each failure. A circuit-breaker probe may end the pause only if
+   * the token has not changed since the probe started.
+   */
   token?: string;
   /**
-   * Automatic pause: id of the job that failed. The job itself may be the problem, so the probe prefers another job.
+   * Automatic pause: id of the job that failed. That job itself may be the problem, so another job is preferred as the
+   * circuit-breaker probe.
    */
   cause?: string;
-  /** Automatic pause: the earliest time of the next probe. */
+  /** Automatic pause: the earliest time of the next circuit-breaker probe. */
   probe_at?: Date;
-  /** The pod that holds the probe permit, which expires at `probe_until`. */
+  /** The pod that holds the permit to run the circuit-breaker probe. The permit expires at `probe_until`. */
   probe_by?: string;
   probe_until?: Date;
 }
@@ -249,13 +280,16 @@ export interface AuditDoc {
   actor: string;
   /** `job.retry`, `jobs.skip`, `target.pause`, `schedule.override`, … */
   action: string;
-  /** Job id, target name or schedule code; for bulk actions the filter as JSON. */
+  /** What the action applied to: a job id, a target name or a schedule name. For a bulk action, the filter as JSON. */
   subject: string;
   count: number;
   reason?: string;
   /** The new value, if `action` does not imply it. For example, the cron expression of an override. */
   detail?: string;
-  /** The jobs before the change, and the only record of deleted jobs. A bulk action stores only its first jobs. */
+  /**
+   * The affected jobs as they were before the action. For a deleted job, this is the only remaining record. A bulk
+   * action stores only its first jobs.
+   */
   jobs?: AuditedJob[];
 }
 
@@ -264,10 +298,13 @@ export type AuditedJob = Pick<
   '_id' | 'target' | 'code' | 'key' | 'dedupe_key' | 'version' | 'status' | 'start_before' | 'last_error'
 >;
 
-/** `job_rate_limits`: the tickets taken for one rate key in the current window. `_id` is `<target or scope> <key>`. */
+/**
+ * `job_rate_limits`: the tickets (permits to start a job) taken for one rate-limit key in the current window. `_id` is
+ * `<target or scope> <key>`.
+ */
 export interface RateLimitDoc {
   _id: string;
-  /** Each entry records that `n` tickets were granted at the time `at`. */
+  /** Each entry records that `n` rate-limit tickets were granted at the time `at`. */
   tickets: { at: Date; n: number }[];
   expire_at: Date;
 }
@@ -329,13 +366,15 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
     partialFilterExpression: PENDING_FAST,
   },
   {
-    // `target` comes first, so that a claim never scans the jobs of a paused or unregistered target.
+    // Finds due long-lane jobs. `target` is the first field, so that the query never scans the jobs of a paused or
+    // unregistered target.
     name: 'due_long',
     key: { target: 1, priority: -1, next_run_at: 1, _id: 1, code: 1 },
     partialFilterExpression: PENDING_LONG,
   },
   {
-    // Only for targets with `running_per: 'key'`. Lets a claim skip a key that has a very large backlog.
+    // Only for targets with `running_per: 'key'`. Lets the query for due jobs skip all jobs of one key, however large
+    // that key's backlog is.
     name: 'in_turn',
     key: { target: 1, turn_key: 1, priority: -1, next_run_at: 1, _id: 1 },
     partialFilterExpression: { ...PENDING_LONG, turn_key: { $exists: true } },
@@ -355,11 +394,12 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
     unique: true,
     partialFilterExpression: { status: 'RUNNING', running_code: { $exists: true } },
   },
-  // `null` matches a missing field, so the index holds only jobs whose caller gave a `dedupe_key`.
+  // `generated_key: null` matches a missing field, so the index holds only jobs whose caller gave a `dedupe_key`.
   { name: 'dedupe', key: { dedupe_key: 1, target: 1 }, unique: true, partialFilterExpression: { generated_key: null } },
   // Lists and counts jobs by status.
   { name: 'admin', key: { status: 1, _id: -1 } },
-  // The `dead_by_*` indexes hold only dead jobs, so they do not slow down enqueues. With `status` they cover counts.
+  // The `dead_by_*` indexes hold only dead jobs, so they do not slow down enqueues. They include `status` so that a
+  // count needs only the index.
   {
     name: 'dead_by_target',
     key: { status: 1, target: 1, closed_at: -1, _id: -1 },
@@ -371,11 +411,11 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
     key: { status: 1, 'death.group': 1, closed_at: -1, _id: -1 },
     partialFilterExpression: { status: 'DEAD' },
   },
-  // For searching finished jobs by key or trace id. A search for waiting jobs by key uses `in_order`.
+  // For searching DEAD and DONE jobs by key or trace id. A search for waiting jobs by key uses the `in_order` index.
   { name: 'ended_by_key', key: { key: 1, status: 1, closed_at: -1, _id: -1 }, partialFilterExpression: ENDED },
   { name: 'ended_by_trace', key: { trace_id: 1, status: 1, closed_at: -1, _id: -1 }, partialFilterExpression: ENDED },
   {
-    // Finds the dead jobs that block their key.
+    // Finds the dead jobs that block the later jobs of their ordering key.
     name: 'dead_heads',
     key: { target: 1, partition: 1, order_key: 1, version: 1 },
     partialFilterExpression: { holds_key: true },
@@ -391,8 +431,9 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
 export const SHARD_KEY = { target: 1 } as const;
 
 /**
- * A unique index of a sharded collection must begin with the shard key. So each unique index gets a copy that does, and the
- * original stays, without `unique`, for the queries that name no target.
+ * The indexes of `jobs` when it is sharded. A unique index of a sharded collection must begin with the shard key, so
+ * each unique index gets a copy that begins with `target`. The original stays, without `unique`, for queries that do
+ * not filter on `target`.
  */
 export const SHARDED_JOB_INDEXES: readonly IndexSpec[] = [
   { name: 'target_1', key: SHARD_KEY },
@@ -404,7 +445,7 @@ export const SHARDED_JOB_INDEXES: readonly IndexSpec[] = [
 
 export const PARTITION_INDEXES: readonly IndexSpec[] = [{ name: 'partition', key: { partition: 1 }, unique: true }];
 const EXPIRY: IndexSpec = { name: 'expiry', key: { expire_at: 1 }, expireAfterSeconds: 0 };
-/** Deletes the documents of rate keys that are no longer in use. */
+/** The TTL index deletes the documents of rate-limit keys that are no longer in use. */
 export const RATE_LIMIT_INDEXES: readonly IndexSpec[] = [EXPIRY];
 export const HISTORY_INDEXES: readonly IndexSpec[] = [EXPIRY];
 export const DEBOUNCE_INDEXES: readonly IndexSpec[] = [EXPIRY];

@@ -1,7 +1,7 @@
 /**
- * Moves waiting jobs to their target's current lane. Each write filters on the status and the old lane, so a job that
- * was claimed in the meantime stays, and two pods may move the same jobs. After a lost response, the next call moves
- * the rest.
+ * Moves waiting jobs to their target's current lane. Each write filters on the status and the old lane. So a job that
+ * was claimed in the meantime stays in its lane, and two pods can safely move the same jobs concurrently. After a lost
+ * response, the next call moves the remaining jobs.
  */
 import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
@@ -38,8 +38,8 @@ export async function findWaitingIn(
 }
 
 /**
- * Moves up to `limit` waiting jobs, most urgent first. Returns how many it found, and which of them another transaction
- * has locked. Running jobs stay in the long lane until they finish.
+ * Moves up to `limit` waiting jobs to the fast lane, most urgent first. Returns how many jobs it found, and the ids of
+ * those that another transaction has locked. Running jobs stay in the long lane until they finish.
  */
 export async function moveSliceToFastLane(
   collections: JobsCollections,
@@ -111,7 +111,7 @@ async function readSlice(
     .toArray();
 }
 
-/** The returned jobs stay locked until the transaction ends. */
+/** Moves a batch of waiting jobs to the long lane and returns them. They stay locked until the transaction ends. */
 export async function moveSliceToLongLane(
   session: ClientSession,
   collections: HostCollections,
@@ -122,13 +122,15 @@ export async function moveSliceToLongLane(
   return docs;
 }
 
-/** Returns the ids of the jobs in the slice that another transaction has locked. */
+/** Reads the next batch of jobs to move (`slice`), and returns the ids of those that another transaction has locked. */
 export async function findLocked(collections: JobsCollections, slice: Slice): Promise<readonly Types.ObjectId[]> {
   const locked = await findLockedAmong(collections, await readSlice(collections, slice));
   return locked.map(({ _id }) => _id);
 }
 
-/** Undoes `moveSliceToLongLane` in the same transaction, for jobs that turned out to be in flight. */
+/**
+ * Undoes a move to the long lane within the same transaction, for jobs that turned out to be running in the fast lane.
+ */
 export async function revertToFastLane(
   session: ClientSession,
   collections: HostCollections,

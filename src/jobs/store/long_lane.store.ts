@@ -2,8 +2,8 @@
  * Claims long-lane jobs, renews the claims and finds expired ones.
  *
  * A claim matches only jobs that are PENDING and due. Every later write matches only a job that is RUNNING with the
- * same claim token. A write that matches nothing has lost a race, which is normal. Reads must filter on `status` and
- * `lane` as their partial index does, or the index does not apply.
+ * same claim token. A write that matches nothing has lost a race, which is normal. The indexes are partial, so a read
+ * must repeat its index's conditions on `status` and `lane`.
  */
 import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
@@ -20,9 +20,9 @@ const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;
 const byTime = (a: Date, b: Date): number => a.getTime() - b.getTime();
 
 /**
- * Finds the targets that have due jobs, in one query. The sort matches the index; otherwise the server may read the
- * whole backlog. `full` means that the limit was reached, so a large backlog may hide other targets. `next` is the due
- * time of the next delayed job, if it is within `ahead_ms`.
+ * Finds the targets that have due jobs, in one query. The sort must match the index, or the server may read the whole
+ * backlog. `full` means that the query reached `limit`, so one target's large backlog may hide other targets. `next` is
+ * the due time of the next delayed job, if it is at most `ahead_ms` from now.
  */
 export async function findTargetsWithWork(
   { jobs }: JobsCollections,
@@ -64,8 +64,8 @@ interface DueRange {
 }
 
 /**
- * Reads a target's due jobs, most urgent first, except those whose code is in `busy`. The index covers the query unless
- * `keys` is true.
+ * Reads a target's due jobs, most urgent first. Skips the job types (`code`) that are listed in `busy`. With
+ * `keys: true`, it also returns each job's ordering key, and the index then no longer covers the query.
  */
 export async function readDue(
   { jobs }: JobsCollections,
@@ -139,8 +139,8 @@ export interface Claim {
   readonly now: Date;
   readonly until: Date;
   /**
-   * Rate-limited targets. Their jobs get no `started_at` yet, because the pod first calls the `key` function. If that
-   * call crashes the pod, the jobs must not count as started.
+   * Names of the rate-limited targets. The claim does not set `started_at` on their jobs, because the pod first calls
+   * the application's `rate_limit.key` function. If that call crashes the pod, the jobs must not count as started.
    */
   readonly limited: readonly string[];
 }
@@ -158,7 +158,7 @@ export function claimJobs(
   return writer.write((options) => sendClaim(jobs, docs, claim, options), { wait });
 }
 
-/** Like `claimJobs`, but one job at a time. Used after a batch claim hit a locked document. */
+/** Claims each job with its own command. Used after a claim of the whole batch was blocked by a locked document. */
 export function claimEach(
   { jobs, writer }: JobsCollections,
   docs: readonly JobKey[],
@@ -189,7 +189,7 @@ export async function readClaimed(
   return jobs.find({ _id: { $in: [...ids] }, status: 'RUNNING', claim_token }, { projection: RUN_FIELDS }).toArray();
 }
 
-/** Excludes the fields that a run does not need. */
+/** A projection that excludes the job fields that a run does not need. */
 const RUN_FIELDS = {
   status: 0,
   partition: 0,
@@ -206,7 +206,7 @@ const RUN_FIELDS = {
 /**
  * Claims a job together with the `max_running` concurrency slot `running_code`. Returns `busy` if the unique index
  * `running` shows that the slot is in use. Returns `taken` if the job is no longer available, or if a debounced enqueue
- * has changed its code or key.
+ * has changed the job type (`code`) or ordering key that the slot was chosen for.
  */
 export async function claimExclusive(
   { jobs, writer }: JobsCollections,
@@ -291,7 +291,7 @@ export async function expireClaimsAt(
   await updateClaimed(collections, docs, { $set: { lease_until, interrupted_at } });
 }
 
-/** Returns the claim ids of the jobs that `startClaimed` matched. */
+/** Returns the claim ids of the jobs that may start: this pod still holds their claims, and they were not cancelled. */
 export const findStarted = (collections: JobsCollections, docs: readonly ClaimedJob[]): Promise<Set<string>> =>
   findOwned(collections, docs, NOT_CANCELLED);
 
@@ -311,7 +311,10 @@ export async function findOwned(
 export const claimId = (doc: Pick<JobDoc, '_id' | 'claim_token'>): string =>
   `${doc._id.toHexString()}:${doc.claim_token}`;
 
-/** If this pod has claimed a job twice, the filter matches either claim. Use `claimId` to see which is current. */
+/**
+ * Matches the jobs that are still RUNNING under one of these claim tokens. If this pod has claimed a job twice, the
+ * filter matches either claim. Compare the job's `claimId` to see which claim is current.
+ */
 function ownClaimsFilter(docs: readonly ClaimedJob[]): mongo.Filter<JobDoc> {
   const tokens = [...new Set(docs.map((doc) => doc.claim_token!))];
   return {
@@ -342,9 +345,9 @@ export async function writeProgress(
 }
 
 /**
- * Returns running jobs whose lease has expired, without payloads. A job of a target outside `targets` is included only
- * if it holds a concurrency slot or was cancelled. The others are left to pods that register their target, and must not
- * use up the limit.
+ * Returns running jobs whose lease has expired, without payloads. If a job's target is not in `targets`, the job is
+ * included only if it holds a concurrency slot or was cancelled. The remaining jobs of such targets are left to the
+ * pods that register those targets, and must not use up `limit`.
  */
 export async function findExpired(
   { jobs }: JobsCollections,
@@ -369,8 +372,9 @@ export async function findExpired(
 }
 
 /**
- * Releases the concurrency slot of a job whose claim has expired. Also replaces the claim token: the old pod may only
- * be slow, and would otherwise keep running concurrently with the slot's next job.
+ * Releases the concurrency slot of a job whose claim has expired. Also replaces the claim token, because the old pod
+ * may only be slow. With a valid token, it would keep running its job concurrently with the next job that gets the
+ * slot.
  */
 export async function releaseExpiredSlot(
   { jobs, writer }: JobsCollections,

@@ -1,4 +1,7 @@
-/** Writes job outcomes. Each write is fenced (outcome_update.ts) and safe to repeat after a lost response. */
+/**
+ * Writes job outcomes. Each write is fenced: it matches only if the job is still in the state that the writer saw. So a
+ * write is safe to repeat after a lost response.
+ */
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
 import { deleteJobs, filtersByTarget, groupBy } from './shard_targeted_writes.store.js';
@@ -16,7 +19,8 @@ import {
 } from './outcome_update.js';
 
 /**
- * Deletes finished jobs and returns the count. It is lower than requested if another writer changed some jobs first.
+ * Deletes finished jobs and returns how many were deleted. A job that another writer changed first is not deleted, so
+ * the number can be lower than `docs.length`.
  */
 export async function deleteFinished(
   { jobs, writer }: JobsCollections,
@@ -28,8 +32,8 @@ export async function deleteFinished(
 }
 
 /**
- * Fast-lane jobs match if they are still PENDING. Long-lane jobs must also have the same claim token, so that a job
- * that was claimed again does not match.
+ * Builds the filters for deleting finished jobs. A fast-lane job matches if it is still PENDING. A long-lane job
+ * matches if it is RUNNING with the same claim token, so a job that was claimed again does not match.
  */
 function finishedFilters(docs: readonly FencedJob[]): mongo.Filter<JobDoc>[] {
   const fast = docs.filter(({ lane }) => lane !== JobLane.long);
@@ -56,7 +60,10 @@ export async function writeOutcomes(
   return result.matchedCount + result.deletedCount;
 }
 
-/** Like `writeOutcomeIn`, outside of a transaction. */
+/**
+ * Applies one fenced update outside a transaction. Returns the updated job, or `undefined` if another writer changed
+ * the job first.
+ */
 export function writeOneOutcome(collections: JobsCollections, operation: UpdateOne): Promise<JobDoc | undefined> {
   return collections.writer.write((options) => writeOutcomeIn(options, collections, operation), { once: true });
 }

@@ -6,9 +6,9 @@
  * nothing if a takeover has recovered the job, an admin has retried or deleted it, or the same write was already
  * applied.
  *
- * Long lane: the job must be RUNNING with the same claim token. A recovery, a new claim or the same write ends that
- * state. A cancelled job must not become PENDING again, so those updates exclude it and `deleteCancelledOperation`
- * removes it.
+ * Long lane: the job must be RUNNING with the same claim token. A late write matches nothing if the job was recovered
+ * or claimed again, or the same write was already applied. A cancelled job must not become PENDING again, so the
+ * updates that requeue a job exclude cancelled jobs. `deleteCancelledOperation` removes those.
  *
  * Every write here is therefore safe to repeat after a lost response.
  */
@@ -42,10 +42,10 @@ export type FencedJob = Pick<
   JobDoc,
   '_id' | 'target' | 'lane' | 'attempts' | 'outcome_token' | 'claim_token' | 'ticket_at'
 >;
-/** Adds `code`, which is needed to group the job if it becomes DEAD. */
+/** Adds the job type (`code`). If the job becomes DEAD, the type is needed to group it with similar dead jobs. */
 type FailableJob = FencedJob & Pick<JobDoc, 'code'>;
 
-/** The fields of a claim, removed when it ends. */
+/** The job fields that belong to a claim. They are unset when the claim ends. */
 export const CLAIM_FIELDS = {
   claimed_by: '',
   claim_token: '',
@@ -66,7 +66,9 @@ export function fenceOf(doc: FencedJob): mongo.Filter<JobDoc> {
 /** A placeholder token that matches no job. Filtering on a missing token would match every unclaimed job. */
 export const NO_CLAIM = 'no claim';
 
-/** `null` matches a missing field. */
+/**
+ * Builds a condition that matches the token as it was read. If there was no token, `null` matches the missing field.
+ */
 function tokenAsRead(token: string | undefined): mongo.Condition<string | undefined> {
   return (token ?? null) as mongo.Condition<string | undefined>;
 }
@@ -88,7 +90,7 @@ export const deleteCancelledOperation = (doc: FencedJob): DeleteOne => ({
   deleteOne: { filter: { ...fenceOf(doc), ...CANCELLED } },
 });
 
-/** Deletes a cancelled job whose claim has expired, so that no pod is running it. */
+/** Deletes a cancelled job only if its claim has expired, which means that no pod is running the job. */
 export const deleteAbandonedOperation = (doc: FencedJob, now: Date): DeleteOne => ({
   deleteOne: { filter: { ...fenceOf(doc), ...CANCELLED, lease_until: { $lte: now } } },
 });
@@ -130,8 +132,8 @@ function deadFields(doc: FailableJob, run: RunRecord, error: unknown): Partial<J
 }
 
 /**
- * Delays a job and releases its claim, if any. `run.token` is empty if no in-flight marker lists the job.
- * `interrupted_at` is set if the handler had started.
+ * Delays a job and releases its claim, if any. `run.token` is the token of the in-flight marker that lists the job, or
+ * empty if there is none. Pass `interrupted_at` if the handler had started.
  */
 export function postponeOperation(
   doc: FencedJob,
@@ -155,7 +157,8 @@ export function postponeOperation(
 
 /** Keeps a finished job as DONE, so that its `dedupe_key` still rejects duplicates. */
 export function doneOperation(doc: FencedJob, now: Date, keep_done_ms: number): Operation {
-  // A delivered job must not run again. So a fast-lane success needs only the PENDING status, not the full fence.
+  // A delivered job must not run again. So in the fast lane, this write requires only that the job is PENDING, even if
+  // its `attempts` or `outcome_token` has changed.
   const filter = doc.lane === JobLane.long ? fenceOf(doc) : { ...keyOf(doc), status: JobStatus.pending };
   return { updateOne: { filter, update: doneUpdate(now, keep_done_ms) } };
 }
@@ -173,9 +176,9 @@ export function doneUpdate(now: Date, keep_done_ms: number): mongo.UpdateFilter<
 }
 
 /**
- * Requeues jobs without using an attempt, because they did not run or did not cause the failure. In the fast lane,
- * records that they are no longer in flight. In the long lane, releases their claims and keeps their due times.
- * `interrupted_at` is set if the handlers had started.
+ * Requeues jobs without using an attempt, because they did not run or did not cause their batch's failure. In the fast
+ * lane, records that they are no longer in flight. In the long lane, releases their claims and keeps their due times.
+ * Pass `interrupted_at` if the handlers had started.
  */
 export function requeueOperations(docs: readonly FencedJob[], token: string, interrupted_at?: Date): Operation[] {
   const fast = docs.filter((doc) => doc.lane !== JobLane.long);
@@ -205,7 +208,10 @@ function groupAlike(docs: readonly FencedJob[]): FencedJob[][] {
 
 const ticketOf = ({ ticket_at }: FencedJob): Pick<FencedJob, 'ticket_at'> => (ticket_at ? { ticket_at } : {});
 
-/** Records the result of a takeover recovery. Idempotent, because it sets `outcome_token` to the marker's token. */
+/**
+ * Records how a job was recovered after a partition takeover: counts the crash, and may make the job DEAD. Repeating
+ * the write changes nothing, because it sets the job's `outcome_token` to the token of the in-flight marker.
+ */
 export function takeoverOperation(
   doc: FailableJob & Pick<JobDoc, 'crashes'>,
   verdict: { do: 'dead' | 'count'; crashes: number; reason?: string },
@@ -225,7 +231,8 @@ export function takeoverOperation(
 
 /**
  * Records a success that arrives after another pod has recovered the job. Matches only if that recovery made the job
- * DEAD because the outcome of this same marker or claim was unknown.
+ * DEAD because the outcome of this same run was unknown. `token` identifies the run: it is the token of the in-flight
+ * marker or of the claim.
  */
 export function correctionOperation(
   doc: FencedJob,
@@ -244,8 +251,8 @@ export function correctionOperation(
 }
 
 /**
- * Makes a long-lane job with an expired lease due again, or DEAD. If the old pod has renewed the lease since it was
- * read, the write matches nothing and that pod keeps the job.
+ * Recovers a long-lane job whose lease has expired: the job becomes due again, or DEAD. If the old pod has renewed the
+ * lease since the job was read, the write matches nothing and that pod keeps the job.
  */
 export function reclaimOperation(
   doc: FailableJob & Pick<JobDoc, 'crashes' | 'lease_until'>,
@@ -275,9 +282,11 @@ const leaseAsRead = ({ lease_until }: Pick<JobDoc, 'lease_until'>): mongo.Filter
 });
 
 /**
- * Counts a crash before recovery calls `on_end`, because the hook may also crash this pod and the next recovery must
- * know. The job stays recoverable. In the fast lane it remains in its in-flight marker. In the long lane this pod
- * claims it, which also keeps other pods from calling the hook concurrently.
+ * Counts the job's crash and the coming `on_end` call before recovery calls that hook. The hook may crash this pod too,
+ * and the next recovery must know about that.
+ *
+ * The job can still be recovered after this write. In the fast lane it remains in its in-flight marker. In the long
+ * lane this pod claims it, which also keeps other pods from calling the hook concurrently.
  */
 export function onEndTryOperation(
   doc: FencedJob & Pick<JobDoc, 'crashes' | 'lease_until' | 'cancel_requested'>,
@@ -298,13 +307,19 @@ export function onEndTryOperation(
   };
 }
 
-/** Restores `on_end_tries` after a database error. `doc` is the job as `onEndTryOperation` left it. */
+/**
+ * Resets the count of unfinished `on_end` calls to `tries`, after a call failed on a database error and not by a crash.
+ * Pass `doc` as it was stored after that call was counted.
+ */
 export function undoOnEndTryOperation(doc: FencedJob & Pick<JobDoc, 'crashes'>, tries: number): UpdateOne {
   const filter = { ...fenceOf(doc), crashes: doc.crashes };
   return { updateOne: { filter, update: { $set: { on_end_tries: tries } } } };
 }
 
-/** `$min` keeps the entry with the earliest `at`, which is its first field. */
+/**
+ * Appends a failed run to the job's `history`, and keeps the earliest failure in `first_failure`. `$min` compares
+ * documents field by field, so `at` must be the first field of the entry.
+ */
 function historyPush(error: unknown, run: RunRecord): mongo.UpdateFilter<JobDoc> {
   if (run.history_size === 0) return {};
   const entry: HistoryEntry = {

@@ -1,9 +1,9 @@
 /**
- * Stores which pod owns each partition, and until when. fast_lane/partition_lease.service.ts decides how long a pod
- * trusts a response.
+ * Stores which pod owns each partition, and until when. fast_lane/partition_lease.service.ts decides how long a pod may
+ * rely on a lease that the database has confirmed.
  *
- * A term lasts from acquiring a partition until losing it. Writes for a term filter on its owner and fencing token. If
- * one matches nothing, the term has ended, which is normal.
+ * A lease term is the period from acquiring a partition until losing it. Writes during a term filter on the owner and
+ * the fencing token. If such a write matches nothing, the term has ended, which is normal.
  */
 import type { mongo } from 'mongoose';
 import { crashPoint } from '../../common/ports/crash_points.js';
@@ -17,7 +17,7 @@ export interface LeaseTerm {
   readonly lease_token: string;
 }
 
-/** The partitions that a pod believes it owns. Listing them saves the heartbeat a scan of all partitions. */
+/** The partitions that a pod believes it owns. With this list, the heartbeat does not have to scan all partitions. */
 export interface PodLeaseSet {
   readonly owner: string;
   readonly partitions: readonly number[];
@@ -84,8 +84,8 @@ export async function takePartitions(
 }
 
 /**
- * Releases an idle partition and removes its in-flight markers, whose outcomes are all written. Markers whose tokens
- * are in `unrecovered` stay for the next owner to recover.
+ * Releases an idle partition and removes its in-flight markers, because the outcomes of their jobs are all written.
+ * Only the markers whose tokens are in `unrecovered` stay, so that the next owner recovers their jobs.
  */
 export async function releasePartition(
   { partitions, writer }: JobsCollections,
@@ -104,7 +104,8 @@ export async function releasePartition(
 }
 
 /**
- * Records the pod's heartbeat. Returns whether an admin is draining the pod, or `undefined` if its document is locked.
+ * Records the pod's heartbeat. Returns whether an admin is draining the pod, or `undefined` if a transaction has locked
+ * the pod's document.
  */
 export async function writeHeartbeat(
   { workers, writer }: JobsCollections,
@@ -134,17 +135,20 @@ export async function livePods({ workers }: JobsCollections, lane: JobLane, sinc
   return docs.map((doc) => doc.pod_id);
 }
 
-/** Excludes the pod from `livePods` but keeps its document. */
+/** Records that the pod accepts no new work in any lane. The pod's document is kept. */
 export async function clearPodLanes({ workers, writer }: JobsCollections, pod_id: string): Promise<void> {
   await writer.writeUnlessLocked((options) => workers.updateOne({ pod_id }, { $set: { lanes: [] } }, options));
 }
 
-/** Removes this pod, and pods that died long ago. */
+/** Deletes the document of this pod, and the documents of pods whose last heartbeat was before `deadSince`. */
 export async function removeWorker({ workers }: JobsCollections, pod_id: string, deadSince: Date): Promise<void> {
   await workers.deleteMany({ $or: [{ pod_id }, { heartbeat_at: { $lt: deadSince } }] });
 }
 
-/** Reads the partitions held under a fencing token. Also works if the response to the acquisition was lost. */
+/**
+ * Reads the partitions that the pod holds under this fencing token. The result shows which partitions the pod acquired,
+ * even if the response to that write was lost.
+ */
 export async function readTerm(
   { partitions }: JobsCollections,
   request: { partitions: readonly number[]; owner: string; lease_token: string },

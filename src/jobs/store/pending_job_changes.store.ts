@@ -1,6 +1,6 @@
 /**
  * Supports changing a waiting fast-lane job in a transaction that may stay open for a minute. The transaction locks
- * only the job, so the partition's owner must be notified separately (gates/job_changes.ts).
+ * only the job's document, so the pod that owns the partition must be notified separately (gates/job_changes.ts).
  */
 import type { ClientSession, mongo } from 'mongoose';
 import type { WriteOptions } from '../../common/mongo/store_writer.js';
@@ -31,8 +31,9 @@ export async function readMarkers(
 }
 
 /**
- * Stores the changes and increments `rev`, so that jobs read earlier can no longer be marked in flight. If the response
- * is lost and the transaction aborts, the owner finds the job unlocked and continues.
+ * Stores the pending job changes in their partitions' documents. Also increments each partition's revision (`rev`), so
+ * that jobs that were read earlier can no longer be marked in flight. If the response is lost and the changing
+ * transaction aborts, the partition's owner finds the job unlocked and continues.
  */
 export async function announceChanges(
   { partitions, writer }: JobsCollections,
@@ -45,7 +46,7 @@ export async function announceChanges(
   const updates = [...byPartition].map(([partition, $each]): mongo.AnyBulkWriteOperation<PartitionDoc> => ({
     updateOne: { filter: { partition }, update: { $push: { changes: { $each } }, $inc: { rev: 1 } } },
   }));
-  // Safe to retry: a duplicate entry has the same token and is removed together with the first.
+  // This write is safe to retry. An entry that is pushed twice has the same token, so both copies are removed together.
   await writer.write((options) => partitions.bulkWrite(updates, { ordered: false, ...options }));
 }
 
@@ -66,7 +67,8 @@ const touch = (jobs: JobsCollections['jobs'], docs: readonly JobKey[], options: 
   updateJobs(jobs, filtersByTarget(docs, {}), { $inc: { deferrals: 1 } }, options);
 
 /**
- * Makes the jobs that waited for the changed job due again. If another job blocks them, they are postponed again later.
+ * After a job was changed, releases the later jobs of its ordering key that were postponed behind it, so that they are
+ * due again. If another job still blocks them, a later read postpones them again.
  */
 export async function releaseBehind(
   collections: JobsCollections,
@@ -80,7 +82,7 @@ export async function releaseBehind(
   if (!head) return;
   const isSameOrEarlier =
     head.version < version || (head.version === version && head._id.toHexString() <= _id.toHexString());
-  // The key's first job still blocks them until the same time.
+  // Release nothing if the first job of the key still blocks the later jobs until the same due time.
   if (isSameOrEarlier && head.next_run_at.getTime() === next_run_at.getTime()) return;
   await releaseFollowers(collections, [{ target, partition, order_key, next_run_at }], now);
 }

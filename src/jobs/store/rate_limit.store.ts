@@ -1,17 +1,22 @@
 /**
- * Stores rate-limit tickets in one document per target (or scope) and rate key. One atomic update drops expired tickets
- * and grants new ones, so concurrent pods cannot exceed the limit.
+ * Stores rate-limit tickets (permits to start a job), in one document per target (or scope) and rate-limit key. One
+ * atomic update drops expired tickets and grants new ones, so concurrent pods cannot exceed the limit.
  *
- * Tickets of jobs that did not start are released. After a crash or a lost response they stay used, so fewer jobs run
- * in that window, never more. The TTL index deletes unused documents.
+ * Tickets of jobs that did not start are released. After a crash or a lost response the tickets stay used, so fewer
+ * jobs than the limit may run in that window, but never more. The TTL index deletes unused documents.
  */
 import { isDuplicateKey } from '../../common/mongo/write_errors.js';
 import { takeTickets, type RateWindow, type TakenTickets } from '../policy/rate_limit.js';
 import type { JobsCollections } from './collections.js';
 
-/** Extra lifetime of a document after its last ticket expires, in case the server's TTL clock runs ahead. */
+/**
+ * How long a document is kept after its last rate-limit ticket expires, in case the database server's clock is ahead.
+ */
 const KEEP_LONGER_MS = 60_000;
-/** Two pods may upsert the same new document concurrently. The loser retries. */
+/**
+ * Maximum number of tries to take tickets. If two pods upsert the same new document concurrently, one gets a duplicate
+ * key error and tries again.
+ */
 const MAX_TRIES = 5;
 
 export interface RateTicketGrant {
@@ -29,7 +34,8 @@ export async function takeRateTickets(
   for (let tries = 1; ; tries++) {
     try {
       const before = await rateLimits.findOneAndUpdate({ _id: idOf(request) }, pipeline(window, now, want), options);
-      // Apply the same rule to the document from before the update, to compute what the update granted.
+      // The response does not say how many tickets the update granted. So repeat the update's calculation on the
+      // document from before the update.
       return takeTickets(before?.tickets ?? [], window, now, want);
     } catch (error) {
       if (!isDuplicateKey(error) || tries === MAX_TRIES) throw error;
@@ -38,8 +44,8 @@ export async function takeRateTickets(
 }
 
 /**
- * Releases unused tickets. Has no effect after their window has ended. Must not be retried after an error or a lost
- * response, because a second write could release the tickets of other jobs.
+ * Releases unused rate-limit tickets. Has no effect after their window has ended. Must not be retried after an error or
+ * a lost response, because a second write could release the tickets of other jobs.
  */
 export async function freeRateTickets(
   { rateLimits, writer }: JobsCollections,

@@ -1,9 +1,9 @@
 /**
  * Deletes finished jobs in batches after their retention period (`keep_done_ms`, `keep_dead_ms`).
  *
- * The server's TTL monitor and other pods may delete the same jobs concurrently, which is harmless. A dead job that an
- * admin retries between the read and the delete must survive. So the delete checks `expire_at` again, which a retry
- * removes. After a crash, the next pass deletes the rest.
+ * MongoDB's TTL monitor and other pods may delete the same jobs concurrently, which is harmless. If an admin retries a
+ * dead job between the read and the delete, that job must not be deleted. A retry removes `expire_at`, so the delete
+ * checks that field again. After a crash, the next pass deletes the remaining jobs.
  */
 import { oneBatch } from '../../common/mongo/single_batch.js';
 import type { mongo } from 'mongoose';
@@ -27,8 +27,8 @@ export async function findExpired({ jobs }: JobsCollections, now: Date, limit: n
 const MAX_TRIMMED = 100;
 
 /**
- * Deletes a target's dead jobs except the newest `keep`, and returns the number deleted. If a job is locked, the rest
- * is left to the next call, so that other schedules are not delayed.
+ * Deletes a target's dead jobs except the newest `keep`, and returns the number deleted. If a job is locked, the
+ * remaining jobs are left to the next call, because waiting for the lock would delay other schedules.
  */
 export async function trimDead({ jobs, writer }: JobsCollections, target: string, keep: number): Promise<number> {
   const dead = { status: JobStatus.dead, target };

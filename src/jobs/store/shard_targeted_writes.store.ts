@@ -1,6 +1,7 @@
 /**
- * Every write to `jobs` names exactly one target, because `target` is the shard key. `mongos` broadcasts any other
- * multi-document write without a version check, and such a write can miss a document while its chunk moves.
+ * Every write to `jobs` filters on exactly one target, because `target` is the shard key. Without such a filter,
+ * `mongos` sends a multi-document write to all shards and does not check the shard version. That write can miss a
+ * document while the document's chunk moves to another shard.
  */
 import type { mongo } from 'mongoose';
 import type { JobDoc } from './jobs.schema.js';
@@ -45,7 +46,7 @@ export async function updateJobs(
   options: Options,
 ): Promise<number> {
   if (filters.length === 0) return 0;
-  // A bulk write costs the driver twice as much.
+  // Use `updateMany` for a single filter, because `bulkWrite` has twice the overhead in the driver.
   if (filters.length === 1) return (await jobs.updateMany(filters[0]!, update, { ...BY_ID, ...options })).matchedCount;
   const statements = filters.map((filter) => ({ updateMany: { filter, update, ...BY_ID } }));
   return (await jobs.bulkWrite(statements, { ordered: false, ...options })).matchedCount;

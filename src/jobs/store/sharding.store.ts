@@ -1,4 +1,4 @@
-/** Reads whether the engine's collections are sharded. Only `jobs` may be, and only by `{ target: 1 }`. */
+/** Checks whether the engine's collections are sharded. Only `jobs` may be sharded, with the key `{ target: 1 }`. */
 import type { mongo } from 'mongoose';
 import { BootError, fieldOf } from '../../common/errors.js';
 import { readIndexes, type IndexSpec } from '../../common/mongo/indexes.js';
@@ -9,7 +9,10 @@ const UNAUTHORIZED = 13;
 
 const sameKey = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
 
-/** Throws `unsupported_shard_key` if a collection of the engine is sharded in any other way. */
+/**
+ * Returns true if `jobs` is sharded by `{ target: 1 }`. Throws `unsupported_shard_key` if `jobs` has a different shard
+ * key, or if another collection of the engine is sharded.
+ */
 export async function isJobsSharded(collections: HostCollections): Promise<boolean> {
   if (!collections.isBehindRouter()) return false;
   let sharded = false;
@@ -36,7 +39,7 @@ async function readShardKey(
 ): Promise<ShardKey | undefined> {
   try {
     const entry = await shardCatalog.findOne({ _id: collection.namespace });
-    // `moveCollection` registers a collection without sharding it.
+    // MongoDB's `moveCollection` command adds an unsharded collection to the catalog, marked as `unsplittable`.
     return entry && !entry.unsplittable ? entry.key : undefined;
   } catch (error) {
     if (fieldOf(error, 'code') !== UNAUTHORIZED) throw error;
@@ -45,8 +48,9 @@ async function readShardKey(
 }
 
 /**
- * For a user with only `readWrite`, who may not read the catalog. The shard key is a prefix of every unique index, and ours
- * have only `target` in common.
+ * Infers the shard key from the indexes, for a database user who has only the `readWrite` role and may not read the
+ * sharding catalog. The shard key must be a prefix of every unique index. If the engine's unique indexes exist, their
+ * only common prefix is `target`.
  */
 async function inferShardKey(collection: mongo.Collection): Promise<ShardKey | undefined> {
   const indexes = await readIndexes(collection);

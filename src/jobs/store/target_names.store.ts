@@ -1,6 +1,7 @@
 /**
- * Finds the distinct target names in `jobs` with an index skip scan, so the cost does not depend on the number of jobs.
- * The scan starts from all expected names at once, so one command usually proves that there are no others.
+ * Finds the distinct target names in `jobs` with an index skip scan: each seek jumps to the next name, so the cost does
+ * not depend on the number of jobs. The scan starts from all expected names at once, so one command usually proves that
+ * there are no other names.
  */
 import type { JobLane } from '../jobs.types.js';
 import { runCombinedQuery, MAX_SUBQUERIES, type Subquery } from './combined_query.store.js';
@@ -10,10 +11,13 @@ export type ByLane = Readonly<Record<JobLane, readonly string[]>>;
 
 export interface StoredTargetNames extends ByLane {
   /**
-   * Targets of running jobs whose lease expired long ago. A pod that registers the target would have recovered them.
+   * Targets of running jobs whose lease expired long ago. Probably no pod has registered these targets, because such a
+   * pod would have recovered the jobs.
    */
   readonly abandoned: readonly string[];
-  /** False if the scan stopped at its limit of unexpected names. */
+  /**
+   * False if the scan stopped early because it found too many unexpected target names. The lists may then lack names.
+   */
   readonly complete: boolean;
 }
 
@@ -26,7 +30,7 @@ interface Name {
 
 export interface LikelyTarget {
   readonly name: string;
-  /** If missing, the target's jobs may be in either lane. */
+  /** The lane in which the target's jobs are expected. If missing, they may be in either lane. */
   readonly lane?: JobLane | undefined;
 }
 
@@ -69,8 +73,9 @@ interface SkipScanOptions {
 }
 
 /**
- * Seeks the first name in each category, and the name after each expected name. If these seeks do not fit in one
- * command, the expected names are used only for categories that turn out to have jobs.
+ * Finds the distinct target names in each category of jobs, such as one lane's waiting jobs or the dead jobs. The first
+ * command seeks the first name in each category, and the name that follows each expected name. If these seeks do not
+ * fit in one command, the expected names are used later, and only for categories that turn out to have jobs.
  */
 async function skipScan(
   collections: JobsCollections,
@@ -106,7 +111,8 @@ export const SORTS = {
 function nextName({ where, target: after }: Name): Subquery {
   const filter = where === 'dead' ? { status: 'DEAD' } : { status: 'PENDING', lane: where };
   return [
-    // Use `$gte` with the next possible name (names contain no NUL). `$gt` may scan all jobs of the previous name.
+    // Find the next name with `$gte` on the smallest possible name after `after` (names contain no NUL). `$gt: after`
+    // may scan all jobs of the target `after`.
     { $match: { ...filter, target: { $gte: `${after}\u0001` } } },
     { $sort: SORTS[where] },
     { $limit: 1 },

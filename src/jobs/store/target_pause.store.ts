@@ -2,12 +2,12 @@
  * Stores the pause state that all pods share: one `job_targets` document per target that is or was paused.
  *
  * Pods and admins write the same document, so the writes are fenced:
- * - `token` changes whenever a run finds the target down. A probe can end or extend only the pause whose token it
- *   started with, never a newer pause or an admin pause.
- * - `probe_by` and `probe_until` identify the probe permit. No other permit is granted before `probe_until`.
+ * - `token` changes whenever a run finds the target down. A circuit-breaker probe can end or extend the pause only if
+ *   the token has not changed since the probe started. So it never changes a newer pause or an admin pause.
+ * - `probe_by` and `probe_until` identify the permit to run a probe. No other permit is granted before `probe_until`.
  * - The engine's writes require `by: 'engine'` or an unpaused target, so they never change an admin pause.
  *
- * A write that matches nothing is normal. The pod then reads the document and adopts its state.
+ * A write that matches nothing is normal. The pod then reads the document and uses the stored state.
  */
 import type { ClientSession, mongo } from 'mongoose';
 import { isDuplicateKey, labelTransient } from '../../common/mongo/write_errors.js';
@@ -36,8 +36,9 @@ export async function readTarget({ targets }: JobsCollections, target: string): 
 }
 
 /**
- * Pauses the target until an admin resumes it. Replaces an automatic pause, so that a probe can no longer resume the
- * target. Returns `unchanged` and keeps the existing reason if an admin has already paused it.
+ * Pauses the target until an admin resumes it. Replaces an automatic pause, so that a circuit-breaker probe can no
+ * longer resume the target. Returns `unchanged` and keeps the existing reason if an admin has already paused the
+ * target.
  */
 export async function pauseByAdmin(
   session: ClientSession,
@@ -65,7 +66,8 @@ export async function resumeByAdmin(
   const pause = { _id: target, state: 'paused', ...(since && { since }) } as const;
   const doc = await targets.findOne(pause, { session });
   if (!doc) return 'unchanged';
-  // Set `resumed_at` only for an admin pause. Ending an automatic pause must not reset how late the jobs are.
+  // Set `resumed_at` only for an admin pause. Job lateness is measured from that time, and the end of an automatic
+  // pause must not reset it.
   const resumed = doc.by === 'admin' && { resumed_at: now };
   const result = await targets.updateOne(
     { ...pause, by: doc.by },
@@ -100,8 +102,8 @@ export interface TargetDownReport {
 }
 
 /**
- * Pauses the target if it has been unpaused since `startedAt`, when the failed run began. Returns `unchanged` if it is
- * already paused (by another pod, an admin, or an earlier try of this write), or was paused and resumed since.
+ * Pauses the target after a run found it down. `startedAt` is when that run began. Returns `unchanged` if the target is
+ * already paused (by another pod, an admin, or an earlier try of this write), or if a pause ended after `startedAt`.
  */
 export async function pauseByEngine(
   { targets }: JobsCollections,
@@ -126,7 +128,8 @@ export async function pauseByEngine(
 }
 
 /**
- * Records a failed probe and schedules the next one for `probe_at`. Applies only if the pause still has `probeToken`.
+ * Records a failed circuit-breaker probe and schedules the next one for `probe_at`. Applies only if the pause's token
+ * is still `probeToken`, the token at the start of the probe.
  */
 export async function extendPause(
   { targets }: JobsCollections,
@@ -141,7 +144,10 @@ export async function extendPause(
   return result.matchedCount === 1 ? 'changed' : 'unchanged';
 }
 
-/** Resumes the target after a successful probe, unless a newer failure has replaced `probeToken`. */
+/**
+ * Resumes the target after a successful circuit-breaker probe. Applies only if the pause's token is still `probeToken`,
+ * which means that no newer failure was recorded.
+ */
 export async function openAfterProbe(
   { targets }: JobsCollections,
   target: string,
@@ -156,8 +162,8 @@ export async function openAfterProbe(
 }
 
 /**
- * Acquires the probe permit, which only one pod can hold. If that pod crashes or the response is lost, no pod probes
- * before `until`.
+ * Acquires the permit to run a circuit-breaker probe. Only one pod can hold the permit. If that pod crashes or the
+ * response is lost, no pod probes the target before `until`.
  */
 export async function takeProbe(
   { targets, writer }: JobsCollections,
@@ -179,7 +185,10 @@ export async function takeProbe(
   return doc ?? undefined;
 }
 
-/** Releases the permit when its holder has no job to run, so that another pod can probe at once. */
+/**
+ * Releases the permit for a circuit-breaker probe, so that another pod can probe at once. Used when the pod that holds
+ * the permit has no job to run.
+ */
 export async function releaseProbePermit(
   { targets }: JobsCollections,
   target: string,
