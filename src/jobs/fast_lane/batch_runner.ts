@@ -1,12 +1,13 @@
 /**
- * Runs one round of a cell (one target in one partition). A round reads a page of jobs. For each batch it then writes
- * an in-flight marker, runs the handlers and writes the outcome.
+ * Runs one round of a cell (one target in one partition). A round reads a page of jobs and splits it into batches. For
+ * each batch it writes an in-flight marker (the list of jobs about to be sent), runs the handlers and writes the
+ * outcome.
  *
  * The delivery guarantees depend on the order of these steps:
- * - A cell with an unwritten outcome writes it before it runs anything else.
- * - No job starts without a marker, and no marker is sent unless the lease outlasts the handler timeout.
- * - With a rate limit, the `key` function runs under its own marker. Then the ticket is taken, then the batch is
- *   marked.
+ * - If an outcome is not written yet, the cell writes it before it runs anything else.
+ * - No job starts without a marker, and no marker is written unless the lease outlasts the handler timeout.
+ * - With a rate limit, the application's `rate_limit.key` function runs first, under a separate marker. Then the
+ *   rate-limit tickets are taken, and then the batch's marker is written.
  * - The lease is checked again right before each job starts, because the marker write may have been slow.
  */
 import { Inject, Injectable } from '@nestjs/common';
@@ -40,35 +41,44 @@ import { PartitionLeaseService } from './partition_lease.service.js';
 export type RoundResult = 'again' | 'empty' | 'stopped';
 
 interface Round {
-  /** Set if the target's circuit breaker is open and this round sends the probe. */
+  /** Set if the target is paused and this round runs the circuit-breaker probe (one trial job). */
   readonly probe?: Probe | undefined;
   /** Monotonic time right before the page was read. */
   readonly readAt: number;
-  /** The partition's revision before the page was read. The marker write fails if an admin has changed jobs since. */
+  /**
+   * The partition's revision before the page of jobs was read. If an admin has changed jobs since then, the revision is
+   * outdated and the write of the in-flight marker fails.
+   */
   readonly rev: number;
   /** The rate-limit keys computed so far for the jobs of this page. */
   readonly keys: RateKeys;
   /**
-   * The in-flight marker written before computing rate-limit keys, and its jobs that have no outcome yet. Cleared when
-   * another marker replaces it.
+   * The in-flight marker that was written before the application's `rate_limit.key` function was called. `open` holds
+   * the marker's jobs that have no outcome yet. The field is cleared when another marker replaces this one.
    */
   rateKeyMarker?: { readonly token: string; readonly open: Set<JobDoc> } | undefined;
   stopping(): boolean;
 }
 
-/** Either ends the round, or lists the keys whose remaining jobs on this page must not start. */
+/**
+ * The result of one batch. With `end`, the worker stops processing the current page of jobs. Otherwise it continues,
+ * but skips the ordering keys in `blocked`.
+ */
 type BatchRunResult = { readonly end: RoundResult } | { readonly blocked: ReadonlySet<string> };
 
 /** Returns the batch's suspected poison job, if any. `takeBatch` puts each such job in its own batch. */
 const findSuspect = (batch: readonly (readonly JobDoc[])[]): JobDoc | undefined =>
   batch[0]?.find(({ crashes }) => crashes >= SUSPECT_CRASHES);
 
-/** A job runs in its own batch if it may have crashed a pod or made a whole batch fail. */
+/** A job runs in its own batch if it may have crashed a pod, or may have caused a whole batch to fail. */
 const runsAlone = (cell: Cell, job: JobDoc): boolean => job.crashes > 0 || cell.isIsolated(job);
 
 @Injectable()
 export class BatchRunner {
-  /** The cell that is running a suspected poison job. A pod runs at most one such job at a time. */
+  /**
+   * The cell (one target in one partition) that is running a suspected poison job. A pod runs at most one such
+   * fast-lane job at a time.
+   */
   private cellRunningSuspect: Cell | undefined;
 
   constructor(
@@ -89,8 +99,8 @@ export class BatchRunner {
   async run(cell: Cell, { probe, stopping }: Pick<Round, 'probe' | 'stopping'>): Promise<RoundResult> {
     if (stopping() || cell.owned.releasing || !this.mayStart(cell)) return 'stopped';
     const now = this.clock.now();
-    // Capture `rev` before the read. Another cell may refresh it during the read, and the marker write would then
-    // accept jobs that an admin has cancelled.
+    // Save the partition's revision (`rev`) before reading the jobs. Another target of this partition may update `rev`
+    // during the read. With that newer value, jobs that an admin has cancelled could still be marked as in flight.
     const round: Round = {
       probe,
       stopping,
@@ -108,8 +118,8 @@ export class BatchRunner {
       return 'again';
     }
     if (cell.scanCursor !== undefined) return 'again';
-    // This page had nothing to run. If it ends a scan that made progress on earlier pages, read again at once.
-    // Otherwise wait for the next poll.
+    // This page had no job to run. If it is the last page of a backlog scan, and earlier pages ran or postponed jobs,
+    // read again at once. Otherwise wait for the next poll.
     return page.fromScan && cell.scanMadeProgress ? 'again' : 'empty';
   }
 
@@ -118,15 +128,20 @@ export class BatchRunner {
     this.runner.abortFastLane(message);
   }
 
-  /** Whether the cell must wait until another cell finishes its suspected poison job. */
+  /**
+   * Whether this cell (one target in one partition) must wait because it has a suspected poison job, and the pod is
+   * already running another such job.
+   */
   mustWait(cell: Cell): boolean {
     return cell.hasWaitingSuspect && this.cellRunningSuspect !== undefined;
   }
 
   /**
-   * Writes the cell's unwritten outcome, if any. The write is fenced, so it is safe after the lease has ended: it
-   * overrides the next owner's recovery only for jobs whose outcome was recorded as unknown. Jobs that another
-   * transaction has locked are handed to `LockedJobs`.
+   * Writes the outcome of the last batch, if it is not stored yet. If another transaction has locked some of the jobs,
+   * `LockedJobs` retries their writes later.
+   *
+   * The write is conditional, so it is safe even after the lease has ended. If the next owner has already recovered the
+   * jobs, the write changes only those whose outcome that owner recorded as unknown.
    */
   async flushOutcome(cell: Cell): Promise<void> {
     const { unwritten, owned } = cell;
@@ -146,7 +161,8 @@ export class BatchRunner {
       await this.outcome.write(outcome);
     } catch (error) {
       if (!isLocked(error)) throw error;
-      // The first write was batched with other cells, so the locked job may not be ours. Retry this outcome alone.
+      // The first write may have shared a command with other batches, so the locked job may belong to one of them.
+      // Retry this batch's outcome alone.
       await this.outcome.write(outcome, 'fail_fast');
     }
   }
@@ -155,7 +171,10 @@ export class BatchRunner {
     return this.leases.mayStart(cell.owned, cell.target.timeout_ms);
   }
 
-  /** The target can be paused in the middle of a page. After that, only a probe may start. */
+  /**
+   * Checks the lease and the target's pause state. The target can become paused between two jobs of a page. After that,
+   * only a circuit-breaker probe may start.
+   */
   private mayRun(cell: Cell, probe: Probe | undefined): boolean {
     return this.mayStart(cell) && (probe !== undefined || this.pause.peek(cell.target.name) === 'open');
   }
@@ -169,7 +188,8 @@ export class BatchRunner {
     while (rest.length > 0) {
       if (round.stopping() || cell.owned.releasing || !this.mayRun(cell, round.probe)) return 'stopped';
       const max_rows = round.probe ? 1 : this.pause.maxBatchSize(target);
-      // Jobs of one key run sequentially. Only the first starts at once, so only it may take a rate-limit ticket.
+      // Jobs of one ordering key run one after another. Only the first starts immediately, so only that job may take a
+      // rate-limit ticket now.
       const max_per_key = target.rate_limit && target.handler ? 1 : Infinity;
       const taken = takeBatch(rest, { max_rows, max_bytes: target.batch_bytes, max_per_key }, (job) =>
         runsAlone(cell, job),
@@ -189,7 +209,8 @@ export class BatchRunner {
       if (round.probe) return 'again';
       const locked = cell.lockedKeys();
       rest = next.rest.filter(([head]) => !batch.blocked.has(head!.order_key) && !locked.has(head!.order_key));
-      // Reread a stale page: an earlier version may have been enqueued, or an admin may have changed a job.
+      // If the page of jobs is too old, read it again. A job with a lower `version` may have been enqueued since, or an
+      // admin may have changed a job.
       if (this.clock.monotonic() - round.readAt > this.config.fast_lane.page_max_age_ms) return 'again';
     }
     return cell.hasWaitingSuspect ? 'stopped' : 'again';
@@ -209,11 +230,12 @@ export class BatchRunner {
   }
 
   /**
-   * Computes the rate-limit keys for the batch, and for the first job of each other ordering key on the page.
+   * Computes the rate-limit keys for the jobs of the batch, and for the first job of each other ordering key on the
+   * page. A job without a valid rate-limit key fails at once and uses an attempt.
    *
-   * This calls application code, which may crash the process. An in-flight marker is written first, so that the next
-   * owner counts the crash for these jobs. Nothing is sent yet, so the marker is at-least-once and recovery does not
-   * treat the jobs as possibly delivered. A job without a valid key fails at once and uses an attempt.
+   * This calls application code, which may crash the process. An in-flight marker is written first, so that the
+   * partition's next owner counts the crash for these jobs. Nothing is sent yet, so the marker has the at-least-once
+   * mode: after a crash, the jobs are not treated as possibly delivered.
    */
   private async computeRateKeys(
     cell: Cell,
@@ -222,7 +244,8 @@ export class BatchRunner {
   ): Promise<BatchSplit | { end: RoundResult }> {
     const { target } = cell;
     const running = new Set(batch.map(([head]) => head!.order_key));
-    // Compute an isolated job's key alone. If that crashes the pod, the crash is not counted for other jobs.
+    // If the job must run alone, also compute its rate-limit key alone. If that crashes the pod, the crash is not
+    // counted for other jobs.
     const others = runsAlone(cell, batch[0]![0]!) ? [] : rest.map(([head]) => head!);
     const upcoming = others.filter((job) => !running.has(job.order_key) && !runsAlone(cell, job));
     const jobs = [...batch.flat(), ...upcoming].filter((job) => !round.keys.has(job));
@@ -250,7 +273,7 @@ export class BatchRunner {
     const marker = await this.markAdmitted(cell, batch.flat(), round.rev);
     if (marker === 'lost') return { end: 'stopped' };
     if (marker === 'outdated') return { end: 'again' }; // an admin changed jobs, so reread the page
-    round.rateKeyMarker = undefined; // the batch's marker has replaced it
+    round.rateKeyMarker = undefined; // replaced by the batch's own in-flight marker
     const started = this.clock.monotonic();
     const gatePass = round.probe ?? this.clock.now();
     const mayStart = (): boolean =>
@@ -264,7 +287,7 @@ export class BatchRunner {
       const blocked = this.isolateAndBlock(cell, results);
       return down ? { end: 'stopped' } : { blocked };
     } finally {
-      // Write the outcome even after an error. Otherwise the next round would send these jobs again.
+      // Write the outcome even after an error. Otherwise these jobs would be read and sent again.
       await this.recordOutcome(cell, results, { token: marker.token, ms });
       await ticketsReleased;
     }
@@ -279,7 +302,10 @@ export class BatchRunner {
     }
   }
 
-  /** Returns the keys of the jobs that did not succeed. Later jobs of those keys must not start from this page. */
+  /**
+   * Returns the ordering keys of the jobs that did not succeed. Later jobs of those keys on the current page must not
+   * start. Also flags the jobs of a batch that failed as a whole, so that each runs alone next time.
+   */
   private isolateAndBlock(cell: Cell, results: RunResults): Set<string> {
     const blocked = new Set<string>();
     for (const [job, result] of results) {
@@ -298,13 +324,19 @@ export class BatchRunner {
     for (const job of refused.keys()) rateKeyMarker?.open.delete(job);
   }
 
-  /** Records the jobs that remain in the rate-key marker as not sent. Otherwise they would appear to be in flight. */
+  /**
+   * Jobs are marked as in flight while their rate-limit keys are computed. This records those that never started as not
+   * sent. Otherwise they would still appear to be in flight.
+   */
   private async closeRateKeyMarker(cell: Cell, { rateKeyMarker }: Round): Promise<void> {
     if (!rateKeyMarker || rateKeyMarker.open.size === 0) return;
     await this.recordOutcome(cell, notStartedResults([...rateKeyMarker.open]), { token: rateKeyMarker.token, ms: 0 });
   }
 
-  /** If the write fails, the cell keeps the outcome and runs nothing else until it is written. */
+  /**
+   * Writes the outcome of these jobs. If the write fails, the outcome stays in memory, and no other job of this target
+   * and partition runs until it is written.
+   */
   private async recordOutcome(cell: Cell, results: RunResults, run: { token?: string; ms: number }): Promise<void> {
     const now = this.clock.now();
     const prepare = (subset: RunResults): PreparedOutcome =>

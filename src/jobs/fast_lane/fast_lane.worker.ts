@@ -1,9 +1,10 @@
 /**
  * Finds the cells that have due jobs and runs them round-robin, up to each target's `concurrency`. A cell is one target
- * in one partition. It is hot if it is known to have work, and cold otherwise.
+ * in one partition. It is hot if it is known to have work, and cold otherwise. A round is one turn of a cell: it reads
+ * one page of jobs and runs them (see batch_runner.ts).
  *
- * One polling query covers all cold cells, so a lost wake-up hint only delays a job. See batch_runner.ts for what a
- * round does, and partition_lease.service.ts for which partitions this pod owns.
+ * One polling query covers all cold cells, so a lost wake-up hint only delays a job. See partition_lease.service.ts for
+ * which partitions this pod owns.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject, Injectable } from '@nestjs/common';
@@ -29,7 +30,7 @@ import { ABORT_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
 import { TargetPause, type Probe } from '../gates/target_pause.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
-/** The idle cells that one polling query covers: every combination of these targets and partitions. */
+/** The scope of one polling query for due jobs: every combination of these targets and partitions. */
 interface ColdGroup {
   readonly targets: string[];
   readonly partitions: number[];
@@ -38,14 +39,17 @@ interface ColdGroup {
 @Injectable()
 export class FastLaneWorker {
   private readonly cells = new Map<OwnedPartition, Map<string, Cell>>();
-  /** All cells in round-robin order. The cell that has waited longest comes first. */
+  /** All cells (one target in one partition) in round-robin order. The cell that has waited longest comes first. */
   private readonly queue = new Set<Cell>();
-  /** Rounds in progress. A graceful shutdown waits for them. */
+  /** The rounds in progress, each of which reads and runs one page of jobs. A graceful shutdown waits for them. */
   private readonly active = new Set<Promise<RoundResult>>();
   private readonly runningByTarget = new Map<string, number>();
   readonly loop: RunLoop;
   private readonly subscriptions: readonly (() => void)[];
-  /** A wake-up hint arrives in its sender's async context. Jobs must not run in the sender's transaction or request. */
+  /**
+   * Runs a function in this worker's own async context. A wake-up hint arrives in the context of the code that enqueued
+   * the job, but handlers must not run inside that code's transaction or request.
+   */
   private readonly inOwnContext = AsyncLocalStorage.snapshot();
   private emptyPolls = 0;
   private stopping = false;
@@ -99,8 +103,9 @@ export class FastLaneWorker {
   }
 
   /**
-   * For tests: polls once, then runs one round of every cell that has work. Returns the number of rounds that found
-   * work, plus the number of pending job changes that completed and unblocked their keys.
+   * For tests: polls once, then runs one page of jobs for every cell (one target in one partition) that has work.
+   * Returns the number of cells that found work, plus the number of pending job changes (such as cancels) that
+   * completed and unblocked their ordering keys.
    */
   async runOnce(): Promise<number> {
     await this.coldCheck();
@@ -113,7 +118,7 @@ export class FastLaneWorker {
       this.moveToEndOfQueue(cell);
     }
     this.background = before;
-    await this.pause.flush(); // no probe can start until the pause is stored
+    await this.pause.flush(); // no circuit-breaker probe can start until the pause is stored
     const changing = this.leases.readable().filter(({ changes }) => changes.size > 0);
     return changing.length === 0 ? worked : worked + (await this.changes.countCompleted(changing));
   }
@@ -137,10 +142,11 @@ export class FastLaneWorker {
   private async drain(): Promise<void> {
     let running = true;
     const ended = Promise.all([this.loop.stop(), this.waitForRounds()]).finally(() => (running = false));
-    // Retry until the shutdown times out, because the next owner treats an unwritten outcome as unknown. Every wait
-    // here is bounded, because a poll, a round or a write may hang for a minute.
+    // Retry failed outcome writes until the shutdown times out, because the partition's next owner treats an unwritten
+    // outcome as unknown. Every wait here has a time limit, because a poll, a running batch or a write may hang for a
+    // minute.
     while (!this.shutdownTimedOut) {
-      const before = running; // a round that finishes during this pass may leave another unwritten outcome
+      const before = running; // a batch that ends during this iteration may leave a new unwritten outcome
       const wait = new Promise<void>((resolve) => void this.clock.after(this.config.fast_lane.error_poll_ms, resolve));
       await Promise.race([this.flushAllOutcomes(), wait]);
       const written = this.locked.jobs.size === 0 && ![...this.queue].some((cell) => cell.unwritten);
@@ -165,15 +171,20 @@ export class FastLaneWorker {
     return Math.min(idle, this.pause.nextProbeMs(JobLane.fast) ?? idle);
   }
 
-  /** Polls the idle cells and flags those with due jobs as `hot`. Skips paused targets unless their probe is due. */
+  /**
+   * Polls the idle cells (one target in one partition) and flags those with due jobs as `hot`. Skips a paused target
+   * unless its circuit-breaker probe is due.
+   */
   private async coldCheck(): Promise<boolean> {
     if (this.locked.jobs.size > 0) void this.locked.retryAll();
     await this.dropLostCells();
     const open = this.targets.inLane(JobLane.fast).filter((target) => this.pause.peek(target.name) !== 'closed');
     let foundAny = false;
-    // A cell with a large backlog can fill the query result and hide other cells. The next query excludes the cells
-    // already found, so repeat until the result is not full. If jobs that are not due yet fill the result, repeat
-    // without the look-ahead and poll again soon, because they may hide a job that is due earlier.
+    // The query result has a size limit. One cell (one target in one partition) with a large backlog can fill it and
+    // hide other cells. The next query excludes the cells already found, so repeat until the result is not full.
+    //
+    // The query also returns jobs that become due within `ahead_ms`. If only such jobs fill the result, repeat the
+    // query for due jobs only. Also poll again soon, because the result may have missed the job that becomes due next.
     const { idle_poll_ms } = this.config.fast_lane;
     for (let ahead_ms = idle_poll_ms.at(-1)!, again = true; again;) {
       again = false;
@@ -207,12 +218,15 @@ export class FastLaneWorker {
     return { found: foundNew, full };
   }
 
-  /** Wakes the polling loop when the next job is due. Its idle delay may be longer than that. */
+  /** Wakes the polling loop when the next job is due, because the normal poll interval may end later. */
   private pollAgainAt(next: Date): void {
     this.loop.wakeIn(untilDueMs(next, this.clock.now()));
   }
 
-  /** Groups the idle cells so that few queries cover them. The result is nearly always a single group. */
+  /**
+   * Groups the targets that are idle in the same partitions, so that one polling query covers each group. The result is
+   * nearly always a single group.
+   */
   private coldGroups(targets: readonly RegisteredTarget[]): ColdGroup[] {
     const readable = this.leases.readable();
     const groups = new Map<string, ColdGroup>();
@@ -231,7 +245,10 @@ export class FastLaneWorker {
     return [...this.queue].filter((cell) => cell.hot);
   }
 
-  /** Starts rounds for the cells that have work, round-robin, while their target has a free concurrency slot. */
+  /**
+   * Starts processing the cells (one target in one partition) that have work, in round-robin order, while their target
+   * has a free concurrency slot.
+   */
   private startRounds(): void {
     for (const cell of this.hotCells()) {
       if (this.stopping) return;
@@ -253,8 +270,8 @@ export class FastLaneWorker {
 
   private runRound(cell: Cell): Promise<RoundResult> {
     const run = this.tryRound(cell).then(async (result) => {
-      // The concurrency slot is already free, so other cells do not wait for this write. A graceful shutdown does,
-      // because the round is still in `active`.
+      // Store any change to the target's pause state. The concurrency slot is already free, so other jobs do not wait
+      // for this write. A graceful shutdown does wait, because this promise is still in `active`.
       await this.pause.flush(cell.target.name);
       if (cell.owned.releasing) await this.releaseIdlePartitions();
       return result;
@@ -263,19 +280,26 @@ export class FastLaneWorker {
     return run.finally(() => this.active.delete(run));
   }
 
-  /** Releases idle partitions at once, because other pods are waiting for them. The next heartbeat retries on error. */
+  /**
+   * Releases the idle partitions that this pod is giving up, because other pods are waiting for them. After an error,
+   * the next heartbeat retries.
+   */
   private releaseIdlePartitions(): Promise<void> {
     return this.leases
       .releaseFlagged()
       .catch((error: unknown) => this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }));
   }
 
-  /** Runs one round and never throws. After an error, the next poll retries the cell. */
+  /**
+   * Reads and runs one page of jobs for a cell (one target in one partition). Never throws. After an error, the next
+   * poll retries the cell.
+   */
   private async tryRound(cell: Cell): Promise<RoundResult> {
     const { name } = cell.target;
     if (cell.owned.lost || cell.running) return 'stopped';
     if (cell.unwritten) return this.flushOutcome(cell);
-    // Set before the `await` below, which may query the database, so that the cell cannot be started twice.
+    // Set `running` before the `await` below, which may query the database. Otherwise a second call could start the
+    // same target and partition in the meantime.
     cell.running = true;
     cell.owned.running++;
     this.runningByTarget.set(name, (this.runningByTarget.get(name) ?? 0) + 1);
@@ -285,7 +309,7 @@ export class FastLaneWorker {
       const gate = await this.pause.pass(name);
       if (gate === 'closed') return 'stopped';
       if (gate === 'probe') probe = this.pause.heldProbe(name);
-      // Clear the flag before the round, so that a wake-up hint that arrives during the round is not lost.
+      // Clear `hot` before reading the jobs, so that a wake-up hint that arrives while they run is not lost.
       cell.hot = false;
       result = await this.rounds.run(cell, { probe, stopping: () => this.stopping });
       if (result !== 'empty') cell.hot = true;
@@ -331,8 +355,9 @@ export class FastLaneWorker {
   }
 
   /**
-   * Writes the remaining outcomes of partitions whose lease was lost, then drops their cells. The next poll retries on
-   * error. If this pod has reacquired such a partition, its takeover recovery was waiting for these writes.
+   * Writes the remaining outcomes of partitions whose lease was lost, then drops their in-memory state. After an error,
+   * the next poll retries. If this pod has acquired such a partition again, the recovery of its in-flight jobs has been
+   * waiting for these writes, and starts now.
    */
   private async dropLostCells(): Promise<void> {
     const ended = [...this.cells].filter(([owned]) => owned.lost && owned.running === 0);
@@ -353,7 +378,7 @@ export class FastLaneWorker {
     ]);
   }
 
-  /** Skips a running cell, which writes its own outcome. */
+  /** Retries the failed outcome write of a cell (one target in one partition). A running cell does that itself. */
   private async flushOutcomeIfIdle(cell: Cell): Promise<void> {
     if (cell.unwritten && !cell.running) await this.flushOutcome(cell);
   }

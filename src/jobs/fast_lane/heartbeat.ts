@@ -13,7 +13,8 @@ import { PartitionLeaseService } from './partition_lease.service.js';
 
 const ERROR_DELAY_MS = 1_000;
 /**
- * Extra shutdown time for releasing partitions. That can take seconds on a busy machine, as in a watch-mode rebuild.
+ * Extra time for releasing partitions during shutdown. The release can take seconds on a busy machine, for example
+ * during a rebuild in watch mode.
  */
 const EXTRA_RELEASE_MS = 3_000;
 
@@ -43,26 +44,30 @@ export class Heartbeat {
     try {
       await this.leases.heartbeat();
     } catch (error) {
-      // Heartbeats can fail for hours while jobs keep running, and admin pauses must still take effect. Not awaited, so
-      // that the next renewal is not delayed.
+      // Reload the paused targets anyway: heartbeats can fail for hours while jobs keep running, and admin pauses must
+      // still take effect. The reload is not awaited, so that it does not delay the next lease renewal.
       void this.pause.refresh().catch(() => undefined);
       throw error;
     }
     // Errors are ignored here, because other loops report database failures.
     if (this.isFirstBeat) void this.orphanedLeases.warnIfAny().catch(() => undefined);
     this.isFirstBeat = false;
-    // Read the pauses after the renewal and with a timeout, so that a slow query cannot delay the next renewal.
+    // Read the paused targets after the lease renewal and with a timeout, so that a slow query cannot delay the next
+    // renewal.
     const { heartbeat_ms } = this.config.lease;
     if (!(await settlesWithin(this.clock, heartbeat_ms, this.pause.refresh())))
       throw new Error(`reading the paused targets from MongoDB timed out after ${heartbeat_ms} ms`);
-    // Measure the interval from the start of the heartbeat, as the lease does. A primary election may have delayed it.
+    // Measure the interval from the start of this heartbeat, because the lease is measured from then too. The heartbeat
+    // may have taken long, for example during a primary election.
     return Math.max(0, started + heartbeat_ms - this.clock.monotonic());
   }
 
   /**
-   * Releases idle partitions at once, and the others when `drained` settles. Their leases are renewed until then. A
-   * lease that cannot be released expires. Resolves at most `2 * FINAL_COMMAND_TIMEOUT_MS` after `drained`, plus up to
-   * `EXTRA_RELEASE_MS` of any unused grace period.
+   * Releases idle partitions at once. Keeps renewing the leases of the others, and releases them when `drained` settles
+   * (the lane has stopped). A lease that cannot be released expires.
+   *
+   * After `drained`, this takes at most `2 * FINAL_COMMAND_TIMEOUT_MS`, plus up to `EXTRA_RELEASE_MS` if part of the
+   * shutdown grace period is left.
    */
   async stop(drained: Promise<unknown>): Promise<void> {
     const started = this.clock.monotonic();
@@ -76,7 +81,10 @@ export class Heartbeat {
     await settlesWithin(this.clock, timeoutMs, Promise.all([allReleased, this.pause.flush()]));
   }
 
-  /** Emits errors instead of throwing them, so that an unavailable database does not fail the shutdown. */
+  /**
+   * Releases this pod's idle partitions. Emits errors instead of throwing them, so that an unavailable database does
+   * not fail the shutdown.
+   */
   private leave(options?: { sending: boolean }): Promise<void> {
     return this.leases
       .leave(options)

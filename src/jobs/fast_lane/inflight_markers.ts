@@ -1,8 +1,9 @@
 /**
- * Writes the in-flight marker of a batch, which lists its jobs on the partition document. This is the last step before
- * the send. Takeover recovery handles only jobs that a marker lists, so a job sent without one could be sent twice.
+ * Writes the in-flight marker of a batch: an entry on the partition document that lists the batch's jobs. This is the
+ * last step before the jobs are sent. After a crash, the next owner recovers only the jobs that a marker lists, so a
+ * job sent without a marker could be sent twice.
  *
- * Concurrent markers share one command, and each has its own fencing filter.
+ * Concurrent marker writes share one database command. Each has its own filter, which checks the lease.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -21,8 +22,8 @@ const MAX_MARKERS_PER_WRITE = 64;
 const MAX_WAIT_MS = 50;
 
 /**
- * On success, the token of the new marker. `lost`: the lease has ended. `outdated`: an admin changed jobs of the
- * partition after they were read.
+ * On success, the token of the new in-flight marker. `lost`: the lease has ended. `outdated`: an admin changed jobs of
+ * the partition after this pod read them.
  */
 export type SetMarkerResult = { readonly token: string } | 'lost' | 'outdated';
 
@@ -45,8 +46,8 @@ export class InflightMarkers {
   }
 
   /**
-   * Marks the jobs as in flight. `rev` is the partition's revision from before the jobs were read. `mode` decides how a
-   * takeover recovers them. If this throws, the batch must not start.
+   * Marks the jobs as in flight. `rev` is the partition's revision from before the jobs were read. `mode` is the
+   * delivery mode that the next owner applies to them if this pod crashes. If this throws, the batch must not start.
    */
   async set(
     cell: Cell,
@@ -74,13 +75,14 @@ export class InflightMarkers {
         this.leases.lose(owned);
         return 'lost';
       case 'changed':
-        // Block the changed keys first. With the new `rev`, the database would accept a marker for their jobs.
+        // Block the ordering keys of the changed jobs before updating the partition's revision (`rev`). With the new
+        // revision, the database would allow those jobs to be marked as in flight.
         this.changes.track(owned, marked.changes);
         owned.rev = Math.max(owned.rev, marked.rev);
         return 'outdated';
       case 'occupied':
-        // This pod does not know the outcome of that marker's jobs. Only a new owner runs recovery, so give up the
-        // lease.
+        // The partition has an unexpected in-flight marker, and this pod does not know the outcome of its jobs. Such
+        // jobs are recovered only when the partition is acquired, so give up the lease.
         this.leases.lose(owned);
         throw new Error(
           `unexpected in-flight marker ${marked.by}; this pod stops serving the partition, and ` +
@@ -89,7 +91,7 @@ export class InflightMarkers {
     }
   }
 
-  /** Queues the marker for the next batched write. */
+  /** Queues the in-flight marker for the next batched write. */
   write(request: MarkerRequest): Promise<MarkerWriteResult> {
     return this.group.submit(request);
   }

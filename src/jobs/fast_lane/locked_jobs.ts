@@ -1,9 +1,10 @@
 /**
- * Tracks jobs whose outcome cannot be written because another transaction has locked them. The transaction may be slow,
- * or its client was killed and it stays open for a minute. Other keys keep running. Until the outcome is written:
- * - No job with the same key runs. Otherwise the job could be sent twice or overtaken.
- * - Each marker write for the same target and partition keeps the job marked as in flight, under its original token. If
- *   this pod crashes, the next owner recovers the job.
+ * Tracks jobs whose outcome cannot be written because another transaction has locked them. That transaction may be
+ * slow, or it may stay open for a minute because its client was killed. Jobs of other ordering keys keep running. Until
+ * a job's outcome is written:
+ * - No job with the same ordering key runs. Otherwise the locked job could be sent twice, or overtaken by a later job.
+ * - Each new in-flight marker for the same target and partition keeps the job marked, under its original marker token.
+ *   If this pod crashes, the next owner recovers the job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -16,7 +17,7 @@ import type { LockedJob, OwnedPartition } from './partition_state.js';
 
 @Injectable()
 export class LockedJobs {
-  /** Fires when a locked job's outcome has been written, so that its key can continue. */
+  /** Fires when a locked job's outcome has been written, so that later jobs of the same ordering key can run. */
   readonly unlocked = new Signal<CellId>((error) =>
     this.events.emit({ type: 'loop_failed', loop: 'fast_lane', error }),
   );

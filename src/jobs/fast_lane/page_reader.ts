@@ -1,10 +1,10 @@
 /**
  * Reads the next page of jobs for a cell (one target in one partition) and selects those that may run.
  *
- * The reader first queries the index for the keys of up to `batch_size` due jobs. If it finds fewer, it reads the jobs
- * of those keys. Otherwise the cell has a backlog: the reader scans all keys page by page, then queries the index
- * again. Each page starts after the last key of the previous page, even if that key has more jobs, so one busy key
- * cannot starve the others.
+ * The reader first queries the index for the ordering keys of up to `batch_size` due jobs. If it finds fewer jobs than
+ * that, it reads the jobs of those keys. Otherwise the cell has a backlog, and the reader starts a backlog scan: it
+ * reads all keys page by page, then queries the index again. Each page starts after the last key of the previous page,
+ * even if that key has more jobs, so one busy key cannot starve the others.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -16,9 +16,12 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell } from './partition_state.js';
 
 export interface Page {
-  /** For each key, the jobs that may run now, in order. */
+  /** For each ordering key, the jobs that may run now, in order. */
   readonly sequences: readonly (readonly JobDoc[])[];
-  /** True if blocked jobs were postponed, so the next read will find other keys. */
+  /**
+   * True if jobs that wait for an earlier job of their ordering key were postponed. The next read will then find other
+   * keys.
+   */
   readonly deferred: boolean;
   readonly fromScan: boolean;
 }
@@ -27,11 +30,11 @@ const EMPTY_PAGE: Page = { sequences: [], deferred: false, fromScan: false };
 
 interface RawPage {
   readonly jobs: JobDoc[];
-  /** True if more jobs may follow, including more jobs of the last key. */
+  /** True if the read hit its count or size limit. More jobs may follow, even for the page's last ordering key. */
   readonly full: boolean;
 }
 
-/** Returns the key after which the next page starts, or undefined on the last page. */
+/** Returns the ordering key after which the next page starts, or undefined on the last page. */
 const nextCursorOf = ({ jobs, full }: RawPage): string | undefined => (full ? jobs.at(-1)!.order_key : undefined);
 
 /** Compares UTF-8 bytes, as the MongoDB index does. */
@@ -40,11 +43,11 @@ const sortsAfter = (key: string, other: string): boolean => Buffer.compare(Buffe
 /** MongoDB truncates a response at about this size, even if more documents match. */
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 /**
- * A page above this size always counts as truncated, because the next job may have been enqueued when
- * `max_payload_bytes` was higher.
+ * Assume that MongoDB has truncated any page above this size. The next job may be larger than `max_payload_bytes`, if
+ * it was enqueued when that limit was higher.
  */
 const ASSUME_TRUNCATED_BYTES = 8 * 1024 * 1024;
-/** Allowance for fields that are added to a job after enqueue. `max_payload_bytes` does not limit them. */
+/** Bytes to reserve per job for fields that are added after enqueue. `max_payload_bytes` does not limit them. */
 const JOB_OVERHEAD_BYTES = 64 * 1024;
 
 @Injectable()
@@ -54,15 +57,19 @@ export class PageReader {
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
   ) {}
 
-  /** Returns undefined if the cell has no due jobs, or if its jobs are moving to the long lane. */
+  /**
+   * Reads the next page of jobs for one target in one partition. Returns undefined if no job is due, or if the jobs are
+   * moving to the long lane.
+   */
   async next(cell: Cell, now: Date): Promise<Page | undefined> {
     if (cell.isLeavingLane) {
       cell.nextDueAt = undefined; // schedule no wake-up
       return undefined;
     }
-    // Get the locked keys before the read: a job whose outcome is written during the read may still be on the page.
+    // Get the ordering keys of locked jobs before the read. If such a job's outcome is written during the read, the
+    // page may still contain the job, and it must not run again.
     const locked = cell.lockedKeys();
-    // Blocked keys must not fill the page and crowd out other keys.
+    // Exclude ordering keys that a lock blocks, so that their jobs do not fill the page and crowd out other keys.
     const isFree = (key: string): boolean => !locked.has(key) && cell.mayDefer(key, now);
     if (cell.scanCursor === undefined) {
       const { batch_size, idle_poll_ms } = this.config.fast_lane;
@@ -83,9 +90,12 @@ export class PageReader {
   }
 
   /**
-   * Reads the next page of a backlog scan. If the page has no due job, the scan skips ahead to the next due keys,
-   * because millions of delayed jobs may lie in between. Those keys come from the oldest due jobs, which may all belong
-   * to one busy key. To avoid starving other keys, a scan that skips also checks one page of the skipped ranges.
+   * Reads the next page of a backlog scan, which goes through the jobs sorted by ordering key. If the page has no due
+   * job, the scan skips ahead to the next keys with due jobs, because millions of delayed jobs may lie in between.
+   *
+   * The keys to skip to are taken from the oldest due jobs, which may all belong to one busy key. So a skip can pass
+   * over other keys that have due jobs. To avoid starving them, a scan that skips also checks one page of the skipped
+   * keys.
    */
   private async continueScan(cell: Cell, after: string, now: Date, isFree: (key: string) => boolean): Promise<RawPage> {
     const hasDue = ({ jobs }: RawPage): boolean => jobs.some(({ next_run_at }) => next_run_at <= now);
@@ -98,9 +108,9 @@ export class PageReader {
     const free = [...new Set(keys)].filter(isFree);
     const keysAhead = free.filter((key) => sortsAfter(key, last));
     if (keysAhead.length === 0) {
-      // If the oldest due jobs are blocked, keep scanning page by page.
+      // If the oldest due jobs cannot run now, keep scanning page by page to find due jobs of other ordering keys.
       if (!cell.scanMadeProgress || (mayBeMore && free.length === 0)) return read;
-      cell.scanCursor = undefined; // the scan has passed all due keys, so start a new scan
+      cell.scanCursor = undefined; // the scan has passed all keys with due jobs, so start a new scan
     }
     if (mayBeMore && !cell.hasCheckedSkipped) {
       cell.hasCheckedSkipped = true;
@@ -113,7 +123,10 @@ export class PageReader {
     return jumped;
   }
 
-  /** Reads the page that follows the key `after`. Advances `skippedCursor` if the page covers it. */
+  /**
+   * Reads the page of jobs that follows the ordering key `after`. `cell.skippedCursor` points to the next skipped keys
+   * that must be checked. If this page includes that position, the cursor moves to the end of the page.
+   */
   private async readAfter(cell: Cell, after: string): Promise<RawPage> {
     const read = await this.read(cell, { after });
     const end = nextCursorOf(read);
@@ -146,7 +159,8 @@ export class PageReader {
   }
 
   /**
-   * For `after_dead: 'block'`, adds the dead jobs to the page with a future due time, so that they block their keys.
+   * With `after_dead: 'block'`, a DEAD job blocks the later jobs of its ordering key. This adds such DEAD jobs to the
+   * page with a future due time, so that they block like jobs that wait for a retry.
    */
   private async withDeadHeads(cell: Cell, jobs: readonly JobDoc[], now: Date): Promise<readonly JobDoc[]> {
     if (cell.target.after_dead !== 'block' || jobs.length === 0) return jobs;
@@ -165,7 +179,10 @@ export class PageReader {
     return matched > 0;
   }
 
-  /** Limits a page to the bytes of two batches, so that large payloads do not fill the memory. */
+  /**
+   * Returns how many jobs to read per page. A page holds at most about twice `batch_bytes`, so that large payloads do
+   * not fill the memory.
+   */
   private pageSizeFor(averageBytes: number): number {
     const { batch_size, batch_bytes } = this.config.fast_lane;
     return Math.max(1, Math.min(batch_size, Math.floor((2 * batch_bytes) / Math.max(1, averageBytes))));

@@ -1,6 +1,6 @@
 /**
- * Acquires, renews and releases this pod's share of the partition leases (invariant 5). A term lasts from acquiring a
- * partition until losing it, and has its own fencing token.
+ * Acquires, renews and releases this pod's share of the partition leases, so that only one pod runs a partition's jobs
+ * (invariant 5). A lease term lasts from acquiring a partition until losing it, and has its own fencing token.
  *
  * The database decides who owns a partition and until when. This pod's monotonic clock only decides when to stop
  * trusting the last response: `deadline = monotonic time BEFORE the renewal was sent + ttl`. So a slow or lost response
@@ -8,8 +8,9 @@
  * (stopped process, blocked event loop) starts nothing until a heartbeat confirms that it still owns the partition. If
  * another pod has taken the partition, the term is lost.
  *
- * Renewals wait for nothing else. Takeover recovery calls the application's `on_end` hook, which may hang, so it runs
- * in the background. If a command never returns, the next heartbeat starts anyway.
+ * Renewals wait for nothing else. Takeover recovery (handling the previous owner's in-flight jobs) calls the
+ * application's `on_end` hook, which may hang, so it runs in the background. If a command never returns, the next
+ * heartbeat starts anyway.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -36,7 +37,10 @@ import { TakeoverRecovery } from './takeover_recovery.js';
 
 const BEATS_PER_SYNC = 3;
 
-/** How long a heartbeat waits for takeover recovery, which nearly always finishes at once. */
+/**
+ * How long a heartbeat waits for the recovery of a previous owner's in-flight jobs. Recovery nearly always finishes at
+ * once.
+ */
 const RECOVERY_WAIT_MS = 1_000;
 
 @Injectable()
@@ -44,11 +48,17 @@ export class PartitionLeaseService {
   /** Fires when newly acquired partitions are ready to be read. */
   readonly taken = new Signal((error) => this.events.emit({ type: 'loop_failed', loop: 'heartbeat', error }));
   private readonly held = new Map<number, OwnedPartition>();
-  /** This pod's last ended lease term per partition. It may hold outcomes that are not in the database yet. */
+  /**
+   * For each partition, this pod's state from its last lease that has ended. That state may hold job outcomes that are
+   * not in the database yet.
+   */
   private readonly ended = new Map<number, OwnedPartition>();
-  /** Ended lease terms whose release the database has not confirmed. The release is retried, and they never resume. */
+  /**
+   * Leases that this pod has given up, but whose release the database has not confirmed. The release is retried, and
+   * the pod never uses these leases again.
+   */
   private readonly unreleased = new Set<OwnedPartition>();
-  /** Partitions that this pod tried to acquire without getting a response. It may own them. */
+  /** Partitions that this pod tried to acquire without getting a response. The pod may or may not own them. */
   private unconfirmed: readonly number[] = [];
   private beatsUntilSync = 0;
   private beats = 0;
@@ -57,7 +67,10 @@ export class PartitionLeaseService {
    * a timed-out heartbeat is still applied; otherwise a slow but working database would make every pod lose its leases.
    */
   private lastAppliedBeat = 0;
-  /** The recovery in progress. Only one runs at a time, so that hanging hooks cannot use up the connection pool. */
+  /**
+   * The running recovery of previous owners' in-flight jobs. Only one runs at a time, so that hanging `on_end` hooks
+   * cannot use up the connection pool.
+   */
   private recovering: Promise<void> | undefined;
   /** True during shutdown, when the pod must not acquire more partitions. */
   private leaving = false;
@@ -78,7 +91,10 @@ export class PartitionLeaseService {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** Returns the partitions whose jobs may be read: recovery has finished and no release is planned. */
+  /**
+   * Returns the partitions whose jobs may be read: the previous owner's in-flight jobs are recovered, and this pod does
+   * not plan to release the partition.
+   */
   readable(): OwnedPartition[] {
     return [...this.held.values()].filter((owned) => !owned.lost && owned.isRecovered && !owned.releasing);
   }
@@ -88,8 +104,9 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Whether the lease will outlast a run of `ms`. Checked before each job starts. Also checks against the database's
-   * clock, because after a failover the new primary's clock may be ahead of the old one.
+   * Whether the lease will outlast a run of `ms` milliseconds. Called before each job starts. It checks both the
+   * monotonic clock and the database's clock, because after a failover the new primary's clock may be ahead of the old
+   * primary's.
    */
   mayStart(owned: OwnedPartition, ms: number): boolean {
     if (owned.lost || !owned.isRecovered) return false;
@@ -117,8 +134,9 @@ export class PartitionLeaseService {
    * Renews the leases, reads which partitions this pod owns, records that the pod is alive, and rebalances.
    *
    * The renewal is sent and applied first. Otherwise, with a slow database, too little of the lease would remain to
-   * start a job. A heartbeat costs four commands, plus one to sync the clock and three to acquire partitions. Throws if
-   * the database fails or does not respond within a third of the lease TTL. Later responses are still applied.
+   * start a job. A heartbeat costs four database commands, plus one to sync the clock and three to acquire partitions.
+   * Throws if the database fails or does not respond within a third of the lease TTL. A response that arrives after
+   * this timeout is still applied.
    */
   async heartbeat(): Promise<void> {
     const beat = ++this.beats;
@@ -186,15 +204,16 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Releases the idle partitions that are flagged as `releasing`. During shutdown this includes unrecovered partitions.
-   * Their in-flight markers stay, so the next owner can recover the jobs without waiting for the lease to expire.
-   * Recovery is idempotent, so this is safe even if this pod's recovery is still running.
+   * Releases the idle partitions that are flagged as `releasing`. During shutdown, this includes partitions where the
+   * previous owner's in-flight jobs are not recovered yet. Their in-flight markers stay, so the next owner can recover
+   * the jobs without waiting for the lease to expire. Recovery is idempotent, so this is safe even if this pod's
+   * recovery is still running.
    */
   async releaseFlagged(): Promise<void> {
     const mayRelease = (owned: OwnedPartition): boolean => owned.isRecovered || this.leaving;
     const ready = [...this.held.values()].filter((owned) => owned.releasing && owned.isIdle && mayRelease(owned));
     for (const owned of ready) {
-      this.endTerm(owned); // end the term first, so that no job starts during the release
+      this.endTerm(owned); // stop using the lease first, so that no job starts during the release
       this.unreleased.add(owned);
     }
     const released: number[] = [];
@@ -215,11 +234,11 @@ export class PartitionLeaseService {
 
   /**
    * Graceful shutdown: releases the idle partitions, removes this pod from the live pods, and stops acquiring
-   * partitions.
+   * partitions. The leases of busy partitions are left to expire.
    *
    * Called when the shutdown begins, so that other pods can serve the idle partitions, and again after the last
-   * handlers finish. Runs pending takeover recovery first, because no other pod may be left to do it. Unrecovered
-   * markers stay on their partition. The leases of busy partitions are left to expire.
+   * handlers finish. First recovers the in-flight jobs of previous owners, because no other pod may be left to do it.
+   * The in-flight markers of jobs that could not be recovered stay on their partition.
    */
   async leave({ sending = false } = {}): Promise<void> {
     this.leaving = true;
@@ -239,9 +258,11 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Starts takeover recovery for newly acquired partitions and waits briefly for it. A partition is not read until it
-   * is recovered. The next heartbeat retries on error. If this pod was also the previous owner, recovery waits until
-   * its handlers have finished and their outcomes are written. Otherwise it would record known outcomes as unknown.
+   * Starts recovering the previous owner's in-flight jobs in newly acquired partitions, and waits briefly for that. No
+   * job of a partition is read until its recovery is done. After an error, the next heartbeat retries.
+   *
+   * If this pod was also the previous owner, recovery waits until its handlers have finished and their outcomes are
+   * written. Otherwise recovery would record known outcomes as unknown.
    */
   async recoverAcquired(): Promise<void> {
     if ([...this.held.values()].every((owned) => owned.isRecovered)) return;
@@ -264,8 +285,9 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Compares the leases that this pod held when the heartbeat began with the partition documents. Returns the
-   * partitions that this pod owns but cannot start serving until the next heartbeat.
+   * Updates this pod's leases from the partition documents: extends the renewed leases and drops the lost ones. `terms`
+   * holds the leases from the start of the heartbeat. Returns the partitions that this pod owns but cannot start
+   * serving until the next heartbeat.
    */
   private async reconcile(
     terms: readonly OwnedPartition[],
@@ -281,9 +303,9 @@ export class PartitionLeaseService {
       if (!owned.lost) this.changes.track(owned, doc?.changes);
     }
     if (this.leaving) return []; // a partition that is being released may still show this pod as its owner
-    // If the database lists a partition that this pod does not track, the acquisition succeeded but its response was
-    // lost. Start serving it now, or it stalls until the lease expires. If it was acquired after this renewal, the next
-    // heartbeat handles it.
+    // If the database shows this pod as the owner of a partition that the pod does not track, the acquisition succeeded
+    // but its response was lost. Start serving the partition now, or its jobs stall until the lease expires. If the
+    // renewal above did not extend that lease, the next heartbeat handles the partition.
     const found = docs.filter((doc) => !this.held.has(doc.partition));
     const unknown = found.filter(isRenewed);
     const partitions = unknown.map((doc) => doc.partition);
@@ -293,7 +315,10 @@ export class PartitionLeaseService {
     return found.filter((doc) => !isRenewed(doc)).map((doc) => doc.partition);
   }
 
-  /** Moves towards owning `share` partitions. Returns true if it flagged any for release or tried to acquire any. */
+  /**
+   * Acquires partitions or flags them for release, so that this pod owns `share` of them. Returns true if it flagged
+   * any or tried to acquire any.
+   */
   private async balance(share: number): Promise<boolean> {
     const staying = [...this.held.values()].filter((owned) => !owned.releasing);
     for (const owned of staying.sort((a, b) => a.running - b.running).slice(0, Math.max(0, staying.length - share))) {
@@ -338,7 +363,7 @@ export class PartitionLeaseService {
     }
   }
 
-  /** Picks at random, so that pods that boot together do not all try the same partitions. */
+  /** Picks `count` free partitions at random, so that pods that boot together do not all try the same ones. */
   private pick(free: number[], count: number): number[] {
     const shuffled = free.map((partition) => ({ partition, at: this.random() })).sort((a, b) => a.at - b.at);
     return shuffled.slice(0, count).map(({ partition }) => partition);

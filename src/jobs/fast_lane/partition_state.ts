@@ -15,31 +15,38 @@ export interface LockedJob {
   write(wait: LockWait): Promise<void>;
 }
 
-/** This pod's state for one partition during one lease term. Acquiring the partition again creates a new object. */
+/**
+ * This pod's state for one partition during one lease term, which lasts from acquiring the partition until losing it.
+ * Acquiring the partition again creates a new object.
+ */
 export class OwnedPartition {
-  /** True after the lease term has ended. No more jobs may start. */
+  /** True after this pod has lost or released the lease. No more jobs may start. */
   lost = false;
   /** Set on rebalance or shutdown. No new batch starts, and the partition is released as soon as it is idle. */
   releasing = false;
   /** True after the worker has been notified that it may read this partition. */
   announced = false;
-  /** Number of cells that are running. */
+  /** Number of this partition's targets that are reading jobs, running them or writing their outcomes. */
   running = 0;
   /** Number of batch outcomes that are not written yet. */
   unwrittenOutcomes = 0;
-  /** Jobs whose outcome write is blocked by another transaction. Jobs with the same key must wait. */
+  /** Jobs whose outcome write is blocked by another transaction. Jobs with the same ordering key must wait. */
   readonly locked = new Set<LockedJob>();
-  /** Jobs that an open transaction is changing. Jobs with the same key must wait. */
+  /** Jobs that an open transaction is changing. Jobs with the same ordering key must wait. */
   readonly changes = new Set<PendingJobChange>();
   /** Tokens of in-flight markers for targets that this pod does not register. A later owner recovers their jobs. */
   unknownTargetTokens: readonly string[] = [];
   /**
-   * Per target, the tokens of this term's in-flight markers that may be in the database: the last confirmed marker, and
-   * later ones whose write may still be applied. The list stays short: if the database confirms no markers, it also
-   * renews no leases, and no marker is sent without a lease.
+   * Per target, the tokens of the in-flight markers that may be in the database under this lease: the last confirmed
+   * marker, and later markers whose write may still be applied.
+   *
+   * The list stays short. A database that confirms no marker writes also renews no leases, and the pod sends no marker
+   * without a lease.
    */
   readonly markerTokens = new Map<string, readonly string[]>();
-  /** The tokens in `markerTokens` that a previous owner of the partition wrote. */
+  /**
+   * Tokens of the in-flight markers that another pod wrote while it owned the partition. A subset of `markerTokens`.
+   */
   private readonly inheritedTokens = new Set<string>();
 
   constructor(
@@ -51,10 +58,14 @@ export class OwnedPartition {
     /** In-flight markers of the previous owner. Their jobs must be recovered before any job of this partition runs. */
     public unrecovered: InflightMarker[],
     /**
-     * The partition's revision as last read. A job change by an admin increments it, and the next marker write fails.
+     * The partition's revision as this pod last read it. Changing a job (for example, cancelling it) increments the
+     * stored revision. The next write of an in-flight marker then fails, and the pod rereads its jobs.
      */
     public rev: number,
-    /** This pod's previous term on the partition. Kept until recovery ends, to recognize the markers that it wrote. */
+    /**
+     * This pod's state from its previous lease on the partition. Kept until the in-flight jobs are recovered, to
+     * recognize the in-flight markers that this pod wrote itself.
+     */
     public previousTerm?: OwnedPartition,
   ) {}
 
@@ -66,7 +77,7 @@ export class OwnedPartition {
     return this.unrecovered.length === 0;
   }
 
-  /** True if no cell is running and all outcomes are written, including those of previous terms. */
+  /** True if no job of the partition is running and all outcomes are written, including those from earlier leases. */
   get isIdle(): boolean {
     return (
       this.running === 0 &&
@@ -77,14 +88,15 @@ export class OwnedPartition {
   }
 
   /**
-   * Tracks a previous term's marker that must stay because some of its jobs are locked. The next marker replaces it.
+   * Tracks an in-flight marker from an earlier lease that cannot be removed yet, because another transaction has locked
+   * some of its jobs. The target's next marker replaces it.
    */
   inheritMarker(marker: InflightMarker): void {
     if (!this.wroteMarker(marker)) this.inheritedTokens.add(marker.token);
     this.markerTokens.set(marker.target, [...(this.markerTokens.get(marker.target) ?? []), marker.token]);
   }
 
-  /** Whether this pod wrote the in-flight marker, in this lease term or a previous one. */
+  /** Whether this pod wrote the in-flight marker, under its current lease on the partition or an earlier one. */
   wroteMarker(marker: InflightMarker): boolean {
     const inThisTerm =
       this.markerTokens.get(marker.target)?.includes(marker.token) && !this.inheritedTokens.has(marker.token);
@@ -92,7 +104,10 @@ export class OwnedPartition {
   }
 }
 
-/** Backoff after a lock prevented postponing the jobs of a key. Each try blocks the cell until the lock timeout. */
+/**
+ * How long to wait before trying again to postpone the jobs of an ordering key, if one of them was locked. Each try
+ * holds up the target's other jobs in the partition until the lock timeout.
+ */
 const DEFER_BACKOFF_MS = 10_000;
 
 export interface UnwrittenOutcome {
@@ -101,27 +116,39 @@ export interface UnwrittenOutcome {
   splitByJob(): LockedJob[];
 }
 
-/** The state of one target in one partition. A cell runs one batch at a time and lives until the lease term ends. */
+/** The state of one target in one partition. A cell runs one batch at a time and lives until the lease ends. */
 export class Cell {
-  /** True if the cell may have due jobs. Set by wake-up hints and polls, cleared when a read finds nothing due. */
+  /**
+   * True if this target may have due jobs in this partition. Set by wake-up hints and polls, and cleared when a read
+   * finds no due job.
+   */
   hot = false;
   running = false;
-  /** The last key that the current backlog scan has read (see page_reader.ts). Undefined if no scan is active. */
+  /**
+   * A backlog is scanned page by page, sorted by ordering key (see page_reader.ts). This is the last key that the
+   * current scan has read. Undefined if no scan is active.
+   */
   scanCursor: string | undefined;
-  /** Cursor into the key ranges that backlog scans skip. Each scan checks one page from here for due jobs. */
+  /**
+   * A backlog scan may skip ranges of ordering keys. To find due jobs in those ranges, a scan that skips also reads one
+   * page after this key.
+   */
   skippedCursor = '';
-  /** Whether the current scan has already read its page at `skippedCursor`. */
+  /** Whether the current backlog scan has already checked one page of skipped ordering keys for due jobs. */
   hasCheckedSkipped = false;
-  /** Due time of the cell's next delayed job, if the last query found one that is due soon. */
+  /** Due time of the next delayed job, if the last query found one that is due soon. */
   nextDueAt: Date | undefined;
-  /** Whether the current scan has run or postponed any job. */
+  /** Whether the current backlog scan has run or postponed any job. */
   scanMadeProgress = false;
-  /** True if the last page had a suspected poison job that must wait, because another cell is running one. */
+  /** True if a suspected poison job on the last page had to wait, because this pod was already running another one. */
   hasWaitingSuspect = false;
   /** Ids of jobs whose batch failed as a whole. Each runs alone next time, so that only the bad job uses an attempt. */
   private readonly isolated = new Set<string>();
   private readonly deferBackoffUntil = new Map<string, number>();
-  /** The cell must write this outcome before it runs any other job. */
+  /**
+   * A batch outcome that is not in the database yet. It must be written before any other job of this target and
+   * partition runs.
+   */
   unwritten: UnwrittenOutcome | undefined;
   /** The last in-flight marker that the database confirmed. */
   marker: InflightMarker | undefined;
@@ -141,8 +168,8 @@ export class Cell {
   }
 
   /**
-   * Call before an in-flight marker is sent. Returns the tokens of the markers that it may replace. Their batches have
-   * finished, because a cell writes the outcome of a batch before it marks the next one.
+   * Call before a new in-flight marker is written. Returns the tokens of the earlier markers that the new one may
+   * replace. Their batches have finished, because a batch's outcome is written before the next batch is marked.
    */
   beginMarker(token: string): readonly string[] {
     const { markerTokens } = this.owned;
@@ -152,14 +179,17 @@ export class Cell {
   }
 
   /**
-   * Call after the database confirmed the marker. Earlier tokens are dropped: a delayed write of an earlier marker can
-   * no longer match. `retained` holds the tokens of locked jobs' markers, which remain stored.
+   * Call after the database has confirmed the in-flight marker. Forgets the tokens of earlier markers, because a
+   * delayed write of such a marker can no longer succeed. `retained` holds the tokens of the markers that stay in the
+   * database because their jobs are locked.
    */
   confirmMarker(token: string, retained: readonly string[] = []): void {
     this.owned.markerTokens.set(this.target.name, [token, ...retained]);
   }
 
-  /** The in-flight markers of locked jobs. The next marker write must preserve them. */
+  /**
+   * Returns the in-flight markers of jobs that another transaction has locked. The next marker write must keep them.
+   */
   lockedMarkers(): InflightMarker[] {
     return this.lockedJobs().flatMap(({ marker }) => marker ?? []);
   }
@@ -169,7 +199,9 @@ export class Cell {
     return [...this.owned.changes].some(({ target, leaves }) => leaves && target === this.target.name);
   }
 
-  /** Keys whose jobs must not start, because one of their jobs is locked or being changed. */
+  /**
+   * Returns the ordering keys whose jobs must not start, because a transaction has locked or is changing one of them.
+   */
   lockedKeys(): Set<string> {
     const changing = [...this.owned.changes].filter(({ target }) => target === this.target.name);
     return new Set([...this.lockedJobs(), ...changing].map(({ order_key }) => order_key));
@@ -179,7 +211,7 @@ export class Cell {
     return [...this.owned.locked].filter(({ target }) => target === this.target.name);
   }
 
-  /** Records that the key's jobs could not be postponed, because another transaction has locked one of them. */
+  /** Records that the jobs of an ordering key could not be postponed, because another transaction has locked one. */
   backOffDeferral(order_key: string, now: Date): void {
     this.deferBackoffUntil.set(order_key, now.getTime() + DEFER_BACKOFF_MS);
   }

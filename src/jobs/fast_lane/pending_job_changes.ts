@@ -1,7 +1,7 @@
 /**
  * Tracks the jobs in this pod's partitions that an open transaction is changing (see gates/job_changes.ts). No job with
- * the same key starts until the transaction ends. The partition can be released in the meantime, because the pending
- * changes are stored on its document.
+ * the same ordering key starts until the transaction ends. The pod may release the partition in the meantime, because
+ * the next owner finds the pending changes on the partition document.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -12,7 +12,7 @@ import type { PendingJobChange } from '../store/jobs.schema.js';
 import type { OwnedPartition } from './partition_state.js';
 import { LockedJobs } from './locked_jobs.js';
 
-/** Limits how many transactions are awaited concurrently. Each wait uses a connection. */
+/** Maximum number of open transactions that this pod waits for at the same time. Each wait uses a connection. */
 const MAX_CONCURRENT_WAITS = 4;
 
 @Injectable()
@@ -26,7 +26,10 @@ export class PendingJobChanges {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** Starts waiting for any new entries in `changes`, the current list from the partition document. */
+  /**
+   * `changes` is the partition document's list of jobs that open transactions are changing. For each new entry, this
+   * blocks the job's ordering key and starts waiting for the transaction to end.
+   */
   track(owned: OwnedPartition, changes: readonly PendingJobChange[] = []): void {
     for (const change of changes) {
       if ([...owned.changes].some(({ token }) => token === change.token)) continue;
@@ -36,14 +39,19 @@ export class PendingJobChanges {
     while (this.waiting < Math.min(MAX_CONCURRENT_WAITS, this.queue.size)) void this.processQueue();
   }
 
-  /** For tests: waits up to a second for each pending change, and returns how many have completed. */
+  /**
+   * For tests: waits up to a second for each transaction that is changing a job. Returns how many changes completed.
+   */
   async countCompleted(partitions: readonly OwnedPartition[]): Promise<number> {
     const all = partitions.flatMap((owned) => [...owned.changes].map((change) => ({ change, owned })));
     await mapLimit(all, ({ change, owned }) => this.settle(change, owned), WRITE_CONCURRENCY);
     return all.filter(({ change, owned }) => !owned.changes.has(change)).length;
   }
 
-  /** Waits for the pending changes round-robin. Each wait lasts until the transaction ends, or at most a second. */
+  /**
+   * Waits in turn for each open transaction that is changing a job. Each wait lasts until the transaction ends, or at
+   * most a second.
+   */
   private async processQueue(): Promise<void> {
     this.waiting++;
     try {

@@ -1,15 +1,18 @@
 /**
- * Recovers the in-flight jobs of a crashed or stalled owner before any job of the partition runs again (invariant 3).
+ * Recovers the jobs that a partition's crashed or stalled owner was sending, before any job of the partition runs again
+ * (invariant 3). The old owner's in-flight markers list these jobs.
  *
- * Recovery is idempotent and may race with the old owner. It writes the marker's token to each job's `outcome_token`,
- * which is part of the writers' fencing filters. So late writes by the old owner or by another recovery match nothing.
- * If this pod crashes before it removes the markers, the next recovery skips the jobs that already have the token.
+ * Recovery is idempotent and may race with the old owner. It writes the marker's token to each job's `outcome_token`.
+ * The other writers expect the previous value of that field, so late writes by the old owner or by another recovery
+ * match nothing. If this pod crashes before it removes the markers, the next recovery skips the jobs that already have
+ * the token.
  *
- * If this pod wrote the marker itself in an earlier lease term, all its outcomes are already written (see
- * `PartitionLeaseService.recoverAcquired`). The remaining jobs were never started and are recorded as not sent.
+ * If this pod wrote the marker itself under an earlier lease, it has already written all outcomes (see
+ * `PartitionLeaseService.recoverAcquired`). The marker's remaining jobs were never started and are recorded as not
+ * sent.
  *
- * Markers of targets that this pod does not register are kept: it has no `on_end` hook for them and runs none of their
- * jobs. The first owner that registers the target recovers them.
+ * A marker is kept if this pod does not register its target, because the pod lacks that target's `on_end` hook and runs
+ * none of its jobs. The first owner that registers the target recovers the marker's jobs.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -45,7 +48,10 @@ export class TakeoverRecovery {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** Returns `lost` if another pod has taken the partition in the meantime. That pod finishes the recovery. */
+  /**
+   * Recovers the jobs that the previous owner left in flight. Returns `lost` if another pod has taken the partition in
+   * the meantime. That pod finishes the recovery.
+   */
   async recover(owned: OwnedPartition): Promise<'recovered' | 'lost'> {
     const recovered = new Set<string>();
     const lockedTokens = new Set<string>();
@@ -61,7 +67,8 @@ export class TakeoverRecovery {
         lockedTokens.add(marker.token);
       }
     }
-    // Locked jobs of one batch have separate markers that share a token. Remove it only when all are recovered.
+    // Each locked job of a batch has its own in-flight marker, and these markers share one token. Markers are removed
+    // by token, so wait until all jobs with that token are recovered.
     const done = [...recovered].filter((token) => !lockedTokens.has(token));
     if (done.length > 0 && (await removeMarkers(this.collections, owned.term, done)) === 'lost') return 'lost';
     owned.unknownTargetTokens = unknownTargetTokens;
@@ -71,8 +78,8 @@ export class TakeoverRecovery {
   }
 
   /**
-   * Returns `locked` if another transaction has locked some of the jobs. The marker then stays, and other keys
-   * continue.
+   * Recovers the jobs of one in-flight marker. Returns `locked` if another transaction has locked some of them. The
+   * marker then stays in the database, and jobs of other ordering keys may run.
    */
   private async recoverMarker(
     owned: OwnedPartition,
@@ -98,8 +105,9 @@ export class TakeoverRecovery {
       target: marker.target,
       order_key: job.order_key,
       marker: { ...marker, ids: [job._id] },
-      // Reread the job, because the first try may have recorded an `on_end` call. If the first try completed the write,
-      // run again with the old copy, because its events have not been emitted yet.
+      // Reread the job, because the failed write above may have incremented its `on_end_tries`. If the job is no longer
+      // found, that write may have recovered it. Then repeat the recovery with the old copy of the job, because its
+      // events have not been emitted yet.
       write: async () => {
         const found = await this.readUnsettled(owned, [job._id], marker.token);
         if (found !== 'lost') await write(found.length > 0 ? found : [job]);
@@ -109,8 +117,10 @@ export class TakeoverRecovery {
   }
 
   /**
-   * Reads the jobs first and verifies the lease afterwards. If this pod stalled, the next owner may have recovered the
-   * jobs and run them under new markers. Their `outcome_token` then differs, and they would wrongly appear unrecovered.
+   * Returns the jobs of an in-flight marker that have no recorded outcome, or `lost` if this pod has lost the lease.
+   *
+   * The lease is verified after the read. If this pod stalled, the next owner may have recovered the jobs and run them
+   * under new markers. Their `outcome_token` then differs from `token`, so they would wrongly appear unrecovered.
    */
   private async readUnsettled(
     { term }: OwnedPartition,

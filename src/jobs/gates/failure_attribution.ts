@@ -1,6 +1,6 @@
 /**
  * Decides whether a delivery failed because the target is down or because of the job itself, so that one bad job cannot
- * keep its target paused. The state is in memory only. Losing it causes one extra pause.
+ * keep its target paused. The state is in memory only. If a restart loses it, the target is paused one extra time.
  */
 
 /** Maximum number of failed jobs tracked per target. The oldest entry is evicted first. */
@@ -10,7 +10,7 @@ const MAX_TRACKED_JOBS = 1000;
 export type DeliveryFailureCause = 'target' | 'job' | 'batch';
 
 interface Failure {
-  /** The target's response count at the time of the failure. */
+  /** How many responses this pod had counted from the target when the delivery failed. */
   readonly responses: number;
   readonly cause: DeliveryFailureCause;
 }
@@ -20,9 +20,9 @@ export class FailureAttribution {
   private responses = 0;
   /** The most recent delivery failure, by job id. */
   private readonly failures = new Map<string, Failure>();
-  /** The response count when a failure was last attributed to a job. */
+  /** How many responses the target had sent when a job was last found to be the cause of its own failure. */
   private responsesAtLastJobFault = -1;
-  /** The response count when a connection was last dropped during a call. */
+  /** How many responses the target had sent when a connection was last dropped during a call. */
   private responsesAtLastDisconnect = -1;
 
   recordResponse(): void {
@@ -31,8 +31,10 @@ export class FailureAttribution {
 
   /**
    * Records a delivery failure and returns its cause. The job is the cause if it failed before and the target has
-   * responded to other jobs since. If that applies to two jobs in a row, the target is down. `usesAttempt` means that
-   * the job would lose an attempt, so an earlier attribution is not reused.
+   * responded to other jobs since. But if two jobs fail like this with no response in between, the target is down.
+   *
+   * `alone` means that the job was the only one in its batch. A job that was the cause last time is assumed to be the
+   * cause again, unless the failure would cost it an attempt (`usesAttempt`).
    */
   attribute(jobId: string, { alone, usesAttempt }: { alone: boolean; usesAttempt: boolean }): DeliveryFailureCause {
     const { responses } = this;
@@ -46,7 +48,7 @@ export class FailureAttribution {
     return cause;
   }
 
-  /** Records a dropped connection. Returns true if the target has not responded since the previous one. */
+  /** Records a dropped connection. Returns true if the target has not responded since the last dropped connection. */
   recordDisconnect(): boolean {
     const again = this.responsesAtLastDisconnect === this.responses;
     this.responsesAtLastDisconnect = this.responses;

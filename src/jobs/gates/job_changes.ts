@@ -2,13 +2,13 @@
  * Prevents the fast lane from starting a job that a transaction is cancelling, rescheduling or retrying. An
  * application's transaction may stay open for a minute, so it must lock only its own jobs and no shared document.
  *
- * 1. The transaction writes the job, which locks it.
- * 2. The change is announced on the partition document, outside the transaction. Jobs that were read earlier can no
- *    longer be marked in flight, and the owner starts no job with this key. The existing markers show whether the job
- *    is already being sent.
- * 3. A successful write to the job proves that the transaction has ended. The later jobs of the key are then made due
- *    and the announcement is removed. The pod that made the change does this. If it crashed or the transaction aborted,
- *    the partition's owner does (fast_lane/pending_job_changes.ts).
+ * 1. The transaction writes to the job, and so locks it.
+ * 2. The change is announced on the partition document, outside the transaction. From then on, the partition's owner
+ *    cannot mark jobs that it read earlier as in flight, and starts no job with the same ordering key. The existing
+ *    in-flight markers show whether the job is already being sent.
+ * 3. A successful write to the job from outside proves that the transaction has ended. The later jobs of the same key
+ *    are then made due, and the announcement is removed. The pod that made the change does this. If that pod crashed or
+ *    the transaction aborted, the partition's owner does it (fast_lane/pending_job_changes.ts).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -37,8 +37,8 @@ type WaitingJob = ChangedJob & Pick<JobDoc, 'next_run_at'> & Partial<Pick<JobDoc
 export class JobChangeCoordinator {
   constructor(
     @Inject(JOBS_CONFIG) private readonly config: JobsConfig,
-    // Uses the engine's client: transactions that are waiting for this class may fill the application's connection
-    // pool.
+    // Use the engine's own MongoDB client. The transactions that are waiting for this class may hold all connections of
+    // the application's pool.
     @Inject(JOBS_COLLECTIONS) private readonly collections: JobsCollections,
     @Inject(HOST_COLLECTIONS) private readonly host: HostCollections,
     @Inject(CLOCK) private readonly clock: Clock,
@@ -59,7 +59,8 @@ export class JobChangeCoordinator {
   }
 
   /**
-   * Announces to the partition owners that the transaction has written these jobs. Pass their state before the change.
+   * Records on the partition documents that the transaction has changed these jobs, so that no job with the same
+   * ordering key starts until it ends. Pass the jobs as they were before the change.
    */
   async announce(tx: Tx | ForeignTx, jobs: readonly ChangedJob[]): Promise<void> {
     const now = this.clock.now();
@@ -73,14 +74,17 @@ export class JobChangeCoordinator {
     if (changes.length > 0) await this.publish(tx, changes);
   }
 
-  /** Announces that the transaction moves a target's jobs to the long lane. `job` is any job that it has written. */
+  /**
+   * Records on the partition document that the transaction is moving a target's jobs to the long lane. `job` is any one
+   * of the moved jobs.
+   */
   async announceLeaving(tx: Tx, job: Omit<store.PartitionedJobChange, 'token'>): Promise<void> {
     await this.publish(tx, [{ ...job, token: this.ids.token(), leaves: true }]);
   }
 
   /**
-   * Blocks the keys of jobs that cannot move to the fast lane yet, because another transaction has locked them. The
-   * partition's owner moves them when that transaction ends.
+   * Call for jobs that cannot move to the fast lane yet, because another transaction has locked them. This blocks their
+   * ordering keys. The partition's owner moves the jobs when that transaction ends.
    */
   async announceIncoming(jobs: readonly Omit<store.PartitionedJobChange, 'token'>[]): Promise<void> {
     const changes = jobs.map((job) => ({ ...job, token: this.ids.token(), comes: true as const }));
@@ -92,7 +96,10 @@ export class JobChangeCoordinator {
     await store.announceChanges(this.collections, changes);
   }
 
-  /** Completes changes whose transaction has ended. Throws a lock error if one is still open. Idempotent. */
+  /**
+   * Completes job changes after their transaction has ended: makes the later jobs of the same ordering keys due, and
+   * removes the changes from the partition documents. Throws a lock error if a transaction is still open. Idempotent.
+   */
   async settle(changes: readonly store.PartitionedJobChange[]): Promise<void> {
     await store.waitUntilUnlocked(this.collections, changes);
     const incoming = changes.filter(({ comes }) => comes);
@@ -109,7 +116,7 @@ export class JobChangeCoordinator {
     try {
       await this.settle(changes);
     } catch (error) {
-      if (!isLocked(error)) throw error; // if another transaction has the lock now, the owner finishes later
+      if (!isLocked(error)) throw error; // if a job is locked again, the partition's owner completes the change later
     }
   }
 
@@ -121,8 +128,8 @@ export class JobChangeCoordinator {
     const markers = await store.readMarkers(this.collections, partitions);
     const marked = waiting.filter((job) => isUnsettled(job, markers));
     if (marked.length === 0) return new Set();
-    // Ignore the marker if no live pod registers the target. No pod would send or recover the job, so it would appear
-    // to be in flight forever.
+    // Ignore a job's in-flight marker if no live pod registers its target. No pod would send or recover the job, so it
+    // would appear to be in flight forever.
     const known = await this.knownTargets();
     return new Set(marked.filter(({ target }) => known?.has(target) !== false));
   }
@@ -134,7 +141,10 @@ export class JobChangeCoordinator {
   }
 }
 
-/** A crashed admin transaction can lock a pod's heartbeat document for this long. That pod still sends jobs. */
+/**
+ * A crashed admin transaction can lock a pod's heartbeat document for this long. The pod then looks dead, but it still
+ * sends jobs.
+ */
 const MAX_LOCK_MS = 60_000;
 
 type BlockingJob = Pick<ChangedJob, '_id' | 'status' | 'next_run_at' | 'holds_key'>;

@@ -1,11 +1,12 @@
 /**
  * Moves a target's waiting jobs to the other lane after a deploy has changed the target's `lane`.
  *
- * The jobs move when no live pod runs the target in the old lane. During a rolling deploy the old pods still do. An old
- * pod that boots late sees the new pods and moves nothing back. A rollback works like any other lane change.
+ * The jobs move only when no live pod runs the target in the old lane. During a rolling deploy, that is after the last
+ * old pod has stopped. An old pod that boots late sees the new pods and moves nothing back. A rollback works like any
+ * other lane change.
  *
- * This pod starts no job of the target until the move is done, so that newer jobs cannot overtake older ones. It does
- * not wait for jobs that another transaction has locked. If the pod crashes, the next pod moves the rest.
+ * This pod starts no job of the target until the move is done, so that newer jobs cannot overtake older ones. The move
+ * does not wait for jobs that another transaction has locked. If the pod crashes, the next pod moves the rest.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -32,16 +33,24 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { JobChangeCoordinator } from './job_changes.js';
 import { TargetPause } from './target_pause.js';
 
-/** Only a fallback. The health check detects jobs in the wrong lane every minute and calls `wake`. */
+/**
+ * This poll is only a fallback. Every minute, the health check looks for jobs in the wrong lane and triggers a move.
+ */
 const POLL_INTERVAL_MS = 3_600_000;
 const ERROR_DELAY_MS = 1_000;
 /** Number of jobs moved per command or transaction. */
 const SLICE_SIZE = 500;
-/** How long a move transaction is retried after write conflicts. */
+/** How long a transaction that moves jobs to the long lane is retried after write conflicts. */
 const CONFLICT_RETRY = { conflicts_ms: 1_000 } as const;
-/** Each locked job needs an entry on its partition document. Above this limit the whole target waits instead. */
+/**
+ * Maximum number of locked jobs that a move to the fast lane may leave for later. Each needs an entry on its partition
+ * document. With more locked jobs, the whole target stays blocked and the move is retried.
+ */
 const MAX_LOCKED_JOBS = 100;
-/** How long the boot waits for the moves. After that, only the affected targets wait. */
+/**
+ * How long the boot waits for jobs to move to their new lane. After that the boot continues, and only the targets whose
+ * jobs are still moving stay blocked.
+ */
 const BOOT_WAIT_MS = 5_000;
 
 /** A target, and the lane that its jobs must leave. */
@@ -74,7 +83,7 @@ export class LaneChange {
     });
   }
 
-  /** Must be called before the lane workers start. */
+  /** Moves the jobs that are in the wrong lane. Must be called before the lane workers start. */
   async atBoot(): Promise<void> {
     const first = this.moveMisplacedJobs().catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'lane_change', error }),
@@ -86,7 +95,7 @@ export class LaneChange {
     this.loop.start();
   }
 
-  /** Triggers a check. Called when jobs were found in a lane that their target no longer uses. */
+  /** Starts moving jobs now. Called when jobs were found in a lane that their target no longer uses. */
   wake(): void {
     this.loop.wake();
   }
@@ -104,7 +113,7 @@ export class LaneChange {
 
   private async moveAll(): Promise<void> {
     const moves = await this.findMoves();
-    // Block all affected targets before the first move, so that none starts early while another's backlog is moving.
+    // Block all affected targets first, so that none of them starts jobs while another target's jobs are being moved.
     this.pause.blockLocally(moves.map(({ target }) => target));
     let locked: unknown;
     for (const move of moves) {
@@ -142,7 +151,10 @@ export class LaneChange {
     if (count > 0) this.events.emit({ type: 'lane_changed', target, left: lane, rows: count });
   }
 
-  /** A locked job is moved later. Until then, the other jobs of its key wait. */
+  /**
+   * Returns the number of moved jobs. A job that another transaction has locked is moved later. Until then, the other
+   * jobs of its ordering key wait.
+   */
   private async moveToFastLane(target: string): Promise<number> {
     let count = 0;
     let found = SLICE_SIZE;
@@ -159,7 +171,10 @@ export class LaneChange {
     return count;
   }
 
-  /** A locked job is moved after the next health check. Nothing waits for it, because the long lane is unordered. */
+  /**
+   * Returns the number of moved jobs. A job that another transaction has locked is moved after the next health check.
+   * No other job waits for it, because the long lane is unordered.
+   */
   private async moveToLongLane(target: string): Promise<number> {
     let count = 0;
     let from = 0;
@@ -183,17 +198,20 @@ export class LaneChange {
   }
 
   /**
-   * A stalled partition owner may resume with jobs that it read earlier. So the move uses the same protocol as an
-   * admin's change (job_changes.ts), which locks only the moved jobs. Jobs in an in-flight marker may be running, so
-   * they stay until their outcome or a takeover ends the marker.
+   * Moves one slice of a partition's jobs to the long lane.
+   *
+   * A stalled partition owner may resume and try to send jobs that it read earlier. To prevent that, the move uses the
+   * same protocol as an admin's change of a job (job_changes.ts), which locks only the moved jobs. Jobs that an
+   * in-flight marker lists may be running. They stay in the fast lane until their outcome or a takeover ends the
+   * marker.
    */
   private moveSlice(slice: store.Slice): Promise<{ found: number; moved: number }> {
     return this.host.inTransaction(async (tx) => {
       const jobs = await store.moveSliceToLongLane(tx.session, this.host, slice);
       if (jobs.length === 0) return { found: 0, moved: 0 };
       await this.changes.announceLeaving(tx, { partition: slice.partition, ...jobs[0]! });
-      // Move back any job that was marked in flight since the first read. After the announcement, no more can be
-      // marked.
+      // Move back any job that the partition's owner has marked as in flight since the markers were last read. After
+      // `announceLeaving`, the owner cannot mark any more jobs.
       const marked = await this.readInflightIds(slice);
       const late = jobs.filter(({ _id }) => marked.some((id) => id.equals(_id)));
       if (late.length > 0) await store.revertToFastLane(tx.session, this.host, late);

@@ -25,14 +25,17 @@ type Write = () => Promise<void>;
 
 export class PauseCache {
   pause: CachedPause | undefined;
-  /** This pod's latest probe permit. Cleared when a newer failure is recorded or the pause ends. */
+  /**
+   * This pod's latest permit to send a circuit-breaker probe. Cleared when a newer failure is recorded or the pause
+   * ends.
+   */
   permit: Probe | undefined;
   ramp: Ramp | undefined;
   /** When the last pause ended, in epoch milliseconds. 0 if this pod knows of no pause. */
   openSince = 0;
-  /** True while a request for the probe permit is in progress, to prevent concurrent requests. */
+  /** True while this pod is requesting the permit for a circuit-breaker probe. Prevents concurrent requests. */
   isRequestingPermit = false;
-  /** Incremented on every change. The result of a query that was sent before the last change is stale. */
+  /** Incremented whenever the cached pause changes. If that happens during a query, the query's result is stale. */
   revision = 0;
   private readonly unwritten: Write[] = [];
   private writing: Promise<void> | undefined;
@@ -64,7 +67,7 @@ export class PauseCache {
     return this.unwritten.length === 1;
   }
 
-  /** Resolves when everything is written or a write failed. Never rejects. */
+  /** Writes the queued pause changes. Resolves when all are written or a write has failed. Never rejects. */
   async flush(): Promise<void> {
     if (this.isFlushed) return;
     await (this.writing ??= this.send());

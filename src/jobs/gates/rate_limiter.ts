@@ -1,8 +1,9 @@
 /**
- * Takes rate-limit tickets for jobs that are about to start, with one command per rate key in a batch. Returns which
- * jobs must wait, and until when.
+ * Takes rate-limit tickets (permits to start) for jobs that are about to run. Sends one database command per rate-limit
+ * key in a batch. Returns which jobs must wait, and until when.
  *
- * The limit counts tickets, not starts. So a job must start soon after it gets its ticket, by `start_by` at the latest.
+ * The limit counts when tickets are taken, not when jobs start. So a job must start soon after it gets its ticket, by
+ * `start_by` at the latest.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -16,7 +17,7 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { toJob, type RunResults } from '../runs/job_runner.js';
 import { wasCalled, type RunResult } from '../policy/outcome.js';
 
-/** The rate-limit key of each job. Undefined for a job that needs no ticket. */
+/** The rate-limit key of each job. Undefined for a job whose ticket from an earlier attempt is still valid. */
 export type RateKeys = Map<JobDoc, string | undefined>;
 
 export interface Admission {
@@ -24,7 +25,7 @@ export interface Admission {
   readonly rest: (readonly JobDoc[])[];
   /** The rate-limited jobs and their results. Jobs with the same ordering keys are removed from `rest`. */
   readonly refused: RunResults;
-  /** Monotonic time after which the tickets are stale and no job of the batch may start. */
+  /** Monotonic time after which the rate-limit tickets are too old to use, so no job of the batch may start. */
   readonly start_by: number;
 }
 
@@ -38,19 +39,22 @@ export interface BatchSplit {
 export interface TicketCandidate {
   readonly doc: JobDoc;
   readonly target: RegisteredTarget;
-  /** If set, the job is released with this result instead of being run. */
+  /** If set, the job does not run. Its claim is released, and this value is recorded as its result. */
   refusal: RunResult | undefined;
-  /** Monotonic time after which the job's ticket is stale. */
+  /** Monotonic time after which the job's rate-limit ticket is too old to use. */
   startBy: number;
-  /** The job has no concurrency slot. It was claimed only to postpone it if it is rate-limited (see `isThrottled`). */
+  /**
+   * True if the job was claimed without a free concurrency slot, so it will not run now. If it is over its rate limit,
+   * it is postponed, so that the lane reaches the jobs behind it (see `isThrottled`).
+   */
   readonly lookahead: boolean;
 }
 
 @Injectable()
 export class RateLimiter {
-  /** Long-lane targets whose last claim included rate-limited jobs. */
+  /** Long-lane targets for which the rate limit refused some of the most recently claimed jobs. */
   private readonly throttled = new Set<string>();
-  /** The ticket that each job received. Jobs that were granted together share one object. */
+  /** The rate-limit ticket of each job. Jobs that got their tickets in the same request share one object. */
   private readonly tickets = new WeakMap<JobDoc, Ticket>();
 
   constructor(
@@ -60,9 +64,11 @@ export class RateLimiter {
   ) {}
 
   /**
-   * Calls the target's `key` function for each job and adds the results to `keys`. The jobs must be claimed or marked
-   * in flight, because application code may crash the process. Returns a failure for each job without a valid key. That
-   * failure uses an attempt; otherwise the job would be retried forever.
+   * Calls the target's `rate_limit.key` function for each job and adds the results to `keys`. The jobs must already be
+   * claimed or marked in flight, so that a crash in this application code is counted for them.
+   *
+   * Returns a failure for each job without a valid rate-limit key. That failure uses an attempt; otherwise the job
+   * would be retried forever.
    */
   computeKeys(target: RegisteredTarget, jobs: readonly JobDoc[], keys: RateKeys): RunResults {
     const failures: RunResults = new Map();
@@ -78,8 +84,9 @@ export class RateLimiter {
   }
 
   /**
-   * Fast lane: reduces a batch to the jobs that may start. If a rate key has no tickets left, its jobs at the front of
-   * `rest` are also refused, so a page with a single rate key needs only one request.
+   * Fast lane: takes rate-limit tickets and reduces the batch to the jobs that may start. If a rate-limit key has no
+   * tickets left, this also refuses its jobs that are next in line after the batch (in `split.rest`). So a page of jobs
+   * that share one rate-limit key needs only one database request.
    */
   async admit(target: RegisteredTarget, split: BatchSplit, keys: RateKeys): Promise<Admission> {
     const running = new Set(split.batch.map(([head]) => head!.order_key));
@@ -87,7 +94,7 @@ export class RateLimiter {
     const { results, start_by } = await this.takeTickets(target, split.batch.flat(), waiting, keys);
     const { start, heads } = cutAtRefused(split.batch, (job) => results.has(job));
     const starting = new Set(start.flat());
-    // Release the tickets of jobs that must wait for an earlier, refused job of their key.
+    // Give back the tickets of jobs that cannot start because an earlier job of the same ordering key was refused.
     void this.releaseUnused(notStartedResults(split.batch.flat().filter((job) => !starting.has(job))));
     const refused = [...heads, ...waiting.filter((job) => results.has(job))];
     const blockedKeys = new Set(refused.map((job) => job.order_key));
@@ -100,22 +107,23 @@ export class RateLimiter {
   }
 
   /**
-   * Whether the target's last claim included rate-limited jobs. If so, one rate key may fill the front of the backlog.
-   * The lane then claims extra jobs, to postpone that key's jobs quickly and reach the others.
+   * Whether the rate limit refused some of the target's most recently claimed jobs. If so, the jobs of one rate-limit
+   * key may fill the front of the backlog. The long lane then claims extra jobs, so that it postpones that key's jobs
+   * quickly and reaches the jobs of other keys.
    */
   isThrottled(target: string): boolean {
     return this.throttled.has(target);
   }
 
-  /** Long lane: takes tickets, and sets `refusal` on the jobs that got none. */
+  /** Long lane: takes rate-limit tickets for claimed jobs, and sets `refusal` on the jobs that got none. */
   async admitClaimed(jobs: readonly TicketCandidate[]): Promise<void> {
     const byTarget = new Map<RegisteredTarget, TicketCandidate[]>();
     for (const running of jobs) byTarget.set(running.target, [...(byTarget.get(running.target) ?? []), running]);
     await awaitAll(
       [...byTarget].map(async ([target, unsorted]) => {
         const claimed = unsorted.sort((a, b) => byUrgency(a.doc, b.doc));
-        // An extra job may be a poison job. Release all and claim fewer next time, so that a crash counts for fewer
-        // jobs.
+        // A job that was claimed only for the rate-limit check (`lookahead`) has been in a crash, so it may be a poison
+        // job. Release all these claims and claim no extra jobs next time, so that a new crash counts for fewer jobs.
         if (claimed.some(({ doc: job, lookahead }) => lookahead && job.crashes > 0)) {
           this.throttled.delete(target.name);
           for (const running of claimed) running.refusal = { kind: 'not_started' };
@@ -138,9 +146,9 @@ export class RateLimiter {
   }
 
   /**
-   * Releases the tickets of jobs whose handler was not called, for example after a shutdown, a stale claim or ticket,
-   * or an admin's change. Otherwise a job limited to one run per day would be a day late. Call this before another pod
-   * can start the jobs.
+   * Gives back the rate-limit tickets of jobs whose handler was not called. That happens, for example, on shutdown,
+   * when a claim or ticket is too old, or after an admin's change. Without this, a job limited to one run per day would
+   * be a day late. Call this before another pod can start the jobs.
    */
   async releaseUnused(results: RunResults): Promise<void> {
     const unused = new Map<Ticket, number>();
@@ -151,15 +159,15 @@ export class RateLimiter {
       delete job.ticket_at;
       unused.set(ticket, (unused.get(ticket) ?? 0) + 1);
     }
-    // If the release fails, the tickets stay used, as if the jobs had started.
+    // If this write fails, the rate-limit tickets stay used, as if the jobs had started.
     await Promise.all(
       [...unused].map(([ticket, n]) => freeRateTickets(this.collections, { ...ticket, n }).catch(() => undefined)),
     );
   }
 
   /**
-   * The returned `results` list the jobs that must not start. The `waiting` jobs take no tickets, but are refused if
-   * their rate key has none left.
+   * Takes rate-limit tickets for `jobs`. The returned `results` list the jobs that must not start. The `waiting` jobs
+   * take no tickets, but they are also refused if their rate-limit key has no tickets left.
    */
   private async takeTickets(
     target: RegisteredTarget,
@@ -188,7 +196,7 @@ export class RateLimiter {
       return refused.length;
     });
     const counts = await awaitAll(refusals).catch(async (error: unknown) => {
-      await this.releaseUnused(notStartedResults(jobs)); // the requests for other rate keys may have succeeded
+      await this.releaseUnused(notStartedResults(jobs)); // other rate-limit keys may have got their tickets
       throw error;
     });
     const count = counts.reduce((sum, refused) => sum + refused, 0);
@@ -213,7 +221,7 @@ async function awaitAll<T>(work: readonly Promise<T>[]): Promise<T[]> {
 export const notStartedResults = (jobs: readonly JobDoc[]): RunResults =>
   new Map(jobs.map((job) => [job, { kind: 'not_started' }]));
 
-/** Omits jobs that need no ticket, or whose rate key has not been computed yet. */
+/** Omits jobs that need no rate-limit ticket, or whose rate-limit key has not been computed yet. */
 function groupByRateKey(jobs: readonly JobDoc[], keys: RateKeys): Map<string, JobDoc[]> {
   const groups = new Map<string, JobDoc[]>();
   for (const job of jobs) {

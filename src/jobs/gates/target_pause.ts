@@ -1,17 +1,19 @@
 /**
- * The circuit breaker: pauses unreachable targets and applies admin pauses (invariant 6). A pause uses no attempts. In
- * this file `open` means that jobs may run, and `closed` that they may not.
+ * The circuit breaker: pauses unreachable targets and applies admin pauses (invariant 6). Jobs use no attempts during a
+ * pause. In this file `open` means that jobs may run and `closed` that they may not, as with a gate. That is the
+ * opposite of the usual circuit-breaker terms.
  *
  * The state is stored in `job_targets` and cached per pod. A local change updates the cache at once and is written in
  * the background, so no run fails because the database is unavailable. On every heartbeat, `refresh` reads the changes
  * of other pods and admins.
  *
- * One pod at a time holds the permit to send a probe job. An automatic pause ends when the target responds to the
- * probe, unless a newer failure was recorded since the probe began (see store/target_pause.store.ts). Concurrency then
- * ramps up. An admin pause is never probed or changed here.
+ * One pod at a time holds the permit to send a probe, which is one trial job. An automatic pause ends when the target
+ * responds to the probe, unless a newer failure was recorded since the probe began (see store/target_pause.store.ts).
+ * Concurrency then ramps up. This class never probes or changes an admin pause.
  *
- * A run's result applies only to the state in which the run began. A long run may begin before a pause and end during
- * or after it. Its success does not prove that the target is back, and its failure does not prove a new outage.
+ * A run's result affects the circuit breaker only if the pause state has not changed since the run began. A long run
+ * may begin before a pause and end during or after it. Its success does not prove that the target is back, and its
+ * failure does not prove a new outage.
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -38,7 +40,10 @@ import { POD, type Pod } from '../pod/pod_identity.js';
 export type Gate = rules.Gate;
 export type { Probe } from './pause_cache.js';
 
-/** Why a run was allowed to start: its probe permit, or the time at which the target was seen unpaused. */
+/**
+ * Why the circuit breaker let a run start: either the run is a probe of a paused target, or the target was not paused
+ * at the given time.
+ */
 export type GatePass = Probe | Date;
 
 @Injectable()
@@ -48,9 +53,9 @@ export class TargetPause implements OnModuleInit {
   /** Fires when the ramp-up after a pause raises a target's concurrency. */
   readonly rampedUp = new Signal<string>((error) => this.report(error));
   private readonly caches = new Map<string, PauseCache>();
-  /** Keyed by target. An entry is created on the target's first delivery failure. */
+  /** Per target, tracks whether the target or single jobs cause delivery failures. Created on the first failure. */
   private readonly attributions = new Map<string, FailureAttribution>();
-  /** Targets that are blocked on this pod only, regardless of the stored pause state. */
+  /** Targets whose jobs must not start on this pod, even if they are not paused. Used while their jobs change lanes. */
   private readonly blockedLocally = new Set<string>();
   /** True after the pause state has been read once. No job may run before that. */
   private isLoaded = false;
@@ -65,21 +70,23 @@ export class TargetPause implements OnModuleInit {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** Loads the stored pauses before any job runs. If the database is unavailable, `pass` retries. */
+  /** Loads the stored pauses before any job runs. If that fails, they are loaded again before the first job starts. */
   async onModuleInit(): Promise<void> {
     if (this.config.workers !== 'off') await this.refresh().catch(this.report);
   }
 
   /** Reloads the pause state of all targets with one query. On error, the caches stay unchanged. */
   async refresh(): Promise<void> {
-    // Not awaited: a document locked by a transaction must not delay the heartbeat's lease renewals.
+    // Retry queued pause writes without awaiting them. A transaction may have locked the target's document, and that
+    // must not delay the heartbeat's lease renewals.
     for (const cache of this.caches.values()) void cache.flush();
     const revisionsBefore = new Map([...this.caches].map(([target, { revision }]) => [target, revision]));
     const docs = new Map((await store.listTargets(this.collections)).map((doc) => [doc._id, doc]));
     this.isLoaded = true;
     for (const target of new Set([...docs.keys(), ...this.caches.keys()])) {
       const cache = this.cacheOf(target);
-      // Skip a cache that changed after the query was sent, or is about to change. It is newer than the result.
+      // Skip a target whose cached state changed after the query was sent, or is about to change. The cached state is
+      // newer than the query result.
       if (cache.isRequestingPermit || !cache.isFlushed || cache.revision !== (revisionsBefore.get(target) ?? 0))
         continue;
       this.applyStored(cache, docs.get(target));
@@ -87,9 +94,11 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Decides whether a job of this target may start now. On `probe`, this pod holds the permit and must call `reportUp`,
-   * `reportDown` or `releaseProbe`. Sends no command if the target is not paused. Never rejects: a database error
-   * returns `closed`.
+   * Decides whether a job of this target may start now. Returns `open` (yes), `closed` (no) or `probe` (one trial job
+   * for a paused target). After `probe`, this pod holds the probe permit and must call `reportUp`, `reportDown` or
+   * `releaseProbe`.
+   *
+   * Sends no database command if the target is not paused. Never rejects: after a database error it returns `closed`.
    */
   async pass(target: string): Promise<Gate> {
     if (!this.isLoaded) await this.refresh().catch(this.report);
@@ -108,14 +117,17 @@ export class TargetPause implements OnModuleInit {
     }
   }
 
-  /** Like `pass`, but reads only the cache and takes no probe permit. */
+  /**
+   * Returns whether a job of this target may start now, according to the cache. Unlike `pass`, it never queries the
+   * database and takes no permit for a circuit-breaker probe.
+   */
   peek(target: string): Gate {
     const cache = this.caches.get(target);
     if (cache?.isRequestingPermit || this.blockedLocally.has(target)) return 'closed';
     return cache?.pause ? rules.gateOf(cache.pause, this.nowMs()) : 'open';
   }
 
-  /** Replaces the set of targets that are blocked on this pod only. */
+  /** Stops jobs of these targets from starting on this pod, and unblocks the targets that are no longer listed. */
   blockLocally(targets: readonly string[]): void {
     for (const target of this.blockedLocally) if (!targets.includes(target)) this.unblockLocally(target);
     for (const target of targets) this.blockedLocally.add(target);
@@ -125,12 +137,12 @@ export class TargetPause implements OnModuleInit {
     if (this.blockedLocally.delete(target)) this.resumed.send(target);
   }
 
-  /** Returns this pod's latest probe permit. Call it right after `pass` has returned `probe`. */
+  /** Returns this pod's latest permit for a circuit-breaker probe. Call it right after `pass` has returned `probe`. */
   heldProbe(target: string): Probe | undefined {
     return this.caches.get(target)?.permit;
   }
 
-  /** Orders the candidates for a probe. Jobs that may have caused the failure themselves come last. */
+  /** Sorts the jobs that could serve as the circuit-breaker probe. Jobs that may have caused the pause come last. */
   inProbeOrder<Item>(target: string, docs: readonly Item[], idOf: (item: Item) => Types.ObjectId): Item[] {
     const { cause, token } = this.caches.get(target)?.pause ?? {};
     const attribution = this.attributions.get(target);
@@ -138,7 +150,10 @@ export class TargetPause implements OnModuleInit {
     return rules.inProbeOrder(docs, (item) => mayBeCause(idOf(item).toHexString()), token);
   }
 
-  /** Returns the allowed concurrency: 1 during a pause, a growing number during the ramp-up, otherwise `Infinity`. */
+  /**
+   * Returns how many jobs of the target may run at once on this pod: 1 during a pause, a growing number during the
+   * ramp-up after a pause, and otherwise `Infinity`.
+   */
   allowance(target: string): number {
     const cache = this.caches.get(target);
     if (!cache || (!cache.pause && !cache.ramp)) return Infinity;
@@ -148,8 +163,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Returns how many jobs of an unpaused target may start in addition to `running`. Runs that began before the last
-   * pause ended do not count: they add no new load and may last for hours.
+   * Returns how many more jobs the ramp-up after a pause allows to start, in addition to those in `running`. Runs that
+   * began before the pause ended do not count: they add no new load and may last for hours.
    */
   remainingAllowance(target: string, running: readonly GatePass[]): number {
     const cache = this.caches.get(target);
@@ -173,7 +188,8 @@ export class TargetPause implements OnModuleInit {
     const alone: JobDoc[] = [];
     let down = false;
     let up = false;
-    // A dropped connection is never tolerated for a probe, which must decide whether the target is back.
+    // A single dropped connection may be ignored for a normal run, but never for a circuit-breaker probe. The probe
+    // must decide whether the target is back.
     const isTolerated = gatePass instanceof Date && this.toleratesDisconnect(target, results);
     for (const [job, result] of results) {
       const id = job._id.toHexString();
@@ -205,8 +221,10 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * An at-most-once job is not retried after a dropped connection, so the cause cannot be attributed. A target may have
-   * many receivers, and one bad receiver must not pause it. Only a second consecutive run without a response does.
+   * Returns true if a dropped connection should not pause an at-most-once target. Such a job is not retried, so no
+   * second try can show whether the job or the target caused the failure. A target may send to many receivers, and one
+   * bad receiver must not pause it. So the target is paused only if a second run loses its connection, with no response
+   * from the target in between.
    */
   private toleratesDisconnect({ name, delivery_mode }: RegisteredTarget, results: RunResults): boolean {
     if (delivery_mode !== DeliveryMode.atMostOnce) return false;
@@ -219,9 +237,9 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Converts the result of a failure that the job itself caused. If nothing was sent, the job is delayed for as long as
-   * the pause would have lasted. If the outcome is unknown, the job may be making the target hang, so it uses an
-   * attempt.
+   * Returns the result to record when the job, not the target, caused a delivery failure. If nothing was sent, the job
+   * is delayed for as long as a pause of the target would have lasted. If the outcome is unknown, the job may be making
+   * the target hang, so the job uses an attempt.
    */
   private toJobFailure(result: RunResult): RunResult {
     if (result.kind === 'unknown') return { kind: 'answered', error: result.error };
@@ -230,7 +248,7 @@ export class TargetPause implements OnModuleInit {
     return { ...result, until: new Date(this.nowMs() + pause_ms) };
   }
 
-  /** Lists the paused targets in this pod's cache, with who paused them and how many milliseconds ago. */
+  /** Lists the paused targets in this pod's cache, with who paused each one and how many milliseconds ago. */
   paused(): { target: string; by: TargetDoc['by']; ms: number }[] {
     const now = this.nowMs();
     return [...this.caches.values()].flatMap(({ target, pause }) =>
@@ -238,7 +256,7 @@ export class TargetPause implements OnModuleInit {
     );
   }
 
-  /** Returns the milliseconds until the next probe is due, or undefined if none is scheduled. */
+  /** Returns the milliseconds until the next circuit-breaker probe is due, or undefined if none is scheduled. */
   nextProbeMs(lane?: JobLane): number | undefined {
     const now = this.nowMs();
     const waits = [...this.caches.values()]
@@ -248,7 +266,10 @@ export class TargetPause implements OnModuleInit {
     return waits.length === 0 ? undefined : Math.min(...waits);
   }
 
-  /** Pauses an unreachable target or extends its pause. `gatePass` defaults to this pod's probe permit, if any. */
+  /**
+   * Pauses an unreachable target, or extends its pause if the failed run was a circuit-breaker probe. `gatePass` says
+   * why the run was allowed to start. It defaults to this pod's probe permit, if there is one.
+   */
   reportDown(
     target: string,
     jobId: string,
@@ -273,7 +294,10 @@ export class TargetPause implements OnModuleInit {
     );
   }
 
-  /** Records that the target responded. Writes to the database only if the run was a probe. */
+  /**
+   * Records that the target responded. If the run was a circuit-breaker probe, this ends the pause. Only then does it
+   * write to the database.
+   */
   reportUp(target: string, gatePass: GatePass = this.heldProbe(target) ?? this.clock.now()): void {
     this.attributions.get(target)?.recordResponse();
     const cache = this.caches.get(target);
@@ -284,7 +308,10 @@ export class TargetPause implements OnModuleInit {
     this.write(cache, () => store.openAfterProbe(this.collections, target, gatePass.token, opened));
   }
 
-  /** Releases an unused permit, so that another worker may probe. Does nothing after `reportUp` or `reportDown`. */
+  /**
+   * Releases an unused permit for a circuit-breaker probe, so that another worker may probe the target. Does nothing if
+   * the probe's result was already reported.
+   */
   releaseProbe(target: string, probe: Probe | undefined = this.heldProbe(target)): void {
     const cache = this.caches.get(target);
     if (!probe || !cache?.pause || cache.permit !== probe) return;
@@ -302,7 +329,7 @@ export class TargetPause implements OnModuleInit {
   private async requestPermit(cache: PauseCache): Promise<Gate> {
     if (!cache.isFlushed) {
       void cache.flush();
-      return 'closed'; // the pause must be stored before a permit can be taken
+      return 'closed'; // the pause must be stored before a probe permit can be taken
     }
     const { probe_ms } = this.config.pause;
     const send_ms = this.config.fast_lane.timeout_ms + this.config.lease.margin_ms;
@@ -319,7 +346,10 @@ export class TargetPause implements OnModuleInit {
     return cache.pause ? 'closed' : 'open';
   }
 
-  /** Writes a pause change in the background. If another writer was first, the cache adopts the stored state. */
+  /**
+   * Writes a pause change in the background. If another pod or an admin changed the state first, loads their state into
+   * the cache.
+   */
   private write(cache: PauseCache, send: () => Promise<store.PauseWriteResult>): void {
     cache.write(async () => {
       if ((await send()) === 'changed') return;
@@ -357,7 +387,7 @@ export class TargetPause implements OnModuleInit {
     this.resumed.send(cache.target);
   }
 
-  /** Advances the ramp-up after a response, and notifies the lanes if the allowed concurrency grew. */
+  /** After a pause, raises the allowed concurrency as the target responds. Notifies the lanes of each increase. */
   private rampUp(cache: PauseCache): void {
     if (!cache.ramp) return;
     const before = cache.ramp.slots;

@@ -1,10 +1,12 @@
 /**
- * Background loop for running long-lane jobs. It renews all their claims in one update, aborts the handlers of jobs
- * that an admin cancelled, and stores reported progress. It runs until the last handler ends, even during a shutdown.
+ * A background loop that looks after this pod's running long-lane jobs. It renews all their claims in one update,
+ * aborts the handlers of jobs that an admin cancelled, and stores reported progress. It runs until the last handler
+ * ends, even during a shutdown.
  *
- * The database decides who owns a job. If a renewal does not match a job, another pod reclaimed it after a stall or an
- * admin ended it. The handler is then aborted, and its outcome write will match nothing. If the database does not
- * respond, the pod aborts the job at its local deadline, measured from just before the last successful renewal.
+ * The database decides who owns a job. If a renewal does not match a job, either this pod stalled and another pod
+ * reclaimed the job, or an admin ended it. The handler is then aborted, and its outcome write will match nothing. If
+ * the database does not respond, the pod aborts the handler when the claim is about to expire. That deadline is
+ * measured from just before the last successful renewal.
  *
  * A command on a dead connection can hang for 15 minutes. `poll` times out much sooner, and the next call uses another
  * connection. A late response still extends the deadline, measured from when the renewal was sent.
@@ -21,7 +23,7 @@ import { claimId, findCancelRequests, findOwned, renewClaims, writeProgress } fr
 import type { RunningJob } from './long_job_runner.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
-/** Minimum timeout of a command, even if a claim expires sooner. */
+/** Minimum timeout for the database commands of the renewal loop, even if a claim expires sooner. */
 const MIN_TIMEOUT_MS = 1_000;
 
 @Injectable()
@@ -79,8 +81,8 @@ export class ClaimRenewal {
   }
 
   /**
-   * Times out after a third of the renewal interval, to leave time for a retry, or sooner if a claim is about to
-   * expire.
+   * Awaits a database operation. Throws after a third of the claim renewal interval, to leave time for a retry. Throws
+   * sooner if a claim is about to expire.
    */
   private async awaitWithTimeout(operation: string, work: Promise<void>): Promise<void> {
     const now = this.clock.monotonic();

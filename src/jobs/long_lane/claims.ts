@@ -25,17 +25,20 @@ import { CLAIM_CHECK_MS, UnconfirmedClaims, type OpenClaim } from './unconfirmed
 /** Maximum number of jobs claimed without a free concurrency slot, only to check their rate limits. */
 const MAX_LOOKAHEAD_JOBS = 100;
 
-/** How long a round waits for a claim that is retried in the background. Enough for the jobs that are not locked. */
+/**
+ * If a claim hits a locked job, it is retried in the background. The worker waits this long for the retry, which is
+ * enough to claim the jobs that are not locked.
+ */
 const BACKGROUND_WAIT_MS = 50;
 
 @Injectable()
 export class Claims {
   /**
-   * True if the last round claimed jobs or lost some to another pod. More may be due, so the worker polls again
-   * immediately. Jobs that were only blocked by `max_running` do not count.
+   * True if the last poll claimed jobs, or another pod claimed some of them first. More jobs may be due, so the worker
+   * polls again immediately. Jobs that were only blocked by `max_running` do not count.
    */
   progressed = false;
-  /** Fires when a background claim finishes, so that the worker calls `adopt` to pick up its jobs. */
+  /** Fires when a claim that was retried in the background finishes, so that the worker picks up the claimed jobs. */
   readonly backgroundClaimSettled = new Signal((error) =>
     this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }),
   );
@@ -61,20 +64,26 @@ export class Claims {
     this.progressed = false;
   }
 
-  /** Delay until `adopt` should be called again. Undefined if there are no unconfirmed claims. */
+  /**
+   * Milliseconds until the worker should call `adopt` again to check the claims whose result is still unknown.
+   * Undefined if there are no such claims.
+   */
   get nextCheckMs(): number | undefined {
     return this.unconfirmed.isEmpty ? undefined : CLAIM_CHECK_MS;
   }
 
   /**
-   * Finds jobs that this pod claimed but did not start, because a response was lost, a round failed or a lock delayed
-   * the claim. Sends one query, or none if there are no unconfirmed claims.
+   * Finds jobs that this pod claimed but did not start, because the claim's response was lost, an error followed the
+   * claim, or a lock delayed it. Sends one query, or none if the results of all claims are known.
    */
   adopt(): Promise<RunningJob[]> {
     return this.adoptFrom(this.unconfirmed.due(this.clock.monotonic()));
   }
 
-  /** Called on shutdown, after the last round. Waits for background claims, then checks all unconfirmed claims. */
+  /**
+   * Called on shutdown, after the last poll. Waits for the claims that are being retried in the background, then
+   * returns all jobs that this pod claimed but did not start.
+   */
   async adoptRemaining(): Promise<RunningJob[]> {
     await Promise.all(this.background);
     return this.adoptFrom(this.unconfirmed.due(Infinity));
@@ -83,12 +92,13 @@ export class Claims {
   private async adoptFrom(due: readonly OpenClaim[]): Promise<RunningJob[]> {
     if (due.length === 0) return [];
     const now = this.clock.monotonic();
-    // A claim that the primary has applied stays invisible for as long as the majority is unavailable.
+    // Before a claim's final check, wait until a majority of the replica set is available. Without a majority, the
+    // query below cannot see a claim that the primary has already applied.
     if (due.some(({ checkUntil }) => checkUntil <= now)) await this.collections.majority.wait();
     const ids = due.flatMap((claim) => claim.ids);
     const found = await store.readClaimed(this.collections, ids, ...due.map(({ token }) => token));
-    // Two claims can list the same job. Match on both id and token, so that a job that has started is not adopted
-    // again.
+    // Two claims can list the same job. Match on both the job id and the claim token, so that a job that has already
+    // started is not started again.
     const open = new Set(due.flatMap(({ ids, token }) => ids.map((_id) => store.claimId({ _id, claim_token: token }))));
     const jobs = found.filter((job) => open.has(store.claimId(job)));
     const claims = new Map(due.map((claim) => [claim.token, claim]));
@@ -121,8 +131,8 @@ export class Claims {
       claimed = await this.claimChosen(chosen, this.selectLookahead(permitted, jobs, new Set(chosen)), taken, probes);
       readAhead();
     } finally {
-      // Release unused probe permits, even after an error. Otherwise no pod can probe the target until the permit
-      // expires.
+      // Release unused permits for circuit-breaker probes, even after an error. Otherwise no pod can probe the target
+      // until the permit expires.
       for (const [name, probe] of probes) {
         if (!claimed.some((job) => job.target.name === name)) this.pause.releaseProbe(name, probe);
       }
@@ -131,7 +141,8 @@ export class Claims {
   }
 
   /**
-   * Filters out paused targets, unless this pod acquires the probe permit. In that case one job may run as the probe.
+   * Filters out paused targets. A paused target stays in the list if this pod gets the permit for its circuit-breaker
+   * probe, and may then run one job.
    */
   private async takePermits(open: readonly OpenTarget[]): Promise<OpenTarget[]> {
     const permitted: OpenTarget[] = [];
@@ -150,7 +161,8 @@ export class Claims {
   }
 
   /**
-   * Selects jobs that have no free concurrency slot, but are claimed to check whether their rate limit is exhausted.
+   * Selects extra jobs to claim although no concurrency slot is free for them. They do not run. Those over their rate
+   * limit are postponed, so that the lane reaches the jobs behind them.
    */
   private selectLookahead(
     open: readonly OpenTarget[],
@@ -182,8 +194,8 @@ export class Claims {
     const won = claimed.length;
     claimed.push(...(await this.claimBatch(lookahead, new Map(), true)));
     await this.shardedGuard.refuseConflicts(claimed);
-    // Do this only after all claims succeeded. If one throws, this round starts nothing, and the next round must still
-    // find the jobs that the other claims acquired.
+    // Stop tracking the claimed jobs only after all claims above have succeeded. If one claim throws, no job starts
+    // now, and the next poll must still find the jobs that the other claims acquired.
     this.unconfirmed.handOver(claimed.map((job) => job.doc));
     const conflicts = chosen.length - won;
     this.progressed = won > 0 || conflicts > busy;
@@ -208,15 +220,15 @@ export class Claims {
     );
     crashPoint('after_claim');
     const won = await store.readClaimed(this.collections, open.ids, open.token);
-    // If some claimed jobs are not visible yet, the claim stays unconfirmed and `adopt` queries it again.
+    // If the query did not return all claimed jobs yet, the claim stays unconfirmed and is queried again later.
     open.confirmed = matched !== 'late' && won.length >= matched;
     return this.toRunning(won.sort(byUrgency), open, probes);
   }
 
   /**
-   * Awaits a claim. If another transaction has locked one of its jobs, returns 'late' and runs `retry` in the
-   * background; `adopt` later finds the claimed jobs by their token. `retry` returns the ids of the jobs that are still
-   * locked, or throws if all of them are.
+   * Awaits a claim. If another transaction has locked one of the jobs, returns 'late' and runs `retry` in the
+   * background. `adopt` later finds the claimed jobs by their claim token. `retry` returns the ids of the jobs that are
+   * still locked, or throws if all of them are.
    */
   private async claimOrRetryInBackground<Won>(
     open: OpenClaim,
@@ -232,7 +244,7 @@ export class Claims {
     this.due.skipLocked(ids);
     const background = retry().then(
       (locked) => this.due.skipLocked(locked, ids),
-      // An error other than a lock timeout is treated like a lost response: `adopt` checks the claim later.
+      // After an error other than a lock timeout, the claim may or may not have been applied. It is checked later.
       (error: unknown) => this.due.skipLocked(isLocked(error) ? ids : [], ids),
     );
     this.background.add(background);
@@ -280,8 +292,8 @@ export class Claims {
   }
 
   /**
-   * Stores `started_at` on jobs that got a rate-limit ticket. If the pod crashes after this write, recovery assumes
-   * that they may have run. A job that the write did not update must not start.
+   * Stores `started_at` on jobs that got a rate-limit ticket. If the pod crashes after this write, crash recovery
+   * assumes that the jobs may have run. A job that the write did not update gets a `refusal`, so it does not start.
    */
   async start(running: readonly RunningJob[]): Promise<void> {
     if (running.length === 0) return;

@@ -1,6 +1,6 @@
 /**
- * Reads the candidates for a claim: the most urgent due jobs of each target. If another pod claims a candidate first,
- * this pod's conditional update does not match it.
+ * Reads the jobs that this pod may try to claim: the most urgent due jobs of each target. Reading reserves nothing. If
+ * another pod claims one of the jobs first, this pod's conditional update does not match that job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -17,9 +17,9 @@ export interface OpenTarget {
   readonly target: RegisteredTarget;
   /** How many more jobs of the target may start on this pod. */
   readonly slots: number;
-  /** Set when the target is paused and this pod may probe it. */
+  /** Set if the target is paused and this pod may run one job as the circuit-breaker probe. */
   readonly probe?: Probe;
-  /** How many extra jobs to claim, only to check their rate limits. */
+  /** How many jobs to claim beyond the free concurrency slots, only to check their rate limits. */
   readonly lookahead?: number;
 }
 
@@ -32,15 +32,18 @@ interface Backlog {
 /** How many jobs an idle poll reads to find the targets that have work. */
 const COLD_CHECK_LIMIT = 256;
 
-/** How long to skip a job that another transaction has locked. Each attempt to claim it would delay the lane. */
+/**
+ * How long to skip a job that another transaction has locked. Each try to claim it would wait for the lock and delay
+ * other jobs.
+ */
 export const LOCKED_MS = 10_000;
 /**
- * After hitting a lock, claims use a short lock timeout for this long. A killed client keeps its locks for a minute,
- * and the lane may hit several of them one after another.
+ * After a claim hits a locked job, further claims use a short lock timeout for this long. The transaction of a killed
+ * client keeps its locks for a minute, and the lane may hit several of those locks one after another.
  */
 const FAIL_FAST_PERIOD_MS = 60_000;
 
-/** How many jobs of a paused target are read to choose the one that probes it. */
+/** How many jobs of a paused target are read in order to choose one as the circuit-breaker probe. */
 const PROBE_CANDIDATES = 100;
 
 /** Maximum number of jobs read per target for one claim. */
@@ -52,7 +55,10 @@ export class DueJobs {
   /** Maps the id of a locked job to the monotonic time until which it is skipped. */
   private readonly locked = new Map<string, number>();
   private failFastUntil = -Infinity;
-  /** Round-robin cursor for each target with `running_per: 'key'`: the last key that `readFairly` read. */
+  /**
+   * For each target with `running_per: 'key'`, the last job `key` that was read. The next read continues after it, so
+   * that the keys take turns.
+   */
   private readonly keyCursors = new Map<string, string>();
 
   constructor(
@@ -64,7 +70,10 @@ export class DueJobs {
     this.ahead = new ReadAhead(clock);
   }
 
-  /** Skips these locked jobs for `LOCKED_MS`. `tried` lists jobs that were skipped so far and have now been retried. */
+  /**
+   * Leaves the locked jobs in `ids` out of reads for `LOCKED_MS`. `tried` lists jobs whose claim was just retried. They
+   * are no longer left out, unless they are also in `ids`.
+   */
   skipLocked(ids: readonly Types.ObjectId[], tried: readonly Types.ObjectId[] = []): void {
     for (const id of tried) this.locked.delete(id.toHexString());
     if (ids.length === 0) return;
@@ -79,9 +88,9 @@ export class DueJobs {
   }
 
   /**
-   * Returns the targets that have due jobs, and the next due time if it is within `ahead_ms`. `unsure` means that the
-   * query hit its limit, so a job may be due before `next`. Sends one query, plus one for each backlog that is large
-   * enough to hide other targets.
+   * Returns the targets that have due jobs. `next` is the next due time, if it is within `ahead_ms`. `unsure` means
+   * that the query hit its limit, so a job may be due before `next`. Sends one query, plus one for each target whose
+   * backlog fills the result and so hides other targets.
    */
   async findWork(
     targets: readonly string[],
@@ -97,7 +106,7 @@ export class DueJobs {
       if (!result.full) break;
       unseen = unseen.filter((name) => !result.found.includes(name));
       if (result.found.length > 0) continue;
-      // Future jobs filled the result and may hide due ones, so query only due jobs from now on.
+      // Jobs that are not due yet filled the result and may hide due jobs. Query only due jobs from now on.
       unsure = true;
       ahead = 0;
     }
@@ -105,8 +114,9 @@ export class DueJobs {
   }
 
   /**
-   * Reads the candidates of all targets. `running` counts the running jobs per code across all pods. Calls `markHot`
-   * for each target that may have more due jobs. Call `readAhead` after claiming the jobs.
+   * Reads the due jobs that this pod may try to claim. `running` counts the running jobs across all pods, per job type
+   * (`code`) or per `key`, as `max_running` counts them. Calls `markHot` for each target that may have more due jobs.
+   * After claiming, call the returned `readAhead` to prefetch the next jobs.
    */
   async read(
     open: readonly OpenTarget[],
@@ -143,15 +153,19 @@ export class DueJobs {
     const jobs = ahead ?? (await this.readDue(target.name, busy, limit));
     if (isUnlimited && jobs.length >= limit) backlogs.push({ target: target.name, limit });
     const own = isUnlimited ? selectOwnShare(jobs, wanted, this.pods.share) : jobs;
-    // If rate-limit tickets are scarce, the most urgent jobs should get them, even those in another pod's share.
+    // Pods divide the due jobs among themselves to avoid claim conflicts. But if rate-limit tickets are scarce, the
+    // most urgent jobs should get them, so also take the urgent jobs that are assigned to other pods.
     const mine = lookahead > 0 ? [...new Set([...jobs.slice(0, wanted), ...own])] : own;
-    // A read-ahead result may miss newer jobs, whose wake-up hints are not repeated. So only a fresh read can show that
-    // the target has no more work.
+    // A prefetched result (`ahead`) may miss newer jobs, and their wake-up hints are not sent again. So only a fresh
+    // read can show that the target has no more work.
     if (ahead || jobs.length >= limit || jobs.length > wanted || mine.length < jobs.length) markHot(target.name);
     return mine;
   }
 
-  /** Picks one job to probe a paused target. Its code or key must have a free concurrency slot. */
+  /**
+   * Picks one job as the circuit-breaker probe of a paused target. Skips jobs whose job type (`code`) or `key` has
+   * already reached `max_running`.
+   */
   private async readProbe(
     target: RegisteredTarget,
     running: ReadonlyMap<string, number>,
@@ -167,9 +181,9 @@ export class DueJobs {
   }
 
   /**
-   * Reads candidates so that one key's backlog cannot starve the other keys. The first query reads the most urgent
-   * jobs. If they belong to only a few keys, a second query reads jobs of other keys, continuing after the key where
-   * the previous claim stopped.
+   * Reads due jobs for a target with `running_per: 'key'`, so that the backlog of one `key` cannot starve the other
+   * keys. The first query reads the most urgent jobs. If they belong to only a few keys, a second query reads jobs of
+   * other keys. It continues after the key where the previous call stopped.
    */
   private async readFairly(
     { target, maxRunning }: { target: RegisteredTarget; maxRunning: number },
@@ -207,15 +221,22 @@ export class DueJobs {
     return more === 0 ? jobs : this.withoutLocked(jobs).slice(0, limit);
   }
 
-  /** Reads as many jobs as all pods together can start, so that each pod finds its own share among them. */
+  /**
+   * Returns how many jobs to read: as many as all pods together can start. Pods divide the due jobs among themselves,
+   * so this pod then finds enough of its own jobs in the result.
+   */
   private limitFor(target: RegisteredTarget, wanted: number, free: number): number {
-    // The first jobs may all share a code that `max_running` limits, so read more than this target can start.
+    // The first jobs may all have the same job type (`code`), and `max_running` lets only some of them start. So read
+    // enough jobs for all free concurrency slots of the pod, not only for those of this target.
     if (target.max_running !== undefined) return free;
     return Math.min(wanted * this.pods.share.count, MAX_CANDIDATES);
   }
 }
 
-/** Read-ahead is used if a target's claims are at most this far apart. Results older than this are discarded. */
+/**
+ * A target's next jobs are prefetched only if its last two claims were at most this far apart. Prefetched jobs are
+ * discarded after the same time.
+ */
 const FRESH_MS = 200;
 
 interface Prefetch {
@@ -241,7 +262,10 @@ export class ReadAhead {
     return ahead.jobs;
   }
 
-  /** Call after a claim that left due jobs unclaimed. Prefetches them if the target's previous claim was recent. */
+  /**
+   * Call after a claim that left some due jobs unclaimed. Prefetches the next due jobs, but only if the target's
+   * previous claim was recent.
+   */
   begin(target: string, limit: number, read: () => Promise<DueJob[]>): void {
     const at = this.clock.monotonic();
     const before = this.claimedAt.get(target);

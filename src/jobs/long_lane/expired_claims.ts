@@ -1,13 +1,14 @@
 /**
- * Recovers RUNNING jobs whose claim expired because their pod crashed or stalled. Each job becomes due again or DEAD.
+ * A periodic sweep that recovers RUNNING jobs whose claim expired because their pod crashed or stalled. Each job
+ * becomes due again or DEAD.
  *
- * The stalled pod may resume, and other pods sweep too. The sweep's update requires the same claim token and an expired
- * lease, so the first write wins: after a late renewal the sweep matches nothing, and after a sweep the other pods'
- * writes match nothing.
+ * The stalled pod may resume, and other pods sweep too. The sweep's update matches only if the claim token is unchanged
+ * and the lease is still expired, so the first write wins. After a late renewal, the sweep matches nothing. After a
+ * sweep, the other pods' writes match nothing.
  *
  * If a job's target is not registered on this pod, its delivery mode and `on_end` hook are unknown. The next deploy may
  * bring the target back, so the sweep only releases the job's concurrency slot. The job stays RUNNING until a pod that
- * has the target sweeps it or an admin cancels it.
+ * registers the target recovers it, or an admin cancels it.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -37,7 +38,7 @@ import { EngineLoops } from '../pod/engine_loops.js';
 import { OutageGrace } from '../pod/outage_grace_period.js';
 import { JobOutcome } from '../runs/outcome.service.js';
 
-/** Maximum number of jobs per sweep. If a sweep changed any job, the next sweep starts immediately. */
+/** Maximum number of expired claims per sweep. If a sweep changed any job, the next sweep starts immediately. */
 const SWEEP_LIMIT = 100;
 
 @Injectable()
@@ -61,15 +62,15 @@ export class ExpiredClaims {
     this.loop = loops.open('sweep', error_poll_ms, async () => ((await this.sweep()) > 0 ? 0 : sweep_ms));
   }
 
-  /** Runs one sweep and returns the number of changed jobs. Costs a single query if no claim has expired. */
+  /** Recovers jobs whose claim has expired, and returns how many it changed. Costs a single query if there are none. */
   async sweep(): Promise<number> {
     const now = this.clock.now();
     const found = await this.findExpired(now);
     // Skip jobs that are running on this pod. Their renewal is only late, and `ClaimRenewal` renews or aborts them.
     const expired = found.filter((job) => !this.renewal.has(job._id.toHexString()));
     const hasKnownTarget = (job: JobDoc): boolean => this.targets.get(job.target) !== undefined;
-    // Leave a cancelled job of an unknown target for one more lease period, so that a pod that has the target can
-    // remove it and call `on_end`.
+    // If this pod does not register a cancelled job's target, leave the job for one more lease period. A pod that
+    // registers the target can then remove the job and call its `on_end` hook.
     const abandonedBefore = new Date(now.getTime() - this.config.long_lane.lease_ms);
     const cancelled = await this.removeCancelled(
       expired.filter((job) => job.cancel_requested && (hasKnownTarget(job) || job.lease_until! <= abandonedBefore)),
@@ -113,7 +114,8 @@ export class ExpiredClaims {
   private async removeCancelled(jobs: readonly JobDoc[], now: Date): Promise<number> {
     let removed = 0;
     await this.forEachJob(jobs, async (job) => {
-      // To call `on_end`, this pod first claims the job. The delete must then match the new claim, not the expired one.
+      // If the target has an `on_end` hook, this pod claims the job before it calls the hook. The delete must then
+      // match that new claim, not the expired one.
       const operation = (found: JobDoc): DeleteOne =>
         found === job ? deleteAbandonedOperation(job, now) : deleteCancelledOperation(found);
       const { crashes } = job;
@@ -135,7 +137,7 @@ export class ExpiredClaims {
       const run = this.outcome.runRecord(target, { token: '', now, ms: 0, class: 'lease_expired' });
       const dead = verdict.do === 'dead';
       const operation = (found: JobDoc): UpdateOne => reclaimOperation(found, verdict, run);
-      // another pod changed the job first
+      // If the write matches nothing, another pod changed the job first.
       if ((await this.finalizer.writeVerdicts([{ job, verdict, operation }])) === 0) return;
       counts[dead ? 'dead' : 'again']++;
       if (dead) this.events.emit({ type: 'dead', row: toJobRef(job), reason: verdict.reason });

@@ -47,7 +47,10 @@ export class RunningJob {
     readonly target: RegisteredTarget,
     /** Monotonic time until which this pod trusts the claim, measured from before the claim or renewal was sent. */
     public deadline: number,
-    /** How the job passed the circuit breaker: as the probe of a paused target, or at a time when it was not paused. */
+    /**
+     * Why the circuit breaker let the job start: either it is the probe of a paused target, or the target was not
+     * paused at the given time.
+     */
     readonly passed: GatePass,
     /** True if the job has no concurrency slot and was claimed only to check its rate limit. */
     readonly lookahead = false,
@@ -63,7 +66,7 @@ export class RunningJob {
     this.abort.abort(new RunCalledOff(why, message));
   }
 
-  /** Buffers the progress until the next poll of `ClaimRenewal`, so a handler can call this as often as it likes. */
+  /** Keeps the latest progress in memory, and a background loop stores it. So a handler may call this at any rate. */
   progress(percent: number, note?: string): void {
     if (typeof percent !== 'number' || !(percent >= 0 && percent <= 100)) {
       throw new InvalidInputError(
@@ -106,7 +109,7 @@ export class LongJobRunner {
     @Inject(JobsEvents) private readonly events: JobsEvents,
   ) {}
 
-  /** Resolves once the outcome is written. Never rejects. */
+  /** Runs the job if it may still start, and writes its outcome. Resolves after that write. Never rejects. */
   async run(running: RunningJob, { mayStart, onCompleted, onEnded }: RunOptions): Promise<void> {
     const { doc, target } = running;
     const started = this.clock.monotonic();
@@ -128,11 +131,11 @@ export class LongJobRunner {
       this.pause.recordResults(target, ended, running.passed);
       result = ended.get(doc)!; // The circuit breaker may have changed an unknown outcome into a failed attempt.
     } catch (error) {
-      // Still write the outcome, or this pod would renew the claim forever. Rethrowing would crash this process, and
-      // then the next one that claims the job.
+      // Only report the error and go on to write the outcome. Otherwise this pod would renew the claim forever.
+      // Rethrowing would crash this process, and then the next process that claims the job.
       this.events.emit({ type: 'loop_failed', loop: 'long_lane', error });
     }
-    result = running.refusal ?? result; // applied last, because a refusal must not affect the circuit breaker
+    result = running.refusal ?? result; // applied last: a job that did not run must not affect the circuit breaker
     running.ended = true;
     onEnded();
     if (target.rate_limit)
@@ -141,8 +144,8 @@ export class LongJobRunner {
   }
 
   /**
-   * Checks, right before the start, that the claim and the rate-limit ticket are still fresh. If the claim could expire
-   * before its first renewal, another pod could run the job concurrently.
+   * Checks, right before the job starts, that its rate-limit ticket is not too old and that its claim will last until
+   * the first renewal. If the claim expired earlier, another pod could run the job concurrently.
    */
   private canStartSafely({ deadline, startBy }: RunningJob): boolean {
     const { lease, long_lane } = this.config;
@@ -151,8 +154,9 @@ export class LongJobRunner {
   }
 
   /**
-   * On shutdown, releases at-least-once jobs whose handlers ignore the abort signal. This does not count as an attempt.
-   * A job under `max_running` keeps its slot until this process has exited, because its handler is still running.
+   * On shutdown, releases the claims of at-least-once jobs whose handlers ignore the abort signal. This does not count
+   * as an attempt. A job with `max_running` keeps its concurrency slot until this process has exited, because its
+   * handler is still running.
    */
   async release(jobs: readonly RunningJob[]): Promise<void> {
     // An at-most-once job may already have had its effect. It keeps its claim and becomes DEAD when the claim expires.
@@ -169,7 +173,7 @@ export class LongJobRunner {
     if (jobs.length === 0) return;
     const interrupted_at = this.clock.now();
     const lease_until = new Date(interrupted_at.getTime() + SHUTDOWN_MARGIN_MS);
-    // If this write fails, the claims expire at their normal time and count as a crash.
+    // If this write fails, the claims expire at their normal time, and a crash is counted for each job.
     await expireClaimsAt(this.collections, jobs, { lease_until, interrupted_at }).catch((error: unknown) =>
       this.events.emit({ type: 'loop_failed', loop: 'long_lane', error }),
     );

@@ -2,12 +2,12 @@
  * Claims as many due jobs as this pod has free concurrency slots, and runs them in the background. policy/claim_plan.ts
  * chooses the jobs, claim_renewal.ts renews their claims, and expired_claims.ts recovers the jobs of crashed pods.
  *
- * A claim is one update that writes a new token to the chosen jobs that are still unclaimed, followed by one query for
- * the jobs with that token.
- * - If the update's response is lost, the next round finds the jobs by the token and runs them. If the pod crashes
+ * A claim takes two commands. An update writes a new token to the chosen jobs that are still unclaimed. A query then
+ * reads the jobs that have this token.
+ * - If the update's response is lost, the next poll finds the jobs by the token and runs them. If the pod crashes
  *   first, the claims expire and the jobs are reclaimed.
- * - If the pod stalls past its deadline, measured from before the update, the job is released without running. If
- *   another pod has claimed it since, the release matches nothing.
+ * - If the pod stalls until the claim may have expired (measured from before the update), it releases the job without
+ *   running it. If another pod has claimed the job since, the release matches nothing.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, machineTimers, type Clock } from '../../common/ports/clock.js';
@@ -35,7 +35,10 @@ import { TargetPause, type GatePass } from '../gates/target_pause.js';
 /** How long a suspected poison job is delayed if another one is running on this pod. */
 const SUSPECT_WAIT_MS = 10_000;
 
-/** Maximum wait for delayed suspected poison jobs to be released. Another transaction may have locked one of them. */
+/**
+ * A suspected poison job that must wait for another one has its claim released. This is the timeout for that write,
+ * because another transaction may have locked the job.
+ */
 const RELEASE_TIMEOUT_MS = 1_000;
 /** For tests: how often `runOnce` retries failed outcome writes. */
 const TEST_RETRY_MS = 100;
@@ -116,7 +119,9 @@ export class LongLaneWorker {
     this.runs.stopRetryingWrites();
   }
 
-  /** On shutdown, releases the jobs of claims whose response was lost or late. */
+  /**
+   * On shutdown, releases jobs that this pod claimed but never started, because the claim's response was lost or late.
+   */
   private async releaseUnstarted(): Promise<void> {
     // An unavailable database must not fail the shutdown. The claims will expire anyway.
     const jobs = await this.claims.adoptRemaining().catch(() => []);
@@ -184,7 +189,10 @@ export class LongLaneWorker {
     return [...adopted, ...claimed];
   }
 
-  /** Returns the jobs of late claims that still fit into the free concurrency slots, and releases the rest. */
+  /**
+   * `adopted` holds jobs whose claim was confirmed late, so their concurrency slots may be in use by now. Returns the
+   * jobs that still fit into the free slots, and releases the rest.
+   */
   private fitIntoSlots(adopted: readonly RunningJob[]): RunningJob[] {
     if (adopted.length === 0) return [];
     const slots = new Map(this.openTargets().map(({ target, slots }) => [target.name, slots]));
@@ -205,8 +213,8 @@ export class LongLaneWorker {
   private readonly markHot = (target: string): void => void this.hot.add(target);
 
   /**
-   * Idle poll: one query for all targets that are not known to have due jobs. While other targets are busy, it runs at
-   * most once per `idle_poll_ms[0]` (1 s by default).
+   * Checks with one query whether any of the idle targets has due jobs. While other targets are busy, this runs at most
+   * once per `idle_poll_ms[0]` (1 s by default).
    */
   private async coldCheck(open: readonly RegisteredTarget[]): Promise<void> {
     const cold = open.map((target) => target.name).filter((name) => !this.hot.has(name));
@@ -222,7 +230,8 @@ export class LongLaneWorker {
   }
 
   /**
-   * Returns the targets with a free concurrency slot on this pod. Includes a paused target only if its probe is due.
+   * Returns the targets with a free concurrency slot on this pod. Includes a paused target only if its circuit-breaker
+   * probe is due.
    */
   private openTargets(): OpenTarget[] {
     const running = new Map<string, GatePass[]>();
@@ -236,7 +245,8 @@ export class LongLaneWorker {
   }
 
   /**
-   * A target that has just resumed ramps up from a few slots. A paused target is limited by its probe permit instead.
+   * Returns the target's free concurrency slots on this pod. After a pause, the target starts with a few slots and
+   * ramps up. During a pause this limit is not applied, because only the circuit-breaker probe can start anyway.
    */
   private countTargetSlots(running: readonly GatePass[], { name, concurrency }: RegisteredTarget): number {
     const free = concurrency - running.length;
@@ -253,7 +263,10 @@ export class LongLaneWorker {
     return Math.min(concurrency - running, 2 * concurrency - this.active.size);
   }
 
-  /** Lets only one suspected poison job run at a time, so that a crash is not also counted against the others. */
+  /**
+   * Lets only one suspected poison job run at a time and delays the others. If that job crashes the pod, the crash is
+   * then not counted for the other suspected jobs.
+   */
   private delayExtraSuspects(jobs: readonly RunningJob[]): void {
     const isSuspect = ({ doc, ended }: RunningJob): boolean => doc.crashes >= SUSPECT_CRASHES && !ended;
     let busy = [...this.active.keys()].some(isSuspect);
@@ -264,11 +277,12 @@ export class LongLaneWorker {
   }
 
   /**
-   * Starts the jobs without a rate limit, and releases delayed suspected poison jobs, before checking rate limits. The
-   * application's `rate_limit.key` function may crash the process, and a crash counts against every job that the pod
-   * has claimed.
+   * Starts the claimed jobs. Jobs with a rate limit come last, after the other jobs have started and any suspected
+   * poison jobs that must wait have been released. The reason is that the application's `rate_limit.key` function may
+   * crash the process, and a crash counts against every job that the pod has claimed.
    *
-   * If the rate limiter fails, the jobs are released without running. Otherwise they would stay claimed.
+   * If the rate limiter fails, the jobs with a rate limit are released without running. Otherwise they would stay
+   * claimed.
    */
   private async startClaimed(jobs: readonly RunningJob[]): Promise<void> {
     this.delayExtraSuspects(jobs);
@@ -298,11 +312,11 @@ export class LongLaneWorker {
       const onCompleted = (): void => this.renewal.remove(job); // a completed job has no claim to renew
       const run = this.runs.run(job, { mayStart, onCompleted, onEnded: () => this.onSlotFreed() }).then(() => {
         this.renewal.remove(job);
-        // The lane stopped claiming because too many outcomes were unwritten. Wake it on a timer, so that the rest of
-        // this batch of outcomes leaves `active` first.
+        // At this limit, the lane has stopped claiming because too many outcomes were unwritten. Wake it with a timer,
+        // so that the other jobs whose outcomes were in the same write are removed from `active` first.
         if (this.active.size >= 2 * this.config.long_lane.concurrency) this.loop.wakeIn(0);
         this.active.delete(job);
-        // The job's `max_running` slot is free only now that the outcome is written. Other jobs may be waiting for it.
+        // The job counted toward `max_running` until its outcome was written. Wake the lane for jobs that had to wait.
         if (job.target.max_running !== undefined) this.hint(job.target.name);
       });
       this.active.set(job, run);

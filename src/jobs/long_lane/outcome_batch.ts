@@ -12,9 +12,12 @@ import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { emptyOutcome, JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';
 
-/** How long one job's `on_end` hook may delay the next job in `hookGroup`. */
+/**
+ * Outcomes that may call an `on_end` hook are written one at a time. If one takes longer than this, the next is written
+ * without waiting for it.
+ */
 const HOOK_MAX_WAIT_MS = 1_000;
-/** If a write takes longer than this, the next batch is sent without waiting for it. */
+/** If writing a batch of outcomes takes longer than this, the next batch is sent without waiting for it. */
 const WRITE_MAX_WAIT_MS = 5_000;
 
 @Injectable()
@@ -55,7 +58,10 @@ export class OutcomeBatch {
     for (const wake of this.waits) wake();
   }
 
-  /** Call on shutdown. If a write still fails, it is not retried, and its job is later reclaimed as after a crash. */
+  /**
+   * Call on shutdown. Failed outcome writes get one last try. If that fails too, the job is later reclaimed as if this
+   * pod had crashed.
+   */
   stopRetrying(): void {
     this.isStopped = true;
     this.retryNow();

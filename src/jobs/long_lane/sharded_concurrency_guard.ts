@@ -1,10 +1,10 @@
 /**
- * Enforces `max_running` on a sharded cluster when two targets use the same job code. On such a cluster, the unique
- * index applies only within one target.
+ * Enforces `max_running` on a sharded cluster when two targets use the same job type (`code`). A unique index normally
+ * enforces the limit, but on a sharded cluster that index applies only within one target.
  *
- * After a claim, the pod therefore checks whether another job holds the same concurrency slot. If so, it releases its
- * own job without running it. The later of two concurrent claims always sees the earlier one, because the read is
- * causally consistent on every shard. If both see each other, both retry after a random delay.
+ * After a claim, the pod therefore checks whether a job of another target holds the same concurrency slot. If so, the
+ * pod releases its own job without running it. The later of two concurrent claims always sees the earlier one, because
+ * the read is causally consistent on every shard. If both see each other, both retry after a random delay.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -23,7 +23,10 @@ export class ShardedConcurrencyGuard {
     @Inject(RANDOM) private readonly random: Random,
   ) {}
 
-  /** Sets `refusal` on each claimed job that must not start. Does nothing unless the cluster is sharded. */
+  /**
+   * Sets `refusal` on each claimed job whose `max_running` slot is also held by a job of another target, so that it
+   * does not start. Does nothing unless the cluster is sharded.
+   */
   async refuseConflicts(claimed: readonly RunningJob[]): Promise<void> {
     const slots = claimed.flatMap(({ doc }) => doc.running_code ?? []);
     if (slots.length === 0 || !this.collections.isBehindRouter()) return;

@@ -14,20 +14,20 @@ export interface OpenClaim {
   confirmed: boolean;
   /** Monotonic time of the next query for the claim's jobs. */
   checkAt: number;
-  /** Monotonic time of the final query. It is set by the first query. */
+  /** Monotonic time of the final query for the claim's jobs. `Infinity` until the first query sets it. */
   checkUntil: number;
 }
 
-/** How long after the first check the database may still apply a delayed claim. */
+/** The database may apply a claim late. The pod keeps querying for the claim's jobs this long after the first query. */
 const MAX_APPLY_DELAY_MS = 30_000;
 
-/** Interval between checks of a claim. Without it, a busy lane would check many times a second. */
+/** Interval between queries for the jobs of an unconfirmed claim. A busy lane would otherwise query constantly. */
 export const CLAIM_CHECK_MS = 1_000;
 
 /**
- * Tracks claims that may have acquired jobs which this pod has not started, because the response was lost or the round
- * failed. `Claims` queries those jobs by claim token. It does so repeatedly, because the database may apply a claim
- * after the first query. This class sends no commands.
+ * Tracks claims that may have acquired jobs without this pod starting them, because the response was lost or an error
+ * followed the claim. `Claims` queries those jobs by claim token. It repeats the query, because the database may apply
+ * a claim after the first query. This class itself sends no database commands.
  */
 export class UnconfirmedClaims {
   private claims: OpenClaim[] = [];
@@ -42,12 +42,12 @@ export class UnconfirmedClaims {
     return this.claims.length === 0;
   }
 
-  /** Returns the claims that should be checked now. */
+  /** Returns the claims whose jobs should be queried now. */
   due(now: number): OpenClaim[] {
     return this.claims.filter(({ checkAt }) => checkAt <= now);
   }
 
-  /** Records that these claims were checked. A check at or after `checkUntil` is the final one. */
+  /** Records that the jobs of these claims were queried. A query at or after `checkUntil` is the claim's last. */
   markChecked(claims: readonly OpenClaim[], now: number): void {
     for (const claim of claims) {
       claim.checkAt = now + CLAIM_CHECK_MS;
@@ -56,7 +56,10 @@ export class UnconfirmedClaims {
     }
   }
 
-  /** Stops tracking jobs that were passed to the worker, so they start only once. Drops claims that are finished. */
+  /**
+   * Stops tracking jobs that were passed to the worker, so that they start only once. Also forgets the claims that
+   * cannot acquire any more jobs.
+   */
   handOver(jobs: readonly Pick<JobDoc, '_id' | 'claim_token'>[]): void {
     const handed = new Set(jobs.map(claimId));
     this.claims = this.claims.filter((claim) => {

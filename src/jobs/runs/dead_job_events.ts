@@ -16,7 +16,8 @@ export interface PendingDeath {
 }
 
 /**
- * Returns the events of the jobs that became DEAD. Skips the query if the first write matched every job (`allMatched`).
+ * Returns the `dead` events of the jobs that really became DEAD. It queries the jobs to find out, unless the first
+ * write matched all of them (`allMatched`).
  */
 export async function confirmDeadEvents(
   collections: JobsCollections,

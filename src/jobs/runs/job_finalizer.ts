@@ -1,13 +1,14 @@
 /**
- * Finalizes jobs and calls their target's `on_end` hook in the same transaction.
+ * Finalizes jobs (makes them DEAD or removes them) and calls their target's `on_end` hook in the same transaction.
  *
- * For each job, the hook gets `MAX_HOOK_CALLS` calls and `HOOK_TIMEOUT_MS` in total. After that the job is finalized
- * without it. Otherwise a hanging hook would block the job and its key forever, and a hook that always aborts the
- * transaction would be retried for two minutes. Database failures do not count: the hook is called again later.
+ * For each job, the hook gets at most `MAX_HOOK_CALLS` calls and `HOOK_TIMEOUT_MS` in total. After that the job is
+ * finalized without the hook. Otherwise a hanging hook would block the job and its ordering key forever, and a hook
+ * that always aborts the transaction would be retried for two minutes. Database failures do not count toward these
+ * limits: the hook is called again later.
  *
- * A hook can also crash the process. After a normal run, the job's in-flight marker or claim reveals that crash to the
- * next pod. Crash recovery records each attempt before calling the hook, and skips the hook after `MAX_ON_END_TRIES`.
- * Otherwise one job could crash every pod in turn.
+ * A hook can also crash the process. If that happens after a normal run, the next pod detects the crash from the job's
+ * in-flight marker or claim. Crash recovery counts each call of the hook on the job before making it, and skips the
+ * hook after `MAX_ON_END_TRIES` calls. Otherwise one job could crash every pod in turn.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -36,11 +37,11 @@ import { toJob } from './job_runner.js';
 export interface RecoveredJob {
   readonly job: JobDoc;
   readonly verdict: TakeoverVerdict | ReclaimVerdict;
-  /** Builds the update that applies the verdict, from the job's current state. */
+  /** Builds the update that applies the recovery's decision (`verdict`), from the job's current state. */
   operation(job: JobDoc): UpdateOne;
 }
 
-/** A job of a crashed pod that is about to be finalized. */
+/** A job of a crashed pod that is about to become DEAD or be removed. */
 interface AbandonedJob {
   readonly job: JobDoc;
   /** The crash count to store before calling `on_end`, in case the hook crashes this process. */
@@ -53,8 +54,8 @@ interface AbandonedJob {
 /** Lets the code in a transaction call `on_end` for the jobs that it changes. */
 export interface OnEndCaller {
   /**
-   * Reads the full documents of the jobs that have a hook. Call it before changing them. Sends no query if none has
-   * one.
+   * Reads the full documents of the jobs whose target has an `on_end` hook. Call it before changing the jobs. Sends no
+   * query if there are no such jobs.
    */
   read(jobs: readonly Pick<JobDoc, '_id' | 'target'>[]): Promise<readonly JobDoc[]>;
   callHooks(jobs: readonly JobDoc[], ended: Ended): Promise<void>;
@@ -63,7 +64,8 @@ export interface OnEndCaller {
 @Injectable()
 export class JobFinalizer {
   /**
-   * Ids of jobs for which this pod has recorded an `on_end` attempt. The pod is alive, so that attempt was not a crash.
+   * Ids of jobs whose `on_end_tries` this pod has incremented. That field counts the pods that crashed in the hook.
+   * This pod is still alive, so its own try must not be treated as a crash.
    */
   private readonly tried = new Set<string>();
 
@@ -83,8 +85,8 @@ export class JobFinalizer {
   }
 
   /**
-   * Writes all verdicts in one command, except for jobs that become DEAD and have a hook. Returns how many jobs
-   * matched.
+   * Applies the decisions of crash recovery to the jobs, and returns how many jobs matched. All updates share one
+   * command, except that a job that becomes DEAD and has an `on_end` hook gets its own transaction.
    */
   async writeVerdicts(recovered: readonly RecoveredJob[]): Promise<number> {
     const hooked = recovered.filter(({ job, verdict }) => verdict.do === 'dead' && this.hasOnEndHook(job));
@@ -95,7 +97,10 @@ export class JobFinalizer {
     return matched;
   }
 
-  /** Finalizes a job of a crashed pod. Returns false if another writer changed the job first. */
+  /**
+   * Makes a job of a crashed pod DEAD or removes it, and calls its `on_end` hook. Returns false if another writer
+   * changed the job first.
+   */
   async finalizeAbandoned({ job, crashes, operation, ended }: AbandonedJob): Promise<boolean> {
     if (!this.hasOnEndHook(job)) return (await writeOutcomes(this.collections, [operation(job)])) === 1;
     const id = job._id.toHexString();
@@ -129,8 +134,8 @@ export class JobFinalizer {
       this.tried.delete(id);
       return isEnded;
     } catch (error) {
-      // The database failed and this pod did not crash, so undo the recorded attempt. Otherwise such failures on
-      // several pods would look like a hook that crashes them.
+      // The database failed and this pod did not crash, so undo the increment of `on_end_tries`. Otherwise database
+      // failures on several pods would look like a hook that crashes those pods.
       const undone = await writeOutcomes(this.collections, [undoOnEndTryOperation(found, tries)]).catch(() => 0);
       if (undone === 1 && !counted) this.tried.delete(id);
       throw error;
@@ -138,8 +143,9 @@ export class JobFinalizer {
   }
 
   /**
-   * Finalizes one job, in a transaction with its `on_end` hook if it has one. Omit `ended` if the job becomes DEAD.
-   * Returns false if another writer changed the job first.
+   * Makes one job DEAD or removes it. If the target has an `on_end` hook, calls it in the same transaction. `ended` is
+   * the reason passed to the hook; omit it if the job becomes DEAD. Returns false if another writer changed the job
+   * first.
    */
   async finalize(job: JobDoc, operation: UpdateOne | DeleteOne, ended?: Ended): Promise<boolean> {
     if (!this.hasOnEndHook(job)) return (await writeOutcomes(this.collections, [operation])) === 1;
@@ -151,7 +157,8 @@ export class JobFinalizer {
   }
 
   /**
-   * Runs `work` in a transaction. If a hook fails, retries without that hook, so a broken hook cannot block its job.
+   * Runs `work` in a transaction. If an `on_end` hook fails, retries the transaction without that hook, so that a
+   * broken hook cannot block its job.
    */
   async inTransaction<T>(
     work: (tx: Tx, onEnd: OnEndCaller) => Promise<T>,
@@ -177,7 +184,8 @@ export class JobFinalizer {
   }
 
   /**
-   * Calls the hooks in the caller's transaction. A failing hook fails that transaction, so no partial change commits.
+   * Calls the jobs' `on_end` hooks in the caller's transaction. If a hook fails, so does that transaction, and no
+   * partial change commits.
    */
   async callHooksIn(caller: Tx | ForeignTx, jobs: readonly JobDoc[], ended: Ended): Promise<void> {
     for (const job of jobs.filter((each) => this.hasOnEndHook(each))) {

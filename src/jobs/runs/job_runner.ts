@@ -1,6 +1,6 @@
 /**
  * Calls a target's handler and produces one result per job. Never throws. It stops waiting for a handler after the
- * target's `timeout_ms`, unless the job holds a `max_running` slot.
+ * target's `timeout_ms`. The exception is a target with `max_running`, whose handler is awaited until it returns.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -42,8 +42,8 @@ export class JobRunner {
   ) {}
 
   /**
-   * Runs a fast-lane batch. Checks `mayStart` right before each start, because the lease may have expired since the
-   * read.
+   * Runs a fast-lane batch. Checks `mayStart` right before each handler call, because the lease may have expired since
+   * the jobs were read.
    */
   async run(target: RegisteredTarget, sequences: readonly JobDoc[][], mayStart: () => boolean): Promise<RunResults> {
     const results: RunResults = new Map(sequences.flat().map((doc) => [doc, { kind: 'not_started' }]));
@@ -68,7 +68,10 @@ export class JobRunner {
     });
   }
 
-  /** Checked right before the start, because the job may have waited for other jobs, a rate limit or a pause. */
+  /**
+   * Whether the job has missed its start deadline. Checked right before the handler is called, because the job may have
+   * waited for other jobs, a rate limit or a pause.
+   */
   private isLate({ start_before }: JobDoc): boolean {
     return start_before !== undefined && start_before <= this.clock.now();
   }
@@ -99,7 +102,7 @@ export class JobRunner {
         const result = await this.attempt(target, [doc], { call, onValue: succeed });
         results.set(doc, result);
         if (targetVerdict(result, target.delivery_mode) === 'down') halted = true;
-        if (result.kind !== 'success') return; // later jobs of this key must wait
+        if (result.kind !== 'success') return; // later jobs of this ordering key must wait
       }
     };
     await Promise.all(sequences.map(runOne));
@@ -126,7 +129,8 @@ export class JobRunner {
     docs.forEach((doc, index) => {
       const error = errors[index];
       if (batchResult.kind === 'answered') results.set(doc, { ...batchResult, speaks_for_many: docs.length > 1 });
-      // It is unknown which job the handler rejected. Treat it as a shared failure, so that each job is retried alone.
+      // It is unknown which job the handler rejected. Record a failure of the whole batch, so each job is retried
+      // alone.
       else if (batchResult.kind === 'rejected' && docs.length > 1)
         results.set(doc, { kind: 'answered', error: batchResult.error, speaks_for_many: true });
       else if (batchResult.kind === 'success' && error) {
@@ -143,8 +147,8 @@ export class JobRunner {
   }
 
   /**
-   * Calls the handler outside any transaction and races it against the timeout. Uses a single promise for the race,
-   * because a busy pod makes thousands of calls per second.
+   * Calls the handler outside any transaction and races it against the timeout. The race uses a single promise to keep
+   * the overhead low, because a busy pod makes thousands of calls per second.
    */
   private call(target: RegisteredTarget, docs: readonly JobDoc[], run: Traced<Attempt>): Promise<RunResult> {
     const doc = docs[0]!;
@@ -190,7 +194,7 @@ export class JobRunner {
         crashPoint('after_answer');
         hasEnded = true;
         if (completed) resolve({ kind: 'completed' });
-        // The handler was blocked on the engine's own write, so treat this as an aborted run, not as a handler failure.
+        // The handler was waiting for the database in `ctx.complete`, so treat the run as aborted, not as failed.
         else if (isAwaitingDatabase)
           resolve(resultAfterAbort({ kind: 'answered', error: completionTimeoutError() }, target.delivery_mode));
         else resolve(adjustForAbort(abort.reason, result, target.delivery_mode));
@@ -213,8 +217,9 @@ export class JobRunner {
         crashPoint('after_send');
         awaitHandler(work);
       } catch (error) {
-        // The application's context store threw. If it had already called the handler, use the handler's result.
-        // Otherwise treat the error as a handler failure. Rethrowing would lose the outcomes of the other running jobs.
+        // The application's `context.run` function threw. If it had already called the handler, use the handler's
+        // result. Otherwise treat the error as a handler failure. Rethrowing would lose the outcomes of the other
+        // running jobs.
         awaitHandler(called ?? Promise.reject(error as Error));
       }
     });
@@ -228,7 +233,7 @@ interface Attempt {
   onValue(value: unknown): RunResult;
   /** Builds the result for a timeout. Default: an unknown outcome, which pauses the target. */
   timedOut?(error: unknown): RunResult;
-  /** If true, the job holds a concurrency slot, so the run waits for the handler even after the timeout. */
+  /** If true, the job counts toward `max_running`, so the run waits for the handler even after the timeout. */
   holdsSlot?: boolean;
   abort?: LazyAbort;
   progress?(percent: number, note?: string): void;
@@ -240,8 +245,8 @@ const withTraceparent = (job: Job, traceparent: string | undefined): Job =>
   traceparent === undefined ? job : { ...job, traceparent };
 
 /**
- * Adjusts the result if the engine aborted the handler, so that the failure does not count against the job. After an
- * admin's cancel only the target needs protecting, because the job is removed anyway.
+ * Adjusts the result if the engine aborted the handler, so that the abort counts neither as a failed attempt nor as an
+ * outage of the target. After an admin's cancel only the second matters, because the job is removed anyway.
  */
 function adjustForAbort(reason: unknown, result: RunResult, mode: DeliveryMode): RunResult {
   if (!(reason instanceof RunCalledOff)) return result;
@@ -264,7 +269,10 @@ const noCompletion = (): Promise<never> =>
     ),
   );
 
-/** Uses the context as a prototype, because copying it would read the lazy `signal` and create its controller. */
+/**
+ * Returns a context for batch handlers, in which `complete` rejects. It inherits from `context` instead of copying it,
+ * because a copy would read the lazy `signal` getter and so create an `AbortController`.
+ */
 function withoutCompletion(context: JobContext): JobContext {
   return Object.create(context, { complete: { value: noCompletion, enumerable: true } }) as JobContext;
 }
@@ -323,7 +331,7 @@ export class LazyAbort {
     return this.called?.reason;
   }
 
-  /** Calls after the first one are ignored. */
+  /** Aborts the signal. Only the first call has an effect. */
   abort(reason: unknown): void {
     if (this.called) return;
     this.called = { reason };

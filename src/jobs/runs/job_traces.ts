@@ -98,8 +98,8 @@ async function tracedRun<T extends { readonly kind: string }>(
   work: (traceparent: string | undefined) => Promise<T>,
 ): Promise<T> {
   const origins = jobs.flatMap((job) => fromTraceparent(job.traceparent) ?? []);
-  // Start from the root context. An unrelated request's commit may have woken the lane, and this run must not join that
-  // request's trace.
+  // Do not use the active trace context. The commit of an unrelated request may have woken the lane, and this run must
+  // not join that request's trace.
   const parent = jobs.length === 1 ? withRemote(ROOT_CONTEXT, origins[0]) : ROOT_CONTEXT;
   const span = startSpan(
     `run ${target}`,
@@ -164,7 +164,8 @@ function startSpan(name: string, options: SpanOptions, parent: Context): Span {
 }
 
 /**
- * Ignores errors, because the SDK may run the application's span processors and samplers, which must not fail a job.
+ * Makes a call to the OpenTelemetry SDK and ignores any error. The SDK may run the application's span processors and
+ * samplers, and their errors must not fail a job.
  */
 function safely<T>(call: () => T): T | undefined {
   try {

@@ -12,14 +12,14 @@ import type { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { toJob } from './job_runner.js';
 
 /**
- * Maximum calls of one job's hook. With the driver's backoff, this is enough to outlast write conflicts with other
- * hooks.
+ * Maximum number of `on_end` calls for one job, across retries of the transaction. The driver backs off between
+ * retries, so this many are enough to get past write conflicts with other hooks.
  */
 const MAX_HOOK_CALLS = 20;
 const HOOK_TIMEOUT_MS = 10_000;
 /**
- * A longer timeout for sharded clusters: during a shard election, `mongos` blocks the hook's query instead of failing
- * it.
+ * The `on_end` timeout on sharded clusters. It is longer than on a replica set, because during a shard's election
+ * `mongos` blocks the hook's query instead of failing it.
  */
 const SHARDED_HOOK_TIMEOUT_MS = 30_000;
 
@@ -32,7 +32,7 @@ class OnEndFailed extends Error {
   }
 }
 
-/** The calls and time that one job's hook has used, across all attempts of the transaction. */
+/** How often and for how long `on_end` has run for one job, across all attempts of the transaction. */
 interface HookCall {
   readonly job: JobDoc;
   calls: number;
@@ -42,7 +42,7 @@ interface HookCall {
 
 export class EndHooks {
   private readonly callsByJob = new Map<string, HookCall>();
-  /** The hooks called in the current attempt of the transaction. */
+  /** The `on_end` calls made in the current attempt of the transaction. */
   private called: HookCall[] = [];
   private readonly timeout_ms: number;
 
@@ -63,7 +63,10 @@ export class EndHooks {
     return [...this.callsByJob.values()].flatMap(({ job, failed }) => (failed ? [{ job, error: failed.error }] : []));
   }
 
-  /** Calls each job's hook. Throws `OnEndFailed`, or a transient error that makes the driver retry the transaction. */
+  /**
+   * Calls `on_end` for each job. Throws `OnEndFailed` if a hook fails. Transient errors are rethrown unchanged, so that
+   * the driver retries the transaction.
+   */
   async callAll(jobs: readonly JobDoc[], ended: Ended, tx: Tx): Promise<void> {
     const began = this.clock.monotonic();
     for (const job of jobs) {
@@ -72,7 +75,8 @@ export class EndHooks {
       const call: HookCall = this.callsByJob.get(id) ?? { job, calls: 0, ms: 0 };
       this.callsByJob.set(id, call);
       if (call.failed) continue;
-      // The server aborts a transaction after a minute. This error makes a bulk action retry with fewer jobs instead.
+      // Stop early if the hooks together take too long, because MongoDB aborts a transaction after a minute. This error
+      // makes a bulk admin action retry with fewer jobs.
       if (this.called.length > 0 && this.clock.monotonic() - began > HOOK_TIMEOUT_MS)
         throw new RowLockedError('too many hooks');
       await this.call(call, ended, tx);
@@ -99,27 +103,27 @@ export class EndHooks {
       call.ms += this.clock.monotonic() - began;
     }
     if (!finished) throw new OnEndFailed(call, new Error(`on_end did not finish within ${this.timeout_ms} ms`));
-    // The hook swallowed an error that aborted the transaction, so it counts as failed. If that error was a write
-    // conflict, `inTransaction` throws the conflict instead and the driver retries.
+    // If the hook caught an error that aborted the transaction, the hook counts as failed. The exception is a write
+    // conflict: `inTransaction` then throws the conflict instead, and the driver retries.
     if (tx.failure) throw new OnEndFailed(call, tx.failure.error);
   }
 
   /**
-   * Returns true if the transaction should be retried: with the same hook after a connection error in it, or without a
-   * hook that failed. Returns false if no hook caused the error.
+   * Returns true if an `on_end` hook caused the error, so the transaction should be retried. After a connection error,
+   * the retry calls the hook again, within the hook's call and time limits. Otherwise the retry skips the failed hook.
    */
   shouldRetry(error: unknown): boolean {
     if (isDatabaseFailure(error)) return false;
     if (error instanceof OnEndFailed) {
       const { call, cause } = error;
-      // The broken connection may lead to our database or to a service that the hook calls. A retry shows which: if our
-      // database is down, the write before the hook fails, and that is not an `OnEndFailed`.
+      // A connection error may come from our database or from a service that the hook calls. A retry shows which: if
+      // our database is down, the job's own write fails before the hook is called, and the hook is not blamed.
       const canRetry = isCausedByUnavailableDatabase(cause) && call.calls < MAX_HOOK_CALLS && call.ms < this.timeout_ms;
       if (!canRetry) call.failed = { error: cause };
       return true;
     }
-    // Do not blame the hooks for transient errors. Hooks have a timeout, so an expired transaction means that the
-    // process stalled.
+    // Do not blame the hooks for transient errors, such as an expired transaction. Hooks have a timeout, so a
+    // transaction expires only if the process stalled.
     const transient = [error, fieldOf(error, 'cause')].some(isTransient);
     if (this.called.length === 0 || transient || error instanceof RowLockedError) return false;
     for (const call of this.called) call.failed = { error };

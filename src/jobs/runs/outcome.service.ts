@@ -1,6 +1,6 @@
 /**
  * Stores the outcomes of runs for both lanes. policy/outcome.ts decides what happens to a job, store/outcome_update.ts
- * builds the write, and this service sends it. A cell is one target in one partition.
+ * builds the write, and this service sends it.
  *
  * - If the pod crashes before the write, the partition's next owner recovers fast-lane jobs from their in-flight
  *   markers. Long-lane jobs are reclaimed when their claim expires.
@@ -50,20 +50,21 @@ export interface OutcomeScope {
 }
 
 /**
- * The pending writes and events of a run. `write` clears each part once it is written, so a retry sends only the rest.
+ * The database writes and events that record the outcome of a run. Each part is cleared once it is written, so a retry
+ * sends only the rest.
  */
 export interface PreparedOutcome {
   readonly scope: OutcomeScope;
   completed: JobDoc[];
   /**
-   * Successful jobs to correct if crash recovery has marked them DEAD. Excludes targets with `on_end`, because the hook
-   * may already have reported the job as DEAD.
+   * Jobs that succeeded. If another pod's crash recovery has made one DEAD in the meantime, it is completed after all.
+   * Excludes targets with `on_end`, because the hook may already have reported the job as DEAD.
    */
   delivered: Delivered[];
   operations: Operation[];
   /** The jobs that `operations` update. */
   jobs: JobDoc[];
-  /** The jobs that `operations` mark DEAD. Their events are emitted only after that is confirmed. */
+  /** The jobs that `operations` make DEAD. Their `dead` events are emitted only after that change is confirmed. */
   deaths: PendingDeath[];
   /** Jobs that become DEAD in a separate transaction, together with their target's `on_end` hook. */
   dead: (PendingDeath & { operation: UpdateOne })[];
@@ -71,7 +72,10 @@ export interface PreparedOutcome {
   removed: Removal[];
   release: KeyRef[];
   events: JobsEvent[];
-  /** True if an earlier write attempt may have succeeded. Jobs that no longer match are then not counted as lost. */
+  /**
+   * True if an earlier try to write this outcome may have succeeded. If the next write does not match a job, that is
+   * then expected, and is not reported as a lost outcome.
+   */
   repeated: boolean;
 }
 
@@ -103,13 +107,14 @@ const tooLate = (job: JobDoc): Removal => ({
   event: { type: 'too_late', row: toJobRef(job) },
 });
 
-/** Maximum number of batches combined into one delete command (about 1,000 jobs). */
+/** Maximum number of batches whose successful jobs are deleted with one command (about 1,000 jobs in total). */
 const MAX_BATCHES_PER_DELETE = 16;
 const DELETE_MAX_WAIT_MS = 50;
 
 /**
- * The result of a combined delete. `lost` counts the jobs that another writer had already finalized. If several batches
- * `shared` the command, those jobs may belong to any of them, and only the `first` batch reports them.
+ * The result of deleting the successful jobs of one or more batches with one command. `lost` counts the jobs that were
+ * not deleted because another writer had already ended them. If several batches `shared` the command, those jobs may
+ * belong to any batch, so only the `first` batch reports them.
  */
 interface DeleteResult {
   readonly lost: number;
@@ -134,8 +139,8 @@ export class JobOutcome {
 
   /**
    * Turns run results into writes and events, without sending them.
-   * - `token`: the in-flight marker of fast-lane jobs. A long-lane job carries its own claim token.
-   * - `began`: the handler of a long-lane job was called, which the result alone does not show.
+   * - `token`: the token of the fast-lane jobs' in-flight marker. A long-lane job carries its own claim token.
+   * - `began`: true if the handler of a long-lane job was called. The result alone does not show that.
    * - `now`: pass the original time when preparing the same outcome again.
    */
   prepare(
@@ -190,7 +195,8 @@ export class JobOutcome {
     try {
       await this.writeParts(prepared, wait);
     } catch (error) {
-      // Retry here and not in the store: a repeated write matches fewer jobs, which would be reported as lost.
+      // Retry an unacknowledged write here and not in the store, so that the next write is known to be a retry. It may
+      // match fewer jobs, and those must not be reported as lost outcomes.
       if (!(error instanceof UnacknowledgedWriteError)) throw error;
       await this.writeParts(prepared, wait);
     }
@@ -213,7 +219,7 @@ export class JobOutcome {
       prepared.operations = [];
     }
     if (!allMatched) await this.correctFalseDeaths(prepared, lockWait);
-    crashPoint('after_outcome'); // later jobs of the same keys are not released yet
+    crashPoint('after_outcome'); // postponed later jobs of the same ordering keys have not been made due yet
     while (prepared.dead.length > 0) {
       const death = prepared.dead[0]!;
       const matched = (await this.ended.finalize(death.job, death.operation)) ? 1 : 0;
@@ -233,7 +239,10 @@ export class JobOutcome {
     for (const event of prepared.events.splice(0)) this.events.emit(event);
   }
 
-  /** Checks the result of a write. A job that did not match was cancelled, or finalized by another writer. */
+  /**
+   * Checks which jobs an outcome write changed, and prepares their `dead` events. A job that did not match was either
+   * cancelled and is queued for removal, or another writer ended it and its outcome is reported as lost.
+   */
   private async checkWriteResult(
     prepared: PreparedOutcome,
     jobs: readonly JobDoc[],
@@ -264,7 +273,7 @@ export class JobOutcome {
       const keep = keep_done_ms === undefined ? undefined : { now: this.clock.now(), keep_done_ms };
       const corrected = await writeOutcomes(this.collections, [correctionOperation(job, token, keep)], wait);
       if (corrected === 0) continue;
-      if (job.lane === JobLane.fast) release.push(job); // the dead job may have blocked its key
+      if (job.lane === JobLane.fast) release.push(job); // while DEAD, the job may have blocked its ordering key
       this.events.emit({ type: 'delivered_after_all', row: toJobRef(job) });
     }
   }
@@ -280,7 +289,7 @@ export class JobOutcome {
     };
   }
 
-  /** Adds the write for a decision to the prepared outcome. */
+  /** Adds the database write for one job (complete, retry, postpone, remove or make DEAD) to the prepared outcome. */
   private addWrite(
     prepared: PreparedOutcome,
     target: RegisteredTarget,
@@ -322,15 +331,15 @@ export class JobOutcome {
     }
   }
 
-  /** Returns false if the delete did not match every job. */
+  /** Deletes the jobs that succeeded. Returns false if the delete did not match every job. */
   private async deleteCompleted(
     { scope, completed }: PreparedOutcome,
     isRetry: boolean,
     wait: LockWait,
   ): Promise<boolean> {
     const { target, partition } = scope;
-    // Send a retried delete separately. It may match fewer jobs, and in a combined command those would be reported as
-    // lost by other batches. Long-lane outcomes are already batched.
+    // Do not combine a retried delete with the deletes of other batches. The first try may have deleted some jobs, and
+    // a combined command would report those as lost outcomes. Long-lane deletes (no `partition`) are already combined.
     if (isRetry || partition === undefined) {
       const deleted = await deleteFinished(this.collections, completed, wait);
       if (!isRetry) this.countLost(scope, completed, deleted);
@@ -344,7 +353,9 @@ export class JobOutcome {
     return lost === 0;
   }
 
-  /** If a combined delete fails, every batch in it gets the error and retries separately. */
+  /**
+   * Combines the deletes of several batches into one command. If it fails, each batch gets the error and retries alone.
+   */
   private createDeleteGroup(): GroupCommit<readonly JobDoc[], DeleteResult> {
     return new GroupCommit({
       maxItems: MAX_BATCHES_PER_DELETE,
@@ -384,7 +395,10 @@ export function emptyOutcome(scope: OutcomeScope): PreparedOutcome {
   };
 }
 
-/** Returns true if this fast-lane job may have delayed later jobs of its key, which can now become due. */
+/**
+ * While a fast-lane job waits for a retry, the later jobs of its ordering key are postponed. Returns true if this job
+ * has now ended and such postponed jobs may exist, so they must be made due again.
+ */
 function releasesFollowers(job: JobDoc, decision: JobDecision): boolean {
   if (job.lane !== JobLane.fast) return false;
   return decision.do === 'dead' || (['complete', 'nothing', 'remove'].includes(decision.do) && job.attempts > 0);

@@ -1,11 +1,10 @@
 /**
- * Implements `ctx.complete`, which finalizes a job in the same transaction as the handler's own writes. If a takeover,
- * a reclaim or an admin changed the job first, the conditional write matches nothing and the transaction is rolled
- * back.
+ * Implements `ctx.complete`, which completes a job in the same transaction as the handler's own writes. If crash
+ * recovery or an admin changed the job first, the conditional write matches nothing and the transaction is rolled back.
  *
  * After a database failure (error_origin.ts), the transaction is retried until the run times out or is aborted, because
- * the handler has already done its work. If a commit's response was lost and the retry finds the job gone, the handler
- * gets that commit's error: it is unknown whether the commit or another pod finalized the job.
+ * the handler has already done its work. If a commit's response was lost and the retry finds the job gone, either that
+ * commit or another pod ended the job. The handler then gets the `CommitUnknownError` of that commit.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isDatabaseFailure } from '../../common/error_origin.js';
@@ -21,8 +20,8 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 const RETRY_DELAY_MS = 1_000;
 
 /**
- * Limits retries after connection errors thrown by `work`, because they may come from a service other than the
- * database.
+ * Maximum number of tries if the handler's `ctx.complete` callback throws connection errors. They may come from a
+ * service other than the database, so they are not retried until the run times out.
  */
 const MAX_WORK_FAILURES = 3;
 
@@ -30,7 +29,8 @@ export interface CompletingRun {
   /** Returns true if the run has timed out or was aborted. */
   isOver(): boolean;
   /**
-   * Called with true when the handler's callback starts, and with false when the run starts waiting for the database.
+   * Called with true when the callback passed to `ctx.complete` starts, and with false whenever the engine starts
+   * waiting for the database.
    */
   onWork(isWorking: boolean): void;
 }

@@ -57,7 +57,10 @@ function cellsOf([lane, target, ...partitions]: Group): HintedCell[] {
   return partitions.map((partition) => ({ lane, target, partition }));
 }
 
-/** Collects the distinct target and partition pairs for the next message. Switches to "all" above `MAX_CELLS`. */
+/**
+ * Collects the distinct target and partition pairs for the next wake-up hint. If there are more than `MAX_CELLS`, the
+ * hint says "all" instead of listing them.
+ */
 export class PendingCells {
   private cells = new Map<string, HintedCell>();
   private overflow = false;

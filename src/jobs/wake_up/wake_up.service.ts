@@ -39,19 +39,23 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
     this.cancelRequested = new Signal(onError);
   }
 
-  /** Enqueue-only pods connect too, so that they can wake the workers. `manual` mode has no background work to wake. */
+  /**
+   * Connects to Redis to publish wake-up hints. Pods that only enqueue connect too, so that they can wake the workers.
+   * With `workers: 'manual'` nothing runs in the background, so no connection is needed.
+   */
   onApplicationBootstrap(): void {
     const { hints, workers, redis } = this.config;
     if (hints === 'off' || workers === 'manual' || !redis.url) return;
     this.publisher = new RedisConnection(
       redis.url,
-      // Only the publisher reports its state. The subscriber uses the same Redis and would duplicate the events.
+      // Only the publisher reports its connection state. The subscriber uses the same Redis and would repeat the
+      // events.
       (state, error) => this.events.emit({ type: 'redis_state', use: 'wake_up', state, error }),
       { connectionName: 'sidelane-wake' },
     );
   }
 
-  /** Subscribes to hints from other pods. Call it only on a pod that runs jobs. */
+  /** Subscribes to wake-up hints from other pods. Call it only on a pod that runs jobs. */
   subscribe(): void {
     if (!this.publisher) return;
     const link = new RedisConnection(this.config.redis.url, () => undefined, { connectionName: 'sidelane-listen' });
@@ -66,7 +70,7 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
     });
   }
 
-  /** Stops receiving hints. Called during shutdown. */
+  /** Stops receiving wake-up hints. Called during shutdown. */
   unsubscribe(): void {
     this.subscriber?.close();
   }
@@ -84,11 +88,14 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
     this.notifyLanes(cells);
     if (!this.publisher?.up) return;
     this.pending.add(cells);
-    // Publish after the other commit hooks have run, so that all hints of a commit go into one message.
+    // Publish after the other after-commit callbacks have run, so that all wake-up hints of a commit share one message.
     if (!this.publishing) setImmediate(() => void this.publish());
   }
 
-  /** Publishes one message at a time. Hints from commits in the meantime accumulate in `pending`, which is bounded. */
+  /**
+   * Publishes the pending wake-up hints to Redis, one message at a time. Hints from commits in the meantime go into the
+   * next message, whose size is limited.
+   */
   private async publish(): Promise<void> {
     if (this.publishing) return;
     this.publishing = true;
