@@ -48,7 +48,10 @@ const BELOW_ADMIN_SERVICES = [
   'admin/policy',
   'admin/store',
 ];
-/** What each folder may import, in addition to itself and `common`. A subfolder must also satisfy its parent's entry. */
+/**
+ * What each folder may import, in addition to its own files and `common`. An import in a subfolder must also be allowed
+ * for the parent folder.
+ */
 const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   common: [],
   jobs: ['compat', 'migrations'],

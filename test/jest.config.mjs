@@ -4,7 +4,7 @@
 import { fileURLToPath } from 'node:url';
 
 const base = {
-  // Absolute, because Jest resolves a project's relative `rootDir` against the working directory.
+  // The path is absolute, because Jest resolves a project's relative `rootDir` against the working directory.
   rootDir: fileURLToPath(new URL('..', import.meta.url)),
   testEnvironment: 'node',
   extensionsToTreatAsEsm: ['.ts'],

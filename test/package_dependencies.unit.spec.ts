@@ -1,5 +1,6 @@
 /**
- * Checks that each entry point of the package loads only the required dependencies and the optional ones it declares.
+ * Checks that each entry point of the package loads only the package's required dependencies and the optional
+ * dependencies that this entry point declares.
  */
 import { expect, it } from '@jest/globals';
 import { existsSync, readFileSync } from 'node:fs';

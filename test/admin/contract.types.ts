@@ -63,7 +63,7 @@ export type DtoChecks = [
   ExpectNone<MismatchedFields<targets.TargetDetailDto, Api.TargetDetail>>,
 ];
 
-/** The contract cannot import server code, so it repeats these types. */
+/** The admin API contract cannot import server code, so it has copies of these types. Checks that the copies match. */
 export type ServerTypeChecks = [
   ExpectNone<Difference<AdminRole, Api.Role>>,
   ExpectNone<Difference<JobStatus, Api.Status>>,

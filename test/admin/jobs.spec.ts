@@ -32,7 +32,10 @@ const TARGETS = [
   { name: 'reports:build', lane: 'long' as const, handler: async () => undefined },
 ];
 
-/** Reads the partition revisions. Tests never reset them, because pods cache the last revision they saw. */
+/**
+ * Returns the revision counter (`rev`) of each partition. Tests never reset these counters, because each pod caches the
+ * last value that it read.
+ */
 const revs = async (): Promise<number[]> =>
   (await admin.pod.collections.partitions.find({}, { sort: { partition: 1 } }).toArray()).map(({ rev }) => rev);
 const idOf = (job: { _id: { toHexString(): string } }): string => job._id.toHexString();
@@ -261,7 +264,8 @@ it('responses contain no fencing tokens', async () => {
 
 describe('GET /jobs/:id', () => {
   it('shows payload, headers, progress and history with secret parts masked', async () => {
-    const waitReasonQueries = ['find', 'find', 'find']; // Reads partitions, pods and paused targets.
+    // To explain why the job waits, the route reads the partitions, the pods and the paused targets.
+    const waitReasonQueries = ['find', 'find', 'find'];
     const at = admin.clock.now();
     const job = await admin.insert({
       payload: {
@@ -582,7 +586,7 @@ describe('POST /jobs/:id/cancel', () => {
     const job = await admin.insert({ lane: 'long', target: 'reports:gone', status: 'RUNNING', ...claim });
     await admin.post(`/jobs/${idOf(job)}/cancel`).expect(202);
     await admin.pod.sweeper.sweep();
-    // Not deleted yet: a pod that has the target may need to run its `on_end` hook.
+    // The job is not deleted yet, because another pod may register its target and need to run the `on_end` hook.
     expect(await admin.find(job)).not.toBeNull();
     const lease_until = new Date(admin.clock.now().getTime() - 5 * 60_000);
     await admin.pod.jobs.updateOne({ _id: job._id }, { $set: { lease_until } });
@@ -593,7 +597,8 @@ describe('POST /jobs/:id/cancel', () => {
 
   it('deletes a job that moved to the fast lane between the read and the write', async () => {
     const job = await admin.insert({ lane: 'long' });
-    const { jobs } = admin.pod.host; // The admin API uses the application's connection.
+    // `host` has the collections on the application's connection, which the admin API uses.
+    const { jobs } = admin.pod.host;
     const findOne = jobs.findOne.bind(jobs) as typeof jobs.findOne;
     jobs.findOne = (async (...args: Parameters<typeof findOne>) => {
       jobs.findOne = findOne;

@@ -87,7 +87,8 @@ describe('every route', () => {
     for (const [route, { responses }] of documentedRoutes().filter(([name]) => name.includes('{'))) {
       const statuses = Object.keys(responses);
       expect({ route, statuses }).toEqual({ route, statuses: expect.arrayContaining(['404']) });
-      // `run_now` is exempt, because an extra run of a schedule does not conflict with other runs.
+      // `run_now` need not document a 409 response, because an extra run of a schedule does not conflict with other
+      // runs.
       if (route.startsWith('post') && !route.endsWith('run_now'))
         expect({ route, statuses }).toEqual({ route, statuses: expect.arrayContaining(['409']) });
     }

@@ -27,7 +27,7 @@ let known: KnownValues;
 
 beforeAll(async () => {
   const targets = [{ name: 'orders:ship', lane: 'fast' as const, handler: async () => undefined }];
-  // A low bulk limit leaves enough jobs for later requests.
+  // With a low `bulk_limit`, a random bulk action changes only two jobs, so enough jobs remain for later requests.
   admin = await AdminApp.start(database, {
     targets,
     jobs: { admin: { bulk_limit: 2 } },

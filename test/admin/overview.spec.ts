@@ -42,7 +42,8 @@ describe('GET /jobs/stats', () => {
       { target: 'unknown:dead', status: 'DEAD' },
     ]);
     const names = await admin.pod.commandsOf(() => admin.get('/jobs/stats').expect(200));
-    // Three finds read pauses, pods and partitions. One aggregate computes all counts.
+    // Three `find` commands read the paused targets, the pods and the partitions. One `aggregate` computes all job
+    // counts.
     expect(names).toEqual(['find', 'find', 'find', 'aggregate']);
     const { body } = await admin.get('/jobs/stats').expect(200);
     expect(body).toMatchObject({ at: admin.clock.now().toISOString() });
@@ -72,8 +73,8 @@ describe('GET /jobs/stats', () => {
     ]);
     let body: { statuses: object; targets: { name: string; counts: object }[] } | undefined;
     const names = await admin.pod.commandsOf(async () => ({ body } = await admin.get('/jobs/stats').expect(200)));
-    // The four aggregates read the newest jobs per status, the targets of waiting jobs, the targets of dead jobs, and
-    // the counts per target.
+    // One aggregate counts the newest jobs of each status. Two find the target names of waiting jobs and of dead jobs.
+    // The last one counts the jobs of each target.
     expect(names.filter((name) => name === 'aggregate')).toHaveLength(4);
     const capped = { count: 20, at_least: true };
     expect(body!.statuses).toEqual({ PENDING: capped, RUNNING: none, DEAD: capped, DONE: capped });
@@ -247,7 +248,7 @@ describe('GET /jobs/blocked', () => {
       key('A', { version: 1, attempts: 2, next_run_at: at(60_000), last_error: '503' }),
       key('A', { version: 2, next_run_at: at(60_000) }),
       key('A', { version: 3 }),
-      key('B', { version: 1 }), // Due, so the key is not blocked.
+      key('B', { version: 1 }), // This first job of key B is due, so the key is not blocked.
       key('B', { version: 2, attempts: 1, next_run_at: at(60_000) }),
       key('C', { version: 9, run_at: at(5_000), next_run_at: at(5_000) }),
       { attempts: 1, next_run_at: at(60_000) }, // Has no key, so it blocks no other job.
@@ -322,7 +323,8 @@ describe('a uniform backlog', () => {
     await admin.pod.leases.heartbeat();
     await admin.insertMany(Array.from({ length: 40 }, () => ({ attempts: 1 })));
     await admin.post('/targets/orders:ship/pause', { reason: 'r' }).expect(200);
-    // Three finds read partitions, pods and pauses. One aggregate counts both lanes.
+    // Three `find` commands read the partitions, the pods and the paused targets. One `aggregate` counts the waiting
+    // jobs of both lanes.
     expect(await commandsOf(paths.reasons)).toEqual(['find', 'find', 'find', 'aggregate']);
     const { reasons } = (await admin.get(paths.reasons).expect(200)).body;
     expect(reasons).toMatchObject({ target_paused: { count: 20, at_least: true }, retry: none });

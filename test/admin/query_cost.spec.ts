@@ -13,7 +13,10 @@ import { plansOf, recordCommands, type Command } from '../../scripts/bench/query
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const LIMIT = 20;
-/** Large enough that the query planner prefers an index to a collection scan and sort. */
+/**
+ * The number of jobs in each group of test data. With this many, the query planner prefers an index to a collection
+ * scan and sort.
+ */
 const BACKLOG = 4_000;
 const database = new TestDatabase();
 let pod: TestPod;
@@ -109,7 +112,8 @@ describe('examines no more documents than the limit in a large backlog', () => {
             scan_limit: LIMIT,
           },
         ),
-      LIMIT + 2, // Two jobs, one per target, have the same `closed_at` as the cursor.
+      // The query also examines two jobs (one per target) that have the same `closed_at` as the pagination cursor.
+      LIMIT + 2,
     ],
     [
       'the waiting jobs of one key',
@@ -168,7 +172,9 @@ it('counts per target only if a status exceeds the limit', async () => {
     });
     return commands.length;
   };
-  expect(await count(100_000)).toBe(4); // One command per status, because a combined command could scan too many jobs.
-  // 1 for all statuses, 2 for the targets of waiting and dead jobs, 2 to continue past unexpected targets, 1 to count.
+  // With this high limit, each of the four statuses gets its own command. A combined command could scan too many jobs.
+  expect(await count(100_000)).toBe(4);
+  // With the low limit, one command covers all statuses. Two find the target names of waiting and of dead jobs. Two
+  // more continue those searches after they found an unexpected target. The last one counts the jobs of each target.
   expect(await count(LIMIT)).toBe(1 + 2 + 2 + 1);
 });

@@ -116,7 +116,8 @@ describe('adopt', () => {
     expect(recorder.keysOf('once').filter((key) => key.startsWith('K1'))).toEqual(['K1:1', 'K1:2', 'K1:3']);
     expect(recorder.keysOf('again')).toEqual(['sent-again']);
     expect(recorder.keysOf('report').sort()).toEqual(['ran', 'waits']);
-    expect(slots.runs).toHaveLength(1); // it had started before the crash, so it is not skipped as late
+    // The schedule's job was already running when the legacy pod stopped, so it runs again and is not skipped as late.
+    expect(slots.runs).toHaveLength(1);
     expect(recorder.jobs.find((job) => job.dedupe_key === 'no-key')!.payload).toEqual({
       at: at.toISOString(),
       id: legacyJobIds.settled.toHexString(),
@@ -215,7 +216,7 @@ describe('adopt', () => {
     await connection
       .collection('jobs')
       .insertOne({ ...late, target: 'once', code: 'once', lane: 'fast', key: 'K1', dedupe_key: 'K1:4' });
-    // The unconverted job must not prevent a pod from booting.
+    // This job is still in the legacy format. It must not prevent a pod from booting.
     await (await db.pod({ partitions: 64 }, recorder.targets(), new FakeClock(Date.now()))).close();
     expect(counts(await run(true))).toEqual({ 'waiting jobs': 1 });
     await pod.drain();

@@ -74,7 +74,7 @@ it.each([
   ['jobs running', 1],
   ['jobs find x', 1],
   ['schedules', 1],
-  ['targets', 2], // the command takes no options, so the CLI rejects this without a request
+  ['targets', 2], // `targets` takes no options, so the CLI exits with code 2 without sending a request
   ['jobs show x', 2],
 ])('%s rejects an unknown option', async (commandLine, code) => {
   const rejected = { code, stderr: expect.stringContaining('colour') };

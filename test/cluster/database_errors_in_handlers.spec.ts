@@ -1,5 +1,6 @@
 /**
- * An error from the engine's own database never counts as a failure of the handler or hook, whatever its type or code.
+ * If a handler or hook fails because of an error from the engine's own database, the engine never counts that as a
+ * failure of the handler or hook. This holds for every error type and error code.
  */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';

@@ -54,7 +54,8 @@ it('commands that wait for a frozen primary end soon after the election, and tra
   const [, , enqueue] = await pending;
   const waited = performance.now() - elected;
   primary.thaw();
-  expect(waited).toBeLessThan(10_000); // without the engine's help, the driver waits 30 to 40 s
+  // The driver alone would wait 30 to 40 s for the frozen primary. The engine abandons those commands sooner.
+  expect(waited).toBeLessThan(10_000);
   expect(enqueue.status).toBe('fulfilled');
   expect(await pod.jobs.countDocuments({ payload: 'later' })).toBe(1);
 });

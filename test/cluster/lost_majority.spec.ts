@@ -53,7 +53,8 @@ it.each([
   await owner.connection.collection('other').insertOne({}, { writeConcern: { w: 'majority' } });
   expect(sent).toEqual([]);
 
-  // Worst case: `other` reaches the database first, although only `owner` knows that the job was not sent.
+  // Worst case: the second pod (`other`) reaches the database first. Only the pod that took the job (`owner`) knows
+  // that the job was never sent.
   clock.advance(1_000);
   await other.sweeper.sweep();
   await other.leases.heartbeat();

@@ -123,7 +123,7 @@ it('runs jobs with the same exclusive code one at a time, even if their targets 
   expect(seen).toEqual({ running: 0, maxRunning: 1, runs: 10 });
 });
 
-it('resends a read that a shard does not answer, as after a frozen primary was replaced', async () => {
+it('resends a read that gets no response from a shard, as after a frozen primary was replaced', async () => {
   const pod = await boot();
   const hang = { failCommands: ['find'], namespace: `${db.name}.jobs`, failInternalCommands: true };
   const { members } = cluster.shards[0]!;

@@ -36,7 +36,7 @@ async function stop(pod: Child) {
   });
 }
 
-/** Waits until the pod has run jobs of every target that the other pod enqueued. */
+/** Waits until, for every target, the pod `run_by` has run a job that the pod `enqueued_by` enqueued. */
 function ranJobsOf(run_by: string, enqueued_by: string) {
   const filter = { runs: { $elemMatch: { run_by, enqueued_by } } };
   return waitFor(
@@ -82,7 +82,7 @@ it('loses, duplicates and reorders no job during a deploy and a rollback', async
   }
   const ran = (await ledger.find().toArray()).map(({ target, key, runs }) => {
     const versions = runs.map(({ version }) => version);
-    // The long lane promises no order.
+    // The long lane does not guarantee the order of jobs, so sort their versions before the comparison.
     return [`${target} ${key}`, target.startsWith('long') ? versions.sort((a, b) => a - b) : versions];
   });
   expect(Object.fromEntries(ran)).toEqual(committed);

@@ -47,7 +47,7 @@ describe.each(FORMATS)('a database of format %i', (format) => {
   describe('without workers', () => {
     beforeAll(async () => void (pod = await startDumpApp(database.uri, { workers: 'off' })));
     afterAll(async () => {
-      // Enqueues new jobs for the tests with workers, which check that they wait behind the restored jobs.
+      // Enqueue new jobs. The later tests, which run with workers, check that these jobs wait behind the restored jobs.
       await pod.add('fast', 'ordered 4', { key: 'ordered', version: 4 });
       await pod.add('fast', 'new behind retrying', { key: 'held', version: 3 });
       await pod.add('limited', 'new without ticket');

@@ -1,6 +1,6 @@
 /**
- * The built package still has every export, option, default, route, response field, event, metric and CLI flag that a
- * release had. Additions pass. `RECORD_SURFACE=<name>` writes the record of a new release.
+ * Checks that the built package still has every export, option, default, route, response field, event, metric and CLI
+ * flag of earlier releases. Additions are allowed. Set `RECORD_SURFACE=<name>` to save this list for a new release.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';

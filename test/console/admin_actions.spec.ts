@@ -66,7 +66,8 @@ describe('a group of dead jobs', () => {
       if (changes().length > 0) await held;
       await route.continue();
     });
-    await holdRequests(page, '**/audit/*/outcome'); // the outcome would replace the text that this test waits for
+    // Delay the request for the retry's outcome, because its response would replace the text that this test waits for.
+    await holdRequests(page, '**/audit/*/outcome');
     await dialog(page).getByRole('button', { name: 'Retry 38 jobs' }).click();
     await dialog(page).getByText('Retried 10…').waitFor();
     await dialog(page).getByRole('button', { name: 'Stop' }).click();

@@ -17,7 +17,7 @@ const DATABASE = `console_${randomUUID().slice(0, 8)}`;
 const WAITING = 100_000;
 /** Timeout for starting the pods and the browser and inserting the jobs. Allows for a busy CI server. */
 const START_MS = 300_000;
-/** Timeout for a killed pod's heartbeat to expire and for the page to show the pod as lost. */
+/** How long to wait until a killed pod's heartbeat has expired and the page shows the pod as lost. */
 const POD_LOST_MS = 120_000;
 jest.setTimeout(2 * POD_LOST_MS);
 

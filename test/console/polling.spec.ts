@@ -37,7 +37,7 @@ it('sends no requests in a hidden tab and refetches when the tab is visible agai
   await waitFor('the refetches', () => ['overview', 'jobs/stats', GROUPS].every(reads));
 });
 
-/** Makes every response report that it has been in the server's cache for `ms`. */
+/** Makes every response of the fake API report that it has been in the server's cache for `ms` milliseconds. */
 const setResponseAge = (ms: number): void => {
   ctx.api.proxy = (_, response) => (response.setHeader('Sidelane-Age-Ms', ms), false);
 };

@@ -233,7 +233,8 @@ describe('an open dialog', () => {
     await press(page, 'Retry…');
     await dialog(page).getByRole('checkbox').check();
     const release = await holdRequests(page, '**/jobs/bulk/retry');
-    await holdRequests(page, '**/audit/*/outcome'); // the outcome would replace the text that this test waits for
+    // Delay the request for the retry's outcome, because its response would replace the text that this test waits for.
+    await holdRequests(page, '**/audit/*/outcome');
     await dialog(page).getByRole('button', { name: 'Retry 3 jobs' }).click();
     await dialog(page).getByRole('button', { name: 'Close' }).waitFor();
     await clickBackdrop(page);
@@ -400,7 +401,7 @@ it('discards a pending filter if the user navigates away', async () => {
 });
 
 describe('a removed filter that is still visible while the list loads', () => {
-  // Use the keyboard, because a view ignores clicks while the next one loads.
+  // Use the keyboard, because the current view ignores clicks while the next view loads.
   const removeFilter = (page: Page, name: string): Promise<void> =>
     page.getByRole('link', { name: `${name} Remove this filter` }).press('Enter');
 

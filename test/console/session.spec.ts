@@ -108,7 +108,7 @@ it('keeps the data and disables actions during an outage, then recovers', async 
 
 it('shows a database outage and the age of the data until a database query succeeds', async () => {
   const page = await ctx.open('#/', 'Four issues need attention.');
-  // `me` and `events` do not need the database, so they keep working.
+  // Fail all routes except `GET /me` and `GET /events`, which do not need the database.
   const unavailable = { status: 503, code: 'unavailable', message: 'what this needs cannot be reached' };
   ctx.api.overrides.set(/^(?!GET (me|events)$)/, unavailable);
   const banner = page.locator('.banner');

@@ -5,8 +5,9 @@ import { countEvents, violations, type DemoJob } from '../../scripts/demo/delive
 import type { DeathClass } from '../../src/jobs/policy/dead_job_causes.js';
 
 /**
- * Returns the violations for an order with committed versions 1 to 3. All three jobs are DONE, unless `second`
- * overrides or removes the job of version 2.
+ * Runs the demo's delivery checks on one order with committed versions 1 to 3, and returns the violations. `arrived`
+ * lists the versions that were received. All three jobs are DONE, unless `second` changes or removes the job of version
+ * 2.
  */
 function findViolations(arrived: number[], second: Partial<DemoJob> | 'missing' = {}, topic = AT_MOST_ONCE_TOPIC) {
   const job = (event_id: string): DemoJob => ({ target: `kafka:${topic}`, status: 'DONE', headers: { event_id } });

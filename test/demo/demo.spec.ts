@@ -1,4 +1,4 @@
-/** The README's demo, at a small size. CI also runs it with Kafka (`npm run test:demos`). */
+/** Runs a small version of the README's demo. CI also runs the demo with Kafka (`npm run test:demos`). */
 import { afterAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { createMinimalEnv } from '../support/minimal_env.js';

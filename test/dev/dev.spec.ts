@@ -145,7 +145,7 @@ it('restarts its pods gracefully when a source file changes', async () => {
   expect(before).toHaveLength(2);
   utimesSync(SOURCE, new Date(), new Date());
   await command.waitForOutput('pod 2 restarted');
-  // A killed pod would still be listed as live for 30 s.
+  // If the old pods had been killed instead of shut down gracefully, the API would list them as live for another 30 s.
   await waitFor(
     'two new pods to replace the old ones',
     async () => {

@@ -1,4 +1,7 @@
-/** Checks the documentation's code excerpts, file names and links, and the references to it in the source code. */
+/**
+ * Checks the code excerpts, file names and links in the documentation. Also checks that the documentation pages named
+ * in the source code exist.
+ */
 import { describe, expect, it } from '@jest/globals';
 import { Marked, type Token } from 'marked';
 import { existsSync } from 'node:fs';
@@ -7,7 +10,10 @@ import { anchorOf } from '../../scripts/runbook_html.js';
 import { CHECKOUT, declaredFileName, findCodeBlocks, listFiles, read, readPages, type Page } from './pages.js';
 
 const SOURCE_PATH = /`([\w./-]+\.(?:ts|tsx|mjs)|(?:src|test|scripts)\/[\w./-]+)`/g;
-/** Matches the path of a page with an optional anchor. Paths of decisions match without an extension too. */
+/**
+ * Matches the path of a documentation page, with an optional anchor. The path of a design decision also matches without
+ * `.md`.
+ */
 const DOCS_PATH = /\bdocs\/(?:[\w/-]+\.md(?:#[\w-]+)?|decisions\/[\w-]+)/g;
 const ABSOLUTE_URL = /^[a-z]+:/;
 /** Copies from earlier releases, which must not be edited. */
@@ -46,7 +52,9 @@ function findAnchors(markdown: string): string[] {
   });
 }
 
-/** Checks a `path` or `path#anchor`, relative to the repository root. */
+/**
+ * Returns true if the file or heading exists. `reference` is `path` or `path#anchor`, relative to the repository root.
+ */
 function exists(reference: string): boolean {
   const [path = '', anchor] = reference.split('#');
   const anchors = anchorsByPage.get(path);
@@ -61,7 +69,7 @@ function findBrokenLinks({ path, text }: Page): string[] {
 }
 
 function findMissingFiles(page: Page): string[] {
-  // The reader creates these files from the page's code blocks.
+  // These files need not exist in the repository, because a user creates them from the page's code blocks.
   const samples = findCodeBlocks(page).map((block) => posix.basename(block.excerptOf ?? declaredFileName(block) ?? ''));
   return [...page.text.matchAll(SOURCE_PATH)]
     .map((match) => match[1]!)

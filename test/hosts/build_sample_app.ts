@@ -68,7 +68,7 @@ export async function expectAppToWork(
   env: Record<string, string> = {},
 ): Promise<void> {
   const appFolder = createApp(folder, kind);
-  // A git install builds the package in its `prepare` script.
+  // An install from git needs scripts enabled, because the package is built by its `prepare` script.
   await npm(appFolder, [...INSTALL_ARGS, ...(source.startsWith('git+') ? [] : ['--ignore-scripts']), source], {
     SCARF_ANALYTICS: 'false',
     ...env,

@@ -23,7 +23,7 @@ const APPS = [
   { kind: 'nest11-commonjs', node: 20, source: 'git' },
 ];
 const NODE_VERSIONS = [20, 22, 24];
-/** With the `linked` strategy, a package can load only the dependencies that it declares. */
+/** With npm's `linked` install strategy, a package can load only the dependencies that it declares. */
 const ISOLATED_INSTALL_ARGS = [...INSTALL_ARGS, '--ignore-scripts', '--install-strategy=linked'];
 const MINUTE = 60_000;
 

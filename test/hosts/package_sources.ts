@@ -16,7 +16,7 @@ export async function packTarball(folder: string): Promise<string> {
   );
 }
 
-/** The repository has no `dist`, like a fresh clone. */
+/** Creates a git repository with a copy of the sources. Like a fresh clone, it has no `dist` folder. */
 export function createRepository(folder: string): string {
   const cwd = join(folder, 'repository');
   mkdirSync(cwd);

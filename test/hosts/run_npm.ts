@@ -1,7 +1,10 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 
-/** Times out a hanging npm command before the test times out, so that the error names the command. */
+/**
+ * The timeout for one npm command. It is shorter than the test's timeout, so that the error names the command that
+ * hangs.
+ */
 const TIMEOUT_MS = 4 * 60_000;
 
 /** Runs npm and returns its stdout. If it fails, the error includes stdout and stderr. */

@@ -12,7 +12,7 @@ import * as wire from '../faults/harness/kafka_protocol.js';
 export type PartitionFault = number | 'mute' | 'reset' | 'deposed';
 
 const MESSAGE_TOO_LARGE = 10;
-/** The offset in a response if nothing was appended. */
+/** The offset that a produce response reports if no record was appended. */
 const NO_OFFSET = -1;
 
 export class FakeBrokers {
@@ -28,9 +28,9 @@ export class FakeBrokers {
   readonly topicErrors = new Map<string, number>();
   /** The delay before each metadata response. */
   metadataMs = 0;
-  /** If true, the brokers respond to no requests. */
+  /** If true, the brokers do not respond to any request. */
   silent = false;
-  /** Partitions of each produce request. */
+  /** One entry per produce request received, with the Kafka partitions that the request addressed. */
   requests: number[][] = [];
 
   /** The number of connections accepted so far. */

@@ -72,9 +72,11 @@ describe('a producer with several brokers', () => {
 
   it('starts with the next broker on each new connection', async () => {
     producer = new KafkaProducer(config([silent.address, kafka.brokers[0]!]));
-    kafka.faults.set(0, 20).set(1, 20); // unknown outcome: the producer reconnects but does not retry
+    // Kafka error 20 (too few replicas after the append) leaves the outcome unknown, so the producer reconnects but
+    // does not resend.
+    kafka.faults.set(0, 20).set(1, 20);
     for (const id of ['a', 'b', 'c']) expect(await failureOf(producer.send([record(id)]))).toBe('unknown');
-    expect(silent.accepted).toBe(2); // the first and the third connection
+    expect(silent.accepted).toBe(2); // the first and the third connection tried the unresponsive broker first
   });
 
   it('rotates the first broker separately for each topic', async () => {
@@ -92,8 +94,8 @@ describe('a producer with several brokers', () => {
     const before = kafka.connections;
     kafka.faults.set(0, 'mute').set(1, 'mute');
     kafka.refuses = (value) => value === 'large';
-    // Records without a key are assigned round-robin: the first gets no response, and another broker rejects the
-    // second.
+    // Records without a key are assigned to partitions round-robin, so these two go to different brokers. One broker
+    // never responds to the first record, and the other broker rejects the second.
     const records = ['small', 'large'].map((id) => record(id, 'orders', null));
     expect(await failureOf(producer.send(records))).toBe('answered');
     kafka.faults.clear();

@@ -1,5 +1,6 @@
 /**
- * At-most-once delivery with `max_in_flight` above 1: one call per Kafka partition, whose error affects only its jobs.
+ * Tests at-most-once delivery with `max_in_flight` above 1. The target sends a separate request for each Kafka
+ * partition, so an error affects only the jobs of that partition.
  */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import type { Admin } from 'kafkajs';
@@ -37,7 +38,7 @@ const OTHER = 'order_logged';
 
 type Outcomes = readonly (Error | undefined)[];
 
-/** Calls the real registry, targets and producer in the same way as the fast lane. */
+/** Calls the real target registry, Kafka targets and producer in the same way as the fast lane does. */
 class Pod {
   readonly producer: InstanceType<typeof KafkaProducer>;
   private readonly registry = new JobTargetsRegistry(JOBS_DEFAULTS);
@@ -87,7 +88,7 @@ class Pod {
   }
 }
 
-/** Returns the `nth` key that maps to `partition`. */
+/** Returns the `nth` message key that Kafka's default partitioner assigns to `partition`. */
 function keyOf(partition: number, partitionCount: number, nth = 0): string {
   const partitionMetadata = Array.from({ length: partitionCount }, (_, partitionId) => ({
     partitionId,
@@ -148,7 +149,7 @@ describe('at-most-once batches, with faults injected per partition', () => {
     expect(kafka.accepted.get(0)).toEqual(ofPartition(0, jobs).map(({ payload }) => payload));
     expect(kafka.accepted.get(1) ?? []).toHaveLength(accepted);
     expect(new Set(kafka.requests.map(String))).toEqual(new Set(['0', '1']));
-    // A send that certainly wrote nothing is retried twice.
+    // Kafka errors 3, 6 and 19 prove that nothing was written, so the producer retries that request twice.
     expect(kafka.requests).toHaveLength([3, 6, 19].includes(fault as number) ? 4 : 2);
   });
 
@@ -269,7 +270,8 @@ describe('at-most-once batches, with faults injected per partition', () => {
       expect(outcomes).toEqual([expect.any(TargetUnreachable), expect.any(TargetUnreachable)]);
       let alone: Outcomes;
       do
-        alone = await slow.send([slow.job('DO-1')]); // on a slow machine the connect can time out too
+        // repeat, because on a slow machine the attempt to connect can also time out
+        alone = await slow.send([slow.job('DO-1')]);
       while (alone[0] instanceof TargetUnreachable);
       expect(alone).toEqual([undefined]);
       expect(await slow.send([slow.job('DO-1'), slow.job('DO-2')])).toEqual([undefined, undefined]);

@@ -30,7 +30,7 @@ describe('an at-most-once target with twenty jobs in flight', () => {
 
   afterAll(() => db.drop());
 
-  /** Job `n` gets the key `KEYS[n % 5]`. */
+  /** Enqueues `count` jobs that take turns among five ordering keys: job `n` gets `KEYS[n % 5]`. */
   async function enqueue(count: number): Promise<void> {
     for (let n = 0; n < count; n++) {
       const order = { key: KEYS[n % KEYS.length]!, version: n };

@@ -85,7 +85,8 @@ const partitionsOf = (count: number, hasLeader: (id: number) => boolean = () => 
   }));
 
 describe('the partition of a key', () => {
-  // Changing the partitioner would reorder every key that has jobs both before and after the change.
+  // The Kafka partition of a key must never change. Otherwise consumers could receive the key's newer records before
+  // its older ones.
   it.each([
     ['DO-1', 7],
     ['DO-2', 10],

@@ -114,7 +114,8 @@ describe('kafka:<topic> targets', () => {
   const produceWritten = (): Promise<void> => new Promise((resolve) => (onProduce = resolve));
 
   /**
-   * Patches `Socket.write` to call `onProduce`. Must run before each test, because connections bind `write` on opening.
+   * Patches `Socket.write` so that it calls `onProduce` for each produce request. Call this before each test, because a
+   * connection keeps the `write` function that it had when it opened.
    */
   function watchWrites(): void {
     onProduce = () => undefined;
@@ -125,7 +126,7 @@ describe('kafka:<topic> targets', () => {
     } as Socket['write'];
   }
 
-  /** A restarted broker rejects sends for a moment while it loads its partitions. */
+  /** Repeats a send until it succeeds. A restarted broker rejects sends for a moment while it loads its partitions. */
   async function untilDelivered(pod: Pod, deadlineMs = 60_000): Promise<void> {
     const end = performance.now() + deadlineMs;
     for (;;) {

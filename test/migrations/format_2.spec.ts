@@ -33,7 +33,9 @@ async function expectMigrated() {
   );
 }
 
-/** Opens the database and routes every write through `around`. */
+/**
+ * Opens the database and passes every write to the callback `around`, which decides when and whether the write runs.
+ */
 async function intercepted(
   around: (write: () => Promise<unknown>, name: string, argument: unknown) => Promise<unknown>,
 ) {

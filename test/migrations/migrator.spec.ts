@@ -1,4 +1,4 @@
-/** The stored format number, and the rules for online and manual steps. */
+/** Tests the storage format number that the database records, and the rules for online and manual migration steps. */
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
 import { MIGRATIONS } from '../../src/migrations/catalog.js';
@@ -25,7 +25,8 @@ it('changes only `job_meta` in a database of format 2, while its pods run', asyn
   const before = await snapshot();
   await migrate();
   const after = await snapshot();
-  // The TTL monitor may remove expired debounce and history documents at any time.
+  // The debounce and history collections are not compared, because MongoDB may delete their expired documents at any
+  // time.
   for (const name of ['jobs', 'schedules', 'job_partitions', 'job_rate_limits'])
     expect(after[name]).toEqual(before[name]);
   expect(await storedFormat()).toBe(DATA_FORMAT);

@@ -1,11 +1,11 @@
-/** Tests cron validation, slot times, and daylight saving time (DST) changes. */
+/** Tests cron validation, the computed run times (slots), and daylight saving time (DST) changes. */
 import { describe, expect, it } from '@jest/globals';
 import { InvalidInputError } from '../../src/common/errors.js';
 import { parseCron } from '../../src/schedules/cron.js';
 
 const at = (iso: string): Date => new Date(iso);
 
-/** The slots after an instant, as ISO strings without the milliseconds. */
+/** Returns the next `count` scheduled times after `after`, as ISO strings without the milliseconds. */
 function slots(cron: string, zone: string, after: string, count: number): string[] {
   const parsed = parseCron(cron, zone);
   const found: string[] = [];

@@ -1,4 +1,7 @@
-/** Finding the next slot must be fast, because a tick does it for every due schedule on the event loop. */
+/**
+ * Computing a schedule's next run time must be fast. The scheduler does it for every due schedule, and it blocks the
+ * event loop meanwhile.
+ */
 import { describe, expect, it } from '@jest/globals';
 import { parseCron } from '../../src/schedules/cron.js';
 
@@ -19,7 +22,7 @@ describe('the next slot of an expression that runs every second', () => {
     let at = from;
     for (let call = 0; call < CALLS; call++) at = slots.next(new Date(at)).getTime();
     expect(at).toBe(Math.floor(from / 1_000) * 1_000 + CALLS * 1_000);
-    // Stepping through every slot of the hour would take half a second per call.
+    // An implementation that checked every second of the repeated hour would take half a second per call.
     expect(performance.now() - began).toBeLessThan(3_000);
   });
 });

@@ -49,7 +49,7 @@ describe('dynamic schedules', () => {
     payload: { customer: name },
     ...more,
   });
-  /** Advances the clock to `time`, ticks once, and runs the due jobs. */
+  /** Advances the clock to `time`, lets the scheduler enqueue the due slots once, and runs the due jobs. */
   async function runUntil(time: string, { pod, tick }: SchedulePod): Promise<void> {
     clock.advance(new Date(time).getTime() - clock.now().getTime());
     await pod.leases.heartbeat();
@@ -206,7 +206,8 @@ describe('dynamic schedules', () => {
       await inTransaction(pods[0]!.pod.connection, async () => {
         for (const name of names) await pods[0]!.service.set(monday(name));
       });
-      // Freeze the timer, so that a slow machine does not hit the tick's 500 ms limit for write conflicts.
+      // Freeze the monotonic clock. The scheduler retries write conflicts for only 500 ms, which a slow machine could
+      // exceed.
       const time = jest.spyOn(systemTime, 'monotonic').mockReturnValue(systemTime.monotonic());
       for (let week = 0; week < 2; week++) {
         clock.advance(week === 0 ? 6 * DAY + 8 * HOUR : 7 * DAY);

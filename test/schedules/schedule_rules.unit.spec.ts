@@ -1,4 +1,4 @@
-/** Tests the rules for enqueueing due slots and skipping late ones. */
+/** Tests the rules for enqueueing a schedule's due occurrences (slots) and for skipping late ones. */
 import { describe, expect, it } from '@jest/globals';
 import { parseCron } from '../../src/schedules/cron.js';
 import { nextSlot, slotsOf } from '../../src/schedules/next_slot.js';
@@ -102,7 +102,7 @@ describe('a tick', () => {
     const stored = new Date('2030-10-27T00:30:00Z');
     const done = planTick({ stored, now: new Date('2030-10-27T00:30:01Z'), policy: 'run_once', slots: berlin });
     expect(done).toMatchObject({ newest: stored, next: new Date('2030-10-28T01:30:00Z') });
-    // The same tick, on a pod that starts after the second occurrence of 02:30.
+    // The plan must be the same on a pod that starts later, after 02:30 local time has occurred for the second time.
     const late = planTick({ stored, now: new Date('2030-10-27T01:40:00Z'), policy: 'run_once', slots: berlin });
     expect(late).toEqual(done);
   });

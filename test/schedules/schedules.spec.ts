@@ -1,6 +1,6 @@
 /**
- * Tests declared schedules on a real database: the sync at boot, one job per slot, missed slots and runs. The fake
- * clock starts on 2030-01-01 at 00:00 UTC.
+ * Tests schedules that are declared in code, on a real database: storing them at startup, one job per scheduled
+ * occurrence (slot), missed slots, and runs. The fake clock starts on 2030-01-01 at 00:00 UTC.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Scope } from '@nestjs/common';
@@ -261,7 +261,8 @@ describe('schedules', () => {
     it('starts the tick automatically if workers are on', async () => {
       const declare = [slots.declaration('hourly', '0 * * * *')];
       const { pod, tick } = await schedulePod(db, { clock, declare, jobs: { workers: 'on' } });
-      // The first tick started with the application, and `stop` waits for it.
+      // The scheduler began its first check for due schedules when the application started, and `stop` waits for that
+      // check.
       await tick.stop();
       expect(tick.lastRoundAt).toBeDefined();
       await pod.close();
@@ -532,7 +533,8 @@ describe('schedules', () => {
     it('enqueues one job per slot, without errors, when several pods tick concurrently', async () => {
       const declaration = slots.declaration('minutely', '* * * * *', { missed_slot_policy: 'run_once' });
       const pods = [await boot(declaration), await boot(declaration), await boot(declaration)];
-      // Freeze the timer, so that a slow machine does not hit the tick's 500 ms limit for write conflicts.
+      // Freeze the monotonic clock. The scheduler retries write conflicts for only 500 ms, which a slow machine could
+      // exceed.
       const time = jest.spyOn(systemTime, 'monotonic').mockReturnValue(systemTime.monotonic());
       for (let minute = 0; minute < 5; minute++) {
         clock.advance(MINUTE);
@@ -806,7 +808,10 @@ describe('schedules', () => {
         return app;
       };
 
-      /** Advances to the next slot before recovering the job, then expects both slots to run. */
+      /**
+       * Advances to the schedule's next slot (00:20), and only then recovers the interrupted job of 00:10. Expects the
+       * jobs of both slots to run.
+       */
       const expectFinished = async (live: SchedulePod): Promise<void> => {
         slots.work = () => undefined;
         await advanceAndTick(live, at('00:20:00').getTime() - clock.now().getTime());
@@ -830,7 +835,7 @@ describe('schedules', () => {
           [],
           'PENDING',
         ],
-        // RUNNING until the process exits
+        // If the handler ignores the abort signal, its job stays RUNNING until the process exits.
         ['ignored the signal', () => new Promise(() => undefined), [ABORT_TIMEOUT_MS], 'RUNNING'],
       ])('runs again after a shutdown in which the handler %s', async (_, work, more, status) => {
         const old = await running(work);
@@ -970,7 +975,7 @@ describe('schedules', () => {
       }
       const dead = await app.pod.jobs.find({ status: 'DEAD' }, { sort: { _id: 1 } }).toArray();
       const times = dead.map(({ payload }) => (payload as { slot: string }).slot.slice(11, 13));
-      // Eleven remain, because the last job became DEAD after the last tick.
+      // Eleven dead jobs remain instead of ten, because the last job became DEAD after the scheduler's last cleanup.
       expect(times).toEqual(['03', '04', '05', '06', '07', '08', '09', '10', '11', '12', '13']);
       expect(app.pod.eventsOf('expired')).toEqual([
         { type: 'expired', rows: 1 },
@@ -1061,7 +1066,8 @@ describe('schedules', () => {
           reason: 'late',
         },
       ]);
-      expect(app.pod.eventsOf('run_ended')).toMatchObject([{ result: 'skipped' }]); // alerts must not see a success
+      // A skipped run must not be reported as a success, because alerts rely on this result.
+      expect(app.pod.eventsOf('run_ended')).toMatchObject([{ result: 'skipped' }]);
     });
 
     it('is postponed by a second without using an attempt if it is late and the schedule cannot be read', async () => {

@@ -1,7 +1,7 @@
 /**
- * Checks that each slot runs exactly once across four pod processes with skewed clocks. 50 hourly schedules run for up
- * to 10 simulated hours, which take about 30 s. The pods race within each hour. The next hour starts only when all
- * slots have run, so a slow machine takes longer but misses no slot.
+ * Checks that each scheduled occurrence (slot) runs exactly once across four pod processes with skewed clocks. 50
+ * hourly schedules run for up to 10 simulated hours, which take about 30 s. Within each hour, the pods compete for the
+ * slots. The next hour starts only when all slots have run, so a slow machine takes longer but misses no slot.
  */
 import { afterAll, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
@@ -15,10 +15,13 @@ import { sized } from '../support/test_size.js';
 const CODES = 50;
 const HOURS = sized(3, 10);
 const SPEED = 1_200;
-/** Early enough that no skewed clock reaches a slot before the first simulated hour starts. */
+/**
+ * The start time of the simulated clocks. It is early enough that no schedule is due on any pod's skewed clock before
+ * the test starts the first hour.
+ */
 const ORIGIN = Date.UTC(2030, 0, 1, 0, 58);
 const SKEWS_MS = [0, 20_000, -20_000, 45_000];
-/** A generous limit, because four processes boot slowly on a busy machine. */
+/** The startup timeout. It is long, because four processes boot slowly on a busy machine. */
 const BOOT_MS = 240_000;
 const DEADLINE_MS = 300_000;
 const STOP_MS = 60_000;
@@ -95,7 +98,7 @@ describe('four pod processes', () => {
       for (let hour = 1; hour <= HOURS && inTime; hour++) {
         const done = new Promise<void>((resolve) => (onHourDone = resolve));
         for (let index = 0; index < CODES; index++) remaining.add(slotName(hour, index));
-        // Stop after 55 minutes, so that no skewed clock reaches the slots of the next hour.
+        // Fast-forward only 55 minutes, so that the next hour's schedules do not become due on any pod's skewed clock.
         broadcast({ at: Date.now(), from: (hour - 1) * HOUR, until: (hour - 1) * HOUR + 55 * MINUTE });
         await Promise.race([done, deadline]);
       }
@@ -117,12 +120,12 @@ describe('four pod processes', () => {
       expect(skipped.map(({ code, last_skipped_at }) => [code, last_skipped_at])).toEqual([]);
       expect([...expected].filter((slot) => !runs.has(slot))).toEqual([]);
       expect(dead).toBe(0);
-      // A tick that loses a race must not report a failure. Timeouts are ignored, because one real second is twenty
-      // simulated minutes.
+      // A pod must not report a failure when another pod enqueues a slot first. Timeouts are ignored, because one real
+      // second is twenty simulated minutes.
       expect(
         failures.filter((text) => !/timed out after \d+ ms|exceeded time limit|RowLockedError/.test(text)),
       ).toEqual([]);
-      // Every pod ran some slots, which shows that they really competed.
+      // Every pod ran some of the scheduled jobs, which shows that the pods really competed.
       expect(new Set(entries.map(({ pod }) => pod)).size).toBe(SKEWS_MS.length);
     },
     BOOT_MS + DEADLINE_MS + STOP_MS,

@@ -1,4 +1,7 @@
-/** Property-based tests of slot times, with random expressions, time zones, instants and restarts. */
+/**
+ * Property-based tests of the times at which schedules run (slots). They use random cron expressions, time zones,
+ * instants and restarts.
+ */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { parseCron, type CronSlots } from '../../src/schedules/cron.js';
@@ -110,7 +113,10 @@ describe('slots', () => {
 });
 
 describe('ticks at random times, with restarts', () => {
-  /** Ticks at the given times. Only the stored next slot carries over between ticks, as after a restart. */
+  /**
+   * Simulates a scheduler check (tick) at each of the given times. Only the stored next run time is kept between
+   * checks, as after a restart.
+   */
   function tick(slots: CronSlots, start: Date, times: readonly number[], policy: MissedSlotPolicy) {
     let stored = slots.next(start);
     const plans: (TickPlan & { stored: Date; now: Date })[] = [];

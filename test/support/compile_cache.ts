@@ -84,7 +84,9 @@ function build(): string {
   return folder;
 }
 
-/** Removes old builds and unfinished ones. Keeps the newest, because another test run may be using them. */
+/**
+ * Removes old and unfinished builds. Keeps the most recently used builds, because another test run may still need them.
+ */
 function prune(): void {
   mkdirSync(CACHE, { recursive: true });
   const folders = readdirSync(CACHE).map((name) => ({
@@ -107,7 +109,8 @@ function compile(filename: string, text: string): string {
       keepClassNames: true,
     },
     module: { type: 'es6' },
-    // Source maps would double the cost of each pod process. Look up stack trace lines in the cached JavaScript.
+    // Source maps would double the cost of each pod process. Without them, the line numbers in stack traces refer to
+    // the cached JavaScript.
     sourceMaps: false,
   });
   return code;

@@ -5,8 +5,8 @@ export const stubCursor = (toArray: () => Promise<unknown>): never =>
   Object.assign(new EventEmitter(), { toArray }) as never;
 
 /**
- * Removes the session from the arguments of a driver call that the test delays. By the time the call is sent, the
- * engine has ended that session.
+ * Removes the session from the arguments of a driver call that the test delays. This is needed because the engine has
+ * already ended that session when the delayed call is sent.
  */
 export function withoutSession<Args extends unknown[]>(args: Args): Args {
   return [...args.slice(0, -1), { ...(args.at(-1) as object), session: undefined }] as Args;

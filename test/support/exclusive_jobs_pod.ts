@@ -1,6 +1,6 @@
 /**
- * A pod process for test/jobs/long_lane/exclusive_jobs.spec.ts. Its handler holds a lock on the job's `code` while it
- * runs, to detect concurrent runs of the same code. Environment variables: `MONGO_URI`, `DB`.
+ * A pod process for test/jobs/long_lane/exclusive_jobs.spec.ts. While its handler runs, it holds a lock on the job type
+ * (`code`), to detect concurrent runs of the same job type. Environment variables: `MONGO_URI`, `DB`.
  */
 import 'reflect-metadata';
 import { Module } from '@nestjs/common';

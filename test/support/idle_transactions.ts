@@ -1,6 +1,6 @@
 /**
  * Finds and aborts abandoned transactions. If a client is killed or its commit is lost, MongoDB keeps the transaction
- * and its locks for a minute. Tests abort it to avoid that wait.
+ * and its locks for a minute. Tests abort such transactions to avoid that wait.
  */
 import mongoose from 'mongoose';
 

@@ -54,7 +54,8 @@ export class LaggingReplicaSet {
       await admin.collection('lag').insertOne({}, { writeConcern: { w: 'majority' } });
       return performance.now() - startedAt > 1_000;
     };
-    while ((await isLagging()) !== seconds > 0); // the secondary gets the new config with its next heartbeat
+    // Wait until the new lag applies. The secondary gets the new configuration only with its next heartbeat.
+    while ((await isLagging()) !== seconds > 0);
   }
 
   async stop(): Promise<void> {

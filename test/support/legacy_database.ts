@@ -6,7 +6,10 @@ import { createHash } from 'node:crypto';
 type Doc = Record<string, unknown>;
 
 const { ObjectId } = mongoose.Types;
-/** The legacy engine's partition hash. It does not reuse Sidelane's code, so tests can check that the two agree. */
+/**
+ * The legacy engine's partition hash. It is implemented separately from Sidelane's hash, so that tests can check that
+ * both give the same partition.
+ */
 export const legacyPartitionOf = (key: string): number =>
   Number(BigInt(`0x${createHash('md5').update(key).digest('hex')}`) % 64n);
 

@@ -59,7 +59,10 @@ export class LostCommands {
     return { intercepted, release: () => send() };
   }
 
-  /** Simulates a slow network: from now on, every command of every client waits until `hold` calls `send`. */
+  /**
+   * Simulates a slow network. From now on, every command of every client is delayed: the callback `hold` receives a
+   * `send` function for each command, and calls it to let the command through.
+   */
   holdEach(hold: (send: () => void) => void): void {
     this.hold = hold;
   }
@@ -112,8 +115,8 @@ function isCommand(message: unknown): boolean {
 }
 
 /**
- * Byte offset of the command name in an OP_MSG message. It follows the header (16), flags (4), section kind (1),
- * document length (4) and the type of the first field (1).
+ * Byte offset of the command name in an OP_MSG message. Before the name come the header (16 bytes), the flags (4), the
+ * section kind (1), the document length (4) and the type of the first field (1).
  */
 const NAME_OFFSET = 26;
 

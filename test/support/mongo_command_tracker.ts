@@ -24,7 +24,10 @@ export class CommandTracker {
     for (const each of new Set([client, pod.module.get<typeof client>(ENGINE_CLIENT)])) this.watchPool(each);
   }
 
-  /** Tracks new connections too, because a command that waits for one has not emitted `commandStarted` yet. */
+  /**
+   * Tracks the connections that are being opened. A command that waits for a connection is pending too, but has not
+   * emitted `commandStarted` yet.
+   */
   private watchPool(client: mongo.MongoClient): void {
     const opening = new Set<number | string>();
     this.pools.push(opening);

@@ -13,7 +13,7 @@ import { racingTargets } from './race_test_targets.js';
 @Module({
   imports: [
     MongooseModule.forRoot(process.env['URI']!, { dbName: process.env['DB']!, appName: process.env['DB']! }),
-    // Partitions are rebalanced on each heartbeat, so a short interval quickly gives every pod its share.
+    // Partitions are rebalanced on each heartbeat, so with a short interval every pod soon owns some partitions.
     JobsModule.forRoot({ partitions: 8, lease: { heartbeat_ms: 1_000 }, long_lane: { sweep_ms: 1_000 } }),
     SchedulesModule.forRoot({ timezone: 'UTC' }),
   ],

@@ -1,7 +1,7 @@
 /**
- * Targets for tests of race conditions between processes. Each handler records its start first and its end last, so
- * runs that overlap in the records really overlapped. To run application code in several processes at once, a test
- * enqueues `Command` jobs.
+ * Targets for tests of race conditions between processes. A handler records its start time as its first step and its
+ * end time as its last step. So if two recorded runs overlap, the handlers really ran concurrently. To run application
+ * code in several processes at once, a test enqueues `Command` jobs.
  */
 import type { Connection, mongo } from 'mongoose';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
@@ -35,8 +35,8 @@ export interface RacePayload {
 
 /**
  * An action for a pod to run as application code:
- * - `index`: updates a customer, and enqueues a debounced job to reindex it.
- * - `later`: enqueues that job with a delay of one day, without an update.
+ * - `index`: updates a customer, and enqueues a debounced job to reindex that customer.
+ * - `later`: enqueues the same reindex job with a delay of one day, and does not update the customer.
  * - `set`, `remove`: sets or removes a dynamic schedule.
  */
 export type Command =

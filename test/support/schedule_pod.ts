@@ -34,7 +34,8 @@ export interface SchedulePodOptions {
 }
 
 /**
- * Returns a provider that declares schedules like an application module does, before they are synced to the database.
+ * Returns a Nest provider that declares schedules in the same way as an application module: during startup, before the
+ * engine stores the declared schedules in the database.
  */
 export const provideSchedules = (declarations: readonly ScheduleDeclaration[]): Provider => ({
   provide: Symbol('declarations'),

@@ -23,8 +23,8 @@ export interface ChildConfig {
 }
 
 /**
- * Starting at the real time `at`, the clock runs fast from `from` to `until` (both in ms after `origin`). It then
- * continues at normal speed.
+ * Tells a pod to fast-forward its simulated clock. At the real time `at`, the clock starts to run fast from `from` to
+ * `until`, and then continues at normal speed. `from` and `until` are in ms after the clock's initial time (`origin`).
  */
 export interface FastForward {
   at: number;
@@ -63,8 +63,8 @@ class FastClock implements Clock {
     const { at, from, until } = this.fastForward;
     const elapsed = Math.max(0, Date.now() - at);
     const fast = Math.min(elapsed, (until - from) / this.config.speed);
-    // The clock must keep running after `until`. After a slow database response, the engine delays some work by a
-    // second, and on a stopped clock that work would never run.
+    // The clock must keep running after the fast-forward has ended. After a slow database response, the engine delays
+    // some work by a second, and on a stopped clock that work would never run.
     return from + fast * this.config.speed + (elapsed - fast);
   }
 
@@ -143,7 +143,10 @@ async function main(config: ChildConfig): Promise<void> {
   send({ ready: true });
 }
 
-/** The engine's modules inject CLOCK from `JobsModule`, so it is replaced there before Nest builds anything. */
+/**
+ * Replaces the `CLOCK` provider in the metadata of `JobsModule`, before Nest creates any module. All of the engine's
+ * modules get their clock from there.
+ */
 function withClock(pod: new () => object, clock: Clock): new () => object {
   const providers = Reflect.getMetadata('providers', JobsModule) as { provide?: unknown }[];
   const others = providers.filter((provider) => provider.provide !== CLOCK);

@@ -1,5 +1,6 @@
 /**
- * A child process for the signal handling tests. It runs fake engines that only shut down. Environment variables:
+ * A child process for the signal handling tests. It runs fake engines that do nothing except shut down. Environment
+ * variables:
  * - `ENGINES`: the shutdown duration of each engine in ms, or `never`, separated by spaces
  * - `ELSE`: a key of `SETUPS`, which selects what else runs in the process, such as another signal listener
  * - `SIGNALS`: the engine's `signals` option

@@ -1,5 +1,5 @@
-// Without timings from an earlier run, Jest starts with the largest files. These suites are small but slow: started last,
-// they would leave the other worker idle.
+// Makes Jest start these suites first. They are small but slow, and without timings from an earlier run, Jest starts
+// with the largest files. If these suites ran last, the other Jest worker would be idle meanwhile.
 import Sequencer from '@jest/test-sequencer';
 
 const SLOW = /\/(hosts\/\w+|demo\/demo|console\/views|open_transactions)\.spec\.ts$/;

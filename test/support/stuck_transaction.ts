@@ -33,7 +33,10 @@ export class StuckTransactions {
     }
   }
 
-  /** Kills the operations that wait for these locks on the server, as if the network had lost them. */
+  /**
+   * Kills the server operations that are waiting for the locks of the stuck transactions, as if the network had lost
+   * those operations.
+   */
   async killBlockedOperations(): Promise<void> {
     const admin = this.clients[0]!.db('admin');
     const waiting = { ns: new RegExp(`^${this.db.name}\\.`), op: { $in: ['update', 'remove', 'command'] } };

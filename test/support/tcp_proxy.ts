@@ -30,7 +30,7 @@ export class TcpProxy {
     return (this.server.address() as net.AddressInfo).port;
   }
 
-  /** Also affects open connections: `refuse` closes them, and `hole` discards their traffic. */
+  /** Changes the mode, also for open connections: `refuse` closes them, and `hole` discards their traffic. */
   setMode(mode: ProxyMode): void {
     this.mode = mode;
     if (mode === 'refuse') for (const socket of this.sockets) socket.destroy();

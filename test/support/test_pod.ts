@@ -113,7 +113,10 @@ export class TestPod {
   readonly claimRenewal: ClaimRenewal;
   readonly sweeper: ExpiredClaims;
   readonly events: JobsEvent[] = [];
-  /** @internal While false, `events` records only Redis events. Those can arrive during or after startup. */
+  /**
+   * @internal False while the pod boots. During that time, `events` records only Redis events, because they can arrive
+   * either during or after startup.
+   */
   booted = true;
   private closed = false;
 

@@ -1,5 +1,6 @@
 /**
- * Runs one successful job, and prints the files of src/jobs whose functions were called. Usage: `trace_execution_path.ts fast|long`.
+ * Runs one successful job, and prints the files of src/jobs whose functions were called. Usage:
+ * `trace_execution_path.ts fast|long`.
  */
 import 'reflect-metadata';
 import { Session } from 'node:inspector/promises';

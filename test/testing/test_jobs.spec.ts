@@ -226,7 +226,7 @@ describe('fail', () => {
     await queue.enqueue(announce, { no: 'A1' });
     await jobs.drain();
     await jobs.advance('30 s');
-    // An unreachable target does not use up an attempt.
+    // The job has used no attempt, because its target was unreachable.
     expect(await jobs.enqueued(announce)).toMatchObject([{ attempts: 0 }]);
     const before = time();
     await jobs.advance('30 s');
@@ -367,7 +367,8 @@ describe('testJobs', () => {
     session.startTransaction();
     await client.db().collection('jobs').insertOne({ dedupe_key: 'one' }, { session });
     await using instance = await testJobs(builder([Handlers]));
-    // Would fail if the startup had waited until MongoDB aborted the transaction (after a minute).
+    // This commit proves that the startup did not wait for the open transaction. Such a wait would last until MongoDB
+    // aborts the transaction after a minute, and the commit would then fail.
     await session.commitTransaction();
     await client.close();
     await instance.clear();

@@ -1,4 +1,7 @@
-/** A bulk action reads each batch before its transaction starts, so it must ignore jobs that changed in between. */
+/**
+ * A bulk action reads a batch of jobs first, and then changes them in a transaction. It must ignore jobs that something
+ * else changed between these two steps.
+ */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { readDeadBatch, removeDeadBatch, retryDeadBatch } from '../../../src/admin/store/bulk.store.js';

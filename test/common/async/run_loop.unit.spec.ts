@@ -1,10 +1,10 @@
-/** Tests that a background loop survives any failure of its step and ends only on `stop`. */
+/** Tests that a background loop continues after any error of the function that it repeats, and ends only on `stop`. */
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { RunLoop } from '../../../src/common/async/run_loop.js';
 import { FakeClock } from '../../support/fake_clock.js';
 
-/** One round of the loop. It stays pending until the test calls `end` or `fail`. */
+/** One iteration of the loop. It stays pending until the test calls `end` or `fail`. */
 class Round {
   end!: (waitMs: number) => void;
   fail!: (error: unknown) => void;
@@ -14,7 +14,7 @@ class Round {
   });
 }
 
-/** A fake step function that lets the test wait for each round and finish it. */
+/** A fake for the function that the loop repeats. The test can wait for each call and decide when it finishes. */
 class Steps {
   started = 0;
   private readonly rounds: Round[] = [];
@@ -138,7 +138,7 @@ describe('RunLoop', () => {
     clock.advance(1);
     (await steps.next()).end(10_000);
     await settle();
-    clock.advance(9_999); // the earlier wakeIn() times no longer apply after a round
+    clock.advance(9_999); // each iteration clears the wake-up times that `wakeIn()` requested before it
     await settle();
     expect(steps.started).toBe(2);
   });
@@ -296,7 +296,10 @@ describe('RunLoop with an error listener that throws', () => {
   });
 });
 
-/** A fake step that stays pending until `end` is called, and records the peak number of concurrent rounds. */
+/**
+ * A fake for the function that the loop repeats. Each call stays pending until the test calls `end`. Records the
+ * highest number of concurrent calls.
+ */
 class HeldStep {
   rounds = 0;
   running = 0;

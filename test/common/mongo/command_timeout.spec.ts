@@ -1,6 +1,6 @@
 /**
- * Tests commands that the driver leaves pending forever (docs/decisions/0016). Each caller must time out, treat the
- * command as if its reply was lost, and continue.
+ * Tests commands that the MongoDB driver leaves pending forever (docs/decisions/database-failures.md). Each caller must
+ * time out, treat the command as if its reply was lost, and continue.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';

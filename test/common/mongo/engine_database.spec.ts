@@ -1,5 +1,6 @@
 /**
- * Tests that the engine uses majority concerns and the primary, regardless of the connection's settings (invariant 14).
+ * Tests that the engine reads from the primary and uses `majority` as its read and write concern, regardless of the
+ * connection's settings (invariant 14, durability).
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';

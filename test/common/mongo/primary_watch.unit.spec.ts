@@ -10,7 +10,10 @@ const topology = (address?: string) => ({
   servers: new Map(address ? [[address, { address, isWritable: true }]] : []),
 });
 
-/** Simulates a sequence of primaries with one pending command each. Returns the indexes of the abandoned commands. */
+/**
+ * Simulates a series of primary changes, and starts one command after each change. No command gets a reply. Returns the
+ * positions in `primaries` of the commands that are abandoned within `after_ms`.
+ */
 function abandoned(primaries: readonly (string | undefined)[], after_ms: number): number[] {
   const client = new EventEmitter();
   const watch = PrimaryWatch.of(client as never);

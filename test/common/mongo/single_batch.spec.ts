@@ -3,7 +3,10 @@ import { readDue } from '../../../src/jobs/store/long_lane.store.js';
 import { findCellsWithWork, findDueKeys, readOrdered } from '../../../src/jobs/store/fast_lane.store.js';
 import { TestDatabase } from '../../support/test_pod.js';
 
-/** MongoDB's default first batch has 101 documents. A read with a higher limit must not stop there. */
+/**
+ * By default, the first batch of a MongoDB cursor has 101 documents. A query with a higher limit must not stop after
+ * that batch.
+ */
 describe('a read with a limit above the default batch size', () => {
   const db = new TestDatabase();
   afterAll(() => db.drop());

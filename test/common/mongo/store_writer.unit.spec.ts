@@ -9,7 +9,8 @@ const majorityTimeout = (): Error =>
   new mongo.MongoWriteConcernError({ ok: 1, n: 1, writeConcernError: { code: 50, errmsg: 'time limit' } });
 
 /**
- * A fake server with `lag_ms` of replication lag. As a `mongos` router, it reports lock and lag timeouts identically.
+ * A fake MongoDB server with `lag_ms` of replication lag. If `router` is true, it acts like `mongos`: a lock timeout
+ * and a replication timeout produce the same error.
  */
 function server(router: boolean, lag_ms: number) {
   const state = { now: 0, lag_ms, locked: false, timeouts: [] as number[] };

@@ -1,4 +1,4 @@
-/** Due times follow the database's clock, however wrong the pod's own clock is. */
+/** The engine decides when a job is due by the database's clock, even if the pod's own clock is wrong. */
 import { describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
@@ -15,7 +15,7 @@ class Simulation {
   replyMs = 0;
   queries = 0;
   failure: Error | undefined;
-  /** Delays for the next replies, in order. Later replies take `replyMs`. */
+  /** The delays in ms of the database's next replies, in order. When the list is empty, each reply takes `replyMs`. */
   stalls: number[] = [];
 
   readonly clock = new DatabaseClock(
@@ -38,7 +38,7 @@ class Simulation {
     this.elapsed += ms;
   }
 
-  /** By how much the clock is ahead of the database, in ms. */
+  /** How many ms the `DatabaseClock` under test is ahead of the database's real time. */
   get error(): number {
     return this.clock.now().getTime() - this.databaseMs;
   }
@@ -59,7 +59,7 @@ describe('DatabaseClock.now', () => {
     const simulation = new Simulation();
     Object.assign(simulation, { requestMs, replyMs });
     await simulation.clock.sync();
-    // The pod only sees the total of 80 ms, so it assumes 40 ms in each direction.
+    // The pod can measure only the round trip of 80 ms, so it assumes 40 ms in each direction.
     expect(simulation.error).toBe(error);
   });
 
@@ -176,7 +176,7 @@ describe('a timer', () => {
     const fired: string[] = [];
     const far = clock.after(50 * 24 * HOUR, () => fired.push('far'));
     clock.after(1, () => fired.push('cancelled')).cancel();
-    // The engine's timers do not keep the process alive, so this interval does.
+    // The engine's timers do not keep the Node process alive. This interval keeps it alive while the test waits.
     const alive = setInterval(() => undefined, 1_000);
     await new Promise<void>((resolve) => clock.after(20, resolve));
     clearInterval(alive);

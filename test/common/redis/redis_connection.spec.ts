@@ -32,7 +32,8 @@ describe('a Redis connection during outages', () => {
     await waitFor('the link is down', () => !link.up);
     const startedAt = performance.now();
     await expect(link.client.incr('n')).rejects.toThrow();
-    expect(performance.now() - startedAt).toBeLessThan(4_000); // a pending command would time out only after 5 s
+    // If the command had been queued, it would fail only after its timeout of 5 s.
+    expect(performance.now() - startedAt).toBeLessThan(4_000);
     await restartServer();
     expect(await link.client.exists('n')).toBe(0);
   });

@@ -44,7 +44,8 @@ describe('the commit timeout', () => {
     const call = end.wait(new Promise<string>((resolve) => (commit = resolve)));
     end.begin();
     end.workFailed(new Error('conflict'));
-    jest.advanceTimersToNextTimer(); // the timer has expired, but its callback is deferred by one iteration
+    // The commit timeout has now expired, but it takes effect only in the next iteration of the event loop.
+    jest.advanceTimersToNextTimer();
     end.begin();
     jest.runAllTimers();
     commit('done');

@@ -12,7 +12,7 @@ import { abortIdleTransactions } from '../../support/idle_transactions.js';
 import { LostCommands } from '../../support/lost_mongo_commands.js';
 
 const dbName = testDatabase().name;
-/** For commits that must not time out, even on a busy machine. */
+/** A long commit timeout, for tests in which the commit must not time out, even on a busy machine. */
 const LONG_TIMEOUT = { endsWithinMs: 30_000 };
 const SHORT_TIMEOUT = { endsWithinMs: 100 };
 

@@ -170,7 +170,7 @@ describe('a transaction that exceeds a MongoDB limit', () => {
     inTransaction(connection, async ({ session }) => {
       await insert('a', session);
       extraAgeMs += seconds * 1_000;
-      // Simulate the driver after two minutes of retries, when it throws the last commit error.
+      // Simulate a driver that has retried the commit for two minutes, gives up, and throws the last error.
       session.commitTransaction = async () => {
         await session.abortTransaction();
         throw Object.assign(failure, { hasErrorLabel: () => false });

@@ -16,7 +16,7 @@ const TARGETS = ['fast', 'long'].flatMap((lane) =>
 );
 
 class Host {}
-// The short heartbeat only makes partitions move sooner. Leases keep their default length.
+// The short heartbeat interval only makes the pods rebalance partitions sooner. Leases keep their default length.
 const jobsModule = JobsModule.forRoot({ signals: 'off', lease: { heartbeat_ms: 1_000 } });
 Module({ imports: [MongooseModule.forRoot(MONGO_URI), jobsModule, SchedulesModule.forRoot()] })(Host);
 const app = await NestFactory.create(Host, { logger: ['error'] });
@@ -24,7 +24,8 @@ const connection = app.get(getConnectionToken());
 const jobs = app.get(SideEffectService);
 
 async function handler({ target, key, version, attempts, payload }) {
-  // Forces retries: a retry that one release scheduled must also block later jobs of its key on the other release.
+  // Every fifth job fails once. While a job waits for a retry that one release scheduled, the other release must not
+  // run later jobs with the same ordering key.
   if (version % 5 === 0 && attempts === 0) throw new Error('fails once on purpose');
   const run = { version, enqueued_by: payload.pod, run_by: POD };
   await connection

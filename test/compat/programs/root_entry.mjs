@@ -1,5 +1,6 @@
-// Imports the root entry point and prints two lists: the optional peer dependencies that this loaded, and the root
-// exports that differ from the same export of a subpath such as `sidelane/kafka`.
+// Imports the package's root entry point and prints two lists. The first has the optional peer dependencies that the
+// import loaded. The second has the exports whose value differs between the root and a subpath such as
+// `sidelane/kafka`.
 import { createRequire } from 'node:module';
 import * as root from 'sidelane';
 

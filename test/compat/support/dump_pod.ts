@@ -57,7 +57,7 @@ async function idOf(code: string, status: string) {
 
 const paused = (target: string) =>
   until(() => pod.events.some((event) => event.type === 'target_paused' && event.target === target));
-const soon = { delay_ms: 10 * MINUTE }; // due when the dump is loaded
+const soon = { delay_ms: 10 * MINUTE }; // jobs with this delay are already due when a test restores the dump
 
 await run('kept', 'done', undefined, { dedupe_key: 'order 1', key: 'order-1' });
 await requestContext.run({ trace_id: 'trace-1', actor: { id: 'user-1' } }, () =>

@@ -17,8 +17,9 @@ export interface Dump {
 const parse = (text: string) => mongoose.mongo.BSON.EJSON.parse(text) as Dump;
 
 /**
- * Restores a dump as if its pod had been killed one to two hours ago. All times move by whole hours, also those inside
- * strings and ids, so that slots still match their cron expressions.
+ * Restores a dump as if its pod had been killed one to two hours ago. It shifts all timestamps, including those inside
+ * strings and ObjectIds. The shift is a whole number of hours, so that schedule slots still match their cron
+ * expressions.
  */
 export async function restoreDump(db: mongo.Db, format: number, prefix = ''): Promise<Dump> {
   const text = readFileSync(new URL(`../fixtures/${DUMPS[format]}`, import.meta.url), 'utf8');
@@ -39,7 +40,7 @@ export async function restoreDump(db: mongo.Db, format: number, prefix = ''): Pr
   return dump;
 }
 
-/** All indexes and documents, in a stable order. */
+/** Returns the indexes and documents of every collection, in a stable order. */
 export async function readCollections(db: mongo.Db): Promise<Dump['collections']> {
   const collections: Dump['collections'] = {};
   for (const name of (await db.listCollections().toArray()).map((each) => each.name).sort()) {

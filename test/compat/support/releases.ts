@@ -8,7 +8,10 @@ import { CHECKOUT } from '../../support/compile_cache.js';
 
 export type Release = '3b865df' | '1025ff6' | 'current';
 
-/** Inside the checkout, so that an application finds the peer dependencies in its `node_modules`. */
+/**
+ * This folder is inside the repository, so that the temporary applications find the peer dependencies in the
+ * repository's `node_modules`.
+ */
 const CACHE = join(CHECKOUT, 'node_modules/.cache/sidelane-releases');
 const created: string[] = [];
 

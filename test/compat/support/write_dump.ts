@@ -1,4 +1,7 @@
-/** `npm run compat:dump`: writes the dump of the current format. It never overwrites one: a released dump is final. */
+/**
+ * `npm run compat:dump` writes a database dump of the current storage format. It never overwrites an existing dump,
+ * because the dump of a released format must not change.
+ */
 import mongoose from 'mongoose';
 import { fork } from 'node:child_process';
 import { once } from 'node:events';

@@ -309,7 +309,7 @@ export function createFixtures(now: number) {
     schedule('partner_feed', '*/5 * * * *', 5 * MINUTE, { runs: runs(5 * MINUTE, 's', 4 * MINUTE) }),
     schedule('reminder_mails', '0 7 * * *', DAY, { cron_override: '0 9 * * *', runs: runs(DAY, '', 18 * HOUR) }),
     schedule('daily_delivery_summary', '30 6 * * 1-5', DAY, { runs: runs(DAY, '', 20 * HOUR) }),
-    // A dynamic schedule: it can be fetched by code, but the schedule list omits it.
+    // A dynamic schedule. The API returns it if a request names its `code`, but omits it from the list of schedules.
     schedule('mails:send/customer 17', '0 8 * * MON', 7 * DAY, {
       target: 'mails:send',
       name: 'customer 17',

@@ -18,9 +18,9 @@ export interface RecordedAction {
 }
 
 interface ChangeBody {
-  /** For retry and skip: the `closed_at` that the user saw. A mismatch returns 409. */
+  /** For retry and skip: the job's `closed_at` as the user saw it. If it has changed since, the API returns 409. */
   closed_at?: string;
-  /** For resume: the start of the pause that the user saw. A mismatch returns 409. */
+  /** For resume: the start time of the pause as the user saw it. If it has changed since, the API returns 409. */
   since?: string;
   filter?: Api.BulkFilter;
   limit?: number;
@@ -38,7 +38,9 @@ export class FakeApi {
   token: string | undefined;
   /** Simulates a proxy in front of the API. Returns true if it has sent the response itself. */
   proxy: ((request: IncomingMessage, response: ServerResponse) => boolean) | undefined;
-  /** Canned responses, matched against "METHOD path". `undefined` drops the connection. */
+  /**
+   * Fixed responses for requests whose "METHOD path" matches the pattern. The value `undefined` drops the connection.
+   */
   readonly overrides = new Map<RegExp, Reply | undefined>();
   readonly changes: RecordedAction[] = [];
   /** Paths of all GET requests received. */

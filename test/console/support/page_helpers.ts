@@ -55,8 +55,8 @@ async function violations(page: Page, rules?: readonly string[]): Promise<string
 }
 
 /**
- * Finds elements that overflow the right edge of the screen or their dialog (except scrollable ones), and text in
- * columns so narrow that it wraps after a few letters.
+ * Finds two kinds of layout problem. One is an element that extends past the right edge of the screen or of its dialog,
+ * unless it can be scrolled. The other is text in a column so narrow that it wraps after a few letters.
  */
 async function layoutProblems(page: Page): Promise<string[]> {
   return page.evaluate<string[]>(`(() => {

@@ -25,7 +25,9 @@ export const environmentFor = (
     WEBHOOK_SECRET: 'secret of webhooks',
     DEMO: 'on',
     MAX_ATTEMPTS: '4',
-    KEEP_DAYS: '3650', // The test clock may be in the past, but MongoDB's TTL index uses real time.
+    // A long retention keeps MongoDB from deleting test data: its TTL index uses real time, but the test clock may be
+    // in the past.
+    KEEP_DAYS: '3650',
     ...overrides,
   };
 };

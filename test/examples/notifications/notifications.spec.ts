@@ -321,7 +321,7 @@ describe('an operator', () => {
       http().post(`/sidelane/jobs/${(await jobOf(ids[7]!))!._id.toHexString()}/skip`),
       TOKENS.admin,
     ).expect(200);
-    // Make all five calls read the same 50 notifications before any of them writes.
+    // Make five concurrent bulk retry requests read the same 50 notifications before any request writes.
     const store = jobs.app.get(NotificationsStore);
     const oldest = store.oldest.bind(store);
     let reading = 5;

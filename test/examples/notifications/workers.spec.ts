@@ -46,7 +46,8 @@ beforeAll(async () => {
   environment = environmentFor(database, {
     ADMIN_TOKENS: TOKENS.environment,
     WEBHOOK_URL: `http://127.0.0.1:${(receiver.address() as AddressInfo).port}`,
-    LEASE_SECONDS: '60', // Long enough that a worker keeps its claims if a busy machine stalls it for a few seconds.
+    // With this lease, a worker keeps its claims even if a busy machine stalls it for a few seconds.
+    LEASE_SECONDS: '60',
     MAX_CRASHES: '2',
     RECIPIENT_LIMIT: '3',
   });
@@ -55,7 +56,8 @@ beforeAll(async () => {
 }, TEST_TIMEOUT_MS);
 afterEach(async () => {
   onWebhook = async () => undefined;
-  // SIGTERM lets the workers release their partitions. After SIGKILL, webhooks would wait for the leases to expire.
+  // SIGTERM lets the workers release their partitions. After SIGKILL, the next test's webhook jobs would have to wait
+  // until the partition leases expire.
   await Promise.all(processes.filter((one) => one !== api).map((one) => one.end('SIGTERM')));
 });
 afterAll(async () => {
@@ -291,7 +293,7 @@ it(
     const headers = { authorization: `Bearer ${TOKENS.operate}` };
     const cancel = async (id: string) =>
       (await fetch(`${api.url}/notifications/${id}`, { method: 'DELETE', headers })).status;
-    // The first cancels arrive while the workers are starting. The rest race with the deliveries.
+    // The first 20 cancel requests arrive while the workers are starting. The others race with the deliveries.
     const statuses: number[] = [];
     for (const id of ids.slice(0, 20)) statuses.push(await cancel(id));
     await workers;

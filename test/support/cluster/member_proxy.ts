@@ -7,7 +7,10 @@ import { connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LOOPBACK } from '../../../scripts/services/loopback.port.js';
 
-/** mongos also identifies as an internal client, but it forwards application commands through its TaskExecutorPool. */
+/**
+ * Returns true if a connection comes from another replica set member. mongos also identifies itself as an internal
+ * client, so the connections on which it forwards application commands (`TaskExecutorPool`) are excluded.
+ */
 const isFromMember = (handshake: Buffer): boolean =>
   handshake.includes('internalClient') && !handshake.includes('TaskExecutorPool');
 
@@ -20,7 +23,7 @@ export class Link {
   constructor(
     readonly port: number,
     private readonly serverPort: number,
-    /** Added to every reply to another member, including oplog batches. */
+    /** The delay that the proxy adds to every reply to another member, including oplog batches. */
     public delay_ms: number,
   ) {}
 

@@ -7,13 +7,13 @@ export interface ReplicaSetOptions {
   name?: string;
   /** Number of members, including the arbiter. Default 3. */
   size?: number;
-  /** The last member is an arbiter. */
+  /** If true, the last member is an arbiter. */
   arbiter?: boolean;
   /** Round-trip time between members. If it is set, even to 0, every member runs behind a TCP proxy (`Server.link`). */
   delay_ms?: number;
   /** Election timeout. Default 10,000, as in MongoDB. */
   election_ms?: number;
-  /** Default: a fifth of the election timeout, at most 2,000. */
+  /** Heartbeat interval between members. Default: a fifth of the election timeout, at most 2,000. */
   heartbeat_ms?: number;
   /** Extra arguments for every mongod. */
   args?: readonly string[];
@@ -79,7 +79,8 @@ export class ReplicaSet {
 
 export async function startReplicaSet(options: ReplicaSetOptions = {}): Promise<ReplicaSet> {
   const { name = 'rs0', size = 3, arbiter, delay_ms, args = [] } = options;
-  // The delay applies only after the initial sync, which needs many round trips.
+  // The proxies start without a delay, because the initial sync needs many round trips. `delay_ms` is applied
+  // afterwards.
   const open = () => Server.open('mongod', ['--replSet', name, ...args], delay_ms === undefined ? undefined : 0);
   const members = await startAll(Array.from({ length: size }, open));
   const set = new ReplicaSet(name, members, arbiter ? members.at(-1) : undefined);
@@ -118,7 +119,7 @@ async function initiate(
 const isPrimary = async (member: Server): Promise<boolean> =>
   (await member.command({ hello: 1 }))['isWritablePrimary'] === true;
 
-/** An elected member accepts writes only after it has caught up. */
+/** Returns true if the member has won the election. It may not accept writes yet, because it must catch up first. */
 const isElected = async (member: Server): Promise<boolean> =>
   (await member.command({ replSetGetStatus: 1 }))['myState'] === 1;
 

@@ -4,8 +4,8 @@ import { parameters, Server } from './mongo_process.js';
 import { closeAll, startAll } from './start_all.js';
 
 /**
- * Deletes orphaned documents immediately. A chunk cannot move back to a shard until they are deleted, which by default
- * takes 15 minutes or more.
+ * Makes a shard delete its leftover (orphaned) documents immediately after a chunk has moved away. The chunk cannot
+ * move back until those documents are deleted, which by default takes 15 minutes or more.
  */
 const SHARD_ARGS = ['--shardsvr', ...parameters({ orphanCleanupDelaySecs: 0 })];
 

@@ -6,7 +6,7 @@ export async function closeAll(parts: readonly Closable[]): Promise<void> {
   await Promise.all(parts.map((part) => part.close()));
 }
 
-/** Like `Promise.all`, but if one part fails to start, the others are closed. */
+/** Like `Promise.all`, but if one server or replica set fails to start, it closes those that did start. */
 export async function startAll<T extends Closable>(starts: readonly Promise<T>[]): Promise<T[]> {
   const results = await Promise.allSettled(starts);
   const started = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));

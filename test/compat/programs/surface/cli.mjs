@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { fact, pkg, root } from './facts.mjs';
 
 /**
- * Runs the CLI without `MONGO_URI`. An error about that variable proves that the command and its flags exist, because
- * the CLI rejects unknown ones first.
+ * Checks that each CLI command and flag still exists, by running it without `MONGO_URI`. The CLI rejects unknown
+ * commands and flags first, so an error about the missing variable proves that they exist.
  */
 export function collectCommands() {
   const run = (...words) => {

@@ -1,5 +1,5 @@
-// Shared state of the collectors. A fact is one line that describes part of the installed package's public API, such as
-// an export, a route or a default.
+// Shared state of the scripts that list the installed package's public API. A fact is one line of text that describes a
+// part of that API, such as an export, a route or a default.
 import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
 

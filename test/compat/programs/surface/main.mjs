@@ -1,4 +1,4 @@
-// Prints the public surface of the installed package as JSON. Needs MONGO_URI.
+// Prints the public API of the installed package as JSON. Needs MONGO_URI.
 import 'reflect-metadata';
 import { collectCommands } from './cli.mjs';
 import { demands, facts } from './facts.mjs';

@@ -83,7 +83,7 @@ export function collectDefaults() {
   );
 }
 
-/** An unknown option fails the boot, so passing each option once proves that it still exists. */
+/** Checks that each option still exists, by passing it once. An unknown option would cause an error at startup. */
 export function collectOptions() {
   const registry = new Registry();
   const given = (owner, options) => {
