@@ -7,7 +7,7 @@ import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import type { JobTargetDeclaration } from '../jobs/targets/define_target.js';
 
 /**
- * A class decorated with `@JobTarget`. It has exactly one of the two methods.
+ * A class decorated with `@JobTarget`. It must implement either `handle` or `handleBatch`, but not both.
  *
  * @deprecated Decorate the method with `@JobTarget` or `@BatchTarget` instead.
  */
@@ -37,7 +37,7 @@ export class ClassTargetsExplorer implements OnModuleInit {
   ) {}
 
   onModuleInit(): void {
-    // `useExisting` lists one instance under two tokens.
+    // Register each instance only once. With `useExisting`, Nest lists the same instance under two injection tokens.
     const seen = new Set<unknown>();
     for (const wrapper of this.discovery.getProviders()) {
       const instance = wrapper.instance as JobTargetProvider | null | undefined;

@@ -8,13 +8,16 @@ import type * as AdminEntry from '../entries/admin.js';
 import type { JobsAdminModuleOptions } from '../admin/jobs_admin.options.js';
 import type * as LegacyAdmin from './admin/legacy_routes.js';
 
-/** Works in the built package only. A bundler would follow a plain `require`, and fail on peers that are not installed. */
+/**
+ * Loads a module at runtime, hidden from bundlers. With a plain `require`, a bundler would include the admin code and
+ * fail if its optional peer dependencies are not installed. The paths resolve only in the built package.
+ */
 const load = (path: string): unknown => createRequire(__filename)(path);
 
 const loadAdminEntry = (): typeof AdminEntry => load('../entries/admin.js') as typeof AdminEntry;
 
 function loadLegacyAdmin(): typeof LegacyAdmin {
-  loadAdminEntry(); // throws `package_missing` with the install command
+  loadAdminEntry(); // if a peer dependency is missing, throws `package_missing` with the install command
   return load('./admin/legacy_routes.js') as typeof LegacyAdmin;
 }
 
@@ -30,7 +33,8 @@ function lazyList<Item>(items: () => Item[]): Item[] {
  *
  * @deprecated Use `JobsAdminModule.forRoot({ guards })` from `sidelane/admin`.
  */
-// The controllers must belong to this class: applications name it in `RouterModule` and in Swagger's `include`.
+// Declare the controllers on this class, not on an imported module. Applications pass this class to `RouterModule` and
+// to Swagger's `include` option to select its routes.
 @Module({
   controllers: lazyList(() => loadLegacyAdmin().CONTROLLERS),
   providers: lazyList(() => loadLegacyAdmin().PROVIDERS),

@@ -2,7 +2,9 @@
 import type { JobsEvents } from '../jobs/jobs.events.js';
 import { promClient, type Registry } from '../jobs/observability/prom_client.js';
 
-/** `labelsOf` maps a target name to its metric label and limits the label's cardinality. */
+/**
+ * Registers the deprecated metrics. `labelsOf` returns the `target` label for a target name, with bounded cardinality.
+ */
 export function registerDeprecatedMetrics(
   registry: Registry,
   events: JobsEvents,

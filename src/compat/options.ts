@@ -24,7 +24,10 @@ interface Options {
   readonly admin?: object;
 }
 
-/** Adds non-enumerable defaults, so that `{ ...JOBS_DEFAULTS.long_lane, concurrency: 3 }` does not also set `slots`. */
+/**
+ * Adds the defaults of the deprecated options as non-enumerable properties. Otherwise
+ * `{ ...JOBS_DEFAULTS.long_lane, concurrency: 3 }` would also copy `slots`, the old name of `concurrency`.
+ */
 export function withDeprecatedDefaults<Config extends Required<Options>>(
   defaults: Config,
 ): Config & DeprecatedDefaults {
@@ -34,7 +37,8 @@ export function withDeprecatedDefaults<Config extends Required<Options>>(
 }
 
 /**
- * Returns the options under their current names. The caller validates the values. The admin module validates `guards`.
+ * Renames `long_lane.slots` to `long_lane.concurrency` and removes `admin.guards`, which the admin module reads and
+ * validates itself. The caller validates the remaining values.
  */
 export function withoutDeprecatedOptions(raw: Options | null, defaults: DeprecatedDefaults): unknown {
   let options = raw;
@@ -44,7 +48,8 @@ export function withoutDeprecatedOptions(raw: Options | null, defaults: Deprecat
   }
   if (has(options?.long_lane, 'slots')) {
     const { slots, concurrency, ...rest } = options!.long_lane!;
-    // `{ ...JOBS_DEFAULTS.long_lane, slots: 3 }` contains the default `concurrency`, which is no conflict.
+    // Reject different values for `slots` and `concurrency`, unless `concurrency` has its default value. The user may
+    // have copied that default with `{ ...JOBS_DEFAULTS.long_lane, slots: 3 }`.
     if (slots !== undefined && ![undefined, slots, defaults.long_lane.slots].includes(concurrency)) {
       const message = `jobs.long_lane.slots: is ${slots}, but its replacement long_lane.concurrency is ${concurrency}. Remove long_lane.slots`;
       throw new BootError('invalid_options', message, 'jobs.long_lane.slots');

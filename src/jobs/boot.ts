@@ -24,11 +24,17 @@ import {
   type JobsCollections,
 } from './store/collections.js';
 
-/** Connections that have an engine in this process. A second engine on one of them would act as another pod. */
+/**
+ * The Mongoose connections that an engine in this process already uses. A second engine on the same connection is
+ * rejected, because it would act as a separate pod.
+ */
 const engines = new WeakSet<Connection>();
 
 const RETRY_MS = 1_000;
-/** Lower bound of the margin for clock sync. With `lease.margin_ms: 0`, every reply would be rejected as too slow. */
+/**
+ * The minimum clock error that a sync with the database clock tolerates. Without this minimum, `lease.margin_ms: 0`
+ * would reject every reply from the database as too slow.
+ */
 const MIN_MARGIN_MS = 100;
 
 const weakCommitsWarning = (cause: string): JobsEvent => ({
@@ -77,7 +83,7 @@ export async function prepareDatabase(
     await waitForDatabase(prepare, new DatabaseClock(collections.databaseTime), config, events);
     return collections;
   } catch (error) {
-    unregisterEngine(connection); // otherwise a second attempt would fail with `two_engines`
+    unregisterEngine(connection); // otherwise a second startup attempt would fail with `two_engines`
     throw error;
   }
 }
@@ -89,8 +95,8 @@ async function prepareCollections(collections: HostCollections, config: BootConf
 }
 
 /**
- * Connects the engine's own client explicitly. If an implicit connect on the first command fails, the driver never
- * retries.
+ * Creates the engine's own `MongoClient` and connects it explicitly. The driver could connect automatically on the
+ * first command, but it never tries again if that fails.
  */
 export async function openClient(
   connection: Connection,
@@ -108,8 +114,8 @@ export async function openClock(
   config: JobsConfig,
   events: JobsEvents,
 ): Promise<DatabaseClock> {
-  // Limit the round trip to twice the lease margin. The clock is then off by at most the margin, which leases allow
-  // for.
+  // Accept a time from the database only if the query took at most twice `lease.margin_ms`. The clock error is then at
+  // most `lease.margin_ms`, which the lease checks tolerate.
   const clock = new DatabaseClock(databaseTime, undefined, 2 * Math.max(config.lease.margin_ms, MIN_MARGIN_MS));
   await waitForDatabase(() => clock.sync(), clock, config, events);
   return clock;

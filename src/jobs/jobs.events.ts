@@ -17,7 +17,10 @@ export interface RowRef {
   attempts: number;
 }
 
-/** Pass `attempts` if the count has changed since the job was read. */
+/**
+ * Returns the fields that identify a job in events. Pass `attempts` if the stored attempt count has changed since `job`
+ * was read.
+ */
 export function toJobRef(
   job: Pick<JobDoc, '_id' | 'target' | 'code' | 'dedupe_key' | 'attempts'>,
   attempts = job.attempts,
@@ -25,7 +28,9 @@ export function toJobRef(
   return { id: job._id.toHexString(), target: job.target, code: job.code, dedupe_key: job.dedupe_key, attempts };
 }
 
-/** A target and partition that may have due jobs. The long lane ignores the partition. */
+/**
+ * The content of a wake-up hint: a target and a partition that may have due jobs. The long lane ignores the partition.
+ */
 export interface HintedCell {
   target: string;
   partition: number;
@@ -37,8 +42,9 @@ export const cellOf = ({ target, partition, lane }: HintedCell): HintedCell => (
 /**
  * Why a lossy (best-effort) job was dropped.
  * - `unreachable`, `login`, `full`, `refused`: Redis did not accept the job.
- * - `timeout`: Redis did not reply in time, so the job may still run. Or its reply to an earlier job is overdue.
- * - `busy`: `lossy.max_in_flight` jobs were already being sent to Redis.
+ * - `timeout`: Redis did not reply in time, so the job may still run. Also used for a job that was not sent because
+ *   Redis has not responded since an earlier timeout.
+ * - `busy`: `lossy.max_in_flight` jobs, or too many bytes, were already being sent to Redis.
  * - `stopped`: the pod had shut down.
  * - `failed`: the job's only attempt failed.
  * - `stalled`: the pod crashed while the job was running.
@@ -81,7 +87,7 @@ export type JobsEvent =
   | { type: 'hint_ignored' }
   /** Lossy jobs were dropped, or their only attempt failed. */
   | { type: 'lossy_dropped'; target: string; count: number; reason: LossyDropReason }
-  /** Totals of the lossy jobs dropped since the last event of this type. Emitted at most once per second. */
+  /** Counts the lossy jobs dropped since the previous `lossy_drops_summed` event. Emitted at most once per second. */
   | { type: 'lossy_drops_summed'; drops: { target: string; count: number; reason: LossyDropReason }[] }
   /** The Redis connection for lossy jobs or for wake-up hints went up or down. */
   | { type: 'redis_state'; use: 'lossy' | 'wake_up'; state: 'up' | 'down'; error?: unknown }
@@ -94,45 +100,53 @@ export type JobsEvent =
   /** A run finished. `waited_ms` is how long the job was due before it started. `error` is what the handler threw. */
   | { type: 'run_ended'; row: RowRef; result: string; ms: number; waited_ms?: number; error?: unknown }
   /**
-   * Long lane: a handler is still running after its timeout (`ms`). Its target has `max_running`, so the engine waits
-   * for the handler, which keeps its concurrency slot until it finishes.
+   * Long lane: a handler is still running after its timeout (`ms`). Emitted only for targets with `max_running`. The
+   * engine waits for such a handler, and the job counts toward `max_running` until the handler returns.
    */
   | { type: 'run_over_time'; row: RowRef; ms: number }
   /** A job became DEAD. */
   | { type: 'dead'; row: RowRef; reason: string }
   /**
-   * A takeover made this job DEAD because its outcome was unknown. The previous owner then reported success and deleted
-   * it.
+   * A DEAD job turned out to have succeeded. A pod that took over the job had made it DEAD because its outcome was
+   * unknown. The pod that ran the job reported success later, so the job is no longer DEAD.
    */
   | { type: 'delivered_after_all'; row: RowRef }
   /**
-   * An outcome write matched `count` fewer jobs than expected, because another pod or an admin had already finalized
-   * them. `partition` is missing if the write was a batch for several partitions or targets.
+   * This pod could not store the outcomes of `count` jobs, because another pod or an admin had already finalized those
+   * jobs. `partition` is missing if one database write covered several partitions or targets.
    */
   | { type: 'outcome_lost'; target: string; partition?: number; count: number }
   /**
-   * An outcome write failed and will be retried. In the fast lane, the target's other jobs in this partition wait for
-   * it. If the cause is another transaction's lock, only jobs with the same key wait.
+   * Writing a run's outcome to the database failed and will be retried. In the fast lane, the target's other jobs in
+   * this partition wait until the write succeeds. If the write failed because another transaction has locked the job,
+   * only jobs with the same ordering key wait.
    */
   | { type: 'outcome_kept'; target: string; partition?: number; error: unknown }
   /** Long lane: this pod lost its claim on jobs that it had started. Their outcomes are ignored. */
   | { type: 'claim_lost'; target: string; count: number; rows: RowRef[]; where: 'renewal' | 'outcome' }
   /**
-   * Long lane: this pod claimed `rows` jobs. `conflicts` counts claims that lost to another pod or hit `max_running`.
+   * Long lane: this pod claimed jobs, and `rows` is their number. `conflicts` counts the claims that failed because
+   * another pod was faster or because `max_running` was reached.
    */
   | { type: 'claimed'; rows: number; conflicts: number }
-  /** Long lane: running jobs with an expired lease were recovered. Counts the requeued, dead and cancelled jobs. */
+  /**
+   * Long lane: this pod recovered running jobs whose claim had expired. The fields count the jobs that were requeued
+   * (`again`), became DEAD or were cancelled.
+   */
   | { type: 'reclaimed'; again: number; dead: number; cancelled: number }
   /**
-   * Long lane: this job's claim has expired, but its target is not registered on this pod. Its concurrency slot was
-   * released. The job waits for an admin or for a pod that has the target.
+   * Long lane: this job's claim has expired, but this pod cannot recover the job because its target is not registered
+   * here. The job no longer counts toward `max_running`. It waits for an admin or for a pod that has the target.
    */
   | { type: 'left_behind'; row: RowRef }
-  /** A deployment changed this target's lane, and this pod moved the waiting jobs. `left` is the previous lane. */
+  /**
+   * A deployment changed this target's lane, so this pod moved its waiting jobs to the new lane. `left` is the old
+   * lane, and `rows` is the number of moved jobs.
+   */
   | { type: 'lane_changed'; target: string; left: JobLane; rows: number }
   /** An admin requested the cancellation of this running job. */
   | { type: 'cancel_requested'; id: string; actor: string }
-  /** An admin skipped these dead jobs, which deletes them. */
+  /** An admin skipped (deleted) these dead jobs. */
   | { type: 'skipped'; rows: RowRef[]; actor: string }
   /** An admin or the application retried these dead jobs. They are waiting again, with the attempt count reset. */
   | { type: 'retried'; rows: RowRef[]; actor: string }
@@ -148,9 +162,12 @@ export type JobsEvent =
   | { type: 'on_dead_failed'; row: RowRef; error: unknown }
   /** Fast lane: processing of this target and partition failed and will be retried. */
   | { type: 'round_failed'; target: string; partition: number; error: unknown }
-  /** One round of a background loop failed. The loop continues. */
+  /** One iteration of a background loop failed. The loop continues. */
   | { type: 'loop_failed'; loop: string; error: unknown }
-  /** Startup waits up to `left_ms` longer, because the database is unavailable or an older pod blocks a migration. */
+  /**
+   * Startup is waiting, because the database is unavailable or a pod with an older version blocks a migration. It gives
+   * up after another `left_ms`.
+   */
   | { type: 'boot_waits'; error: unknown; left_ms: number }
   /** A migration step started. `format` is the data format version that it produces. */
   | { type: 'migration_started'; step: string; format: number }
@@ -170,36 +187,46 @@ export type JobsEvent =
   | { type: 'partitions_released'; partitions: number[] }
   /** This pod lost the leases on these partitions. */
   | { type: 'partitions_lost'; partitions: number[] }
-  /** This pod recovered a previous owner's in-flight jobs: `dead` became DEAD, and `counted` had a crash recorded. */
+  /**
+   * This pod took over a partition and recovered the jobs that the previous owner had in flight. `dead` is the number
+   * of jobs that became DEAD. `counted` is the number of jobs that will run again, with their crash count increased.
+   */
   | { type: 'taken_over'; partition: number; target: string; dead: number; counted: number }
   /**
-   * This pod paused a target or saw that it is paused. For an automatic pause, `ms` is the time until the next probe.
+   * This pod paused a target or saw that it is paused. For an automatic pause (circuit breaker), `ms` is the time until
+   * the next trial run.
    */
   | { type: 'target_paused'; target: string; by: 'engine' | 'admin'; reason: string; ms?: number }
   /** A target's pause ended. */
   | { type: 'target_resumed'; target: string }
-  /** This pod won the right to probe an automatically paused target, to test whether it has recovered. */
+  /**
+   * This pod was chosen to make the trial run (circuit-breaker probe) that tests whether a paused target has recovered.
+   */
   | { type: 'target_probed'; target: string }
-  /** A recovered target's concurrency was raised to `places`. `Infinity` means that only its normal limits apply. */
+  /**
+   * After an automatic pause, a target's concurrency is raised in steps. `places` is the new concurrency limit.
+   * `Infinity` means that the ramp-up is over and only the target's normal limits apply.
+   */
   | { type: 'target_ramping'; target: string; places: number }
   /** Emitted when a health problem begins, every `health.repeat_ms` while it lasts, and when it ends. */
   | { type: 'health_changed'; problem: HealthProblem; state: 'began' | 'lasts' | 'ended'; detail: string }
   /**
-   * A schedule slot was skipped, either before its job was enqueued (`tick`) or before its handler was called (`run`).
+   * A scheduled occurrence (slot) was skipped. `at` is `tick` if no job was enqueued for it, or `run` if its job was
+   * skipped just before the handler would have been called.
    */
   | {
       type: 'slot_skipped';
       target: string;
       code: string;
       slot: Date;
-      /** The oldest slot, if several slots were skipped together. `slot` is the newest. */
+      /** If several occurrences were skipped together, `first` is the time of the oldest and `slot` of the newest. */
       first?: Date;
       at: 'tick' | 'run';
       reason: string;
     }
-  /** The job for a schedule slot was enqueued. */
+  /** A job was enqueued for a scheduled occurrence (slot). */
   | { type: 'slot_enqueued'; target: string; code: string; slot: Date }
-  /** A schedule's stored cron expression or time zone is invalid. Other schedules are not affected. */
+  /** A schedule's stored cron expression, time zone or payload is invalid. Other schedules are not affected. */
   | { type: 'schedule_broken'; target: string; code: string; error: unknown };
 
 /** Receives engine events. The engine does not await the listener, and only logs its errors. */

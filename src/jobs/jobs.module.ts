@@ -87,7 +87,8 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE } =
     moduleName: 'Jobs',
   })
     .setClassMethodName('forRoot')
-    // Nest separates extras from options by the keys of this object, so the key must exist even without a value.
+    // Keep `connectionName: undefined` in the defaults below. Nest passes only the keys of that object as `extras`, and
+    // treats all other keys as module options.
     .setExtras<{ connectionName?: string | undefined }>({ connectionName: undefined }, (definition, extras) => {
       const connection: Provider = {
         provide: JOBS_CONNECTION,
@@ -217,7 +218,8 @@ export class JobsModule extends ConfigurableModuleClass implements OnModuleInit,
   }
 
   /**
-   * Checks the application's models and watches its connections. By now all of them exist, including the async ones.
+   * Checks that no Mongoose model of the application uses an engine collection, and starts tracking transactions on the
+   * application's connections. All models and connections exist by now, even those created asynchronously.
    */
   onModuleInit(): void {
     assertNoModelConflicts(this.connection, ownCollections(this.collections));
@@ -240,8 +242,8 @@ interface MongooseInstance {
 const watched = new WeakSet<MongooseInstance>();
 
 /**
- * Watches transactions on every connection. An enqueue cannot join a transaction of another client. It must throw in
- * that case, because its job would otherwise survive an abort.
+ * Tracks transactions on every Mongoose connection, not only on the engine's. An enqueue cannot join a transaction of
+ * another `MongoClient`. It must detect that case and throw, or its job would remain after the transaction aborts.
  */
 function watchConnections(base: MongooseInstance): void {
   for (const connection of base.connections) watchConnection(connection);

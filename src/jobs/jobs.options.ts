@@ -40,7 +40,7 @@ export interface JobsConfig {
   readonly command_timeout_ms: number;
   /** Number of failed runs that are kept in a job's `history`. Default: 10. */
   readonly history_size: number;
-  /** The fast lane runs short jobs in order per key. */
+  /** Options of the fast lane, which runs short jobs. Jobs with the same ordering key run in order. */
   readonly fast_lane: {
     /** Maximum number of jobs per read and per batch. Default: 100. */
     readonly batch_size: number;
@@ -56,7 +56,7 @@ export interface JobsConfig {
     readonly error_poll_ms: number;
     /** Maximum number of jobs that a poll reads to find the targets and partitions with work. Default: 256. */
     readonly cold_check_limit: number;
-    /** Jobs that were read longer ago than this are read again before they start. Default: 2 s. */
+    /** How long a fetched job may wait in memory. After that, it is read again before it starts. Default: 2 s. */
     readonly page_max_age_ms: number;
   };
   /** The long lane runs slow jobs independently of each other. */
@@ -104,7 +104,7 @@ export interface JobsConfig {
     /** How long an unreachable target stays paused before a trial run (probe). Default: 30 s. */
     readonly probe_ms: number;
   };
-  /** Limits for bulk actions and counts. */
+  /** Limits for bulk actions on jobs (such as retrying many dead jobs) and for job counts. */
   readonly admin: DeprecatedAdminOptions & {
     /** Maximum number of jobs that one bulk action changes. Default: 10,000. */
     readonly bulk_limit: number;
@@ -115,14 +115,16 @@ export interface JobsConfig {
   readonly health: {
     /** Interval at which the health check queries the database. Default: 1 min. */
     readonly check_ms: number;
-    /** A background loop is reported as stalled if a successful round is overdue by this much. Default: 1 min. */
+    /**
+     * A background loop is reported as stalled if its next successful iteration is this long overdue. Default: 1 min.
+     */
     readonly late_ms: number;
-    /** The event loop is reported as blocked after a delay of this length. Default: 2 s. */
+    /** The health check reports a problem if the event loop is blocked for longer than this. Default: 2 s. */
     readonly blocked_ms: number;
     /** Interval at which an ongoing problem is reported again. Default: 5 min. */
     readonly repeat_ms: number;
   };
-  /** Redis is optional. It carries wake-up hints between pods, and lossy jobs. */
+  /** Redis is optional. It is used to wake up other pods after an enqueue, and to queue lossy (best-effort) jobs. */
   readonly redis: {
     /**
      * `redis[s]://user:password@host:port/db`, or empty for no Redis. Default: the environment variable
@@ -132,7 +134,10 @@ export interface JobsConfig {
   };
   /** Lossy (best-effort) jobs, which are queued in Redis instead of MongoDB. */
   readonly lossy: {
-    /** How long to wait after a commit for Redis to accept the lossy jobs. The rest are dropped. Default: 200 ms. */
+    /**
+     * How long to wait after a commit for Redis to accept its lossy jobs. Jobs that are not accepted in time count as
+     * dropped. Default: 200 ms.
+     */
     readonly handover_timeout_ms: number;
     /** Maximum number of jobs that this pod is sending to Redis at a time. Further jobs are dropped. Default: 1,000. */
     readonly max_in_flight: number;
@@ -158,7 +163,9 @@ export type JobsModuleOptions = DeepPartial<JobsConfig>;
 
 /** `JobsConfig` plus an internal setting that only `sidelane/testing` uses. */
 export interface BootConfig extends JobsConfig {
-  /** Disables TTL deletion, because the server's clock may be years ahead of a test's fake clock. */
+  /**
+   * Stops MongoDB's TTL index from deleting jobs, because the server's clock may be years ahead of a test's fake clock.
+   */
   readonly expires?: 'never';
 }
 
@@ -283,7 +290,8 @@ function crossFieldErrors({ lease, fast_lane, long_lane }: JobsConfig): string[]
       `jobs.lease.heartbeat_ms: expected at most half of lease.ttl_ms (${lease.ttl_ms / 2}), got ${lease.heartbeat_ms}`,
     );
   }
-  // A run starts only if the lease outlasts its timeout. Just before a heartbeat, a lease has ttl - heartbeat left.
+  // A job starts only if the partition lease lasts longer than the handler timeout. The timeout must therefore fit even
+  // just before a heartbeat, when the lease has only `ttl_ms - heartbeat_ms` left.
   const maxTimeoutMs = lease.ttl_ms - lease.heartbeat_ms - lease.margin_ms;
   if (fast_lane.timeout_ms > maxTimeoutMs) {
     errors.push(
@@ -296,7 +304,8 @@ function crossFieldErrors({ lease, fast_lane, long_lane }: JobsConfig): string[]
       `jobs.long_lane.renew_ms: expected at most a third of long_lane.lease_ms (${long_lane.lease_ms / 3}), got ${long_lane.renew_ms}`,
     );
   }
-  // A job starts only if its claim lasts until the first renewal, so no job could start with a shorter lease.
+  // A job starts only if its claim stays valid until the first renewal. No job could ever start unless `lease_ms` is
+  // longer than `renew_ms + margin_ms`.
   if (long_lane.renew_ms + lease.margin_ms >= long_lane.lease_ms) {
     errors.push(
       `jobs.long_lane.lease_ms: expected more than long_lane.renew_ms + lease.margin_ms (${long_lane.renew_ms + lease.margin_ms}), got ${long_lane.lease_ms}`,

@@ -6,7 +6,10 @@ import type { Tx } from '../common/transactions/transaction.js';
 export const JobStatus = { pending: 'PENDING', running: 'RUNNING', dead: 'DEAD', done: 'DONE' } as const;
 export type JobStatus = (typeof JobStatus)[keyof typeof JobStatus];
 
-/** How a target's jobs are executed. `fast`: short jobs, in order per key. `long`: slow jobs, claimed individually. */
+/**
+ * How a target's jobs are executed. `fast` is for short jobs, and runs jobs with the same ordering key in order. `long`
+ * is for slow jobs, which pods claim individually.
+ */
 export const JobLane = { fast: 'fast', long: 'long' } as const;
 export type JobLane = (typeof JobLane)[keyof typeof JobLane];
 
@@ -47,7 +50,7 @@ export interface Job<Payload = JsonValue> {
   readonly code: string;
   /** Ordering key. In the fast lane, jobs with the same key run in `version` order. */
   readonly key?: string;
-  /** Sequence number within the key. */
+  /** Sequence number among the jobs with the same ordering key. */
   readonly version: number;
   /** The enqueued payload after JSON serialization. */
   readonly payload: Payload;
@@ -62,8 +65,8 @@ export interface Job<Payload = JsonValue> {
   /** When the job was last retried after being DEAD, if ever. */
   readonly retried_at?: Date;
   /**
-   * Long lane only: when a run was last interrupted without counting as an attempt, if ever. The cause is a pod that
-   * crashed or shut down, or an unreachable target.
+   * Long lane only: the last time that a run was interrupted without counting as an attempt, if ever. This happens if
+   * the pod crashes or shuts down, the target is unreachable, or the handler postpones the job.
    */
   readonly interrupted_at?: Date;
   /** The id of the trace in which the job was enqueued. */

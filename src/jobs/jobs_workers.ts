@@ -77,7 +77,7 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
     this.wakeUp.unsubscribe();
     const lanes = [this.fastLane.stop(grace), this.longLane.stop(grace), this.lossy.stop(grace)];
     const drained = Promise.all([this.health.stop(), this.retention.stop(), this.laneChange.stop(), ...lanes]);
-    // Stop the history recorder last, so that it counts the runs that finish during the shutdown.
+    // Stop the recorder of per-minute statistics last, so that it counts the runs that finish during the shutdown.
     const written = drained.then(() => settlesWithin(this.clock, FINAL_COMMAND_TIMEOUT_MS, this.history.stop()));
     if (workers === 'off') return void (await written);
     await this.heartbeat.stop(settlesWithin(this.clock, grace + 2 * ABORT_TIMEOUT_MS, drained));
@@ -86,9 +86,9 @@ export class JobsWorkers implements OnApplicationBootstrap, OnModuleDestroy {
 }
 
 /**
- * A separate module, so that the workers start last and stop first. Nest starts the modules with the greatest distance
- * from the root first, and stops them in reverse order. The global `JobsModule` has the greatest distance and the root
- * has 0, so this module sets its own distance to -1.
+ * A separate module, so that the workers start last and stop first. Nest gives each module a `distance` from the root
+ * module. It starts the most distant modules first and stops them last. The global `JobsModule` has the greatest
+ * distance, so it starts too early for the workers. This module sets its distance to -1, below the root's 0.
  */
 @Module({ providers: [StopOnSignals, JobsWorkers] })
 export class WorkersModule {
@@ -102,7 +102,10 @@ interface ModuleWithDistance {
   distance: number;
 }
 
-/** Must be called before the first lifecycle hook. Throws if this Nest version does not order modules by `distance`. */
+/**
+ * Makes Nest start `module` last and stop it first. Must be called before the first lifecycle hook. Throws if this Nest
+ * version does not order modules by `distance`.
+ */
 export function startLast(module: unknown, modules: ReadonlyMap<string, ModuleWithDistance>): void {
   const all = [...modules.values()];
   for (const own of all.filter(({ metatype }) => metatype === module)) own.distance = -1;

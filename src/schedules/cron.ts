@@ -2,11 +2,12 @@
  * Computes the slots (scheduled times) of a cron expression. The result depends only on the expression, the time zone
  * and the given instant, so all pods agree.
  *
- * croner only finds wall-clock times. This file converts them to instants, because croner's own conversion loses a slot
- * of `0 0,12 * * *` on a day that has no midnight. At daylight saving time (DST) changes:
- * - All slots in a skipped hour result in one run, right after the change.
- * - A slot in a repeated hour runs only the first time.
- * - An expression that matches every hour runs in both passes of a repeated hour, so that it does not pause.
+ * The croner library is used only to find local (wall-clock) times. This file converts them to instants, because
+ * croner's own conversion loses a slot of `0 0,12 * * *` on a day when the clocks skip midnight. At daylight saving
+ * time (DST) changes:
+ * - If the clocks skip an hour, all slots in that hour result in one run, right after the change.
+ * - If the clocks repeat an hour, a slot in that hour runs only the first time.
+ * - But an expression that matches every hour runs both times, so that the schedule has no one-hour gap.
  */
 import { Cron, CronPattern } from 'croner';
 import { InvalidInputError } from '../common/errors.js';
@@ -15,21 +16,21 @@ import { findOffsetChange, firstInstantOf, timeZone, type TimeZone } from './tim
 const MODE = '5-or-6-parts';
 const MAX_CHARS = 200;
 const DAY = 24 * 3_600_000;
-/** A leap year, so that a schedule for 29 February has a slot close by. */
+/** The year from which expressions are sampled. It is a leap year, so that a schedule for 29 February fires in it. */
 const YEAR = 2024;
 const REFERENCE = Date.UTC(YEAR, 0, 1);
 /** The calendar repeats after this many years: every date falls on the same weekday again. */
 const CALENDAR_YEARS = 28;
 const FIVE_YEARS = 5 * 366 * DAY;
-/** The number of gaps between slots that are sampled to compute `interval_ms`. */
+/** How many intervals between scheduled times are sampled to compute their median, `interval_ms`. */
 const SAMPLE_SIZE = 21;
 
 export interface CronSlots {
-  /** The first slot after an instant. */
+  /** Returns the first scheduled time (slot) after `after`. */
   next(after: Date): Date;
-  /** The last slot in `(after, until]`. Uses binary search, so it does not visit every slot in the range. */
+  /** Returns the last scheduled time in `(after, until]`. Uses binary search instead of visiting every one. */
   latest(after: Date, until: Date): Date | undefined;
-  /** The median time between slots. */
+  /** The median interval between scheduled times. */
   readonly interval_ms: number;
   /**
    * True if the expression restricts both the day of the month and the weekday, and matches either. `0 0 13 * 5` runs
@@ -86,7 +87,7 @@ function parseWallClock(expression: unknown, field: string): WallClock {
     new InvalidInputError('invalid_cron', `${field}: ${reason}`, field, { cause });
   if (typeof expression !== 'string') throw fail('expected a cron expression');
   const text = expression.trim();
-  // The field count also rejects dates and aliases such as `@daily`, which croner would accept.
+  // Checking the number of fields also rejects dates and aliases such as `@daily`, which croner would accept.
   if (text.length > MAX_CHARS || ![5, 6].includes(text.split(/\s+/).length))
     throw fail(`expected 5 fields, or 6 with seconds first, got ${JSON.stringify(text.slice(0, 80))}`);
   const [cron, pattern] = parseWithCroner(text, (error) =>
@@ -106,12 +107,13 @@ function parseWallClock(expression: unknown, field: string): WallClock {
 }
 
 /**
- * Returns the first year that starts five years without a slot, if any. For example, a fifth Thursday in February
- * occurs only every 28 years. The result must not depend on today's date, or a schedule that has worked for years could
- * suddenly fail the boot.
+ * Finds a period of five years in which the expression never fires, and returns its first year. For example, a fifth
+ * Thursday in February occurs only every 28 years. The result must not depend on today's date. Otherwise a schedule
+ * that has worked for years could suddenly make the startup fail.
  */
 function findFiveYearGap(cron: Cron, pattern: CronPattern): number | undefined {
-  const years = pattern.month.every(Boolean) ? 1 : CALENDAR_YEARS; // If every month matches, every year has a slot.
+  // If the expression matches every month, it fires every year, so checking one year is enough.
+  const years = pattern.month.every(Boolean) ? 1 : CALENDAR_YEARS;
   for (let year = YEAR; year < YEAR + years; year++) {
     const from = Date.UTC(year, 0, 1);
     const slot = cron.nextRun(new Date(from));
@@ -129,8 +131,8 @@ function parseWithCroner(text: string, fail: (error: unknown) => InvalidInputErr
 }
 
 /**
- * The first slot after `after`, counting only the first occurrence of a repeated wall-clock time. First occurrences are
- * in the same order as their wall-clock times, so the first match is the earliest.
+ * Returns the first scheduled time after `after`. A local time that occurs twice (when the clocks go back) counts only
+ * the first time. A later local time is then never an earlier instant, so the loop can stop at its first match.
  */
 function nextFirstOccurrence(wall: WallClock, zone: TimeZone, after: number): number {
   let wallTime = after + zone.offsetAt(after);
@@ -142,8 +144,9 @@ function nextFirstOccurrence(wall: WallClock, zone: TimeZone, after: number): nu
 }
 
 /**
- * Fast path for an expression that matches every hour. Returns `undefined` if the UTC offset changes before the next
- * slot. Without it, `nextFirstOccurrence` would step through all slots of a repeated hour and block the event loop.
+ * Returns the next scheduled time of an expression that matches every hour, or `undefined` if the UTC offset changes
+ * before that time. This is a fast path: when the clocks go back, `nextFirstOccurrence` would step through every
+ * scheduled time of the repeated hour and block the event loop.
  */
 function nextAtSameOffset(wall: WallClock, zone: TimeZone, after: number): number | undefined {
   const offset = zone.offsetAt(after);
@@ -151,12 +154,15 @@ function nextAtSameOffset(wall: WallClock, zone: TimeZone, after: number): numbe
   return zone.offsetAt(instant) === offset ? instant : undefined;
 }
 
-/** The first slot after `after` in the second pass of a repeated hour, or `fallback` if that is earlier. */
+/**
+ * When the clocks go back, one hour occurs twice. Returns the first scheduled time after `after` in the second
+ * occurrence of that hour, or `fallback` if `fallback` is earlier.
+ */
 function nextSecondOccurrence(wall: WallClock, zone: TimeZone, after: number, fallback: number): number {
   const until = Math.min(fallback, after + DAY);
   const [offset, laterOffset] = [zone.offsetAt(after), zone.offsetAt(until)];
   if (laterOffset > offset) return fallback;
-  // If the clocks go back before `until`, the second pass starts at that change.
+  // If the clocks go back before `until`, start the search at that moment, when the hour begins to repeat.
   const from = laterOffset < offset ? findOffsetChange(zone, after, until) - 1 : after;
   const instant = wall.next(from + laterOffset) - laterOffset;
   return instant <= until ? instant : fallback; // the offset may differ after `until`
@@ -167,7 +173,7 @@ function latest(next: (after: number) => number, after: number, until: number): 
   if (low > until) return undefined;
   let high = until;
   while (low < high) {
-    // Invariant: `low` is a slot, and there is no slot in `(high, until]`.
+    // Invariant: `low` is a scheduled time, and there is no scheduled time in `(high, until]`.
     const middle = low + Math.floor((high - low) / 2);
     const slot = next(middle);
     if (slot <= until) low = slot;
@@ -176,7 +182,10 @@ function latest(next: (after: number) => number, after: number, until: number): 
   return low;
 }
 
-/** Uses the median, so that "every five minutes during office hours" counts as a five-minute interval. */
+/**
+ * Returns the typical interval between scheduled times. Uses the median, so that "every five minutes during office
+ * hours" counts as a five-minute interval.
+ */
 function medianGap(wall: WallClock): number {
   const gaps: number[] = [];
   let slot = wall.next(REFERENCE);

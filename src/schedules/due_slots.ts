@@ -1,7 +1,8 @@
 /**
- * Enqueues a job for each due schedule slot. All pods compete: the first one to advance `next_run_at` inserts the job
- * in the same transaction. So each slot gets one job, however many pods tick, stall or crash (invariant 8). A dedupe
- * key alone would protect a slot only while its job exists.
+ * Enqueues a job for each due slot (scheduled occurrence). All pods compete: the first pod to advance the schedule's
+ * `next_run_at` inserts the job in the same transaction. So each slot gets one job, however many pods poll, stall or
+ * crash (invariant 8). A dedupe key alone would not be enough, because it prevents duplicates only while the job
+ * exists.
  *
  * The due slots of one target are enqueued as a batch. If the batch fails, each schedule is retried alone, so that an
  * invalid or locked schedule does not block the others.
@@ -29,9 +30,12 @@ import { buildSlotJob, type SlotJob } from './slot_jobs.js';
 
 /** Give up quickly if another transaction has locked a schedule, because other schedules are waiting. */
 const CONFLICTS = { conflicts_ms: 500 } as const;
-/** The maximum number of slots that one transaction enqueues. */
+/** The maximum number of schedules whose jobs are enqueued in one transaction. */
 const MAX_BATCH_SIZE = 100;
-/** How long a slot with a rejected payload stays due. During a deployment, a pod with newer code may accept it. */
+/**
+ * If a schedule's payload fails validation, its due run is retried for this long before it is skipped. During a
+ * deployment, a pod with a newer application version may accept the payload.
+ */
 const DEPLOYMENT_GRACE_MS = 5 * 60_000;
 
 export interface DueSlotsResult {
@@ -46,7 +50,7 @@ interface Step {
   readonly job: SlotJob | undefined;
 }
 
-/** Includes a payload schema that throws, because it would throw again on the next try. */
+/** A payload schema that throws counts as a validation error too, because it would throw again on the next try. */
 const isValidationError = (error: unknown): boolean =>
   error instanceof InvalidInputError || fieldOf(error, 'code') === 'schema_failed';
 
@@ -55,9 +59,14 @@ class LostRace extends Error {}
 
 @Injectable()
 export class DueSlots {
-  /** The invalid expression last reported for each schedule. It stays due on every tick, but is reported only once. */
+  /**
+   * The invalid cron expression that was last reported for each schedule. Such a schedule stays due on every poll, and
+   * this map ensures that it is reported only once.
+   */
   private readonly reportedExpressions = new Map<string, string>();
-  /** Codes of the schedules that failed last time. They are processed outside of batches. */
+  /**
+   * Names (`code`) of the schedules that failed in the previous call. Each is processed alone instead of in a batch.
+   */
   private isolated = new Set<string>();
 
   constructor(
@@ -68,7 +77,10 @@ export class DueSlots {
     @Inject(RetentionWorker) private readonly retention: RetentionWorker,
   ) {}
 
-  /** Accepts schedules of any targets. Appends failures to `errors` and continues with the other schedules. */
+  /**
+   * Enqueues the jobs of these due schedules, which may belong to different targets. If a schedule fails, appends the
+   * error to `errors` and continues with the other schedules.
+   */
   async enqueueDue(schedules: readonly ScheduleDoc[], errors: unknown[]): Promise<DueSlotsResult> {
     const next: Date[] = [];
     let lostRace = false;
@@ -119,23 +131,29 @@ export class DueSlots {
     return batches;
   }
 
-  /** If `canDefer` is true, a slot whose payload this pod rejects stays due for a while, for another pod to enqueue. */
+  /**
+   * Enqueues the due job of one schedule. If its payload fails validation on this pod, the run is skipped. With
+   * `canDefer`, the schedule first stays due for `DEPLOYMENT_GRACE_MS`, so that another pod can enqueue the job.
+   */
   private async enqueueOne(schedule: ScheduleDoc, canDefer: boolean): Promise<DueSlotsResult | 'refused'> {
     try {
       return await this.enqueueBatch([schedule]);
     } catch (error) {
       if (!isValidationError(error)) throw error;
-      // The target's payload schema may have changed since the schedule was set, or this pod may have outdated code.
+      // The target's payload schema may have changed since the schedule was stored, or this pod may run an outdated
+      // application version.
       if (!this.isolated.has(schedule.code))
         this.events.emit({ type: 'schedule_broken', target: schedule.target, code: schedule.code, error });
       if (canDefer && this.clock.now().getTime() < schedule.next_run_at!.getTime() + DEPLOYMENT_GRACE_MS)
         return 'refused';
-      // Skip the slot. If it stayed due forever, it would delay other schedules.
+      // Skip this occurrence. If the schedule stayed due forever, it would delay other schedules.
       return this.enqueueBatch([schedule], SkipReason.refused);
     }
   }
 
-  /** Advances schedules of one target and enqueues their jobs, atomically. */
+  /**
+   * In one transaction, advances `next_run_at` of these schedules and enqueues their jobs. All have the same target.
+   */
   private async enqueueBatch(schedules: readonly ScheduleDoc[], refused?: SkipReason): Promise<DueSlotsResult> {
     const now = this.clock.now();
     const steps = await this.stepsOf(schedules, now, refused);
@@ -177,10 +195,15 @@ export class DueSlots {
     });
   }
 
-  /** Omits schedules whose cron expression or time zone is invalid. */
+  /**
+   * Decides for each schedule which due occurrences to enqueue or skip. Reports and omits schedules whose cron
+   * expression or time zone is invalid.
+   */
   private plansOf(schedules: readonly ScheduleDoc[], now: Date): Map<ScheduleDoc, TickPlan> {
     const plans = new Map<ScheduleDoc, TickPlan>();
-    /** Thousands of schedules may share an expression, and parsing one takes milliseconds. */
+    /**
+     * Caches the results, because thousands of schedules may share a cron expression and parsing takes milliseconds.
+     */
     const planCache = new Map<string, TickPlan>();
     for (const schedule of schedules) {
       const expression = JSON.stringify(expressionOf(schedule));
@@ -208,8 +231,8 @@ export class DueSlots {
   }
 
   /**
-   * Finds schedules whose new slot is skipped because an earlier job is still waiting. One run is enough when the
-   * target resumes.
+   * Finds the schedules whose due occurrence must be skipped because the job of an earlier occurrence is still waiting.
+   * Jobs would otherwise pile up, although one run is enough when the target processes jobs again.
    */
   private async findBacklogged(schedules: readonly ScheduleDoc[]): Promise<Map<ScheduleDoc, SkipReason>> {
     const reasons = new Map<ScheduleDoc, SkipReason>();
@@ -218,7 +241,8 @@ export class DueSlots {
     for (const schedule of schedules) {
       const { name, target, last_job } = schedule;
       if (last_job !== undefined && waiting.has(last_job)) reasons.set(schedule, SkipReason.previousSlotWaiting);
-      // A declared schedule is skipped here only while paused. slot_runner.ts checks its late slots when they start.
+      // A schedule declared in code (it has no `name`) is skipped here only while its target is paused. Otherwise its
+      // job is enqueued, and `SlotRunner` decides at the start of the job whether it is too late.
       if (
         name === undefined &&
         (await isPaused(this.collections, target)) &&

@@ -1,8 +1,9 @@
 /**
- * Dynamic schedules, which the application creates at runtime: "every Monday at 8 for customer 17". They share the
- * collection and the tick (the polling loop) with declared schedules.
+ * Dynamic schedules are schedules that the application creates at runtime, such as "every Monday at 8 for customer 17".
+ * They use the same collection and the same polling loop as schedules that are declared in code.
  *
- * The caller's transaction may stay open for a minute, so these writes lock only the schedule's own document.
+ * Setting or removing a schedule locks only that schedule's document, because the caller's transaction may hold the
+ * lock for a minute.
  */
 import { jobIdGenerator } from '../common/ports/ids.js';
 import { Inject, Injectable } from '@nestjs/common';
@@ -37,7 +38,7 @@ export interface DataSchedule<Payload = unknown> extends Pick<
   ScheduleOptions,
   'cron' | 'timezone' | 'missed_slot_policy'
 > {
-  /** The target that receives a job for each slot. */
+  /** The target that receives a job each time the schedule fires. */
   target: string | JobTargetRef<Payload>;
   /** Identifies the schedule within its target. 1 to 200 characters. */
   name: string;
@@ -53,7 +54,7 @@ const DECLARED_PREFIX = targetOf('');
 
 @Injectable()
 export class DynamicSchedules {
-  /** Emits the next slot after a `set` commits, because the tick may have to wake up earlier than planned. */
+  /** Sends a schedule's next run time after `set` commits. The polling loop may have to wake up earlier for it. */
   readonly changed: Signal<Date>;
 
   constructor(
@@ -88,7 +89,8 @@ export class DynamicSchedules {
   }
 
   /**
-   * Needs no compare-and-set: if a tick changes the schedule after this transaction's snapshot, the write conflicts.
+   * Inserts or updates the schedule, and returns its next run time. No compare-and-set is needed: if the polling loop
+   * changes the schedule after this transaction's snapshot, MongoDB reports a write conflict.
    */
   private async write(wanted: DynamicScheduleFields, { session }: Tx | ForeignTx): Promise<Date> {
     const now = this.clock.now();
@@ -98,8 +100,8 @@ export class DynamicSchedules {
       await insertSchedule(this.collections, wanted, next, now, session);
       return next;
     }
-    // Target `reports` with name `eu/17` has the same code as target `reports/eu` with name `17`. One must not silently
-    // replace the other.
+    // A schedule's unique `code` is `<target>/<name>`, so target `reports` with name `eu/17` collides with target
+    // `reports/eu` with name `17`. One schedule must not silently replace the other.
     if (stored.target !== wanted.target)
       throw invalidScheduleError(
         wanted.code,
@@ -138,7 +140,7 @@ export class DynamicSchedules {
     return fields;
   }
 
-  /** Validates the schedule's job now, so that the caller gets the error instead of a background tick later. */
+  /** Builds a sample job to validate it now. Otherwise an invalid job would fail only later, in the polling loop. */
   private validateJob(schedule: DynamicScheduleFields): void {
     const now = this.clock.now();
     const { partitions, max_payload_bytes } = this.jobs;
@@ -149,7 +151,10 @@ export class DynamicSchedules {
 
 const nameOf = (target: string | JobTargetRef): string => (typeof target === 'object' ? target?.name : target);
 
-/** Cannot collide with the code of a declared schedule, which never contains "/". */
+/**
+ * Returns the unique `code` of a dynamic schedule: `<target>/<name>`. It cannot collide with the `code` of a
+ * `@Schedule` declaration, because that never contains "/".
+ */
 function codeOf(target: string, name: unknown): string {
   const hasValidLength = typeof name === 'string' && name.length > 0 && name.length <= MAX_NAME_CHARS;
   if (!hasValidLength || name.includes('\0') || !name.isWellFormed())

@@ -1,6 +1,6 @@
 /**
- * Computes the slots of a stored schedule. An admin's `cron_override` takes precedence over `cron`, and uses the time
- * zone that the schedule had when the override was set.
+ * Computes the slots (scheduled times) of a stored schedule. An admin's `cron_override` takes precedence over `cron`,
+ * and uses the time zone that the schedule had when the override was set.
  */
 import { parseCron, type CronSlots } from './cron.js';
 import type { ScheduleDoc } from './schedules.schema.js';
@@ -14,7 +14,7 @@ export function expressionOf({ cron, timezone, cron_override, override_timezone 
   return { cron: cron_override, timezone: override_timezone ?? timezone };
 }
 
-/** Throws `invalid_cron` or `invalid_timezone` if the stored values are invalid. */
+/** Parses the schedule's effective cron expression and time zone. Throws `invalid_cron` or `invalid_timezone`. */
 export function slotsOf(schedule: SlotFields): CronSlots {
   const { cron, timezone } = expressionOf(schedule);
   return parseCron(cron, timezone, {
@@ -24,14 +24,15 @@ export function slotsOf(schedule: SlotFields): CronSlots {
 }
 
 /**
- * Returns `next_run_at` for a schedule that a deployment, `set` or an admin has changed. Keeps the stored value if:
- * - the expression and time zone are unchanged, because the tick uses the value to detect missed slots; or
- * - it is already due, because that slot would otherwise be neither run nor reported as skipped.
+ * Returns `next_run_at` for a schedule that a deployment, `SchedulesService.set()` or an admin has changed. Keeps the
+ * stored `next_run_at` in two cases:
+ * - The cron expression and time zone are unchanged. The polling loop needs the stored time to detect missed runs.
+ * - The stored time is already due. That occurrence would otherwise be neither run nor reported as skipped.
  *
- * The second rule does not apply if the policy changes from `skip` to `run_once`. Otherwise a schedule that changes
- * from every minute to nightly could start its nightly work at noon.
+ * The second case does not apply if `missed_slot_policy` changes from `skip` to `run_once`. Otherwise a schedule that
+ * changes from every minute to nightly could start its nightly work at noon.
  *
- * Throws the same errors as `slotsOf`, including for an override that is no longer valid.
+ * Throws `invalid_cron` or `invalid_timezone`, also for a `cron_override` that is no longer valid.
  */
 export function nextAfterChange(
   schedule: ScheduleDoc,
@@ -46,7 +47,10 @@ export function nextAfterChange(
   return same || (enabled && stored <= now && policies !== 'skip,run_once') ? stored : next;
 }
 
-/** The first slot after both `now` and `last_slot_at`, so that a pod with a slow clock does not repeat a slot. */
+/**
+ * Returns the first scheduled time after both `now` and `last_slot_at` (the last occurrence that was enqueued or
+ * skipped), so that a pod whose clock is behind does not repeat an occurrence.
+ */
 export function nextSlot(schedule: SlotFields, now: Date): Date {
   const { last_slot_at } = schedule;
   return slotsOf(schedule).next(last_slot_at && last_slot_at > now ? last_slot_at : now);

@@ -6,15 +6,20 @@ import { DEFAULT_RETRY_COUNT, defaultPolicy, MissedSlotPolicy } from './schedule
 
 /** The argument of a schedule handler. A slot is one scheduled occurrence. */
 export interface SlotRun {
-  /** The scheduled time. For "Run now", the time of the request unless the caller passed another. */
+  /**
+   * The scheduled time. For a manual run ("Run now"), it is the time of the request, unless the caller passed a time.
+   */
   readonly slot: Date;
-  /** The job that was enqueued for this slot. */
+  /** The job that was enqueued for this scheduled occurrence. */
   readonly job: Job;
   /** The context of this run, including the attempt number and the abort signal. */
   readonly ctx: JobContext;
 }
 
-/** Runs one slot of a schedule. Must be idempotent per slot: if the pod crashes, the slot runs again from the start. */
+/**
+ * Runs one occurrence (slot) of a schedule. Must be idempotent: if the pod crashes, the handler is called again for the
+ * same slot.
+ */
 export type ScheduleHandler = (run: SlotRun) => Promise<unknown>;
 
 /** Options of `@Schedule()`. */
@@ -26,15 +31,15 @@ export interface ScheduleOptions {
   /** An IANA time zone or a UTC offset. Default: the module's `timezone`, which defaults to `+07:00`. */
   timezone?: string;
   /**
-   * What to do with a slot that is more than 60 s late. Default: `skip` if slots are at most 5 minutes apart, otherwise
-   * `run_once`.
+   * What to do with a scheduled run that is more than 60 s late. Default: `skip` if the schedule's interval is 5
+   * minutes or less, otherwise `run_once`.
    */
   missed_slot_policy?: MissedSlotPolicy;
-  /** Total attempts per slot, including the first, before its job becomes DEAD. Default: 3. */
+  /** Total attempts per scheduled occurrence, including the first, before its job becomes DEAD. Default: 3. */
   retry_count?: number;
   /**
-   * Timeout for one run, in ms, up to 30 days. `ctx.signal` aborts when it expires. Neither a retry nor the next slot
-   * starts until the handler has returned. Default: `long_lane.timeout_ms` (1 h).
+   * Timeout for one run, in ms, up to 30 days. `ctx.signal` aborts when the timeout expires. Neither a retry nor the
+   * next scheduled run starts until the handler has returned. Default: `long_lane.timeout_ms` (1 h).
    */
   timeout_ms?: number;
   /** How long to keep dead jobs, in ms, up to 10 years. Default: no time limit, but only the newest ten are kept. */
@@ -43,11 +48,14 @@ export interface ScheduleOptions {
 
 /** The argument of `SchedulesService.declare()`. */
 export interface ScheduleDeclaration extends ScheduleOptions {
-  /** Called for each slot. */
+  /** Called each time the schedule fires. */
   handler: ScheduleHandler;
 }
 
-/** The options that are copied to the schedule document at every boot. The other options configure its target. */
+/**
+ * The options that are copied to the schedule document at every startup. `timeout_ms` and `keep_dead_ms` are not
+ * stored, because they only configure the schedule's target.
+ */
 export type DeclaredFields = Readonly<Required<Omit<ScheduleOptions, 'timeout_ms' | 'keep_dead_ms'>>> & {
   readonly target: string;
 };
@@ -59,7 +67,10 @@ const MAX_RETRY_COUNT = 1000;
 
 export const targetOf = (code: string): string => `schedule:${code}`;
 
-/** Throws `invalid_schedule`, `invalid_cron` or `invalid_timezone`. The error names the invalid field. */
+/**
+ * Validates a schedule declaration and applies the defaults. Throws `invalid_schedule`, `invalid_cron` or
+ * `invalid_timezone`, with the name of the invalid field.
+ */
 export function checkDeclaration(declaration: ScheduleDeclaration, defaultZone: string): DeclaredFields {
   const { code, cron, timezone = defaultZone, missed_slot_policy, retry_count = DEFAULT_RETRY_COUNT } = declaration;
   for (const name of Object.keys(declaration))

@@ -7,44 +7,47 @@
 import type { CronSlots } from './cron.js';
 
 /**
- * What to do with a slot that is more than 60 s late. `run_once` runs it, or only the newest if several were missed.
- * `skip` does not run it.
+ * What to do with a scheduled occurrence (slot) that is more than 60 s late. `run_once` still runs it. If several
+ * occurrences were missed, only the newest runs. `skip` does not run late occurrences.
  */
 export const MissedSlotPolicy = { runOnce: 'run_once', skip: 'skip' } as const;
 export type MissedSlotPolicy = (typeof MissedSlotPolicy)[keyof typeof MissedSlotPolicy];
 
-/** Why a slot was skipped. */
+/** Why a scheduled occurrence (slot) was skipped. */
 export const SkipReason = {
-  /** The policy is `skip`, and the slot could not start in time. */
+  /** The occurrence could not start in time, and `missed_slot_policy` is `skip`. */
   late: 'late',
-  /** No pod enqueued the slot in time, and a newer slot runs instead. */
+  /** No pod enqueued the occurrence in time, and a newer occurrence runs instead. */
   missed: 'missed',
-  /** The slot would start late, and a newer slot is already waiting. */
+  /** The occurrence would start late, and the job of a newer occurrence is already waiting. */
   newerSlotWaiting: 'newer_slot_waiting',
-  /** The slot is late because the previous run of the schedule was still in progress. */
+  /** The occurrence is late because the previous run of the schedule was still in progress. */
   previousSlotRunning: 'previous_slot_running',
   /** The schedule was overdue by more than a week, because no running pod declared it. */
   abandoned: 'abandoned',
-  /** The target is paused, and another slot is already waiting. */
+  /** The target is paused, and the job of another occurrence is already waiting. */
   targetPaused: 'target_paused',
-  /** The job of the previous slot has not started yet. */
+  /** The job of the previous occurrence has not started yet. */
   previousSlotWaiting: 'previous_slot_waiting',
   /** The payload no longer passes the target's validation. */
   refused: 'refused',
 } as const;
 export type SkipReason = (typeof SkipReason)[keyof typeof SkipReason];
 
-/** A slot counts as late if it starts more than this long after its scheduled time. */
+/** A scheduled run counts as late if it starts more than this long after its scheduled time. */
 export const GRACE_MS = 60_000;
-/** The maximum delay between two ticks. */
+/** The maximum delay between two polls (ticks) for due schedules. */
 export const TICK_MS = 15_000;
-/** Default number of attempts per slot. */
+/** Default number of attempts per scheduled occurrence. */
 export const DEFAULT_RETRY_COUNT = 3;
 const SKIP_UP_TO_MS = 5 * 60_000;
-/** A schedule that is overdue by more than this gets no catch-up run. Long enough to cover a holiday weekend. */
+/**
+ * A schedule that is overdue by more than this gets no catch-up run. A week is long enough that a shutdown over a
+ * holiday weekend still gets one.
+ */
 const ABANDONED_MS = 7 * 24 * 3_600_000;
 
-/** A schedule that runs again within 5 minutes does not need a catch-up run. */
+/** Returns the default `missed_slot_policy`. A schedule that runs again within 5 minutes needs no catch-up run. */
 export function defaultPolicy(interval_ms: number): MissedSlotPolicy {
   return interval_ms <= SKIP_UP_TO_MS ? MissedSlotPolicy.skip : MissedSlotPolicy.runOnce;
 }
@@ -56,11 +59,11 @@ export interface SkippedSlots {
 }
 
 export interface TickPlan {
-  /** The newest due slot. */
+  /** The most recent scheduled time that is due. */
   readonly newest: Date;
   readonly enqueue: boolean;
   readonly skipped?: SkippedSlots;
-  /** The first slot after now. */
+  /** The first scheduled time in the future. */
   readonly next: Date;
 }
 
@@ -73,8 +76,9 @@ export interface TickInput {
 }
 
 /**
- * Enqueues at most the newest due slot and skips the older ones. After a week without a tick, skips them all: a
- * schedule that is added back to the code starts with its next slot, like a re-enabled schedule.
+ * Decides which due occurrences of a schedule to enqueue or skip. At most the newest is enqueued. If the schedule is
+ * more than a week overdue, all are skipped. So a schedule that was removed from the application and is later added
+ * back starts with its next occurrence, like a re-enabled schedule.
  */
 export function planTick({ stored, now, policy, slots }: TickInput): TickPlan {
   const newest = slots.latest(stored, now) ?? stored;
@@ -89,7 +93,7 @@ export function planTick({ stored, now, policy, slots }: TickInput): TickPlan {
   return { newest, enqueue: true, skipped: { first: stored, last, reason: SkipReason.missed }, next };
 }
 
-/** Changes a plan so that it skips all due slots. */
+/** Returns a copy of the plan that skips all due occurrences instead of enqueuing the newest. */
 export function skipDueSlots(plan: TickPlan, reason: SkipReason): TickPlan {
   const first = plan.skipped?.first ?? plan.newest;
   return { ...plan, enqueue: false, skipped: { first, last: plan.newest, reason } };
@@ -108,27 +112,30 @@ export interface LateSlot {
   readonly slot: Date;
   readonly now: Date;
   readonly policy: MissedSlotPolicy;
-  /** A newer slot of the schedule is waiting to run. */
+  /** True if the job of a newer occurrence of this schedule is waiting to run. */
   readonly newerWaits: boolean;
   /** The previous run of the schedule. */
   readonly lastRun?: LastRun | undefined;
 }
 
-/** Returns the reason to skip a late slot, or `undefined` if it may run. Called only before a slot's first run. */
+/**
+ * Returns the reason to skip a late occurrence, or `undefined` if it may run. Called only before the first run of its
+ * job, never for retries.
+ */
 export function skipLateSlot({ slot, now, policy, newerWaits, lastRun }: LateSlot): SkipReason | undefined {
   if (policy === MissedSlotPolicy.runOnce && !newerWaits) return undefined;
   if (lastRun && wasDelayedBy(lastRun, slot, now)) return SkipReason.previousSlotRunning;
   return policy === MissedSlotPolicy.skip ? SkipReason.late : SkipReason.newerSlotWaiting;
 }
 
-/** True when the slot is late because the previous run was still going when the slot came due. */
+/** True if the occurrence is late because the schedule's previous run was still in progress at the scheduled time. */
 function wasDelayedBy({ started_at, ms }: LastRun, slot: Date, now: Date): boolean {
   const ended = started_at.getTime() + ms;
   const waited = ended - slot.getTime();
   return waited > 0 && started_at < now && (waited > GRACE_MS || now.getTime() - ended <= GRACE_MS);
 }
 
-/** Returns the delay until the earliest of `slots`, at most `TICK_MS`. */
+/** Returns the delay before the next poll: until the earliest scheduled time in `slots`, but at most `TICK_MS`. */
 export function tickDelayMs(now: Date, slots: readonly Date[]): number {
   const soonest = Math.min(...slots.map((slot) => slot.getTime() - now.getTime()), TICK_MS);
   return Math.max(1, soonest);

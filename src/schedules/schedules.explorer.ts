@@ -1,4 +1,4 @@
-/** Finds the methods decorated with `@Schedule` and declares them before the first tick. */
+/** Finds the methods decorated with `@Schedule` and declares their schedules before the polling loop starts. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { declareMethods } from '../common/setup/decorated_methods.js';

@@ -42,12 +42,18 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
   .setExtras({}, (definition: DynamicModule): DynamicModule => ({ ...definition, global: true }))
   .build();
 
-/** How long shutdown waits for the current tick. Part of the 4 s that `endOnSignals` allows after the grace period. */
+/**
+ * How long shutdown waits for a running poll of the schedules. This time is part of the 4 s that `endOnSignals` allows
+ * after `shutdown_grace_ms`.
+ */
 const STOP_TIMEOUT_MS = 500;
 /** The maximum number of schedule targets that a health check reads. */
 const MAX_TARGETS = 500;
 
-/** Connections that have a `SchedulesModule` in this process: a second one would declare the same schedules again. */
+/**
+ * The Mongoose connections that a `SchedulesModule` in this process already uses. A second module on the same
+ * connection is rejected, because it would declare the same schedules again.
+ */
 const usedConnections = new WeakSet<Connection>();
 
 async function prepareDatabase(
@@ -68,8 +74,9 @@ async function prepareDatabase(
 }
 
 /**
- * Starts and stops the tick. The tick needs only the database connection, which closes after all `onModuleDestroy`
- * hooks. Other pods run any jobs that it enqueues while this pod shuts down.
+ * Starts and stops the loop that polls for due schedules. The shutdown order does not matter: the loop needs only the
+ * database connection, which closes after all `onModuleDestroy` hooks. If the loop enqueues jobs while this pod shuts
+ * down, other pods run them.
  */
 @Injectable()
 export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy {
@@ -82,7 +89,7 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
     @Inject(SCHEDULES_COLLECTIONS) collections: SchedulesCollections,
     @Inject(OwnershipCheck) ownership: OwnershipCheck,
   ) {
-    // An enabled schedule never runs if no live pod declares its target. The ownership check reports that.
+    // An enabled schedule never runs if no live pod has registered its target. Make the health check report that.
     ownership.addSource(() => scheduledTargets(collections, MAX_TARGETS));
   }
 
@@ -93,8 +100,8 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
   }
 
   /**
-   * A tick that waits for an unavailable database must not delay the exit. Ticks are crash-safe, so it can be
-   * abandoned.
+   * Stops the polling loop, but waits only briefly, so that an unavailable database does not delay the exit. An
+   * unfinished poll is safe to abandon, just as in a crash.
    */
   async onModuleDestroy(): Promise<void> {
     await settlesWithin(this.clock, STOP_TIMEOUT_MS, this.tick.stop());
@@ -104,7 +111,7 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
 /**
  * Adds cron schedules. Import it once, together with `JobsModule`. It is global, so any module can inject
  * `SchedulesService` or use `@Schedule`. Every pod syncs its declared schedules to the database, but only pods with
- * `workers: 'on'` enqueue due slots.
+ * `workers: 'on'` enqueue the jobs of due schedules.
  */
 @Module({
   imports: [DiscoveryModule],

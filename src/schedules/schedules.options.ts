@@ -15,7 +15,7 @@ export interface SchedulesConfig extends Required<SchedulesModuleOptions> {
 const DEFAULT_ZONE = '+07:00';
 export const SCHEDULES_CONFIG = Symbol('sidelane.schedules.config');
 
-/** Throws a `BootError('invalid_options')` that names the invalid option. */
+/** Validates the options and applies the default time zone. Throws `invalid_options` with the invalid option's name. */
 export function resolveSchedulesOptions(raw: SchedulesModuleOptions = {}): SchedulesConfig {
   const { timezone = DEFAULT_ZONE, ...rest } = raw;
   const unknown = Object.keys(rest)[0];

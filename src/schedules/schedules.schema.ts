@@ -6,13 +6,13 @@ import type { MissedSlotPolicy, SkipReason } from './schedule_rules.js';
 
 export type SlotResult = 'success' | 'failure';
 
-/** An entry in a schedule's run history: the outcome of one slot or one "Run now" request. */
+/** An entry in a schedule's run history: the outcome of one scheduled occurrence (slot) or one manual run. */
 export interface SlotRunDoc {
   /** The scheduled time, which the handler receives as `slot`. */
   slot: Date;
   /** `skipped` means that the handler was not called. */
   result: SlotResult | 'skipped';
-  /** Set if the run came from "Run now" instead of the cron expression. */
+  /** Set if the run was started manually ("Run now") instead of by the cron expression. */
   run_now?: true;
   started_at?: Date;
   /** Duration of the last attempt. */
@@ -29,40 +29,47 @@ export interface ScheduleDoc {
   code: string;
   /** The target that receives the jobs. A declared schedule has its own target, `schedule:<code>`. */
   target: string;
-  /** The fields from `cron` to `retry_count` are copied from the declaration at every boot, or from the last `set`. */
+  /**
+   * `cron`, `timezone`, `missed_slot_policy` and `retry_count` are copied from the `@Schedule` options at every
+   * startup. For a dynamic schedule, the values come from the last `SchedulesService.set()` call.
+   */
   cron: string;
   timezone: string;
   missed_slot_policy: MissedSlotPolicy;
-  /** Declared schedules only: total attempts per slot. */
+  /** Total attempts per scheduled occurrence. Dynamic schedules do not have this field. */
   retry_count?: number;
-  /** Only dynamic schedules have the fields from `name` to `last_job`. */
+  /** Only dynamic schedules (created at runtime) have `name`, `payload`, `key`, `rev` and `last_job`. */
   name?: string;
   payload?: JsonValue;
   key?: string;
-  /** Incremented when `set` changes the schedule, so that a tick with a stale read cannot enqueue the old payload. */
+  /**
+   * Revision number, incremented when `SchedulesService.set()` changes the schedule. It stops a pod that read the
+   * schedule before the change from enqueuing the old payload.
+   */
   rev?: number;
-  /** `dedupe_key` of the newest slot's job. */
+  /** The `dedupe_key` of the job that was last enqueued for this schedule. */
   last_job?: string;
   /** `enabled` and `cron_override` are set by admins. */
   enabled: boolean;
   cron_override?: string;
   /** The time zone when `cron_override` was set, so that a later change of `timezone` does not shift the override. */
   override_timezone?: string;
-  /** The time of the next slot. */
+  /** The next scheduled time. */
   next_run_at?: Date;
   /**
-   * The newest slot that was enqueued or skipped. No slot up to this time runs again, even if a pod's clock is wrong.
+   * The newest scheduled time that was enqueued or skipped. No occurrence up to this time is enqueued again, even if a
+   * pod's clock is wrong.
    */
   last_slot_at?: Date;
-  /** The scheduled time of the newest slot that ran. */
+  /** The scheduled time of the newest occurrence that ran. Manual runs do not count. */
   last_run_at?: Date;
-  /** The most recent finished run, including "Run now". */
+  /** The most recent finished run, including manual runs ("Run now"). */
   last_run?: { started_at: Date; ms: number; result: SlotResult };
   /** The start time of the last successful run. */
   last_success_at?: Date;
   /** The recent run history, oldest first. */
   runs?: SlotRunDoc[];
-  /** The scheduled time of the newest skipped slot. */
+  /** The scheduled time of the newest skipped occurrence. */
   last_skipped_at?: Date;
   last_skip_reason?: SkipReason;
   /** Who disabled the schedule, when and why. */
@@ -78,6 +85,6 @@ export type DynamicScheduleFields = Pick<ScheduleDoc, 'code' | 'target' | 'cron'
 
 export const SCHEDULE_INDEXES: readonly IndexSpec[] = [
   { name: 'code', key: { code: 1 }, unique: true },
-  // `target` comes first, so that a tick never scans the schedules of targets that its pod does not declare.
+  // `target` comes first, so that a pod that polls for due schedules scans only the targets that it has registered.
   { name: 'next_slots', key: { target: 1, enabled: 1, next_run_at: 1 } },
 ];

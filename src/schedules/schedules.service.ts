@@ -2,8 +2,9 @@
  * Holds this pod's declared schedules and syncs them to the database. The sync never deletes a schedule, because
  * another version of the application may declare it.
  *
- * If versions disagree, the most recently started live pod wins. Each pod writes its declarations at boot, so an old
- * pod that restarts during a deployment restores the old ones. After that pod has stopped, `correct` fixes them.
+ * If pods declare different options for a schedule, the most recently started live pod wins. Each pod writes its
+ * declarations at startup, so an old pod that restarts during a deployment restores the old options. After that pod has
+ * stopped, a remaining pod writes the new options again (see `correct`).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError, SidelaneError, isLocked } from '../common/errors.js';
@@ -27,10 +28,13 @@ import { DynamicSchedules, type DataSchedule } from './dynamic_schedules.js';
 import { buildSlotJob, type SlotSource } from './slot_jobs.js';
 import { SlotRunner } from './slot_runner.js';
 
-/** Pods that boot concurrently may update the same schedule. One of them succeeds in each round. */
+/**
+ * Maximum number of tries to store one schedule. Pods that start concurrently may update the same schedule, and only
+ * one pod succeeds per try.
+ */
 const SYNC_ROUNDS = 10;
 
-/** Identifies a run that was enqueued in addition to the scheduled slots. */
+/** Identifies a manual run, which was enqueued in addition to the scheduled runs. */
 export interface ExtraRun {
   readonly code: string;
   readonly slot: Date;
@@ -41,10 +45,10 @@ export interface ExtraRun {
 @Injectable()
 export class SchedulesService {
   private readonly declared = new Map<string, DeclaredFields>();
-  /** Codes of the schedules whose stored fields differed from this pod's declaration at the last comparison. */
+  /** Names (`code`) of the schedules whose stored options differed from this pod's declaration when last compared. */
   private mismatched = new Set<string>();
   private synced = false;
-  /** Codes of the schedules that use the default time zone because neither they nor the module set one. */
+  /** Names (`code`) of the schedules that use the default time zone because neither they nor the module set a zone. */
   private readonly defaultZoneCodes: string[] = [];
 
   constructor(
@@ -63,7 +67,7 @@ export class SchedulesService {
   /**
    * Declares a schedule without the `@Schedule` decorator. Call it from `onModuleInit`. Throws:
    * - `invalid_schedule`, `invalid_cron`, `invalid_timezone` or `invalid_target` for an invalid option;
-   * - `duplicate_schedule` if the code is already declared;
+   * - `duplicate_schedule` if a schedule with this name (`code`) is already declared;
    * - `declared_too_late` if the application has already started.
    */
   declare(declaration: ScheduleDeclaration): void {
@@ -71,7 +75,7 @@ export class SchedulesService {
     const { code, retry_count } = declared;
     if (this.declared.has(code))
       throw new SidelaneError('duplicate_schedule', `schedule ${code} is declared twice`, 'code');
-    // A schedule declared after the sync would not be stored, and would silently never run.
+    // Schedules are stored at startup. A schedule that is declared later would silently never run.
     if (this.synced)
       throw new SidelaneError(
         'declared_too_late',
@@ -93,39 +97,42 @@ export class SchedulesService {
     if (declaration.timezone === undefined && this.config.usesDefaultZone) this.defaultZoneCodes.push(code);
   }
 
-  /** Returns the codes of the schedules that this pod declares. The pod runs no other declared schedules. */
+  /**
+   * Returns the names (`code`) of the schedules that this pod declares. It ignores those that only other pods declare.
+   */
   codes(): string[] {
     return [...this.declared.keys()];
   }
 
-  /** Returns the targets for which this pod enqueues due slots. */
+  /** Returns the names of the targets whose schedules this pod polls. */
   ticked(): string[] {
     return this.targets.all().map(({ name }) => name);
   }
 
   /**
-   * Creates or updates the dynamic schedule with this target and name, and returns its next slot. Each slot enqueues a
-   * job with the given payload. Joins the caller's transaction, like `enqueue`. Writes nothing if the schedule is
-   * unchanged. Throws `invalid_schedule`, `invalid_cron`, `invalid_timezone`, or any validation error of `enqueue`.
+   * Creates or updates the dynamic schedule with this target and name, and returns its next run time. Each time the
+   * schedule fires, it enqueues a job with the given payload. Joins the caller's transaction, like `enqueue`. Writes
+   * nothing if the schedule is unchanged. Throws `invalid_schedule`, `invalid_cron`, `invalid_timezone`, or any
+   * validation error of `enqueue`.
    */
   set<Payload = unknown>(schedule: DataSchedule<Payload>, tx?: TxArgument): Promise<{ next: Date }> {
     return this.dynamic.set(schedule, tx);
   }
 
-  /** Removes a dynamic schedule. Jobs that are already enqueued still run. Returns false if it does not exist. */
+  /** Removes a dynamic schedule. Returns false if the schedule does not exist. Its enqueued jobs still run. */
   remove(schedule: Pick<DataSchedule, 'target' | 'name'>, tx?: TxArgument): Promise<boolean> {
     return this.dynamic.remove(schedule, tx);
   }
 
-  /** Returns whether this pod declares a schedule with this code. */
+  /** Returns whether this pod declares a schedule with this name (`code`). */
   has(code: string): boolean {
     return this.declared.has(code);
   }
 
   /**
-   * Enqueues one extra run of a declared schedule, even if it is disabled. The run is never skipped as late. `slot` is
-   * the time that the handler receives (default: now). Joins the caller's transaction, like `enqueue`. Throws
-   * `unknown_schedule` if this pod does not declare the code.
+   * Enqueues one extra run of a declared schedule, even if the schedule is disabled. The run is never skipped as late.
+   * `slot` is the scheduled time that the handler receives (default: now). Joins the caller's transaction, like
+   * `enqueue`. Throws `unknown_schedule` if this pod declares no schedule with this name (`code`).
    */
   async runNow(code: string, slot = this.clock.now(), tx?: TxArgument): Promise<ExtraRun> {
     if (!this.has(code)) {
@@ -137,7 +144,10 @@ export class SchedulesService {
     return this.runBeside({ code, target: targetOf(code) }, slot, tx);
   }
 
-  /** Like `runNow`, for a schedule that any live pod declares, or a dynamic schedule whose target this pod declares. */
+  /**
+   * Enqueues one extra run. Unlike `runNow`, it also accepts a schedule that only another live pod declares, or a
+   * dynamic schedule whose target this pod has registered.
+   */
   async runBeside(schedule: SlotSource, slot: Date, tx?: TxArgument): Promise<ExtraRun> {
     const { code, target } = schedule;
     if (!this.targets.get(target)) this.targets.runsElsewhere(target, JobLane.long);
@@ -157,8 +167,9 @@ export class SchedulesService {
   }
 
   /**
-   * Rewrites stored schedules that differ from this pod's declarations, unless a newer live pod declares them. Acts
-   * only on a difference seen twice in a row, because a new pod writes its declarations before its first heartbeat.
+   * Rewrites stored schedules that differ from this pod's declarations, unless a more recently started live pod
+   * declares them too. A schedule is rewritten only if it differs in two consecutive calls. This is because a new pod
+   * stores its declarations before its first heartbeat makes it visible to other pods.
    */
   async correct(rows: readonly ScheduleDoc[]): Promise<void> {
     const mismatched = rows
@@ -172,7 +183,10 @@ export class SchedulesService {
       if (ownTargets.has(targetOf(code))) await this.syncUnlessLocked(this.declared.get(code)!);
   }
 
-  /** If another transaction has locked the schedule, leaves it for the next comparison so that others need not wait. */
+  /**
+   * Stores a declared schedule. If another transaction has locked its document, skips it so that the other schedules
+   * are not delayed. A later call of `correct` tries again.
+   */
   private async syncUnlessLocked(declared: DeclaredFields): Promise<void> {
     try {
       await this.syncOne(declared);
@@ -201,7 +215,10 @@ export class SchedulesService {
     );
   }
 
-  /** Returns the new `next_run_at` if the expression or time zone changed and no slot is due. */
+  /**
+   * Returns a new `next_run_at` if the cron expression or time zone has changed and no run is due. Returns `undefined`
+   * to keep the stored time.
+   */
   private nextAfterBoot(stored: ScheduleDoc, declared: DeclaredFields, now: Date): Date | undefined {
     try {
       const next = nextAfterChange(stored, { ...stored, ...declared }, now);

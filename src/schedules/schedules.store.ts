@@ -1,7 +1,7 @@
 /**
- * Database operations for schedules. Ticks, booting pods and admins update the same documents concurrently, so a write
- * that sets the next slot is a compare-and-set (see `unchanged`). If it matches nothing, another writer was faster,
- * which is not an error.
+ * Database operations for schedules. Polling loops, starting pods and admins update the same documents concurrently, so
+ * a write that sets `next_run_at` is a compare-and-set (see `unchanged`). If the write matches no document, another
+ * writer was faster. That is not an error.
  */
 import type { ClientSession, Connection, mongo } from 'mongoose';
 import mongoose from 'mongoose';
@@ -84,7 +84,10 @@ export async function schedulesCollections(
   };
 }
 
-/** Every schedule has these fields, which distinguishes this collection from an application's with the same name. */
+/**
+ * Describes the schedules collection for the startup check for name conflicts. Every schedule document has the listed
+ * fields, so documents without them belong to an application collection with the same name.
+ */
 export function ownCollection(schedules: unknown): OwnCollection {
   return {
     collection: schedules as OwnCollection['collection'],
@@ -93,10 +96,11 @@ export function ownCollection(schedules: unknown): OwnCollection {
 }
 
 /**
- * The compare-and-set filter for writes to `next_run_at`: it matches the fields that the new value was computed from.
- * - `last_slot_at`: otherwise an admin or a booting pod could overwrite a concurrent tick, and the slot would run
- *   again.
- * - `_id`: a dynamic schedule may have been removed and set again with the same code and another payload.
+ * Returns the compare-and-set filter for writes to `next_run_at`. It matches only if the fields that the new value was
+ * computed from are unchanged. It also compares:
+ * - `last_slot_at`, because an admin or a starting pod could otherwise overwrite the `next_run_at` that the polling
+ *   loop has just advanced. The same occurrence would then run again.
+ * - `_id`, because a dynamic schedule may have been removed and created again with the same name and another payload.
  *
  * A `cron_override` that is stored as `null` is matched as `null`.
  */
@@ -114,19 +118,22 @@ function unchanged(schedule: ScheduleDoc): mongo.Filter<ScheduleDoc> {
   };
 }
 
-/** The index range of the `schedule:*` targets. It avoids scanning dynamic schedules, which may number a million. */
+/**
+ * The index range of the `schedule:*` targets, which belong to schedules declared in code. A query on this range avoids
+ * scanning the dynamic schedules, of which there may be a million.
+ */
 const DECLARED_TARGETS = { $gte: targetOf(''), $lt: 'schedule;' } as const;
 
-/** Far more schedules than an application would declare in code. */
+/** The query limit for listing declared schedules. It is far above the number that an application would declare. */
 const MAX_DECLARED = 10_000;
 
-/** Lists the schedules that any version of the application has declared, sorted by code. */
+/** Lists the schedules that any version of the application has declared, sorted by name (`code`). */
 export function listDeclaredSchedules({ schedules }: SchedulesCollections): Promise<ScheduleDoc[]> {
   const options = { sort: { target: 1 }, hint: 'next_slots', ...oneBatch(MAX_DECLARED) } as const;
   return schedules.find({ target: DECLARED_TARGETS }, options).toArray() as Promise<ScheduleDoc[]>;
 }
 
-/** Lists one page of a target's dynamic schedules, sorted by code. */
+/** Lists one page of a target's dynamic schedules, sorted by name. */
 export function listDynamicSchedules(
   { schedules }: SchedulesCollections,
   target: string,
@@ -138,8 +145,8 @@ export function listDynamicSchedules(
 }
 
 /**
- * Lists the targets that have enabled schedules, including targets that this pod does not declare. Stops once it has
- * `limit` names. Needs one query, plus one for each full page.
+ * Lists the targets that have enabled schedules, including targets that are not registered on this pod. Stops once it
+ * has `limit` names. Each query reads up to `limit` schedules, and another query follows only after a full page.
  */
 export async function scheduledTargets({ schedules }: SchedulesCollections, limit: number): Promise<string[]> {
   const names = new Set<string>();
@@ -162,8 +169,8 @@ export function findSchedule(
   code: string,
   session?: ClientSession,
 ): Promise<ScheduleDoc | null> {
-  // A transaction that the application started uses the read preference of its connection string, but transactions must
-  // read from the primary.
+  // Transactions must read from the primary. Set that explicitly, because a transaction that the application started
+  // inherits the read preference of the application's connection string.
   return schedules.findOne({ code }, { ...(session && { session, readPreference: 'primary' }) });
 }
 
@@ -189,7 +196,10 @@ export function findSchedulesDueBy(
   >;
 }
 
-/** In one unsorted query, reads the schedules with these codes, and about `limit` schedules that are due by `until`. */
+/**
+ * Reads two sets of schedules in one unsorted query: those named in `codes`, and up to about `limit` schedules that are
+ * due by `until`.
+ */
 export function findDeclaredAndDueSchedules(
   { schedules }: SchedulesCollections,
   codes: readonly string[],
@@ -201,8 +211,8 @@ export function findDeclaredAndDueSchedules(
 }
 
 /**
- * Returns false if the schedule already exists, so it is safe to repeat. In a transaction, a duplicate throws a
- * transient error instead, which retries the transaction.
+ * Inserts a schedule. Returns false if the schedule already exists, so the call is safe to repeat. Inside a
+ * transaction, a duplicate throws a transient error instead, so that the transaction is retried.
  */
 export async function insertSchedule(
   { schedules }: SchedulesCollections,
@@ -223,7 +233,7 @@ export async function insertSchedule(
   }
 }
 
-/** Must run in the transaction that read the schedule. */
+/** Overwrites a dynamic schedule's settings. Must run in the transaction that read the schedule. */
 export async function replaceSchedule(
   { schedules }: SchedulesCollections,
   { _id }: Pick<ScheduleDoc, '_id'>,
@@ -270,16 +280,17 @@ export interface Advance {
   readonly newest: Date;
   readonly next: Date;
   readonly skipped?: SkippedSlots | undefined;
-  /** `dedupe_key` of the job for the newest slot. */
+  /** The `dedupe_key` of the job that is enqueued for the newest due occurrence. */
   readonly job?: string | undefined;
 }
 
 /**
- * Advances schedules past their due slots, in the transaction that inserts their jobs. Returns how many matched.
+ * Moves each schedule's `next_run_at` to its next occurrence, in the transaction that inserts the jobs. Returns the
+ * number of matched schedules.
  *
- * The filter includes the old `next_run_at`, so only one of the pods that saw the due slot matches. A pod that stalled
- * before this write does not match, even if the slot's job has already run and been deleted. If a pod crashes before
- * the commit, nothing changes and the next tick tries again.
+ * The filter includes the old `next_run_at`, so if several pods saw the same due occurrence, only one pod's update
+ * matches. The update of a pod that stalled before this write does not match, even if the occurrence's job has already
+ * run and been deleted. If a pod crashes before the commit, nothing changes and the next poll tries again.
  */
 export async function advance(
   { schedules }: SchedulesCollections,
@@ -307,8 +318,9 @@ export async function advance(
 }
 
 /**
- * Returns the dedupe keys whose jobs are waiting for their first attempt. Jobs in backoff do not count: a backoff can
- * last hours, and every slot of the schedule would be skipped meanwhile.
+ * Returns the dedupe keys whose jobs are waiting for their first attempt. The schedules of these jobs skip their next
+ * occurrence. Jobs that wait for a retry do not count, because a backoff can last hours and the schedule would skip
+ * every occurrence in that time.
  */
 export async function findWaitingDedupeKeys(
   { jobs }: SchedulesCollections,
@@ -325,7 +337,10 @@ export async function isPaused({ targets }: SchedulesCollections, target: string
   return found !== null;
 }
 
-/** Returns the pods with a heartbeat after `since` that declare this target or do not list their targets. */
+/**
+ * Returns the pods that have registered this target and sent a heartbeat after `since`. A pod with too many targets to
+ * list in its heartbeat is assumed to have the target.
+ */
 export async function findPodsWithTarget(
   { pods }: SchedulesCollections,
   target: string,
@@ -336,7 +351,10 @@ export async function findPodsWithTarget(
   return live.filter(({ targets }) => !targets || targets.includes(target)).map(({ pod_id }) => pod_id);
 }
 
-/** True if a slot of this target (newer than `after`, if given) is waiting to run. "Run now" jobs do not count. */
+/**
+ * True if the job of a scheduled occurrence is waiting in this target. With `after`, only occurrences scheduled after
+ * that time count. Manual runs ("Run now") never count.
+ */
 export async function hasWaitingSlot({ jobs }: SchedulesCollections, target: string, after?: Date): Promise<boolean> {
   const slot = after ? { $gt: after.toISOString() } : { $exists: true };
   const filter = { target, status: 'PENDING', lane: 'long', 'payload.slot': slot };
@@ -344,12 +362,12 @@ export async function hasWaitingSlot({ jobs }: SchedulesCollections, target: str
   return found !== null;
 }
 
-/** The length of the run history: four weeks for a nightly schedule. */
+/** The maximum number of entries in a schedule's run history. This covers four weeks of a nightly schedule. */
 const MAX_RUNS = 28;
 
 const skippedRun = (slot: Date, skip_reason: SkipReason): SlotRunDoc => ({ slot, result: 'skipped', skip_reason });
 
-/** Records a skipped slot, unless a newer one is already recorded. */
+/** Records a skipped occurrence in the schedule's history, unless a newer skipped occurrence is already recorded. */
 export async function recordSkip(
   { schedules }: SchedulesCollections,
   code: string,
@@ -377,9 +395,12 @@ export interface FinishedSlotRun {
 }
 
 /**
- * Records a finished run. The run that started last always wins:
- * - In `last_run`, which `skipLateSlot` relies on: a write that timed out may be applied after the next run's write.
- * - In `runs`, which has one entry per slot: a stalled pod may fail a slot long after another pod completed it.
+ * Records a finished run in the schedule's document. Writes can arrive out of order, so the run that started last
+ * always wins:
+ * - In `last_run`, which is used to determine why a later occurrence is late. A write that timed out may be applied
+ *   after the next run's write.
+ * - In the history (`runs`), which has one entry per occurrence. A stalled pod may report a failure long after another
+ *   pod has completed the same occurrence.
  */
 export async function recordRun(
   { schedules }: SchedulesCollections,
@@ -401,7 +422,10 @@ export async function recordRun(
   await schedules.updateOne({ code }, [{ $set: set }]);
 }
 
-/** Returns the start time of each schedule's running job, by code. A declared schedule runs one job at a time. */
+/**
+ * Returns the start time of each schedule's running job, by schedule name (`code`). A declared schedule has at most one
+ * running job.
+ */
 export async function runningSince(
   { jobs }: SchedulesCollections,
   codes: readonly string[],

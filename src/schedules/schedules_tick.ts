@@ -1,6 +1,7 @@
 /**
- * The loop that polls for due schedule slots. Each iteration (tick) makes one query, plus one for each target whose due
- * slots fill a page. Every pod polls; due_slots.ts explains why a slot still gets only one job.
+ * The loop that polls for due schedules. Each iteration (tick) makes one query, plus one more for each target whose due
+ * schedules fill a whole result page. Every worker pod polls, but each scheduled occurrence still gets only one job
+ * (see due_slots.ts).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
@@ -52,17 +53,20 @@ export class SchedulesTick {
     return this.loop.stop();
   }
 
-  /** Called after a schedule changes, because its next slot may now be earlier than the next planned tick. */
+  /** Triggers a poll now. Called after a schedule changes, because it may now be due before the next planned poll. */
   wake(): void {
     this.loop.wake();
   }
 
-  /** Monotonic time at which the last round ended, for health checks. */
+  /** Monotonic time at which the last poll ended, for health checks. */
   get lastRoundAt(): number | undefined {
     return this.loop.lastRoundAt;
   }
 
-  /** Runs one tick. Returns the delay in ms until the next known slot, at most 15 s. */
+  /**
+   * Polls once and enqueues the jobs of due schedules. Returns the delay in ms until the next known scheduled time, at
+   * most 15 s.
+   */
   async tickOnce(): Promise<number> {
     const upcoming: Date[] = [];
     const errors: unknown[] = [];
@@ -78,7 +82,9 @@ export class SchedulesTick {
       upcoming.push(...docs.flatMap(({ next_run_at }) => (next_run_at! > now ? [next_run_at!] : [])));
       const result = await this.slots.enqueueDue(due, errors);
       upcoming.push(...result.next);
-      // After a full page, more slots may be due: of its last target, or of any target if the query was unsorted.
+      // Poll again immediately after losing a race to another writer, or if a full page may have left out due
+      // schedules. Those belong to the page's last target, or to any target if the query was unsorted
+      // (`shouldCompare`).
       if (result.lostRace || (docs.length >= PAGE_SIZE && due.includes(shouldCompare ? due[0]! : docs.at(-1)!)))
         hasMore = true;
       const seen = new Set(docs.map(({ target }) => target));
@@ -88,7 +94,10 @@ export class SchedulesTick {
     return hasMore ? 0 : tickDelayMs(this.clock.now(), upcoming);
   }
 
-  /** Reads the due schedules and all declared schedules in one query, and corrects those that differ from the code. */
+  /**
+   * Reads the due schedules and this pod's declared schedules in one query. Corrects stored schedules that differ from
+   * their declarations, and returns the schedules that are due by `until`.
+   */
   private async readAndCompare(targets: readonly string[], until: Date, errors: unknown[]): Promise<ScheduleDoc[]> {
     const codes = this.schedules.codes();
     const docs = await findDeclaredAndDueSchedules(this.collections, codes, { targets, until, limit: PAGE_SIZE });

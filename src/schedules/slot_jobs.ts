@@ -1,10 +1,10 @@
-/** Builds the job for a schedule slot. */
+/** Builds the job for one occurrence (slot) of a schedule. */
 import type { ScheduleDoc } from './schedules.schema.js';
 
 /** The payload of a declared schedule's job. */
 export interface SlotPayload {
   slot: string;
-  /** Set if the job came from "Run now". Such a job is never skipped as late. */
+  /** Set for a manual run ("Run now"). Such a job is never skipped as late. */
   run_now?: true;
 }
 
@@ -19,7 +19,10 @@ export interface SlotJob {
   readonly headers?: Record<string, string>;
 }
 
-/** `run_now` is a unique id for a "Run now" job. It replaces the slot time in the dedupe key. */
+/**
+ * Builds the job for the scheduled time `at`. For a manual run, pass a unique id as `run_now`. The dedupe key then
+ * contains that id instead of the scheduled time.
+ */
 export function buildSlotJob(
   { code, target, name, payload, key }: SlotSource,
   at: Date,

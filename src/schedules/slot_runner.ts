@@ -1,7 +1,7 @@
 /**
- * Runs the job of a declared schedule: calls the handler, or skips the slot if it is too late for the schedule's
- * policy. A skipped job is deleted but does not count as a success, so alerts on missing successes still fire. Runs and
- * skips are recorded in the schedule's history. If that write fails, the job's outcome does not change.
+ * Runs the job of a declared schedule. Calls the handler, unless the job is late and `missed_slot_policy` requires
+ * skipping it. A skipped job is deleted but does not count as a success, so alerts on missing successes still fire.
+ * Runs and skips are recorded in the schedule's history. A failed history write does not change the job's outcome.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { fieldOf } from '../common/errors.js';
@@ -19,13 +19,13 @@ import type { SlotPayload } from './slot_jobs.js';
 
 const RETRY_DELAY_MS = 1_000;
 
-/** True if the job has started before: it failed, was interrupted, or found its target unreachable. */
+/** True if the job has started before: it failed, was interrupted or postponed, or was retried after being DEAD. */
 const hasStarted = ({ attempts, interrupted_at, retried_at }: Job): boolean =>
   attempts > 0 || interrupted_at !== undefined || retried_at !== undefined;
 
 /**
- * True if the run counts as a failed attempt. A postponed or interrupted job runs again later. If it were recorded as a
- * failure, an operator might run the slot manually, and it would run twice.
+ * True if the run counts as a failed attempt. A postponed or interrupted run does not, because its job runs again
+ * later. If the history showed it as a failure, an operator might start a manual run, and the work would be done twice.
  */
 function hasFailed(error: unknown, { aborted, reason }: AbortSignal): boolean {
   const { kind } = classifyError(error, DeliveryMode.atLeastOnce);
@@ -47,7 +47,7 @@ export class SlotRunner {
   async run(declared: DeclaredFields, handler: ScheduleHandler, job: Job, ctx: JobContext): Promise<void> {
     const payload = job.payload as unknown as SlotPayload;
     const slot = new Date(payload.slot);
-    // Only a slot's first run can be skipped as late. Jobs that have started before and "Run now" jobs always run.
+    // A job can be skipped as late only before its first run. Manual runs ("Run now") are never skipped.
     const isExempt = payload.run_now || hasStarted(job);
     const reason = isExempt ? undefined : await this.skipReason(declared, slot);
     if (reason) return this.skip(declared.code, slot, reason);
@@ -79,8 +79,8 @@ export class SlotRunner {
       const schedule = await findSchedule(this.collections, code);
       return skipLateSlot({ slot, now, policy, newerWaits, lastRun: schedule?.last_run });
     } catch (error) {
-      // The engine's read failed, not the handler, so do not use an attempt. Next time the job counts as started and
-      // runs.
+      // A database read failed, not the handler, so postpone the job without using an attempt. On the next try the job
+      // counts as already started, so it runs even though it is late.
       this.reportFailure(code, error);
       throw new JobPostponed({ delay_ms: RETRY_DELAY_MS });
     }

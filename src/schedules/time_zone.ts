@@ -17,7 +17,8 @@ export interface TimeZone {
 }
 
 /**
- * Accepts an IANA name (`Asia/Bangkok`) or a fixed offset (`+07:00`). Otherwise throws `invalid_timezone` for `field`.
+ * Parses an IANA time zone name (`Asia/Bangkok`) or a fixed offset (`+07:00`). For any other value, throws
+ * `invalid_timezone` with `field` as the option name.
  */
 export function timeZone(name: unknown, field = 'timezone'): TimeZone {
   if (typeof name !== 'string' || name === '') throw invalid(field, name);
@@ -31,9 +32,12 @@ export function timeZone(name: unknown, field = 'timezone'): TimeZone {
   return { name, offsetAt: (instant) => toWallTime(format, instant) - instant };
 }
 
-/** The first instant whose local time is `wall`. If the clocks skip that time, the instant of the change. */
+/**
+ * Returns the first instant whose local time is `wall`. If the clocks jump forward over that local time, returns the
+ * instant of the jump.
+ */
 export function firstInstantOf(zone: TimeZone, wall: number): number {
-  // One day on each side covers any offset change that affects this local time.
+  // Try the UTC offsets of one day earlier and one day later. That covers any clock change near this local time.
   const before = zone.offsetAt(wall - DAY);
   const after = zone.offsetAt(wall + DAY);
   const matches = [wall - before, wall - after].filter((instant) => instant + zone.offsetAt(instant) === wall);

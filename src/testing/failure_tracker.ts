@@ -36,7 +36,7 @@ export class FailureTracker {
     if (injections) return void injections.push({ error, remaining: times });
     this.injections.set(target.name, [{ error, remaining: times }]);
     const { handler, batch_handler } = target;
-    // Mutate the target, because the lanes hold a reference to this object.
+    // Replace the handlers in place, because the fast-lane and long-lane workers hold a reference to this object.
     Object.assign(target, {
       ...(handler && { handler: this.wrapHandler(target.name, handler) }),
       ...(batch_handler && { batch_handler: this.wrapHandler(target.name, batch_handler) }),
@@ -52,7 +52,8 @@ export class FailureTracker {
   }
 
   /**
-   * Rethrows the first error recorded since `clearRecorded`. Engine errors are thrown even with `allowHandlerErrors`.
+   * Rethrows the first error recorded since `clearRecorded`. With `allowHandlerErrors`, it ignores errors from handlers
+   * and `on_end` hooks, but still throws the engine's own errors.
    */
   throwFirst(allowHandlerErrors: boolean): void {
     const first = this.recorded.find(({ fromHandler }) => !fromHandler || !allowHandlerErrors);

@@ -15,13 +15,16 @@ import type { ManualScheduler } from './manual_scheduler.js';
 import type { TestClock } from './test_clock.js';
 import { dueTargets, resetPods, findNextDueTimes } from './testing.store.js';
 
-/** One empty round does not prove that a lane is idle, because a round may check only some of its targets. */
+/**
+ * The lanes count as idle after this many consecutive passes that run no job. One pass is not enough, because a lane
+ * may check only some of its targets per pass.
+ */
 const EMPTY_ROUNDS_UNTIL_IDLE = 2;
 
 export interface DrainControl {
-  /** The maximum number of rounds. A round runs each lane once. */
+  /** The maximum number of rounds. In one round, each lane polls once and runs the due jobs that it finds. */
   readonly rounds: number;
-  /** Called after each round. It may throw to stop the drain. */
+  /** Called each time both lanes have run once. It may throw to stop running further jobs. */
   afterRound(): void;
 }
 
@@ -76,7 +79,9 @@ export class ManualRunner {
     if (!(await runUntilIdle([this.fastLane, this.longLane], drain))) throw await this.roundLimitError(drain.rounds);
   }
 
-  /** Advances the clock by `ms` in steps, stopping to run work at each time when some becomes due. */
+  /**
+   * Advances the clock by `ms`. Stops at every time at which work becomes due, and runs that work before continuing.
+   */
   async advance(ms: number, drain: DrainControl): Promise<void> {
     const end = new Date(this.clock.now().getTime() + ms);
     await this.drain(drain);
@@ -100,7 +105,10 @@ export class ManualRunner {
     return new SidelaneError('never_dry', `${targets}: ${text}`);
   }
 
-  /** Returns the next time when a job, claim expiry, schedule, timer or probe is due, but no later than `end`. */
+  /**
+   * Returns the next time at which a job, claim expiry, schedule, timer or circuit-breaker probe is due, but no later
+   * than `end`.
+   */
   private async nextEventTime(end: Date): Promise<Date> {
     const now = this.clock.now();
     const probe_ms = this.pause.nextProbeMs();

@@ -17,7 +17,9 @@ export function parseDuration(duration: Duration): number {
   );
 }
 
-/** A string must include a time zone, so that the test does not depend on the machine's zone. */
+/**
+ * Parses a point in time. A string must include a time zone, so that the test does not depend on the machine's zone.
+ */
 export function parseTime(time: Date | string, field: string): Date {
   const date = new Date(time);
   const hasZone = time instanceof Date || /(Z|[+-]\d{2}:?\d{2})$/i.test(time);

@@ -27,7 +27,8 @@ export function testDatabase(uri = process.env['MONGO_URI']): TestDatabase {
   }
   const name = `test_${systemIds.token().replaceAll('-', '').slice(0, 12)}`;
   const options = new URLSearchParams(query);
-  // `authSource` defaults to the database in the URI. Keep the original one, because the user is defined there.
+  // `authSource` defaults to the database in the URI, and that database is replaced below. Keep authenticating against
+  // the original database, because the user is defined there.
   if (credentials && !options.has('authSource')) options.set('authSource', database || 'admin');
   const testUri = `${servers}/${name}?${options.toString()}`;
   return { name, uri: testUri, drop: () => drop(testUri) };

@@ -47,15 +47,21 @@ export interface DrainOptions {
   /** If true, handler errors are not rethrown, so you can inspect the failed jobs with `enqueued()`. Default: false. */
   allowFailures?: boolean;
   /**
-   * How many times the lanes may run before the call throws. Stops a handler that enqueues jobs forever. Default: 100.
+   * The maximum number of polling rounds. If jobs are still due after that, the call throws. This stops a handler that
+   * enqueues jobs forever. Default: 100.
    */
   rounds?: number;
 }
 
-/** The lease duration in tests. The only pod must keep its partitions however far the clock jumps. */
+/**
+ * The partition lease duration in tests. The test's single pod must keep its partitions, even after a big clock jump.
+ */
 const CENTURY_MS = 100 * 365 * 24 * 3_600_000;
 
-/** How long `close` waits before shutdown timeouts start to run in real time. Only a hung handler takes this long. */
+/**
+ * If closing the application takes longer than this, the fake clock switches to real time so that the shutdown timeouts
+ * can fire. Only a hung handler causes such a delay.
+ */
 const CLOSE_WAIT_MS = 1_500;
 const GRACE_MS = 100;
 
@@ -128,7 +134,8 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
   }
 
   /**
-   * Returns the stored jobs of a target, or of all targets, in enqueue order. Successful jobs are deleted by default.
+   * Returns the stored jobs of a target, or of all targets, in enqueue order. Jobs that have succeeded are missing,
+   * because they are deleted unless the target sets `keep_done_ms`.
    */
   async enqueued<Payload = JsonValue>(target?: string | JobTargetRef<Payload>): Promise<EnqueuedJob<Payload>[]> {
     const registered = target === undefined ? undefined : this.requireTarget(target);
@@ -162,7 +169,9 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
     return this.withFailureCheck(options, (drain) => this.runner.advance(ms, drain));
   }
 
-  /** Runs the schedule `code` now, with `slot` as its scheduled time. Also runs all other due jobs, like `drain`. */
+  /**
+   * Runs the schedule named `code` now, with `slot` as its scheduled time. Also runs all other due jobs, like `drain`.
+   */
   async runSlot(code: string, slot: Date | string, options: DrainOptions = {}): Promise<void> {
     if (!this.scheduler) throw usageError('no_schedules', 'this module does not import SchedulesModule.forRoot()');
     await this.app.get(SchedulesService).runNow(code, parseTime(slot, 'slot'), null);
@@ -208,7 +217,10 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
   }
 }
 
-/** Shutdown timeouts never fire on the fake clock, so switch it to real time if closing takes too long. */
+/**
+ * Closes the application. Shutdown timeouts never fire on the fake clock, so the clock switches to real time if closing
+ * takes too long.
+ */
 async function close(app: INestApplicationContext, clock: TestClock): Promise<void> {
   const timer = machineTimers.after(CLOSE_WAIT_MS, () => clock.release());
   await app.close();
@@ -216,7 +228,8 @@ async function close(app: INestApplicationContext, clock: TestClock): Promise<vo
 }
 
 /**
- * Catches mistakes in untyped code. A compiled module already has the real clock and would run its background loops.
+ * Throws unless the argument is an uncompiled `TestingModuleBuilder`. Untyped code could pass a compiled module, but
+ * that module already has the real clock and would run its background loops.
  */
 function assertIsBuilder(builder: object | undefined): void {
   if (builder && 'overrideProvider' in builder) return;

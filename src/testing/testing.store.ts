@@ -25,7 +25,10 @@ export function dueTargets({ jobs }: JobsCollections, now: Date): Promise<string
   return jobs.distinct('target', { status: 'PENDING', next_run_at: { $lte: now } });
 }
 
-/** Releases the partitions that a killed test process still owns. On a fake clock its leases would never expire. */
+/**
+ * Removes the pod records and partition leases that a killed test process left behind. On a fake clock, those leases
+ * would never expire.
+ */
 export async function resetPods({ partitions, workers }: JobsCollections): Promise<void> {
   await workers.deleteMany({});
   await partitions.updateMany({ owner: { $ne: null } }, { $set: { owner: null, lease_until: null, inflight: [] } });
@@ -43,7 +46,10 @@ const RUN_HISTORY_FIELDS: Readonly<Partial<Record<keyof ScheduleDoc, ''>>> = {
   runs: '',
 };
 
-/** Restarts all schedules from `now`. An earlier test may have left them days ahead or behind. */
+/**
+ * Clears the run history of all schedules and computes their next run from `now`. An earlier test may have left their
+ * next run days in the future or in the past.
+ */
 export async function resetSchedules({ schedules }: SchedulesCollections, now: Date): Promise<void> {
   const docs = await schedules.find().toArray();
   await Promise.all(
@@ -53,7 +59,10 @@ export async function resetSchedules({ schedules }: SchedulesCollections, now: D
   );
 }
 
-/** Keeps the `nextVersion` counters, because the application's documents already use those versions. */
+/**
+ * Deletes all jobs, target pauses and rate-limit usage. Keeps the sequence counters of `nextVersion()`, because the
+ * application's documents already contain versions from those counters.
+ */
 export async function resetJobs({ jobs, targets, rateLimits }: JobsCollections): Promise<void> {
   await Promise.all([jobs.deleteMany({}), targets.deleteMany({}), rateLimits.deleteMany({})]);
 }

@@ -1,11 +1,14 @@
-/** Derives a controller that keeps the guards and validation of a current one, and responds in an older shape. */
+/**
+ * Builds a legacy admin controller from a current controller. The legacy controller has the same guards and validation,
+ * but converts its responses to the format of an older release.
+ */
 import { Controller, Inject, type Type } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { ApiOkResponse } from '@nestjs/swagger';
 import type * as Api from '../../admin/contract/index.js';
 
 export interface ResponseAdapter<Current> {
-  /** The older shape, for the OpenAPI document. */
+  /** The DTO class of the converted response, for the OpenAPI document. */
   readonly type: Type | [Type];
   readonly convert: (current: Current, modules: ModuleRef) => unknown;
 }
@@ -32,7 +35,7 @@ export function adaptController<Base extends object>(
   class Adapted extends (base as Type) {
     @Inject(ModuleRef) readonly modules: ModuleRef;
   }
-  // OpenAPI operation ids come from the names of the class and the method.
+  // Set the class name, because Swagger builds OpenAPI operation ids from the class name and the method name.
   Object.defineProperty(Adapted, 'name', { value: renamed?.name ?? base.name });
   if (renamed) Controller({ path: renamed.path, version: '1' })(Adapted);
   const handlers = base.prototype as Record<string, Handler>;

@@ -53,7 +53,10 @@ export const CONTROLLERS: Type[] = [
   LegacySchedulesController,
 ];
 
-/** An application without `SchedulesModule` never had Sidelane's `/schedules`, and may have its own. */
+/**
+ * Removes the legacy `/schedules` routes if the application does not import `SchedulesModule`. The older release did
+ * not serve them in that case, so the application may use this path for its own routes.
+ */
 @Injectable()
 class OptionalScheduleRoutes {
   constructor(

@@ -16,7 +16,7 @@ export const WORKER: ResponseAdapter<Api.PodState<Date>> = {
 
 export const TARGET: ResponseAdapter<Api.Target<Date>> = {
   type: dto.LegacyTargetDto,
-  // Unlike `paused_by`, `by` is also set after a resume.
+  // The legacy field `by` names who last paused or resumed the target. `paused_by` is set only during a pause.
   convert: (target) => ({
     ...target,
     ...(target.since && { by: target.paused_by ?? (target.actor === undefined ? 'engine' : 'admin') }),
@@ -50,7 +50,10 @@ function withCancelledBy({ cancel_requested: request, ...job }: Api.Job<Date, Ty
   return { ...job, ...(request && { cancel_requested: { ...request, by: request.actor } }) };
 }
 
-/** Current lists omit headers. They are masked here by the same rule as in `GET /jobs/:id`. */
+/**
+ * Adds the stored headers to the jobs, because only the legacy job lists include them. Sensitive headers are masked as
+ * in `GET /jobs/:id`.
+ */
 async function withHeaders(
   jobs: readonly Api.Job<Date, Types.ObjectId>[],
   modules: ModuleRef,

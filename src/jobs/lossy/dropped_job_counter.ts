@@ -1,6 +1,6 @@
 /**
- * Counts each dropped lossy (best-effort) job immediately, but logs only totals, at most once per second. One line per
- * job would flood the log during a Redis outage.
+ * Reports dropped lossy (best-effort) jobs. Metrics count each job immediately, but the log gets only totals, at most
+ * once per second. One line per job would flood the log during a Redis outage.
  */
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { CLOCK, type Clock, type Timer } from '../../common/ports/clock.js';

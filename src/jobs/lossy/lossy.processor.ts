@@ -45,7 +45,10 @@ export class LossyProcessor {
     if (this.targets.hasLossy()) this.connections.whenUp(() => this.startProcessing());
   }
 
-  /** Stops fetching jobs, waits up to `graceMs` for running ones, then aborts them. Returns true if all have ended. */
+  /**
+   * Stops fetching jobs, waits up to `graceMs` for the running jobs, and then aborts those that remain. Returns true if
+   * all handlers have returned.
+   */
   async stop(graceMs: number): Promise<boolean> {
     this.stopping = true;
     if (!this.started) return true;
@@ -60,9 +63,11 @@ export class LossyProcessor {
   private startProcessing(): void {
     if (this.stopping) return;
     this.started = true;
-    // Keeps Bull from naming its connection: Bull does not await that command, so an error would be unhandled.
+    // Stop Bull from sending `CLIENT SETNAME`. Bull does not await that command, so a failure would be an unhandled
+    // rejection.
     this.queue.setWorkerName = () => Promise.resolve();
-    // Bull reports a job as stalled if its lock expired after a pod crash. `job` is null if it is already removed.
+    // Count the jobs lost in a pod crash. Bull fails such a job as "stalled" when its lock expires. `job` is null if
+    // Bull has already removed the job.
     this.queue.on('failed', (job: BullJob<unknown> | null, error: Error) => {
       if (error.message.startsWith('job stalled')) this.drops.add(targetOf(job?.data) ?? 'unknown', 'stalled');
     });
@@ -82,7 +87,9 @@ export class LossyProcessor {
     return run;
   }
 
-  /** Rejects when the job failed, so that Bull counts a failure; the job is removed either way. */
+  /**
+   * Runs one lossy job. Rejects if the job fails, so that Bull counts a failure. Bull removes the job in both cases.
+   */
   private async process(job: BullJob<unknown>, abort: LazyAbort): Promise<void> {
     if (Number.isNaN(job.timestamp)) {
       job.opts.removeOnFail = true; // Redis evicted the job's data, including its options.

@@ -41,7 +41,7 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
     @Inject(LossyDrops) private readonly drops: LossyDrops,
     @Inject(RedisOomHandler) private readonly oomHandler: RedisOomHandler,
   ) {
-    // Errors are already reported through the connection state and each job's result.
+    // Ignore Bull's error events. The same errors are already reported as connection state changes or dropped jobs.
     queue.on('error', () => undefined);
   }
 
@@ -63,7 +63,10 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
     pending.clear();
   }
 
-  /** Closes in the last shutdown phase, because requests may enqueue jobs until the HTTP server has closed. */
+  /**
+   * Closes the Redis connections. This happens in the last shutdown phase, because requests may enqueue jobs until the
+   * HTTP server has closed.
+   */
   async onApplicationShutdown(): Promise<void> {
     this.stopped = true;
     await this.connections.close((reply) => this.settlesInTime(reply));
@@ -96,7 +99,10 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
     return this.bytesInFlight > 0 && this.bytesInFlight + job.bytes > MAX_BYTES_IN_FLIGHT ? 'busy' : undefined;
   }
 
-  /** The job counts as in flight until Redis responds or the connection breaks, even after the caller has timed out. */
+  /**
+   * Sends one job to Redis. The job counts toward the in-flight limits until Redis responds or the connection breaks,
+   * even if the caller has stopped waiting.
+   */
   private async send(job: LossyJob, pending: Set<LossyJob>): Promise<void> {
     try {
       const main = this.connect();

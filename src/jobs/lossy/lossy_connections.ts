@@ -10,7 +10,9 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 
 export type BullConnection = 'client' | 'subscriber' | 'bclient';
 
-/** Redis replies on Bull's blocking connection at least every 5 s, so after this long without data it is dead. */
+/**
+ * Bull's blocking connection counts as broken after this long without data. Normally Redis replies at least every 5 s.
+ */
 const BLOCKING_SOCKET_TIMEOUT_MS = 30_000;
 
 const NO_EVICTION = 'noeviction';
@@ -68,8 +70,9 @@ export class LossyConnections {
   /** Bull calls this for each of its connections. */
   open(type: BullConnection): Redis {
     if (type === 'client') return this.main.client;
-    // Bull requires unlimited retries and no ready check on these two connections. The retries cannot send a dropped
-    // job late, because jobs are added only through the main connection.
+    // Bull requires unlimited retries and no ready check on its subscriber and blocking connections. These retries
+    // cannot enqueue a job that was already counted as dropped, because jobs are added only through the main
+    // connection.
     const client = new Redis(this.config.redis.url, {
       ...BASE_REDIS_OPTIONS,
       enableReadyCheck: false,

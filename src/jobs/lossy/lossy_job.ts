@@ -6,7 +6,7 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 
 export const LOSSY_QUEUE = 'side_effect_lossy';
 
-/** The entry in Redis. Pods of another version may read it: never rename a field. */
+/** A lossy job as stored in Redis. Never rename a field, because pods with another Sidelane version may read it. */
 export interface LossyData {
   target: string;
   code: string;
@@ -28,7 +28,8 @@ export interface LossyJob {
 }
 
 /**
- * Stores `version` and `dedupe_key` only if the caller passed them in `options`. `doc` also has the engine's defaults.
+ * Converts a job document to its Redis entry. `version` and `dedupe_key` come from the caller's enqueue `options`
+ * instead of `doc`, so that the engine's default values are not stored.
  */
 export function toLossyJob(doc: JobDoc, options: { version?: number; dedupe_key?: string }): LossyJob {
   const { target, code, key, payload, trace_id, actor, headers, traceparent } = doc;
@@ -56,7 +57,7 @@ export function targetOf(data: unknown): string | undefined {
   return typeof target === 'string' ? target : undefined;
 }
 
-/** Returns undefined if the Redis entry is not a valid Sidelane job. */
+/** Converts a Redis entry to an in-memory job document. Returns undefined if the entry is not a valid Sidelane job. */
 export function fromLossyData(target: RegisteredTarget, id: string, at: Date, raw: unknown): JobDoc | undefined {
   if (!/^[0-9a-f]{24}$/.test(id) || !isLossyData(raw)) return undefined;
   const dedupe_key = raw.dedupe_key ?? id;

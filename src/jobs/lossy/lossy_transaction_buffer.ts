@@ -21,8 +21,8 @@ export class LossyTransactionBuffer {
 
   add(tx: Tx | ForeignTx, jobs: readonly LossyJob[]): void {
     const existing = this.commits.get(tx.session);
-    // The session's buffer may belong to an aborted attempt, whose jobs must never be sent. In that case its commit
-    // hook is no longer pending, so start a new buffer.
+    // Reuse the session's buffer only if its after-commit hook is still pending. Otherwise the buffer may belong to an
+    // aborted transaction attempt, whose jobs must never be sent, so start a new buffer.
     if (existing && isHookPending(tx, existing.hook)) existing.jobs.push(...jobs);
     else this.begin(tx, [...jobs]);
   }

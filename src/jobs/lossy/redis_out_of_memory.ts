@@ -1,8 +1,8 @@
 /**
- * Keeps the lossy queue draining when Redis is out of memory. Redis then rejects every command that may allocate,
- * including the one that Bull uses to fetch a job. It does let a Lua script continue after its first write, so the
- * fallback script deletes a nonexistent key and then fetches the job. Bull's own scripts remove the finished job and
- * fetch the next one.
+ * Keeps processing lossy jobs when Redis is out of memory. In that state Redis rejects every command that may allocate
+ * memory, including Bull's command to fetch a job. But Redis allows such commands in a Lua script that has already made
+ * a write. So the fallback script first deletes a nonexistent Redis key, and then fetches the job. After that, Bull's
+ * own scripts remove the finished job and fetch the next job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Job, Queue } from 'bull';
@@ -31,8 +31,8 @@ export class RedisOomHandler {
   ) {}
 
   /**
-   * Records whether a command failed for lack of memory. One success does not mean recovery: at the memory limit, each
-   * finished job frees room for just one more.
+   * Records whether a Redis command failed for lack of memory. One successful command does not prove that Redis has
+   * recovered: at the memory limit, each finished job frees just enough memory for one new job.
    */
   recordResult(outOfMemory: boolean): void {
     if (!outOfMemory && this.lastOomAt === undefined) return;

@@ -24,7 +24,10 @@ export interface Backlog {
 
 const CACHE_TTL_MS = 15_000;
 const READ_TIMEOUT_MS = 2_000;
-/** Each read refreshes the job age of this many targets, round-robin. The others keep their previous value. */
+/**
+ * Each read refreshes the age of the oldest due job for at most this many targets, round-robin. The other targets keep
+ * their previous value.
+ */
 const TARGETS_PER_READ = 20;
 const MAX_TARGET_NAMES = 200;
 
@@ -68,7 +71,8 @@ export class BacklogReader {
   }
 
   /**
-   * Queries the lanes in which the jobs are stored, because jobs move only some time after their target changes lane.
+   * Returns the age of each target's oldest due job, in ms. Queries the lanes in which the jobs are stored, not the
+   * target's configured lane: after a lane change, jobs stay in the old lane for a while.
    */
   private async readOldestAges(waiting: Record<JobLane, readonly string[]>, now: Date): Promise<Map<string, number>> {
     const registered = this.targets.all().map(({ name }) => name);

@@ -25,7 +25,7 @@ export interface HealthReport {
      * partitions, targets or loops.
      */
     readonly problems: Readonly<Partial<Record<HealthProblem, { since: Date; count: number; detail: string }>>>;
-    /** For each background loop, how long a successful iteration is overdue, in ms. */
+    /** For each background loop: how long its next successful iteration is overdue, in ms. */
     readonly loops_late_ms: Readonly<Record<string, number>>;
     /** Longest time in the last 30 to 60 s for which the event loop was blocked, in ms. */
     readonly event_loop_blocked_ms: number;
@@ -56,7 +56,7 @@ export const HEALTH_PROBLEMS: readonly HealthProblem[] = [
 /** Interval for checking the background loops and the event loop. These checks do not query the database. */
 const TICK_MS = 10_000;
 const WINDOW_MS = 30_000;
-/** Delay before repeating a database check that failed or found an unconfirmed problem. */
+/** Delay before the next database check if the last one failed, or found a problem that is too recent to report. */
 const RECHECK_MS = 20_000;
 const QUERY_TIMEOUT_MS = 10_000;
 const MAX_LISTED_ITEMS = 5;
@@ -134,7 +134,8 @@ export class EngineHealth {
   }
 
   /**
-   * Heartbeats and sweeps fail without a replica set majority, so a worker on which they succeed can skip the check.
+   * Decides whether to test that a majority of the replica set acknowledges writes. A worker pod can skip the test
+   * while its heartbeats and its scans for expired claims succeed, because both fail without a majority.
    */
   private shouldCheckMajority(due: boolean): boolean {
     return this.outage.isFailing || this.problems.has('no_majority') || (due && this.config.workers === 'off');
@@ -149,7 +150,8 @@ export class EngineHealth {
   private async checkDatabase(): Promise<void> {
     const { check_ms } = this.config.health;
     try {
-      // Workers sync their clock with the database on each heartbeat. An enqueue-only pod has none, so sync here.
+      // Worker pods sync their clock with the database on each heartbeat. An enqueue-only pod sends no heartbeats, so
+      // it syncs here.
       if (this.config.workers === 'off') await this.withQueryTimeout(this.clock.sync());
       const { ownerless, unknown, hasUnconfirmed } = await this.withQueryTimeout(this.ownership.check());
       this.nextDatabaseCheckAt = this.clock.monotonic() + (hasUnconfirmed ? Math.min(RECHECK_MS, check_ms) : check_ms);

@@ -16,7 +16,8 @@ class JobsHealthController {
  * Serves `GET /health`. If you use Terminus, use `JobsHealthIndicator` instead.
  *
  * The route always responds with 200, because a degraded engine is no reason to restart a pod. It is not behind the
- * admin guards, because probes send no credentials. It names targets, partitions and loops, so do not expose it publicly.
+ * admin guards, because liveness probes send no credentials. The response names targets, partitions and background
+ * loops, so do not expose the route publicly.
  */
 @Module({ controllers: [JobsHealthController] })
 export class JobsHealthModule {}

@@ -12,10 +12,10 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js'
 import { addToHistory, type TargetMinuteStats } from '../store/history.store.js';
 
 const MINUTE_MS = 60_000;
-/** The first write comes early, so that the first jobs of a new pod show up quickly. */
+/** A new pod writes its first counters after this delay instead of a full minute, so that its jobs show up quickly. */
 const FIRST_WRITE_DELAY_MS = 10_000;
 const SUCCEEDED = new Set(['success', 'completed']);
-/** Results that a handler, a schedule or an admin caused on purpose. They do not count as failures. */
+/** Run results that do not count as failures, because a handler, a schedule or an admin caused them on purpose. */
 const INTENTIONAL_RESULTS = new Set(['postponed', 'skipped', 'cancelled']);
 
 @Injectable()

@@ -1,7 +1,7 @@
 /**
  * Turns engine events into log lines: one JSON object per line, written through Nest's logger. Lines never contain a
- * payload, an ordering key, a header or a credential, and error messages are truncated and masked (policy/logged_error_text.ts).
- * They do contain the `dedupe_key`, which operators use to find a job, so it must not be secret.
+ * payload, an ordering key, a header or a credential, and error messages are truncated and masked. Lines do contain the
+ * `dedupe_key`, because operators use it to find a job. A `dedupe_key` must therefore not be secret.
  */
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { stackOf } from '../../common/errors.js';
@@ -18,14 +18,14 @@ export interface LogLine {
 export class JobsLog {
   constructor(@Inject(JobsEvents) events: JobsEvents) {
     events.on((event) => {
-      // This event fires for every job, so skip the formatting if the line would not be logged.
+      // `run_ended` is emitted for every job, so skip the formatting if its log level is disabled.
       if (event.type === 'run_ended' && !('error' in event) && !Logger.isLevelEnabled('log')) return;
       for (const { level, line } of toLogLines(event)) safeLog(level, JSON.stringify(line));
     });
   }
 }
 
-/** Returns the log lines for an event. `run_ended` is the only routine per-job event that is logged. */
+/** Returns the log lines for an event. A job that runs normally produces only one line, for its `run_ended` event. */
 export function toLogLines(event: JobsEvent): LogLine[] {
   switch (event.type) {
     case 'run_ended':

@@ -34,7 +34,10 @@ type Labels = Record<string, string>;
 
 const anyTarget = (): boolean => true;
 const isScheduleTarget = (target: string): boolean => target.startsWith('schedule:');
-/** Counters that start at 0 for registered targets (see `zeroInitializer`), with their other label values. */
+/**
+ * The counters that are initialized to 0 for registered targets, so that alerts notice their first increase.
+ * `labelSets` lists the values of the labels other than `target`.
+ */
 const ZERO_INITIALIZED: Partial<
   Record<MetricName, { appliesTo(target: string): boolean; labelSets: readonly Labels[] }>
 > = {
@@ -43,7 +46,7 @@ const ZERO_INITIALIZED: Partial<
   outcomesLost: { appliesTo: anyTarget, labelSets: [{}] },
   outcomesKept: { appliesTo: anyTarget, labelSets: [{}] },
   slotsSkipped: { appliesTo: isScheduleTarget, labelSets: [{ at: 'tick' }, { at: 'run' }] },
-  // A nightly schedule may run only once in a pod's lifetime, so alerts must see its first increase.
+  // A nightly schedule may run only once in a pod's lifetime, so alerts must notice the first run in this counter.
   ended: { appliesTo: isScheduleTarget, labelSets: [...OUTCOMES].map((outcome) => ({ lane: 'long', outcome })) },
 };
 
@@ -161,8 +164,8 @@ export class JobsMetrics {
   }
 
   /**
-   * Initializes the counters that alerts use to 0. Otherwise the first dead job of a target would create a series that
-   * starts at 1, and an alert on `increase()` would miss it.
+   * Returns a `collect` callback that initializes a counter to 0, if alerts use that counter. Otherwise, for example, a
+   * target's first dead job would create a series that starts at 1, and an alert on `increase()` would miss the job.
    */
   private zeroInitializer(metric: MetricName, targets: JobTargetsRegistry): { collect?: (this: Counter) => void } {
     const spec = ZERO_INITIALIZED[metric];
@@ -198,7 +201,7 @@ export class JobsMetrics {
       case 'paused':
         return collectWith((gauge) => {
           gauge.reset();
-          // Several targets may share the label `other`. Sorting makes the longest pause win.
+          // Several targets may share the label `other`. Set the longest pause last, so that the gauge shows it.
           for (const { target: name, by, ms } of pauses.paused().sort((a, b) => a.ms - b.ms))
             gauge.set({ ...target(name), by }, ms / 1_000);
         });

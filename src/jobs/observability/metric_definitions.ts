@@ -1,6 +1,7 @@
 /**
  * Defines all engine metrics. Tests check `docs/metrics.md`, the dashboard and the alert rules against this table.
- * Every label must have a bounded set of values, so never use a key, an id, a job code or an error message.
+ * Every label must have a bounded set of values, so never use an ordering key, an id, a job type (`code`) or an error
+ * message as a label value.
  */
 export interface MetricSpec {
   readonly name: string;
@@ -22,7 +23,10 @@ const gauge = (name: string, help: string, ...labels: string[]): MetricSpec => (
   labels,
 });
 
-/** In seconds. The range is wide because a Kafka send takes milliseconds and a long job can take an hour. */
+/**
+ * Histogram buckets for run durations, in seconds. The range is wide because a Kafka send takes milliseconds and a long
+ * job can take an hour.
+ */
 export const DURATION_BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1_800];
 
 export const METRICS = {

@@ -1,7 +1,10 @@
 /**
- * Finds jobs that no pod will run: due jobs in partitions without a live owner, and jobs whose target no live pod has
- * registered in their lane. Both are briefly normal during a startup, deployment or rebalance, so a finding counts only
- * if it persists for `CONFIRM_MS`. A check takes a few commands, regardless of the backlog size.
+ * Finds jobs that no pod will run, for the health check:
+ * - due jobs in a partition that no live pod owns;
+ * - jobs whose target no live pod has registered in the lane where the jobs are stored.
+ *
+ * Both cases occur briefly during a startup, deployment or rebalance, so they are reported only if they persist for
+ * `CONFIRM_MS`. A check needs only a few database commands, regardless of the backlog size.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -20,15 +23,20 @@ export type TargetNameSource = () => Promise<readonly string[]>;
 export interface Ownership {
   /** Partitions with due jobs and no live owner. */
   readonly ownerless: readonly number[];
-  /** Targets that no live pod has registered, or has registered only in a different lane than their jobs. */
+  /**
+   * Targets that no live pod has registered, or whose jobs are stored in a lane in which no live pod runs the target.
+   */
   readonly unknown: readonly string[];
-  /** True if some findings are not confirmed yet, so the check should be repeated soon. */
+  /** True if the check found a problem that is too recent to report, so the check should be repeated soon. */
   readonly hasUnconfirmed: boolean;
 }
 
 /** The maximum number of target names that one check reads. */
 const MAX_TARGET_NAMES = 200;
-/** Longer than a heartbeat interval, so a new pod has time to publish its targets and acquire free partitions. */
+/**
+ * How long a problem must persist before it is reported. This is longer than a heartbeat interval, so that a new pod
+ * has time to publish its targets and acquire free partitions.
+ */
 const CONFIRM_MS = 15_000;
 
 @Injectable()
@@ -69,8 +77,8 @@ export class OwnershipCheck {
   }
 
   /**
-   * Returns the targets in `names` that no newer live pod has registered. This pod is assumed to run the latest code
-   * for them. Returns none before this pod's first heartbeat.
+   * Returns the targets in `names` that no more recently started live pod has registered. This pod is assumed to have
+   * the newest application version for these targets. Returns an empty list before this pod's first heartbeat.
    */
   async newestFor(names: readonly string[]): Promise<string[]> {
     const pods = await store.readLivePods(this.collections, this.heartbeatCutoff(this.clock.now()));
@@ -106,7 +114,7 @@ export class OwnershipCheck {
   }
 }
 
-/** Tracks when each finding first appeared. A finding is forgotten as soon as a check no longer reports it. */
+/** Tracks when each problem was first seen. A problem is forgotten as soon as one check does not find it. */
 class FindingTracker<T> {
   private firstSeenAt = new Map<T, number>();
 

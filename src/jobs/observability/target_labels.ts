@@ -1,6 +1,6 @@
 /**
- * Bounds the cardinality of the `target` metric label. The first `MAX_TARGET_LABELS` registered targets use their name,
- * further ones use `other`, and unregistered names use `unknown`.
+ * Bounds the cardinality of the `target` metric label. The first `MAX_TARGET_LABELS` registered targets are labelled
+ * with their name. Further targets share the label `other`, and unregistered targets share the label `unknown`.
  */
 import type { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 

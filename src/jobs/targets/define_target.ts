@@ -19,7 +19,7 @@ export interface JobTargetRef<Sent = unknown, Received = unknown> {
 /** The payload type that `enqueue` accepts for a target: `PayloadOf<typeof announce>`. */
 export type PayloadOf<Ref extends JobTargetRef> = Ref extends JobTargetRef<infer Sent> ? Sent : never;
 
-/** The job type that a target's handler receives: `async run(job: JobOf<typeof announce>)`. */
+/** The TypeScript type of the job that a target's handler receives: `async run(job: JobOf<typeof announce>)`. */
 export type JobOf<Ref extends JobTargetRef> = Ref extends JobTargetRef<unknown, infer Received> ? Job<Received> : never;
 
 /** A target's options without its handler. */

@@ -5,7 +5,9 @@ import type { DefinedTarget } from './define_target.js';
 
 export const TARGET_METADATA = Symbol('sidelane.job_target');
 
-/** The metadata that the decorators store on a method. Startup fails if a method has more than one entry. */
+/**
+ * The metadata that `@JobTarget` and `@BatchTarget` store on a method. Startup fails if a method handles two targets.
+ */
 export interface HandledTarget {
   readonly target: DefinedTarget;
   readonly takes: 'handler' | 'batch_handler';
@@ -37,8 +39,8 @@ export const JobTarget = <Received = JsonValue>(
   );
 
 /**
- * Makes a provider's method the batch handler of a fast-lane target. Jobs with the same key are in order within the
- * batch. The method returns a result per job (`BatchAnswer`), or throws to fail the whole batch.
+ * Makes a provider's method the batch handler of a fast-lane target. Within a batch, jobs with the same ordering key
+ * are in order. The method returns a result per job (`BatchAnswer`), or throws to fail the whole batch.
  */
 export const BatchTarget = <Received = JsonValue>(
   target: DefinedTarget<unknown, Received>,

@@ -44,7 +44,7 @@ export class JobTargetsRegistry {
     return this.targets.get(name);
   }
 
-  /** Lets this pod enqueue jobs for a declared schedule whose handler runs only on other pods. */
+  /** Lets this pod enqueue jobs for the target of a cron schedule whose handler exists only on other pods. */
   runsElsewhere(name: string, lane: JobLane): void {
     const handler = (): Promise<never> => Promise.reject(new Error(`${name} runs on other pods`));
     this.remoteTargets.set(name, validateTarget({ name, lane, handler }, this.config));

@@ -82,7 +82,8 @@ export function parsePayload(target: string, schema: PayloadSchema, payload: Jso
 }
 
 /**
- * Adds a hint if the rejected value is a serialized `Date`. It helps with schemas that cannot be inspected at startup.
+ * Returns an explanation for the error message if the rejected value is a serialized `Date`. Startup rejects most
+ * schemas that require a `Date`, but it cannot inspect the schemas of every library.
  */
 function dateHint(payload: JsonValue, path: Issue['path']): string {
   const value = path.reduce<unknown>((at, step) => (at as Record<string, unknown> | undefined)?.[step], payload);
@@ -130,7 +131,7 @@ function fromStandardSchema(result: unknown): ValidationResult {
   return issues === undefined ? { value } : { issues: readIssues(issues) };
 }
 
-/** Always returns at least one issue, even if the schema rejected the payload without listing any. */
+/** Converts a library's validation errors to issues. Returns at least one issue, even if the library listed none. */
 function readIssues(issues: unknown, fallback = 'refused'): Issue[] {
   const list = Array.isArray(issues) ? (issues as { message?: string; path?: unknown[] }[]) : [];
   const read = list.map(({ message = fallback, path = [] }) => ({ message, path: path.map(pathStep) }));
@@ -159,7 +160,8 @@ function validateWithClass(schema: PayloadClass, payload: JsonValue): Validation
 }
 
 /**
- * Finds a field named `constructor`. The libraries read an object's class from it, so a payload could fake its class.
+ * Returns the path of a payload field named `constructor`, if any. class-validator and class-transformer read an
+ * object's class from that property, so such a payload could pretend to have another class.
  */
 function findConstructor(value: JsonValue, path: readonly (string | number)[]): (string | number)[] | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
@@ -173,7 +175,7 @@ function findConstructor(value: JsonValue, path: readonly (string | number)[]): 
 
 function flatten(errors: readonly ValidationError[], parents: readonly (string | number)[]): Issue[] {
   return errors.flatMap(({ property, target, constraints = {}, children = [] }) => {
-    // An error about the whole value names no property.
+    // `property` is undefined if the error is about the whole object instead of one field.
     const own = property === undefined ? [] : [Array.isArray(target) ? Number(property) : property];
     const path = [...parents, ...own];
     return [...Object.values(constraints).map((message) => ({ path, message })), ...flatten(children, path)];

@@ -1,6 +1,7 @@
 /**
  * Detects payload schemas that require a `Date`. Such a schema would reject every payload, because it receives JSON, in
- * which dates are strings. Only zod and class-validator schemas can be inspected. Others fail at the first enqueue.
+ * which dates are strings. Only zod and class-validator schemas can be inspected. With other libraries, the mistake
+ * shows up at the first enqueue.
  */
 import { transformer, validator } from './class_validator_loader.js';
 

@@ -1,15 +1,16 @@
 /**
- * Errors that a handler throws to control what happens to its job. An ordinary error counts as a failed attempt. If it
- * has a `retry_after_ms` field, that delay (at most one day) replaces the target's backoff.
+ * Errors that a handler throws to control what happens to its job. An ordinary error counts as a failed attempt. If the
+ * error has a `retry_after_ms` field, that delay (at most one day) replaces the target's backoff.
  */
 import { errorText, InvalidInputError } from '../../common/errors.js';
 import { isDelay } from '../policy/retry.js';
 
 /**
- * Throw this if the request never reached the target. It does not count as an attempt, and the target is paused
- * automatically. If the target's other jobs succeed, only this job is delayed.
+ * Throw this if the handler's request never reached the external system. The run does not count as an attempt, and the
+ * target is paused automatically. If the target's other jobs succeed, only this job is delayed.
  *
- * At-least-once handlers can also throw it for an unknown outcome, if the job itself cannot be the cause.
+ * At-least-once handlers can also throw it if the request may have arrived, provided that the job itself cannot have
+ * caused the failure.
  */
 export class TargetUnreachable extends Error {
   constructor(message: string, options?: ErrorOptions & { retry_after_ms?: number }) {
@@ -22,9 +23,9 @@ export class TargetUnreachable extends Error {
 }
 
 /**
- * Throw this if the request may have reached the target. An at-most-once job becomes DEAD. An at-least-once job waits
- * as after `TargetUnreachable`, but uses an attempt if the target's other jobs succeed, because this job may be the
- * cause.
+ * Throw this if the handler's request may or may not have reached the external system. An at-most-once job becomes
+ * DEAD. An at-least-once job is retried later, as with `TargetUnreachable`. But if the target's other jobs succeed, the
+ * run counts as a failed attempt, because this job may be causing the failure.
  */
 export class TargetOutcomeUnknown extends Error {
   constructor(message: string, options?: ErrorOptions & { target_up?: boolean }) {
@@ -32,13 +33,16 @@ export class TargetOutcomeUnknown extends Error {
     this.name = 'TargetOutcomeUnknown';
     this.target_up = options?.target_up ?? false;
   }
-  /** True if the target did respond. An at-most-once target is then not paused. Default: false. */
+  /**
+   * True if the external system responded, so it is not down. An at-most-once target is then not paused. Default:
+   * false.
+   */
   readonly target_up: boolean;
 }
 
 /**
- * Return this in a batch result if the target rejected several jobs together and you cannot tell which job caused it.
- * It does not count as an attempt, and each job is retried in its own batch.
+ * Return this in a batch result if several jobs were rejected together and you cannot tell which job caused the
+ * failure. The run does not count as an attempt, and each of these jobs is retried alone.
  */
 export class SharedFailure extends Error {
   constructor(override readonly cause: unknown) {
@@ -48,9 +52,9 @@ export class SharedFailure extends Error {
 }
 
 /**
- * Return this in a batch result for a job that was not sent because an earlier job with the same key failed. The job
- * runs after the earlier job and uses no attempt. For the first job of a key in the batch, it counts as a failed
- * attempt.
+ * Return this in a batch result for a job that you did not send because an earlier job with the same ordering key
+ * failed. The held-back job runs again after the earlier job, and this run does not count as an attempt. If the batch
+ * has no earlier job with that key, the error counts as a failed attempt.
  */
 export class JobHeldBack extends Error {
   constructor(message: string, options?: ErrorOptions) {
@@ -89,7 +93,7 @@ export class JobRejected extends Error {
   }
 }
 
-/** Internal: finishes a schedule slot's job without calling its handler, because the slot is too late. */
+/** Internal: thrown instead of calling a schedule's handler if the scheduled run is too late and must be skipped. */
 export class SlotSkipped extends Error {
   constructor(reason: string) {
     super(reason);

@@ -11,11 +11,17 @@ export interface JobTargetOptions<Payload = JsonValue> {
    * Unique name, by convention `<area>:<action>`, such as `orders:announce`. 1 to 200 characters, no whitespace or "$".
    */
   name: string;
-  /** `fast` for short jobs that run in order per key, `long` for slow, independent jobs. Default: `fast`. */
+  /**
+   * `fast` is for short jobs, and runs jobs with the same ordering key in order. `long` is for slow, independent jobs.
+   * Default: `fast`.
+   */
   lane?: JobLane;
   /** Runs one job. Set either this or `batch_handler`. In the fast lane, jobs with the same key run sequentially. */
   handler?: JobHandler<Payload>;
-  /** Fast lane only: runs a batch, ordered within each key. Returns a result per job, or throws to fail all jobs. */
+  /**
+   * Fast lane only: runs a batch of jobs. Jobs with the same ordering key are in order. Returns a result per job, or
+   * throws to fail all jobs.
+   */
   batch_handler?: BatchJobHandler<Payload>;
   /**
    * Whether a job with an unknown outcome becomes DEAD (`at_most_once`) or runs again (`at_least_once`). Default:
@@ -48,7 +54,7 @@ export interface JobTargetOptions<Payload = JsonValue> {
   max_crashes?: number;
   /** Backoff after failed attempts. Default: the module's `retry`. */
   retry?: RetryPolicy;
-  /** Overrides `max_attempts` and `retry` per job `code`. */
+  /** Overrides `max_attempts` and `retry` per job type (`code`). */
   codes?: Readonly<Record<string, CodeRules>>;
   /**
    * Makes the jobs best-effort. They are not stored in MongoDB: they are sent to Redis after the commit, get one
@@ -56,19 +62,25 @@ export interface JobTargetOptions<Payload = JsonValue> {
    * lossy still run in their lane. Default: false.
    */
   lossy?: boolean;
-  /** Long lane only: at most one running job per `code` across all pods, like `max_running: 1`. Default: false. */
+  /**
+   * Long lane only: allows at most one running job per job type (`code`) across all pods, like `max_running: 1`.
+   * Default: false.
+   */
   exclusive?: boolean;
   /**
-   * Long lane only: maximum number of running jobs per `code` across all pods, from 1 to 10,000. A handler keeps its
-   * concurrency slot until it returns, even after `timeout_ms`. Default: no limit.
+   * Long lane only: maximum number of running jobs per job type (`code`) across all pods, from 1 to 10,000. A job
+   * counts as running until its handler returns, even after `timeout_ms`. Default: no limit.
    */
   max_running?: number;
   /**
-   * Whether `max_running` applies per job `code` or per `key`, such as a tenant. With `key`, the key with the fewest
-   * running jobs goes first, regardless of how many jobs are waiting. Default: `code`.
+   * Whether `max_running` applies per job type (`code`) or per job `key`, such as a tenant id. With `key`, the next job
+   * comes from the key with the fewest running jobs, regardless of how many jobs each key has waiting. Default: `code`.
    */
   running_per?: 'code' | 'key';
-  /** Limits job starts per rate-limit key across all pods. Excess jobs wait without using an attempt. Default: none. */
+  /**
+   * Limits how many jobs may start per time window and rate-limit key, across all pods. Jobs over the limit wait, which
+   * does not count as an attempt. Default: no limit.
+   */
   rate_limit?: RateLimit<Payload>;
   /**
    * Keeps successful jobs as DONE for this long (in ms, up to 10 years), so that their `dedupe_key` still rejects
@@ -78,13 +90,13 @@ export interface JobTargetOptions<Payload = JsonValue> {
   /** Deletes dead jobs after this long (in ms, up to 10 years). Default: they are kept forever. */
   keep_dead_ms?: number;
   /**
-   * Called when a job becomes DEAD, misses `start_before`, or is cancelled, skipped or retried. It runs in the same
-   * transaction as that change, so writes and enqueues with `tx` are atomic with it. It is called again if the
-   * transaction is retried.
+   * Called when a job becomes DEAD, misses `start_before`, or is cancelled, skipped or retried. The hook runs in the
+   * same transaction as that state change, so your writes and enqueues with `tx` commit together with the change. The
+   * hook is called again if the transaction is retried.
    *
-   * The hook cannot block the change. If it throws, needs more than 20 calls or 10 s for one job, or has crashed three
-   * pods, the error is logged and the change is made without the hook. The exception is a `JobControl` call in your own
-   * transaction: then your transaction fails.
+   * The hook cannot prevent the change. The error is logged and the change is made without the hook if the hook throws,
+   * has crashed three pods, or needs more than 20 calls or 10 s (30 s on a sharded cluster) for one job. The exception
+   * is a `JobControl` call in your own transaction: then your transaction fails.
    */
   on_end?(job: Job<Payload>, end: JobEnd, tx: Tx): Promise<unknown>;
   /** @deprecated Use `on_end`, and check that `end.state` is `'dead'`. */

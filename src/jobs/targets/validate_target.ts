@@ -13,8 +13,8 @@ import type { JobTargetOptions, RegisteredTarget } from './target_options.js';
 const DAY_MS = 24 * 3600 * 1000;
 
 /**
- * Upper limits. Huge durations would produce invalid dates, which BSON stores as 1970. A huge `max_running` would make
- * the list of concurrency slots too long.
+ * Maximum values of the numeric target options. Huge durations would produce invalid dates, which BSON stores as 1970.
+ * `max_running` is limited because the engine builds a list with one concurrency slot per allowed job.
  */
 const MAX_VALUES: Readonly<Partial<Record<keyof RegisteredTarget, number>>> = {
   timeout_ms: 30 * DAY_MS,
@@ -24,7 +24,7 @@ const MAX_VALUES: Readonly<Partial<Record<keyof RegisteredTarget, number>>> = {
   keep_dead_ms: 3650 * DAY_MS,
 };
 
-/** Unknown options are rejected. Without type checking, a misspelled option would be silently ignored. */
+/** The valid option names. Other names are rejected, so that a typo in untyped code is not silently ignored. */
 const KNOWN_OPTIONS: Readonly<Record<keyof JobTargetOptions, true>> = {
   name: true,
   lane: true,
@@ -197,7 +197,8 @@ function checkCode(target: string, code: string, { max_attempts, retry, ...rest 
 
 function checkFast(target: RegisteredTarget, { exclusive }: JobTargetOptions, { fast_lane }: JobsConfig): void {
   const { name, timeout_ms } = target;
-  // A run starts only if the lease outlasts `timeout_ms` (invariant 5), so with a longer timeout it might never start.
+  // A job starts only if the partition lease lasts longer than its `timeout_ms` (invariant 5). Leases are sized for
+  // `fast_lane.timeout_ms`, so a job with a longer timeout might never start.
   const max = fast_lane.timeout_ms;
   if (timeout_ms > max)
     throw invalid(name, 'timeout_ms', `expected at most fast_lane.timeout_ms (${max}), got ${timeout_ms}`);
