@@ -125,7 +125,7 @@ describe('a group of dead jobs', () => {
 
   it('requires an acknowledgement if the jobs may have been delivered', async () => {
     const page = await ctx.open('#/jobs');
-    await page.getByLabel(/^Select “no answer within/).check();
+    await page.getByLabel(/^Select “job timed out after/).check();
     await press(page, 'Retry…');
     expect(await textOf(page)).toContain('These jobs may already have been delivered');
     expect(await findAccessibilityIssues(page)).toEqual([]);

@@ -229,7 +229,7 @@ describe('an open dialog', () => {
   it('continues a running action after a backdrop click or the search shortcut', async () => {
     ctx.api.batchSize = 1;
     const page = await ctx.open('#/jobs');
-    await page.getByLabel(/^Select “no answer within/).check();
+    await page.getByLabel(/^Select “job timed out after/).check();
     await press(page, 'Retry…');
     await dialog(page).getByRole('checkbox').check();
     const release = await holdRequests(page, '**/jobs/bulk/retry');

@@ -216,7 +216,7 @@ describe('advance', () => {
     await running;
     await jobs.advance('1 h', { allowFailures: true });
     await drained;
-    expect(await jobs.enqueued(report)).toMatchObject([{ attempts: 1, last_error: 'no answer within 3600000 ms' }]);
+    expect(await jobs.enqueued(report)).toMatchObject([{ attempts: 1, last_error: 'job timed out after 3600000 ms' }]);
   });
 });
 

@@ -181,7 +181,7 @@ export class JobRunner {
     return new Promise((resolve) => {
       let timeoutResult: RunResult | undefined;
       const timer = this.clock.after(target.timeout_ms, () => {
-        const error = new TargetOutcomeUnknown(`no answer within ${target.timeout_ms} ms`);
+        const error = new TargetOutcomeUnknown(`job timed out after ${target.timeout_ms} ms`);
         abort.abort(error);
         const result = run.timedOut?.(error) ?? classifyError(error, target.delivery_mode);
         if (!run.holdsSlot) return end(result);

@@ -75,7 +75,7 @@ export function createFixtures(now: number) {
       }),
     ),
     ...['DO-48331', 'DO-48330', 'DO-48318'].map((key, i) =>
-      dead('http:invoices', 'unknown', 'no answer within 15000 ms', 29 * MINUTE + i * SECOND, { key, attempts: 0 }),
+      dead('http:invoices', 'unknown', 'job timed out after 15000 ms', 29 * MINUTE + i * SECOND, { key, attempts: 0 }),
     ),
     job('http:invoices', 'DONE', {
       key: 'DO-48213',

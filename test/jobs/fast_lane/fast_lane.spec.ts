@@ -311,7 +311,7 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     clock.advance(15_000);
     await round;
     expect(aborted).toBe(true);
-    expect(await pod.jobs.findOne({})).toMatchObject({ status: 'DEAD', last_error: 'no answer within 15000 ms' });
+    expect(await pod.jobs.findOne({})).toMatchObject({ status: 'DEAD', last_error: 'job timed out after 15000 ms' });
   });
 
   it('counts an attempt only for the bad job in a batch', async () => {

@@ -501,7 +501,7 @@ describe('long lane', () => {
       expect(await findOnlyJob(pod)).toMatchObject({
         status: 'PENDING',
         attempts: 1,
-        last_error: 'no answer within 1000 ms',
+        last_error: 'job timed out after 1000 ms',
       });
     });
 
