@@ -3,7 +3,7 @@ import type { TestingModuleBuilder } from '@nestjs/testing';
 import { CLOCK, machineTimers, type Clock, type Timer } from '../common/ports/clock.js';
 import { RANDOM } from '../common/ports/random.js';
 
-/** Replaces the engine's clock and disables retry jitter, so that retry times are exact. */
+/** Replaces the engine's clock, and fixes retry jitter at its minimum so that retry times are deterministic. */
 export const overrideClock = (builder: TestingModuleBuilder, clock: Clock): TestingModuleBuilder =>
   builder
     .overrideProvider(CLOCK)

@@ -1,7 +1,7 @@
 /**
  * Waits for the reply to one database command. Abandons the command after a timeout, or when a new primary is elected.
- * Without this, the driver can leave a command pending forever (docs/decisions/0016). The calling loop would then hang
- * while the pod keeps renewing its lease.
+ * Without this, the driver can leave a command pending forever (docs/decisions/database-failures.md). The calling loop
+ * would then hang while the pod keeps renewing its lease.
  *
  * The server may still execute an abandoned command, like a command whose reply was lost. So every write that can
  * arrive late is fenced: its filter checks the state that the writer expects.
