@@ -176,7 +176,7 @@ export class BatchRunner {
    * only a circuit-breaker probe may start.
    */
   private mayRun(cell: Cell, probe: Probe | undefined): boolean {
-    return this.mayStart(cell) && (probe !== undefined || this.pause.peek(cell.target.name) === 'open');
+    return this.mayStart(cell) && (probe !== undefined || this.pause.peek(cell.target.name) === 'allowed');
   }
 
   private async runPage(cell: Cell, page: Page, round: Round): Promise<RoundResult> {

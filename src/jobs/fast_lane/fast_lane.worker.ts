@@ -113,7 +113,7 @@ export class FastLaneWorker {
     this.background = false;
     let worked = 0;
     for (const cell of this.hotCells()) {
-      if (!cell.unwritten && this.pause.peek(cell.target.name) === 'closed') continue;
+      if (!cell.unwritten && this.pause.peek(cell.target.name) === 'blocked') continue;
       if ((await this.runRound(cell)) === 'again') worked++;
       this.moveToEndOfQueue(cell);
     }
@@ -178,7 +178,7 @@ export class FastLaneWorker {
   private async coldCheck(): Promise<boolean> {
     if (this.locked.jobs.size > 0) void this.locked.retryAll();
     await this.dropLostCells();
-    const open = this.targets.inLane(JobLane.fast).filter((target) => this.pause.peek(target.name) !== 'closed');
+    const open = this.targets.inLane(JobLane.fast).filter((target) => this.pause.peek(target.name) !== 'blocked');
     let foundAny = false;
     // The query result has a size limit. One cell (one target in one partition) with a large backlog can fill it and
     // hide other cells. The next query excludes the cells already found, so repeat until the result is not full.
@@ -253,7 +253,7 @@ export class FastLaneWorker {
     for (const cell of this.hotCells()) {
       if (this.stopping) return;
       const { name, concurrency } = cell.target;
-      if (cell.running || (!cell.unwritten && (this.pause.peek(name) === 'closed' || this.rounds.mustWait(cell))))
+      if (cell.running || (!cell.unwritten && (this.pause.peek(name) === 'blocked' || this.rounds.mustWait(cell))))
         continue;
       if (!cell.unwritten && (this.runningByTarget.get(name) ?? 0) >= Math.min(concurrency, this.pause.allowance(name)))
         continue;
@@ -307,7 +307,7 @@ export class FastLaneWorker {
     let result: RoundResult = 'stopped';
     try {
       const gate = await this.pause.pass(name);
-      if (gate === 'closed') return 'stopped';
+      if (gate === 'blocked') return 'stopped';
       if (gate === 'probe') probe = this.pause.heldProbe(name);
       // Clear `hot` before reading the jobs, so that a wake-up hint that arrives while they run is not lost.
       cell.hot = false;

@@ -1,7 +1,6 @@
 /**
  * The circuit breaker: pauses unreachable targets and applies admin pauses (invariant 6). Jobs use no attempts during a
- * pause. In this file `open` means that jobs may run and `closed` that they may not, as with a gate. That is the
- * opposite of the usual circuit-breaker terms.
+ * pause.
  *
  * The state is stored in `job_targets` and cached per pod. A local change updates the cache at once and is written in
  * the background, so no run fails because the database is unavailable. On every heartbeat, `refresh` reads the changes
@@ -94,15 +93,15 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Decides whether a job of this target may start now. Returns `open` (yes), `closed` (no) or `probe` (one trial job
-   * for a paused target). After `probe`, this pod holds the probe permit and must call `reportUp`, `reportDown` or
+   * Decides whether a job of this target may start now. Returns `allowed` (yes), `blocked` (no) or `probe` (one trial
+   * job for a paused target). After `probe`, this pod holds the probe permit and must call `reportUp`, `reportDown` or
    * `releaseProbe`.
    *
-   * Sends no database command if the target is not paused. Never rejects: after a database error it returns `closed`.
+   * Sends no database command if the target is not paused. Never rejects: after a database error it returns `blocked`.
    */
   async pass(target: string): Promise<Gate> {
     if (!this.isLoaded) await this.refresh().catch(this.report);
-    if (!this.isLoaded) return 'closed';
+    if (!this.isLoaded) return 'blocked';
     const gate = this.peek(target);
     if (gate !== 'probe') return gate;
     const cache = this.cacheOf(target);
@@ -111,7 +110,7 @@ export class TargetPause implements OnModuleInit {
       return await this.requestPermit(cache);
     } catch (error) {
       this.report(error);
-      return 'closed';
+      return 'blocked';
     } finally {
       cache.isRequestingPermit = false;
     }
@@ -123,8 +122,8 @@ export class TargetPause implements OnModuleInit {
    */
   peek(target: string): Gate {
     const cache = this.caches.get(target);
-    if (cache?.isRequestingPermit || this.blockedLocally.has(target)) return 'closed';
-    return cache?.pause ? rules.gateOf(cache.pause, this.nowMs()) : 'open';
+    if (cache?.isRequestingPermit || this.blockedLocally.has(target)) return 'blocked';
+    return cache?.pause ? rules.gateOf(cache.pause, this.nowMs()) : 'allowed';
   }
 
   /** Stops jobs of these targets from starting on this pod, and unblocks the targets that are no longer listed. */
@@ -329,7 +328,7 @@ export class TargetPause implements OnModuleInit {
   private async requestPermit(cache: PauseCache): Promise<Gate> {
     if (!cache.isFlushed) {
       void cache.flush();
-      return 'closed'; // the pause must be stored before a probe permit can be taken
+      return 'blocked'; // the pause must be stored before a probe permit can be taken
     }
     const { probe_ms } = this.config.pause;
     const send_ms = this.config.fast_lane.timeout_ms + this.config.lease.margin_ms;
@@ -343,7 +342,7 @@ export class TargetPause implements OnModuleInit {
       return 'probe';
     }
     this.applyStored(cache, await store.readTarget(this.collections, cache.target));
-    return cache.pause ? 'closed' : 'open';
+    return cache.pause ? 'blocked' : 'allowed';
   }
 
   /**

@@ -149,7 +149,7 @@ export class Claims {
     for (const each of open) {
       const gate = await this.pause.pass(each.target.name);
       const probe = gate === 'probe' ? this.pause.heldProbe(each.target.name) : undefined;
-      if (gate !== 'closed') permitted.push(probe ? { ...each, slots: 1, probe } : this.withLookahead(each));
+      if (gate !== 'blocked') permitted.push(probe ? { ...each, slots: 1, probe } : this.withLookahead(each));
     }
     return permitted;
   }

@@ -241,7 +241,7 @@ export class LongLaneWorker {
     return this.targets
       .inLane(JobLane.long)
       .map((target): OpenTarget => ({ target, slots: this.countTargetSlots(running.get(target.name) ?? [], target) }))
-      .filter(({ target, slots }) => slots > 0 && this.pause.peek(target.name) !== 'closed');
+      .filter(({ target, slots }) => slots > 0 && this.pause.peek(target.name) !== 'blocked');
   }
 
   /**
@@ -250,7 +250,7 @@ export class LongLaneWorker {
    */
   private countTargetSlots(running: readonly GatePass[], { name, concurrency }: RegisteredTarget): number {
     const free = concurrency - running.length;
-    return this.pause.peek(name) === 'open' ? Math.min(free, this.pause.remainingAllowance(name, running)) : free;
+    return this.pause.peek(name) === 'allowed' ? Math.min(free, this.pause.remainingAllowance(name, running)) : free;
   }
 
   /**

@@ -1,6 +1,6 @@
 /** Circuit breaker rules: when to probe a paused target, and how to ramp up after it recovers. All times are in ms. */
 
-export type Gate = 'open' | 'closed' | 'probe';
+export type Gate = 'allowed' | 'blocked' | 'probe';
 
 export interface ProbeTimes {
   /** The earliest time for the next circuit-breaker probe. `Infinity` for an admin pause, which has no probes. */
@@ -11,13 +11,13 @@ export interface ProbeTimes {
 
 /**
  * Returns which of the target's jobs may start:
- * - `open`: all, because the target is not paused.
- * - `closed`: none.
+ * - `allowed`: all, because the target is not paused.
+ * - `blocked`: none.
  * - `probe`: one job as a circuit-breaker probe, on the pod that gets the probe permit.
  */
 export function gateOf(pause: ProbeTimes | undefined, now: number): Gate {
-  if (!pause) return 'open';
-  return now >= nextProbeAt(pause) ? 'probe' : 'closed';
+  if (!pause) return 'allowed';
+  return now >= nextProbeAt(pause) ? 'probe' : 'blocked';
 }
 
 export function nextProbeAt({ probe_at, probe_until }: ProbeTimes): number {

@@ -208,7 +208,7 @@ describe('clock sync', () => {
     await pod.collections.targets.insertOne({ _id: 'pay:card', ...paused });
     const heartbeat = pod.module.get(Heartbeat);
     heartbeat.start();
-    await waitFor('the pause', () => pod.pause.peek('pay:card') === 'closed');
+    await waitFor('the pause', () => pod.pause.peek('pay:card') === 'blocked');
     await heartbeat.stop(Promise.resolve());
     const failures = pod.eventsOf('loop_failed');
     expect(failures.length).toBeGreaterThan(0);

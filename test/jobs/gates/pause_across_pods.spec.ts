@@ -166,7 +166,7 @@ describe('a pause shared by several pods', () => {
       destination.starts = [];
       await pod!.drain();
       expect(destination.starts).toHaveLength(3);
-      expect(pod!.pause.peek(T)).toBe('closed');
+      expect(pod!.pause.peek(T)).toBe('blocked');
     },
   );
 
@@ -276,9 +276,9 @@ describe('a pause shared by several pods', () => {
     await wait(30_000, [a, b]);
     expect(await a.pause.pass(T)).toBe('probe');
     await a.crash();
-    expect(await b.pause.pass(T)).toBe('closed');
+    expect(await b.pause.pass(T)).toBe('blocked');
     await wait(20_000, [b]);
-    expect(await b.pause.pass(T)).toBe('closed');
+    expect(await b.pause.pass(T)).toBe('blocked');
     await wait(10_000, [b]);
     send.respond = () => undefined;
     await b.lane.runOnce();
@@ -296,7 +296,7 @@ describe('a pause shared by several pods', () => {
     a.pause.releaseProbe(T);
     await a.pause.flush();
     expect(await b.pause.pass(T)).toBe('probe');
-    expect(await a.pause.pass(T)).toBe('closed');
+    expect(await a.pause.pass(T)).toBe('blocked');
   });
 
   it('resumes the other pods within one heartbeat after a successful probe', async () => {
@@ -310,7 +310,7 @@ describe('a pause shared by several pods', () => {
     send.respond = () => undefined;
     await a.lane.runOnce();
     await b.pause.refresh();
-    expect(b.pause.peek(T)).toBe('open');
+    expect(b.pause.peek(T)).toBe('allowed');
     expect(b.eventsOf('target_resumed')).toHaveLength(1);
     for (let round = 0; round < 20; round++) await runAll([a, b]);
     expect(await a.jobs.countDocuments()).toBe(0);
@@ -324,7 +324,7 @@ describe('a pause shared by several pods', () => {
     await enqueue(a, 20);
     await wait(120_000, [a, b]);
     await runAll([a, b]);
-    expect([a.pause.peek(T), b.pause.peek(T), a.pause.nextProbeMs()]).toEqual(['closed', 'closed', undefined]);
+    expect([a.pause.peek(T), b.pause.peek(T), a.pause.nextProbeMs()]).toEqual(['blocked', 'blocked', undefined]);
     await a.close();
     await b.close();
     const c = await newPod(send.target());
@@ -367,7 +367,7 @@ describe('a pause shared by several pods', () => {
     await rounds;
     expect(await readPause(a)).toEqual(before);
     await wait(60_000, [a, b]);
-    expect([a.pause.peek(T), b.pause.peek(T)]).toEqual(['closed', 'closed']);
+    expect([a.pause.peek(T), b.pause.peek(T)]).toEqual(['blocked', 'blocked']);
   });
 
   it('keeps an admin pause that began during a successful probe', async () => {
@@ -385,7 +385,7 @@ describe('a pause shared by several pods', () => {
     probe.end();
     await round;
     expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'admin' });
-    expect(a.pause.peek(T)).toBe('closed');
+    expect(a.pause.peek(T)).toBe('blocked');
   });
 
   it('ignores the success of a run that began before the pause', async () => {
@@ -402,7 +402,7 @@ describe('a pause shared by several pods', () => {
     late.end();
     await round;
     expect(await readPause(a)).toMatchObject({ state: 'paused', by: 'engine' });
-    expect([a.pause.peek(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
+    expect([a.pause.peek(T), a.eventsOf('target_resumed')]).toEqual(['blocked', []]);
   });
 
   it('ignores the probe success of a stalled pod if a newer probe has failed', async () => {
@@ -420,7 +420,7 @@ describe('a pause shared by several pods', () => {
     a.pause.reportUp(T, permit);
     await a.pause.flush();
     expect(await readPause(b)).toEqual(before);
-    expect(a.pause.peek(T)).toBe('closed');
+    expect(a.pause.peek(T)).toBe('blocked');
   });
 
   it('ignores every result of an old probe after the pod has read a newer failure', async () => {
@@ -482,7 +482,7 @@ describe('a pause shared by several pods', () => {
     await Promise.all([a.longLane.idle(), b.longLane.idle()]);
     await Promise.all([a.pause.flush(), b.pause.flush()]);
     expect(await readPause(a)).toEqual(before);
-    expect([a.pause.peek(T), b.pause.peek(T)]).toEqual(['open', 'open']);
+    expect([a.pause.peek(T), b.pause.peek(T)]).toEqual(['allowed', 'allowed']);
     expect(a.eventsOf('target_paused')).toHaveLength(1);
     expect(await a.jobs.countDocuments({ status: 'PENDING', attempts: 0 })).toBe(2);
   });
@@ -501,7 +501,7 @@ describe('a pause shared by several pods', () => {
     expect(a.pause.allowance(T)).toBe(1);
     a.pause.reportDown(T, 'job-id', send.down(), permit);
     await a.pause.flush();
-    expect([a.pause.peek(T), (await readPause(a))?.state]).toEqual(['open', 'open']);
+    expect([a.pause.peek(T), (await readPause(a))?.state]).toEqual(['allowed', 'open']);
   });
 
   it('does not count runs from before the pause against the ramp-up', async () => {
@@ -546,7 +546,7 @@ describe('a pause shared by several pods', () => {
     }) as typeof targets.find;
     await a.pause.refresh();
     targets.find = find as typeof targets.find;
-    expect([a.pause.peek(T), a.eventsOf('target_resumed')]).toEqual(['closed', []]);
+    expect([a.pause.peek(T), a.eventsOf('target_resumed')]).toEqual(['blocked', []]);
   });
 
   it('records a failure right after a successful probe, even if an admin had already resumed', async () => {
@@ -560,7 +560,7 @@ describe('a pause shared by several pods', () => {
     a.pause.reportUp(T);
     a.pause.reportDown(T, 'job-id', send.down(), a.now());
     await a.pause.flush();
-    expect([a.pause.peek(T), (await readPause(a))?.state]).toEqual(['closed', 'paused']);
+    expect([a.pause.peek(T), (await readPause(a))?.state]).toEqual(['blocked', 'paused']);
   });
 
   it('needs one command for concurrent permit requests, and two per probe', async () => {
@@ -600,10 +600,10 @@ describe('a pause shared by several pods', () => {
       throw new Error('the database is gone');
     };
     await fresh.onModuleInit();
-    expect(await fresh.pass('another')).toBe('closed');
+    expect(await fresh.pass('another')).toBe('blocked');
     targets.find = find;
-    expect(await fresh.pass(T)).toBe('closed');
-    expect(await fresh.pass('another')).toBe('open');
+    expect(await fresh.pass(T)).toBe('blocked');
+    expect(await fresh.pass('another')).toBe('allowed');
   });
 
   it('resumes the background workers on the heartbeat after an admin resume', async () => {
@@ -616,7 +616,7 @@ describe('a pause shared by several pods', () => {
     const resumed = new Promise<void>((resolve) => {
       b.module.get(JobsEvents).on(({ type }) => type === 'target_resumed' && resolve());
     });
-    expect(b.pause.peek(T)).toBe('closed');
+    expect(b.pause.peek(T)).toBe('blocked');
     await a.close();
     await admin(b, resumeByAdmin);
     const run = new Promise<void>((resolve) => void (started = resolve));
@@ -650,7 +650,7 @@ describe('a pause shared by several pods', () => {
     const { token } = (await readPause(pods[0]))!;
     await wait(30_000, pods);
     const gates = await Promise.all(pods.map((pod) => pod.pause.pass(T)));
-    expect([...gates].sort()).toEqual(['closed', 'probe']);
+    expect([...gates].sort()).toEqual(['blocked', 'probe']);
     expect((await readPause(pods[0]))!.token).toBe(token);
   });
 
@@ -679,10 +679,10 @@ describe('a pause shared by several pods', () => {
     const updateOne = targets.updateOne.bind(targets);
     targets.updateOne = () => Promise.reject(new Error('the database is gone'));
     await a.lane.runOnce();
-    expect([a.pause.peek(T), await readPause(a)]).toEqual(['closed', null]);
+    expect([a.pause.peek(T), await readPause(a)]).toEqual(['blocked', null]);
     // The pause was not written, so the periodic refresh finds none in the database. The pod must stay paused.
     await wait(30_000, [a]);
-    expect(await a.pause.pass(T)).toBe('closed');
+    expect(await a.pause.pass(T)).toBe('blocked');
     targets.updateOne = updateOne;
     await a.pause.refresh();
     await a.pause.flush();
@@ -770,7 +770,7 @@ describe('a pause shared by several pods', () => {
     await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('probe');
     a.pause.reportUp(T);
-    expect([a.pause.peek(T), a.pause.allowance(T)]).toEqual(['open', 1]);
+    expect([a.pause.peek(T), a.pause.allowance(T)]).toEqual(['allowed', 1]);
     a.pause.reportUp(T);
     expect(a.pause.allowance(T)).toBe(2);
     clock.current.advance(30_000);

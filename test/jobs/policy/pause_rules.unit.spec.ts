@@ -14,12 +14,12 @@ import {
 
 describe('the gate of a target', () => {
   it.each([
-    ['open without a pause', undefined, 0, 'open'],
-    ['closed before the probe is due', { probe_at: 30, probe_until: 0 }, 29, 'closed'],
+    ['allowed without a pause', undefined, 0, 'allowed'],
+    ['blocked before the probe is due', { probe_at: 30, probe_until: 0 }, 29, 'blocked'],
     ['ready for a probe once it is due', { probe_at: 30, probe_until: 0 }, 30, 'probe'],
-    ['closed while a pod holds the probe permit', { probe_at: 30, probe_until: 60 }, 59, 'closed'],
+    ['blocked while a pod holds the probe permit', { probe_at: 30, probe_until: 60 }, 59, 'blocked'],
     ['ready for a probe after the permit expires', { probe_at: 30, probe_until: 60 }, 60, 'probe'],
-    ['always closed during an admin pause', { probe_at: Infinity, probe_until: 0 }, Number.MAX_SAFE_INTEGER, 'closed'],
+    ['always blocked during an admin pause', { probe_at: Infinity, probe_until: 0 }, Number.MAX_SAFE_INTEGER, 'blocked'],
   ] as const)('is %s', (_name, pause, now, gate) => expect(gateOf(pause, now)).toBe(gate));
 
   it('returns the earliest time for the next probe', () => {
