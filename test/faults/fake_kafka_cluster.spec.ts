@@ -67,22 +67,22 @@ describe('FakeKafkaCluster', () => {
     }
   }
 
-  it.each<{ mood: ProduceMode; takes: boolean; ends: string }>([
-    { mood: 'normal', takes: true, ends: 'sent' },
-    { mood: 'late', takes: true, ends: 'unknown' },
-    { mood: 'no_response', takes: true, ends: 'unknown' },
-    { mood: 'reset', takes: true, ends: 'unknown' },
-    { mood: 'ignore', takes: false, ends: 'unknown' },
-    { mood: 'hang_up', takes: false, ends: 'unknown' },
-    { mood: 'stale', takes: false, ends: 'not_sent' },
-  ])('in mode $mood: accepted is $takes and the send result is $ends', async ({ mood, takes, ends }) => {
-    kafka.produceMode = () => mood;
+  it.each<{ mode: ProduceMode; takes: boolean; ends: string }>([
+    { mode: 'normal', takes: true, ends: 'sent' },
+    { mode: 'late', takes: true, ends: 'unknown' },
+    { mode: 'no_response', takes: true, ends: 'unknown' },
+    { mode: 'reset', takes: true, ends: 'unknown' },
+    { mode: 'ignore', takes: false, ends: 'unknown' },
+    { mode: 'hang_up', takes: false, ends: 'unknown' },
+    { mode: 'stale', takes: false, ends: 'not_sent' },
+  ])('in mode $mode: accepted is $takes and the send result is $ends', async ({ mode, takes, ends }) => {
+    kafka.produceMode = () => mode;
     kafka.lateMs = 15 * REQUEST_MS;
     expect(await send('a')).toBe(ends);
     expect(readLog()).toEqual(takes ? accepted('a', 1) : []);
     // The producer retries twice if it is certain that nothing was written.
-    expect(kafka.countRequests(mood, TOPIC)).toBe(ends === 'not_sent' ? 3 : 1);
-    expect(kafka.countRequests(mood, 'once')).toBe(0);
+    expect(kafka.countRequests(mode, TOPIC)).toBe(ends === 'not_sent' ? 3 : 1);
+    expect(kafka.countRequests(mode, 'once')).toBe(0);
     kafka.heal();
     expect(await send('b')).toBe('sent');
     expect(readLog()).toEqual([...(takes ? accepted('a', 1) : []), ...accepted('b', takes ? 2 : 1)]);

@@ -92,7 +92,7 @@ describe('the invariant checks', () => {
       'phantom',
       'phantom',
       'phantom',
-      'mourning',
+      'on_end',
     ]);
   });
 
@@ -341,9 +341,9 @@ describe('the invariant checks', () => {
     ]);
     const target = 'fast:at_most_once';
     const evidence = { produced: [produced('a', target)], left: [dead('a', target)] };
-    expect(violatedInvariants({ ...evidence, onEndCalls: ['a', 'a'] })).toEqual(['mourning']);
+    expect(violatedInvariants({ ...evidence, onEndCalls: ['a', 'a'] })).toEqual(['on_end']);
     expect(violatedInvariants({ ...evidence, onEndCalls: ['a'] })).toEqual([]);
-    expect(violatedInvariants(evidence)).toEqual(['mourning']);
+    expect(violatedInvariants(evidence)).toEqual(['on_end']);
     expect(violatedInvariants({ ...evidence, produced: [produced('a', target, 'deadly_hook')] })).toEqual([]);
   });
 
@@ -374,11 +374,11 @@ describe('the invariant checks', () => {
   });
 
   it.each([
-    ['that was never DEAD', [], [], ['mourning']],
+    ['that was never DEAD', [], [], ['on_end']],
     ['that an admin retried', [admin('retry', 'a')], [], []],
-    ['that an admin retried and that is DEAD again', [admin('retry', 'a')], [dead('a', 'x')], ['mourning']],
+    ['that an admin retried and that is DEAD again', [admin('retry', 'a')], [dead('a', 'x')], ['on_end']],
     ['that an admin skipped', [admin('skip', 'a')], [], []],
-    ['that an admin cancelled', [admin('cancel', 'a')], [], ['mourning']],
+    ['that an admin cancelled', [admin('cancel', 'a')], [], ['on_end']],
   ])('checks a single on_end write for a job %s', (_, audit, left, expected) => {
     const target = 'long:at_least_once';
     const run = start('a', { target, partition: undefined });
@@ -420,7 +420,7 @@ describe('the invariant checks', () => {
       const one = start('a', claimed);
       const [good, failed] = [end(one), end(one, 'failed')];
       const two = start('a', claimed);
-      expect(checkBothModes({ lines: [one, good, two, end(two)] })).toEqual([['calm'], []]);
+      expect(checkBothModes({ lines: [one, good, two, end(two)] })).toEqual([['healthy_pods'], []]);
       expect(checkBothModes({ lines: [one, failed, two, end(two)] })).toEqual([[], []]);
     });
 
@@ -429,13 +429,13 @@ describe('the invariant checks', () => {
       const completing = { produced: [{ ...jobs[0]!, behaviour: 'complete' }, produced('a+', claimed.target)] };
       const [next, two] = [start('a+', claimed), start('a', claimed)];
       const lines = (ms: number): LogLine[] => [one, { ...end(one), at: one.at + ms }, two, end(two), next, end(next)];
-      expect(checkBothModes({ ...completing, lines: lines(2_000) })[0]).not.toContain('calm');
-      expect(checkBothModes({ ...completing, lines: lines(0.5) })[0]).toContain('calm');
+      expect(checkBothModes({ ...completing, lines: lines(2_000) })[0]).not.toContain('healthy_pods');
+      expect(checkBothModes({ ...completing, lines: lines(0.5) })[0]).toContain('healthy_pods');
     });
 
     it('reports overlapping runs of one job regardless of the time left on the claim', () => {
       const [one, two] = [start('a', claimed), start('a', claimed)];
-      expect(checkBothModes({ lines: [one, two, end(one), end(two)] })).toEqual([['exclusive', 'calm'], []]);
+      expect(checkBothModes({ lines: [one, two, end(one), end(two)] })).toEqual([['exclusive', 'healthy_pods'], []]);
     });
 
     it('reports reclaimed jobs, failed business transactions and unexpected DEAD jobs', () => {
@@ -445,11 +445,11 @@ describe('the invariant checks', () => {
         { what: 'reclaimed', at: ++now, pod: 'p1', jobs: 1 },
         { what: 'business', at: ++now, pod: 'p1', ms: 1, error: 'away' },
       ];
-      expect(checkBothModes({ lines: [...good, ...events] })).toEqual([['calm', 'calm'], []]);
+      expect(checkBothModes({ lines: [...good, ...events] })).toEqual([['healthy_pods', 'healthy_pods'], []]);
       expect(checkBothModes({ lines: [...good, { what: 'business', at: ++now, pod: 'p1', ms: 1 }] })).toEqual([[], []]);
       const target = 'long:at_most_once';
       const death = { produced: [produced('b', target)], left: [dead('b', target)] };
-      expect(checkBothModes(death)).toEqual([['calm'], []]);
+      expect(checkBothModes(death)).toEqual([['healthy_pods'], []]);
       expect(checkBothModes({ ...death, expectDead: () => true })).toEqual([[], []]);
     });
   });

@@ -53,7 +53,7 @@ export class NotificationMetrics {
 
 @ApiExcludeController()
 @Controller()
-export class OperationsController {
+export class MonitoringController {
   constructor(
     @Inject(HealthCheckService) private readonly health: HealthCheckService,
     @Inject(MongooseHealthIndicator) private readonly database: MongooseHealthIndicator,

@@ -14,7 +14,7 @@ import { MockReceiverController } from './demo/mock_receiver.controller.js';
 import { NotificationsController } from './notifications.controller.js';
 import { NotificationsService } from './notifications.service.js';
 import { NotificationsStore } from './notifications.store.js';
-import { NotificationMetrics, OperationsController } from './monitoring.controller.js';
+import { NotificationMetrics, MonitoringController } from './monitoring.controller.js';
 import { PROVIDERS, type Providers } from './providers.js';
 import { SETTINGS_TOKEN, type Settings } from './settings.js';
 import { SmtpProvider } from './smtp.provider.js';
@@ -41,7 +41,7 @@ export class NotificationsModule {
         ...(servesApi ? [ConsoleModule.forRoot({ names: { ...DISPLAY_NAMES, 'notify:webhook': 'webhook' } })] : []),
       ],
       controllers: [
-        OperationsController,
+        MonitoringController,
         ...(servesApi ? [NotificationsController] : []),
         ...(settings.DEMO === 'on' ? [MockReceiverController] : []),
       ],

@@ -41,7 +41,7 @@ function findRepeatedRuns(evidence: Evidence, runs: readonly Run[]): Violation[]
       .slice(retries(n))
       .map(({ run, before }): Violation => {
         const text = `${n} of ${run.target} ran on ${before.pod} and again on ${run.pod} without a fault`;
-        return { invariant: 'calm', text };
+        return { invariant: 'healthy_pods', text };
       }),
   );
 }
@@ -49,14 +49,14 @@ function findRepeatedRuns(evidence: Evidence, runs: readonly Run[]): Violation[]
 /** When no pod has a fault, no lease on a long-lane job (claim) may expire. */
 function findExpiredClaims({ lines }: Evidence): Violation[] {
   return lines.flatMap((line): Violation[] =>
-    line.what === 'reclaimed' ? [{ invariant: 'calm', text: `${line.pod} reclaimed ${line.jobs} jobs` }] : [],
+    line.what === 'reclaimed' ? [{ invariant: 'healthy_pods', text: `${line.pod} reclaimed ${line.jobs} jobs` }] : [],
   );
 }
 
 /** When no pod has a fault, none of the application's transactions may fail. */
 function findFailedTransactions({ lines }: Evidence): Violation[] {
   return lines.flatMap((line): Violation[] =>
-    line.what === 'business' && line.error ? [{ invariant: 'calm', text: `${line.pod}: ${line.error}` }] : [],
+    line.what === 'business' && line.error ? [{ invariant: 'healthy_pods', text: `${line.pod}: ${line.error}` }] : [],
   );
 }
 
@@ -65,5 +65,5 @@ function findUnexpectedDeadJobs({ left, produced, expectDead }: Evidence): Viola
   const jobs = new Map(produced.map((job) => [job.n, job]));
   return left
     .filter(({ status, n }) => status === 'DEAD' && jobs.has(n) && !expectDead(jobs.get(n)!))
-    .map(({ n, target, last_error }) => ({ invariant: 'calm', text: `${n} of ${target} is DEAD: ${last_error}` }));
+    .map(({ n, target, last_error }) => ({ invariant: 'healthy_pods', text: `${n} of ${target} is DEAD: ${last_error}` }));
 }

@@ -82,7 +82,7 @@ export interface Violation {
     | 'exclusive'
     | 'slot'
     | 'chain' // `ctx.complete` did not enqueue the next job atomically and exactly once
-    | 'mourning' // the `on_end` hook did not commit exactly once each time a job became DEAD
+    | 'on_end' // the `on_end` hook did not commit exactly once each time a job became DEAD
     | 'dead'
     | 'died' // a pod exited unexpectedly, or failed to start or stop
     | 'trouble' // a pod had an unhandled error
@@ -90,7 +90,7 @@ export interface Violation {
     | 'release'
     | 'drain'
     | 'lossy'
-    | 'calm' // something failed or ran twice although no process or network fault was injected
+    | 'healthy_pods' // something failed or ran twice although no process or network fault was injected
     | 'scenario';
   text: string;
 }

@@ -139,7 +139,7 @@ function findOnEndMismatches({ produced, left, onEndCalls, audit }: Evidence): V
     if (found === expected) return [];
     return [
       {
-        invariant: 'mourning',
+        invariant: 'on_end',
         text: `${names.get(id) ?? id} became DEAD ${expected} times, but on_end wrote ${found} documents`,
       },
     ];

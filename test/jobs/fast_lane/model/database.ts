@@ -34,7 +34,7 @@ export interface ModelMarker {
 }
 
 /** What a pod reads from a partition that it owns: the fencing token, the revision and the in-flight marker. */
-export interface Term {
+export interface PartitionLease {
   readonly token: string;
   readonly rev: number;
   readonly inflight: ModelMarker | undefined;
@@ -57,7 +57,7 @@ export class Database {
   private readonly enqueued: number[] = [];
   private owner: string | undefined;
   private lease_until = 0;
-  private term: Term = { token: '', rev: 0, inflight: undefined };
+  private lease: PartitionLease = { token: '', rev: 0, inflight: undefined };
   private tokens = 0;
 
   constructor(private readonly mode: DeliveryMode) {}
@@ -90,22 +90,22 @@ export class Database {
   retryDead(): ModelJob | undefined {
     const job = [...this.jobs.values()].find(({ status }) => status === 'DEAD');
     if (!job) return undefined;
-    this.term = { ...this.term, rev: this.term.rev + 1 };
+    this.lease = { ...this.lease, rev: this.lease.rev + 1 };
     const fresh = { status: 'PENDING', attempts: 0, crashes: 0, next_run_at: new Date(this.now) } as const;
     return Object.assign(job, fresh, { since: this.tick, retried: true });
   }
 
-  renewLease(owner: string): Term | undefined {
+  renewLease(owner: string): PartitionLease | undefined {
     if (this.owner !== owner || this.lease_until <= this.now) return undefined;
     this.lease_until = this.now + LEASE_MS;
-    return this.term;
+    return this.lease;
   }
 
-  takePartition(owner: string): Term | undefined {
+  takePartition(owner: string): PartitionLease | undefined {
     if (this.lease_until > this.now) return undefined;
     this.owner = owner;
     this.lease_until = this.now + LEASE_MS;
-    return (this.term = { ...this.term, token: this.newToken() });
+    return (this.lease = { ...this.lease, token: this.newToken() });
   }
 
   /**
@@ -113,9 +113,9 @@ export class Database {
    * refused if the revision has changed since then. Pass undefined to skip the revision check.
    */
   mark(token: string, rev: number | undefined, inflight: ModelMarker): 'marked' | 'lost' | { changed: number } {
-    if (this.term.token !== token || this.lease_until <= this.now) return 'lost';
-    if (rev !== undefined && rev !== this.term.rev) return { changed: this.term.rev };
-    this.term = { ...this.term, inflight };
+    if (this.lease.token !== token || this.lease_until <= this.now) return 'lost';
+    if (rev !== undefined && rev !== this.lease.rev) return { changed: this.lease.rev };
+    this.lease = { ...this.lease, inflight };
     return 'marked';
   }
 
@@ -138,8 +138,8 @@ export class Database {
   }
 
   removeMarker(token: string): 'pulled' | 'lost' {
-    if (this.term.token !== token) return 'lost';
-    this.term = { ...this.term, inflight: undefined };
+    if (this.lease.token !== token) return 'lost';
+    this.lease = { ...this.lease, inflight: undefined };
     return 'pulled';
   }
 

@@ -96,14 +96,14 @@ export class Pod {
     const { database, name } = this;
     if (database.now < this.beatAt) return;
     let sentAt = database.now;
-    let term = yield* this.execute(() => database.renewLease(name));
-    if (!term) {
+    let lease = yield* this.execute(() => database.renewLease(name));
+    if (!lease) {
       this.owned = undefined;
       sentAt = database.now;
-      term = yield* this.execute(() => database.takePartition(name));
+      lease = yield* this.execute(() => database.takePartition(name));
     }
-    if (term && term.token !== this.owned?.token) {
-      this.owned = { token: term.token, rev: term.rev, unrecovered: term.inflight, deadline: 0 };
+    if (lease && lease.token !== this.owned?.token) {
+      this.owned = { token: lease.token, rev: lease.rev, unrecovered: lease.inflight, deadline: 0 };
     }
     this.beatAt = database.now + HEARTBEAT_MS;
     if (!this.owned) return;
