@@ -31,13 +31,13 @@ export {
 } from './jobs/jobs.events.js';
 export * from './jobs/jobs.types.js';
 export type { EnqueueOptions } from './jobs/enqueue/build_job.js';
-export { SideEffectService, type EnqueueItem, type EnqueueResult } from './jobs/enqueue/side_effect.service.js';
+export { SideEffectService, type EnqueueItem, type EnqueueResult } from './jobs/enqueue/enqueue.service.js';
 export type { TxArgument } from './common/transactions/resolve_transaction.js';
 export { JobControl } from './jobs/control/job_control.service.js';
 export type { FoundJob, JobCount, JobPage, JobState } from './jobs/control/job_lists.service.js';
 export { JobTargetsRegistry } from './jobs/targets/job_targets.registry.js';
 export type { RegisteredTarget, JobTargetOptions } from './jobs/targets/target_options.js';
-export type { CodeRules } from './jobs/policy/outcome.js';
+export type { CodeRules } from './jobs/policy/job_outcome.js';
 export type { RateLimit } from './jobs/policy/rate_limit.js';
 export type { RetryPolicy, DelaysPolicy, ExponentialPolicy } from './jobs/policy/retry.js';
 export { BatchTarget, JobTarget } from './jobs/targets/job_target.decorator.js';

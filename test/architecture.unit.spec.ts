@@ -1,4 +1,6 @@
-/** Checks which folders of src/ may import each other, and where MongoDB operators, clocks and randomness may be used. */
+/**
+ * Checks which folders of src/ may import each other, and where MongoDB operators, clocks and randomness may be used.
+ */
 import { describe, expect, it } from '@jest/globals';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -38,7 +40,7 @@ function readSources(): SourceFile[] {
 
 const JOBS_TYPES = ['jobs/jobs.types.ts', 'jobs/jobs.options.ts', 'jobs/jobs.events.ts'];
 const BELOW_RUNS = [...JOBS_TYPES, 'jobs/policy', 'jobs/store', 'jobs/targets', 'jobs/pod'];
-const BELOW_LANES = [...BELOW_RUNS, 'jobs/runs', 'jobs/gates', 'jobs/wake_up'];
+const BELOW_LANES = [...BELOW_RUNS, 'jobs/runs', 'jobs/admission', 'jobs/wake_up'];
 const BELOW_ADMIN_SERVICES = [
   ...BELOW_LANES,
   'jobs/enqueue/build_job.ts',
@@ -57,10 +59,10 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   jobs: ['compat', 'migrations'],
   'jobs/policy': ['jobs/jobs.types.ts'],
   'jobs/store': [...JOBS_TYPES, 'jobs/policy'],
-  'jobs/targets': [...JOBS_TYPES, 'jobs/policy', 'compat/class_target.ts', 'compat/on_dead_hook.ts'],
+  'jobs/targets': [...JOBS_TYPES, 'jobs/policy', 'compat/job_target_class_decorator.ts', 'compat/on_dead_hook.ts'],
   'jobs/pod': [...JOBS_TYPES, 'jobs/policy', 'jobs/store'],
   'jobs/runs': BELOW_RUNS,
-  'jobs/gates': [...BELOW_RUNS, 'jobs/runs'],
+  'jobs/admission': [...BELOW_RUNS, 'jobs/runs'],
   'jobs/fast_lane': BELOW_LANES,
   'jobs/long_lane': BELOW_LANES,
   'jobs/lossy': [...BELOW_RUNS, 'jobs/runs'],
@@ -71,12 +73,12 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   kafka: [...JOBS_TYPES, 'jobs/targets'],
   schedules: [
     ...JOBS_TYPES,
-    'jobs/policy/payload.ts',
-    'jobs/policy/outcome.ts',
+    'jobs/policy/payload_to_json.ts',
+    'jobs/policy/job_outcome.ts',
     'jobs/targets',
     'jobs/enqueue',
     'jobs/observability',
-    'jobs/pod/engine_loops.ts',
+    'jobs/pod/background_loops.ts',
     'jobs/policy/stored_error_text.ts',
     'jobs/pod/retention.worker.ts',
     'jobs/jobs.module.ts',
@@ -87,12 +89,12 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   'admin/policy': ['jobs/jobs.types.ts', 'jobs/policy', 'admin/contract'],
   'admin/store': [...JOBS_TYPES, 'jobs/policy', 'jobs/store', 'admin/contract', 'admin/policy'],
   'admin/http': ['admin/contract'],
-  'admin/services': [...BELOW_ADMIN_SERVICES, 'jobs/observability/ownership_check.ts'],
+  'admin/services': [...BELOW_ADMIN_SERVICES, 'jobs/observability/jobs_without_worker.ts'],
   'admin/dto': [...BELOW_ADMIN_SERVICES, 'admin/services'],
   'admin/controllers': [...BELOW_ADMIN_SERVICES, 'admin/services', 'admin/dto'],
   compat: ['admin', 'jobs', 'kafka', 'schedules', 'entries/admin.ts'],
   testing: ['jobs', 'schedules'],
-  console: ['admin/contract', 'admin/http', 'jobs/policy/runbook.ts'],
+  console: ['admin/contract', 'admin/http', 'jobs/policy/runbook_links.ts'],
   'console/app': ['admin/contract'],
   migrations: [...JOBS_TYPES, 'jobs/policy', 'jobs/store', 'schedules/schedules.schema.ts'],
   cli: [
@@ -176,18 +178,18 @@ const CODE_RULES: CodeRule[] = [
   },
   {
     name: "the application's logger, which may throw, is called in one place",
-    allowed: /^src\/(common\/safe_log\.ts$|main\.ts$|examples\/)/,
+    allowed: /^src\/(common\/non_throwing_logger\.ts$|main\.ts$|examples\/)/,
     found: /\bnew Logger\(|\bLogger\.(log|warn|error|debug|verbose|fatal)\(|\bconsole\.(log|info|warn|error|debug)\(/,
   },
   {
     name: 'only the stores for outcomes, admin actions and retention delete jobs',
     allowed:
-      /^src\/(testing|(jobs|admin)\/store)\/(testing\.store|outcome\.store|outcome_update|(job_actions|bulk)\.store|long_lane\.store|retention\.store|shard_targeted_writes\.store)\.ts$/,
+      /^src\/(testing|(jobs|admin)\/store)\/(test_queries\.store|outcome\.store|outcome_update|(job_actions|bulk_actions)\.store|long_lane\.store|retention\.store|shard_targeted_writes\.store)\.ts$/,
     found: /\bjobs\.(delete(One|Many)|findOneAndDelete|drop\b)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
   },
   {
     name: 'only the store writer sets a lock timeout',
-    allowed: /\/(store_writer|read_retry|majority_check\.store)\.ts$/,
+    allowed: /\/(write_with_lock_timeout|read_retry|majority_replication_check\.store)\.ts$/,
     found: /\bmaxTimeMS:/,
   },
   { name: 'only stores call the store writer', allowed: /(\.store|\/engine_database)\.ts$/, found: /\bwriter\.write/ },
@@ -277,7 +279,7 @@ describe('the checker', () => {
     ['common', 'jobs/jobs.types'],
     ['jobs/policy', 'jobs/store/collections'],
     ['jobs/store', 'jobs/runs/x'],
-    ['jobs/runs', 'jobs/gates/x'],
+    ['jobs/runs', 'jobs/admission/x'],
     ['jobs/runs', 'jobs/long_lane/x'],
     ['jobs/fast_lane', 'jobs/long_lane/x'],
     ['jobs/long_lane', 'jobs/fast_lane/x'],

@@ -30,7 +30,7 @@ const UNIT = '\\.unit\\.spec\\.ts$';
 
 export default {
   testTimeout: 90_000, // only meant to catch hangs: a busy machine can be three times slower
-  testSequencer: fileURLToPath(new URL('support/slow_first_sequencer.mjs', import.meta.url)),
+  testSequencer: fileURLToPath(new URL('support/run_slow_suites_first.mjs', import.meta.url)),
   projects: [
     { ...base, displayName: 'unit', testMatch: ['<rootDir>/test/**/*.unit.spec.ts'] },
     { ...base, ...withServices, displayName: 'services', testMatch: ['<rootDir>/test/services/**/*.spec.ts'] },

@@ -51,9 +51,9 @@ function packagesLoadedBy(entry: string): string[] {
 }
 
 function declaredPeersOf(entry: string): string[] {
-  const peersFile = entry.replace('.ts', '.peers.ts');
-  if (!existsSync(join(CHECKOUT, peersFile))) return [];
-  const [, names] = /needPackages\('[^']+', \[([^\]]*)\]\)/.exec(read(peersFile))!;
+  const checkFile = entry.replace('.ts', '.dependency_check.ts');
+  if (!existsSync(join(CHECKOUT, checkFile))) return [];
+  const [, names] = /needPackages\('[^']+', \[([^\]]*)\]\)/.exec(read(checkFile))!;
   return [...names!.matchAll(/'([^']+)'/g)].map(([, name]) => name!);
 }
 

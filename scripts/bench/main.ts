@@ -1,9 +1,9 @@
 // Entry point of `npm run bench`. See arguments.ts for the options and measure.ts for the method. Exits with code 1 if
 // a result misses its threshold, except with `--quick`.
-import { up } from '../services/services.js';
+import { up } from '../services/start_and_stop_servers.js';
 import type { Bench, BenchContext } from './bench.types.js';
 import { parseArguments, USAGE } from './arguments.js';
-import { BENCHES } from './benches.js';
+import { BENCHES } from './benchmark_list.js';
 import type { BenchResult } from './measure.js';
 import { asMarkdown, asText } from './report.js';
 

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LOOPBACK } from '../services/loopback.port.js';
-import { parseArrival, type OnArrival, type Receiver } from './receiver.js';
+import { parseArrival, type OnArrival, type Receiver } from './event_receiver.js';
 
 export async function startHttpReceiver(onArrival: OnArrival): Promise<Receiver> {
   let frozen = Promise.resolve();

@@ -3,7 +3,7 @@
 import mongoose from 'mongoose';
 import { execFileSync } from 'node:child_process';
 import { testDatabase } from '../../src/testing/test_database.js';
-import { ServiceMissingError, up } from '../services/services.js';
+import { ServiceMissingError, up } from '../services/start_and_stop_servers.js';
 import { parseDemoArguments, USAGE, type DemoOptions } from './arguments.js';
 import { notifications } from './notifications.js';
 import { OrdersDemo } from './orders.js';

@@ -1,5 +1,5 @@
 // Scrapes and sums the Prometheus metrics of the live pods. The counters of a killed pod are lost.
-import type { Pod } from './pod.js';
+import type { Pod } from './spawn_sample_app.js';
 
 /** Matches one line of the Prometheus text format: `name{label="value",…} number`. */
 const SAMPLE = /^(\w+)(?:\{(.*)\})? (\S+)$/;

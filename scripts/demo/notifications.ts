@@ -6,7 +6,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import type { Connection } from 'mongoose';
 import type { MockDelivery, MockReceipt } from '../../src/examples/notifications/demo/mocks.store.js';
 import { freePort } from '../services/loopback.port.js';
-import { Pod } from './pod.js';
+import { Pod } from './spawn_sample_app.js';
 
 const CLIENTS = 8;
 const CHANNELS = ['EMAIL', 'SMS', 'PUSH'];

@@ -3,14 +3,14 @@
 import type { Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { upIfAvailable } from '../services/services.js';
+import { upIfAvailable } from '../services/start_and_stop_servers.js';
 import type { OrdersOptions } from './arguments.js';
 import { Customers } from './simulated_customers.js';
 import { startHttpReceiver } from './http_receiver.js';
 import { consumeTopics, startKafkaReceiver } from './kafka_receiver.js';
 import { scrape } from './metrics.js';
-import { Pod } from './pod.js';
-import type { Arrival, Receiver } from './receiver.js';
+import { Pod } from './spawn_sample_app.js';
+import type { Arrival, Receiver } from './event_receiver.js';
 import { countEvents, violations, type Counts, type DemoJob } from './delivery_checks.js';
 
 const CUSTOMERS = 8;

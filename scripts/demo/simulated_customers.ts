@@ -1,6 +1,6 @@
 // Simulated customers that create orders and update the order status through any live pod.
 import { setTimeout as wait } from 'node:timers/promises';
-import type { Pod } from './pod.js';
+import type { Pod } from './spawn_sample_app.js';
 
 const STEPS = ['picked', 'shipped', 'delivered'] as const;
 

@@ -2,8 +2,8 @@
 // required. A pod started from a debugger uses the same database, so it joins the other pods.
 import { startHttpReceiver } from '../demo/http_receiver.js';
 import { consumeTopics } from '../demo/kafka_receiver.js';
-import type { Arrival } from '../demo/receiver.js';
-import { up, upIfAvailable, type Log } from '../services/services.js';
+import type { Arrival } from '../demo/event_receiver.js';
+import { up, upIfAvailable, type Log } from '../services/start_and_stop_servers.js';
 
 /** The admin API token for development. It is public, so use it only for pods that listen on loopback. */
 export const ADMIN_TOKEN = 'sidelane-dev-admin';

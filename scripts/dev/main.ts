@@ -9,7 +9,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { freePort } from '../services/loopback.port.js';
-import { ServiceMissingError } from '../services/services.js';
+import { ServiceMissingError } from '../services/start_and_stop_servers.js';
 import { devEnvironment } from './environment.js';
 import { startupMessage } from './startup_message.js';
 import { DevPod } from './pod.process.js';

@@ -1,6 +1,6 @@
 // The message that `npm run dev` prints when it is ready. Each `curl` command can be pasted into a terminal unchanged.
 import { styleText } from 'node:util';
-import { TOPICS } from '../demo/receiver.js';
+import { TOPICS } from '../demo/event_receiver.js';
 import type { DevPod } from './pod.process.js';
 import type { ExampleCommand } from './example_urls.js';
 

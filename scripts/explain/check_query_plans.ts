@@ -3,10 +3,10 @@
 import type { Connection } from 'mongoose';
 import type { TestDatabase } from '../../test/support/test_pod.js';
 import { explain, type Command, type Plan } from '../bench/query_plans.js';
-import { runApplication } from './exercise_queries.js';
+import { runApplication } from './run_every_query.js';
 import { loadBacklog } from './load_backlog.js';
 import { countRequested, findPlanProblems, queryOf, findBudgetMismatches } from './query_budgets.js';
-import { findUncalledStoreFunctions } from './store_coverage.js';
+import { findUncalledStoreFunctions } from './find_unchecked_queries.js';
 
 export interface PlanCheck extends Partial<Plan> {
   readonly query: string;
@@ -31,7 +31,7 @@ export async function explainEngine(database: TestDatabase, connection: Connecti
     ...findBudgetMismatches(sent),
     ...uncalled.map((query) => ({
       query,
-      problems: ['is never called; add a step that calls it to exercise_queries.ts'],
+      problems: ['is never called; add a step that calls it to run_every_query.ts'],
     })),
   ];
 }

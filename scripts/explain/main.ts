@@ -2,7 +2,7 @@
 // about 30 s. Exits with code 1 if a query fails a check, for example because it examines too many documents.
 import { TestDatabase } from '../../test/support/test_pod.js';
 import { connect, dropAndClose } from '../bench/database.js';
-import { asEnvironment, up } from '../services/services.js';
+import { asEnvironment, up } from '../services/start_and_stop_servers.js';
 import { explainEngine } from './check_query_plans.js';
 
 Object.assign(process.env, asEnvironment(await up(['mongo'], console.error)));

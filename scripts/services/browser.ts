@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { ensureProgram, onPath } from './debian.packages.js';
 import type { Log } from './services.types.js';
 import { withLock } from './file_lock.js';
-import { cacheFolder } from './state.store.js';
+import { cacheFolder } from './running_servers.store.js';
 
 const PROGRAMS = ['chromium', 'chromium-browser', 'google-chrome'];
 const MACOS_APPS = ['Chromium', 'Google Chrome'].map((name) => `/Applications/${name}.app/Contents/MacOS/${name}`);

@@ -1,8 +1,8 @@
 // `npm run services -- up|down|status|env [mongo] [kafka] [redis] [--json]`. Results go to stdout and progress goes to
 // stderr, so that `eval "$(npm run -s services -- env)"` works.
 import { SERVICE_NAMES } from './services.catalog.js';
-import { asEnvironment, down, ServiceMissingError, status, up } from './services.js';
-import type { ServiceName } from './services.js';
+import { asEnvironment, down, ServiceMissingError, status, up } from './start_and_stop_servers.js';
+import type { ServiceName } from './start_and_stop_servers.js';
 
 const USAGE = 'usage: npm run services -- up|down|status|env [mongo] [kafka] [redis] [--json]';
 

@@ -4,7 +4,7 @@ import { rememberFailures, recentFailure } from './startup_failure_cache.js';
 import { isPortOpen, portOf } from './loopback.port.js';
 import { terminateProcess, isAlive, identifyProcess, signal } from './process_identity.js';
 import type { ProcessRecord, Provider, Service, ServiceRecord, ProviderContext } from './services.types.js';
-import { readRecord, removeRecord, writeRecord } from './state.store.js';
+import { readRecord, removeRecord, writeRecord } from './running_servers.store.js';
 
 export class ServiceMissingError extends Error {
   override name = 'ServiceMissingError';

@@ -1,5 +1,5 @@
 // The development services. Each lists its providers (ways to start it) in order of preference.
-import { apacheKafka, kafkaMock } from './kafka/kafka.providers.js';
+import { apacheKafka, kafkaMock } from './kafka/start_shared_broker.js';
 import { mongod } from './mongo/mongo.provider.js';
 import { redisServer } from './redis/redis.provider.js';
 import type { Service, ServiceName } from './services.types.js';

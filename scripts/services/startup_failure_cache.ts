@@ -3,7 +3,7 @@
 // retry.
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { readJson, writeJson } from './state.store.js';
+import { readJson, writeJson } from './running_servers.store.js';
 
 const TTL_MS = 10 * 60_000;
 

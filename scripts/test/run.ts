@@ -1,7 +1,7 @@
 // Starts the services that the test suites need, runs the suites, and reports those that this machine cannot run.
 import { execFileSync } from 'node:child_process';
 import { runJest, type Tally } from './jest.js';
-import { REQUIREMENTS, startService, type Requirement } from './requirements.js';
+import { REQUIREMENTS, startService, type Requirement } from './required_servers.js';
 import { ALONE, fileOf, isUnit, REQUIRED_BY } from './suites.js';
 
 interface Missing {

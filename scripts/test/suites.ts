@@ -2,7 +2,7 @@
 // suite's name is its path under test/ without `.spec.ts`. A suite that is in no list runs in `npm run test:rest`,
 // concurrently with one other suite.
 import { readdirSync } from 'node:fs';
-import type { Requirement } from './requirements.js';
+import type { Requirement } from './required_servers.js';
 
 /** `npm test` runs these and all unit tests: at least one suite of every kind. */
 export const QUICK = [
@@ -10,14 +10,14 @@ export const QUICK = [
   'common/transactions/transaction',
   'jobs/enqueue/enqueue',
   'jobs/enqueue/transaction_races',
-  'jobs/fast_lane/ownership',
+  'jobs/fast_lane/partition_ownership',
   'jobs/fast_lane/batch_runner',
   'jobs/long_lane/long_lane',
-  'jobs/gates/target_pause',
+  'jobs/admission/target_pause',
   'jobs/runs/transactional_completion',
-  'jobs/runs/on_end',
+  'jobs/runs/on_end_hook',
   // Model, query plans, races between processes, fault injection, signals
-  'jobs/engine_model',
+  'jobs/model_based',
   'jobs/store/explain',
   'jobs/long_lane/exclusive_jobs',
   'faults/scenarios_quick',
@@ -35,11 +35,11 @@ export const QUICK = [
   'jobs/lossy/lossy',
   'console/navigation',
   // The package, the demo, upgrades
-  'hosts/tarball_install',
+  'host_apps/tarball_install',
   'demo/demo',
   'compat/api_report',
-  'compat/surface',
-  'compat/stored',
+  'compat/public_api',
+  'compat/stored_data_formats',
   'migrations/migrator',
 ];
 
@@ -59,13 +59,13 @@ export const ALONE = [
 /** These suites have a small and a large workload. `npm run faults -- large` runs them with the large one. */
 export const SIZED = [
   'jobs/control/control_races',
-  'jobs/engine_model',
+  'jobs/model_based',
   'jobs/long_lane/exclusive_jobs',
   'schedules/schedules_multi_process',
 ];
 
 export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
-  Kafka: ['bench/bench_smoke', 'kafka/kafka_by_partition', 'kafka/kafka_module'],
+  Kafka: ['bench/bench_smoke', 'kafka/kafka_send_per_partition', 'kafka/kafka_module'],
   'a local Kafka': ['jobs/pod/shutdown', 'kafka/kafka_tls_sasl', 'kafka/kafka_target', 'services/kafka_broker'],
   kcat: ['services/kafka_broker'],
   Redis: [
@@ -80,7 +80,7 @@ export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
   'a browser': ['admin_actions', 'end_to_end', 'navigation', 'polling', 'race_conditions', 'session', 'views'].map(
     (name) => `console/${name}`,
   ),
-  'the git history': ['compat/app_3b865df', 'compat/rolling_deploy'],
+  'the git history': ['compat/first_release_app', 'compat/rolling_deploy'],
 };
 
 export const isUnit = (suite: string): boolean => suite.endsWith('.unit');

@@ -1,11 +1,11 @@
 import { Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { RouterModule } from '@nestjs/core';
-import { UnroutedErrorHandler } from './http/unrouted_errors.js';
+import { UnroutedErrorHandler } from './http/fallback_error_handler.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './http/config.js';
 import { SchedulesController } from './controllers/schedules.controller.js';
 import { SchedulesAdmin } from './services/schedules_admin.service.js';
 import { BlockedKeys } from './services/jobs/blocked_keys.service.js';
-import { DeadGroups } from './services/jobs/dead_groups.service.js';
+import { DeadGroups } from './services/jobs/dead_job_groups.service.js';
 import { AuditController, PartitionsController, PodsController } from './controllers/engine_state.controller.js';
 import { EngineState } from './services/status/engine_state.service.js';
 import { JobsController } from './controllers/jobs.controller.js';

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // Entry point of `npx sidelane`.
-import { runCli } from './command.js';
+import { runCli } from './run_cli.js';
 
 void runCli(process.argv.slice(2), {
   env: process.env,

@@ -2,7 +2,7 @@
  * Deprecated exports of the package root, kept for code written against release 3b865df. Importing these files loads no
  * optional peer dependency. Moved classes are re-exported, so the old and the new import give the same injection token.
  */
-export type { JobTargetProvider } from './class_target.js';
+export type { JobTargetProvider } from './job_target_class_decorator.js';
 export { JobsAdminModule } from './jobs_admin.module.js';
 export { JobsWorkersModule } from './jobs_workers.module.js';
 export {

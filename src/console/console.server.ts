@@ -7,7 +7,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { posix } from 'node:path';
 import type { ConsoleConfig } from './console.options.js';
 import { readConsoleFiles, type PageFile } from './static_files.js';
-import { SECTIONS } from '../jobs/policy/runbook.js';
+import { SECTIONS } from '../jobs/policy/runbook_links.js';
 
 /** The admin API's base path, and the headers that its requests need. */
 export interface AdminAddress {

@@ -1,5 +1,5 @@
 /** The package entry point `sidelane/admin`. */
-import './admin.peers.js';
+import './admin.dependency_check.js';
 
 export { ADMIN_SECURITY } from '../admin/http/admin_api.decorator.js';
 export type { AdminRole } from '../admin/http/role.js';

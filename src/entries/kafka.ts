@@ -1,5 +1,5 @@
 /** The package entry point `sidelane/kafka`. */
-import './kafka.peers.js';
+import './kafka.dependency_check.js';
 
 export { KafkaModule } from '../kafka/kafka.module.js';
 export type { KafkaModuleOptions, KafkaSettings, KafkaTopicOptions } from '../kafka/kafka.options.js';

@@ -1,4 +1,4 @@
 /** The package entry point `sidelane/lossy`. */
-import './lossy.peers.js';
+import './lossy.dependency_check.js';
 
 export { LossyModule } from '../jobs/lossy/lossy.module.js';

@@ -1,4 +1,4 @@
 /** The package entry point `sidelane/testing`. */
-import './testing.peers.js';
+import './testing.dependency_check.js';
 
 export * from '../testing/index.js';

@@ -10,13 +10,13 @@ import { BootError } from '../common/errors.js';
 import { DatabaseClock, type Clock } from '../common/ports/clock.js';
 import { retryWhileUnavailable } from '../common/mongo/database_unavailable.js';
 import { createEngineClient } from '../common/mongo/engine_client.js';
-import { assertNoCollectionConflicts } from '../common/mongo/collection_conflicts.store.js';
+import { assertNoCollectionConflicts } from '../common/mongo/collection_name_conflicts.store.js';
 import { watchTransactions } from '../common/transactions/application_transactions.js';
-import { openMigrationDatabase } from '../migrations/format.store.js';
+import { openMigrationDatabase } from '../migrations/data_format_version.store.js';
 import { Migrator } from '../migrations/migrator.js';
 import type { JobsEvent, JobsEvents } from './jobs.events.js';
 import type { BootConfig, JobsConfig } from './jobs.options.js';
-import { ensurePartitionCount, ensureIndexes, refuseStandalone, seedPartitions } from './store/boot.store.js';
+import { ensurePartitionCount, ensureIndexes, refuseStandalone, seedPartitions } from './store/database_setup.store.js';
 import {
   openHostCollections,
   ownCollections,

@@ -1,9 +1,9 @@
 /**
  * Typed engine events for logs, metrics, tests and the application. The engine never waits for a listener or depends on
- * one. Internal notifications that affect behaviour use common/async/signal.ts instead.
+ * one. Internal notifications that affect behaviour use common/async/in_process_notification.ts instead.
  */
 import { Injectable } from '@nestjs/common';
-import { safeLog } from '../common/safe_log.js';
+import { safeLog } from '../common/non_throwing_logger.js';
 import type { JobLane } from './jobs.types.js';
 import { logText } from './policy/logged_error_text.js';
 import type { JobDoc } from './store/jobs.schema.js';

@@ -12,7 +12,7 @@ import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { settlesWithin } from '../common/async/timeout.js';
 import { FastLaneWorker } from './fast_lane/fast_lane.worker.js';
 import { Heartbeat } from './fast_lane/heartbeat.js';
-import { LaneChange } from './gates/lane_change.js';
+import { LaneChange } from './admission/move_jobs_between_lanes.js';
 import { JOBS_CONFIG, type JobsConfig } from './jobs.options.js';
 import { LongLaneWorker } from './long_lane/long_lane.worker.js';
 import { LossyLane } from './lossy/lossy_lane.js';

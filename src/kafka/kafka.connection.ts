@@ -20,7 +20,7 @@ import type { KafkaRecord } from './kafka.message.js';
 import type { KafkaConfig } from './kafka.options.js';
 import { assertAcknowledged, groupBy, toMessages, type KafkaParcel, type KafkaSent } from './record_batches.js';
 import { createPartitioner, createRecordPartitioner, MetadataProbe, type RecordPartitioner } from './partitioner.js';
-import { ProduceTracker, type TrackedSend } from './produce_tracker.js';
+import { ProduceTracker, type TrackedSend } from './produce_request_tracker.js';
 
 const ALL_REPLICAS = -1;
 /** Our timeout fires this long after the kafkajs timeout, in case kafkajs fails to end the request. */

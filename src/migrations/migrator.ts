@@ -7,10 +7,10 @@
  */
 import { BootError } from '../common/errors.js';
 import { MIGRATIONS } from './catalog.js';
-import { hasJobsCollection, readMeta, recordProgress } from './format.store.js';
-import { FORMAT_2_STEPS, hasFormat1Index } from './format_2.store.js';
+import { hasJobsCollection, readMeta, recordProgress } from './data_format_version.store.js';
+import { FORMAT_2_STEPS, hasFormat1Index } from './upgrade_to_format_2.store.js';
 import type { MigrationCatalog, MigrationDatabase, MigrationStep } from './migration.types.js';
-import { waitForOlderPods, type OlderPodsWait } from './older_pods.js';
+import { waitForOlderPods, type OlderPodsWait } from './check_pod_versions.js';
 
 export interface MigrationStatus {
   readonly format: number;

@@ -10,16 +10,16 @@ import { Inject, Injectable } from '@nestjs/common';
 import { isDeepStrictEqual } from 'node:util';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { inSession, resolveTransaction, type TxArgument } from '../common/transactions/resolve_transaction.js';
-import { Signal } from '../common/async/signal.js';
+import { Signal } from '../common/async/in_process_notification.js';
 import { afterCommit, outsideTransaction, type ForeignTx, type Tx } from '../common/transactions/transaction.js';
 import { buildJob } from '../jobs/enqueue/build_job.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
-import { toJsonValue } from '../jobs/policy/payload.js';
+import { toJsonValue } from '../jobs/policy/payload_to_json.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import type { JobTargetRef } from '../jobs/targets/define_target.js';
 import { didYouMean } from '../common/setup/did_you_mean.js';
-import { nextAfterChange, nextSlot } from './next_slot.js';
+import { nextAfterChange, nextSlot } from './next_run_time.js';
 import { checkSlots, invalidScheduleError, targetOf, type ScheduleOptions } from './schedule_declaration.js';
 import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
 import type { ScheduleDoc, DynamicScheduleFields } from './schedules.schema.js';
@@ -31,7 +31,7 @@ import {
   SCHEDULES_COLLECTIONS,
   type SchedulesCollections,
 } from './schedules.store.js';
-import { buildSlotJob } from './slot_jobs.js';
+import { buildSlotJob } from './build_scheduled_job.js';
 
 /** A dynamic schedule, as passed to `SchedulesService.set()`. */
 export interface DataSchedule<Payload = unknown> extends Pick<

@@ -13,15 +13,15 @@ import { DiscoveryModule } from '@nestjs/core';
 import type { Connection } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { assertNoModelConflicts } from '../common/mongo/collection_conflicts.store.js';
+import { assertNoModelConflicts } from '../common/mongo/collection_name_conflicts.store.js';
 import { settlesWithin } from '../common/async/timeout.js';
 import { waitForDatabase } from '../jobs/boot.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONNECTION } from '../jobs/jobs.module.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
-import { OwnershipCheck } from '../jobs/observability/ownership_check.js';
+import { OwnershipCheck } from '../jobs/observability/jobs_without_worker.js';
 import { DynamicSchedules } from './dynamic_schedules.js';
-import { DueSlots } from './due_slots.js';
+import { DueSlots } from './enqueue_due_schedules.js';
 import { SchedulesExplorer } from './schedules.explorer.js';
 import { resolveSchedulesOptions, SCHEDULES_CONFIG, type SchedulesModuleOptions } from './schedules.options.js';
 import { SchedulesService } from './schedules.service.js';
@@ -33,7 +33,7 @@ import {
   type SchedulesCollections,
 } from './schedules.store.js';
 import { SchedulesTick } from './schedules_tick.js';
-import { SlotRunner } from './slot_runner.js';
+import { SlotRunner } from './declared_schedule_runner.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModuleBuilder<SchedulesModuleOptions>({
   moduleName: 'Schedules',

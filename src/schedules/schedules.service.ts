@@ -12,21 +12,21 @@ import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../common/ports/ids.js';
 import { formatKnownNames } from '../common/setup/did_you_mean.js';
 import type { TxArgument } from '../common/transactions/resolve_transaction.js';
-import { SideEffectService } from '../jobs/enqueue/side_effect.service.js';
+import { SideEffectService } from '../jobs/enqueue/enqueue.service.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { DeliveryMode, JobLane } from '../jobs/jobs.types.js';
-import { OwnershipCheck } from '../jobs/observability/ownership_check.js';
+import { OwnershipCheck } from '../jobs/observability/jobs_without_worker.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import { parseCron } from './cron.js';
-import { nextAfterChange } from './next_slot.js';
+import { nextAfterChange } from './next_run_time.js';
 import { checkDeclaration, targetOf, type DeclaredFields, type ScheduleDeclaration } from './schedule_declaration.js';
 import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import { findSchedule, insertSchedule, SCHEDULES_COLLECTIONS, updateDeclared } from './schedules.store.js';
 import type { SchedulesCollections } from './schedules.store.js';
 import { DynamicSchedules, type DataSchedule } from './dynamic_schedules.js';
-import { buildSlotJob, type SlotSource } from './slot_jobs.js';
-import { SlotRunner } from './slot_runner.js';
+import { buildSlotJob, type SlotSource } from './build_scheduled_job.js';
+import { SlotRunner } from './declared_schedule_runner.js';
 
 /**
  * Maximum number of tries to store one schedule. Pods that start concurrently may update the same schedule, and only

@@ -1,14 +1,14 @@
 /**
  * The loop that polls for due schedules. Each iteration (tick) makes one query, plus one more for each target whose due
  * schedules fill a whole result page. Every worker pod polls, but each scheduled occurrence still gets only one job
- * (see due_slots.ts).
+ * (see enqueue_due_schedules.ts).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import type { RunLoop } from '../common/async/run_loop.js';
-import { EngineLoops } from '../jobs/pod/engine_loops.js';
+import { EngineLoops } from '../jobs/pod/background_loops.js';
 import { DynamicSchedules } from './dynamic_schedules.js';
-import { DueSlots } from './due_slots.js';
+import { DueSlots } from './enqueue_due_schedules.js';
 import { TICK_MS, tickDelayMs } from './schedule_rules.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import { SchedulesService } from './schedules.service.js';

@@ -6,14 +6,14 @@ import type { INestApplicationContext } from '@nestjs/common';
 import { SidelaneError } from '../common/errors.js';
 import { FastLaneWorker } from '../jobs/fast_lane/fast_lane.worker.js';
 import { PartitionLeaseService } from '../jobs/fast_lane/partition_lease.service.js';
-import { TargetPause } from '../jobs/gates/target_pause.js';
+import { TargetPause } from '../jobs/admission/target_pause.js';
 import { ExpiredClaims } from '../jobs/long_lane/expired_claims.js';
 import { LongLaneWorker } from '../jobs/long_lane/long_lane.worker.js';
 import { RetentionWorker } from '../jobs/pod/retention.worker.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collections.js';
 import type { ManualScheduler } from './manual_scheduler.js';
 import type { TestClock } from './test_clock.js';
-import { dueTargets, resetPods, findNextDueTimes } from './testing.store.js';
+import { dueTargets, resetPods, findNextDueTimes } from './test_queries.store.js';
 
 /**
  * The lanes count as idle after this many consecutive passes that run no job. One pass is not enough, because a lane

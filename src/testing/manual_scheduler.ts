@@ -4,7 +4,7 @@ import type { Clock } from '../common/ports/clock.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS, findSchedulesDueBy, type SchedulesCollections } from '../schedules/schedules.store.js';
 import { SchedulesTick } from '../schedules/schedules_tick.js';
-import { resetSchedules } from './testing.store.js';
+import { resetSchedules } from './test_queries.store.js';
 
 /** A query limit far above the number of schedules in any test. */
 const MAX_SCHEDULES = 10_000;

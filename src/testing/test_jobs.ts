@@ -4,7 +4,7 @@ import type { TestingModule, TestingModuleBuilder } from '@nestjs/testing';
 import { isNativeError } from 'node:util/types';
 import { SidelaneError } from '../common/errors.js';
 import { machineTimers, systemTime } from '../common/ports/clock.js';
-import { TargetPause } from '../jobs/gates/target_pause.js';
+import { TargetPause } from '../jobs/admission/target_pause.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_OPTIONS } from '../jobs/jobs.module.js';
 import { JOBS_CONFIG, resolveJobsOptions, type BootConfig, type JobsModuleOptions } from '../jobs/jobs.options.js';
@@ -17,10 +17,10 @@ import type { JobTargetRef } from '../jobs/targets/define_target.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS } from '../schedules/schedules.store.js';
 import { ManualRunner, type DrainControl } from './manual_runner.js';
-import { FailureTracker } from './failure_tracker.js';
+import { FailureTracker } from './inject_and_record_errors.js';
 import { ManualScheduler } from './manual_scheduler.js';
 import { overrideClock, TestClock } from './test_clock.js';
-import { findJobs, resetJobs } from './testing.store.js';
+import { findJobs, resetJobs } from './test_queries.store.js';
 import { parseDuration, parseTime, type Duration } from './parse_time.js';
 
 /** Options for `testJobs`. */

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { countByTarget } from '../../src/admin/store/counts.store.js';
 import { countJobs, listJobs } from '../../src/admin/store/job_list.store.js';
-import { readDeadBatch } from '../../src/admin/store/bulk.store.js';
+import { readDeadBatch } from '../../src/admin/store/bulk_actions.store.js';
 import { listWaitingByKey, readKeysAfter } from '../../src/admin/store/blocked_keys.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import mongoose from 'mongoose';

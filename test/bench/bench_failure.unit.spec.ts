@@ -2,7 +2,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { JobsEvents, type JobsEvent } from '../../src/jobs/jobs.events.js';
-import { firstFailure, waitForSuccesses, unlessFailed, type WatchedPod } from '../../scripts/bench/pod_events.js';
+import { firstFailure, waitForSuccesses, unlessFailed, type WatchedPod } from '../../scripts/bench/wait_for_jobs.js';
 
 function fakePod(): WatchedPod {
   const events = new JobsEvents();

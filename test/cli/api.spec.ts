@@ -1,7 +1,7 @@
 /** Tests `npx sidelane jobs|targets|schedules` against a running application with role-based admin tokens. */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import type { AddressInfo } from 'node:net';
-import { runCli } from '../../src/cli/command.js';
+import { runCli } from '../../src/cli/run_cli.js';
 import { AdminTokensGuard, roleOfToken } from '../../src/examples/admin_auth/admin_tokens.guard.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import { ADMIN_PATH, AdminApp, type AdminAppOptions } from '../support/admin_app.js';

@@ -1,7 +1,7 @@
 /** Creates each kind of problem in a real database and checks how `npx sidelane doctor` reports it. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';
-import { runCli } from '../../src/cli/command.js';
+import { runCli } from '../../src/cli/run_cli.js';
 import type { Finding } from '../../src/cli/doctor/findings.js';
 import { createIndexes } from '../../src/common/mongo/indexes.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
-import { useDatabase } from '../migrations/support.js';
+import { useDatabase } from '../migrations/migration_test_database.js';
 
 const { collection, cli, restore, snapshot, addPod } = useDatabase();
 const findings = async () =>

@@ -1,10 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
 import { errorText, stackOf } from '../../src/common/errors.js';
 import { isCausedByUnavailableDatabase } from '../../src/common/mongo/database_unavailable.js';
-import { isTransient } from '../../src/common/mongo/write_errors.js';
+import { isTransient } from '../../src/common/mongo/driver_errors.js';
 import { historyErrorText, LAST_ERROR_CHARS, lastErrorText } from '../../src/jobs/policy/stored_error_text.js';
 import { logText } from '../../src/jobs/policy/logged_error_text.js';
-import { classifyError } from '../../src/jobs/policy/outcome.js';
+import { classifyError } from '../../src/jobs/policy/job_outcome.js';
 
 const withMessage = (message: unknown): Error => Object.assign(new Error('before'), { message });
 const throwing = (): never => {

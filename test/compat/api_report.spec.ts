@@ -8,7 +8,7 @@ it('the public signatures match the API report (after an intended change, run `n
     process.execPath,
     '--import',
     'tsx',
-    'scripts/api_report.ts',
+    'scripts/public_api_report.ts',
     '--print',
   );
   expect(current).toBe(readFileSync(new URL('api-report.md', import.meta.url), 'utf8'));

@@ -22,7 +22,7 @@ afterAll(async () => {
 });
 
 async function start(app: string, name: string) {
-  const pod = startNode(['deploy_pod.mjs'], { MONGO_URI: database.uri, POD: name }, { cwd: app });
+  const pod = startNode(['rolling_deploy_worker.mjs'], { MONGO_URI: database.uri, POD: name }, { cwd: app });
   pods.push(pod);
   await pod.waitForOutput('ready');
   return pod;

@@ -1,7 +1,7 @@
 /**
  * Type-checks each TypeScript block of the documentation as a separate module. If a block's first line is
  * `// name.ts`, other blocks of that page can import it as `./name.js`. Excerpts of real files are left out, because
- * references.unit.spec.ts compares them with those files.
+ * links_and_excerpts.unit.spec.ts compares them with those files.
  */
 import { beforeAll, expect, it } from '@jest/globals';
 import { dirname, join, resolve } from 'node:path';

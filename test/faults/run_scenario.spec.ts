@@ -14,8 +14,8 @@ import {
   type DrainSample,
   type DrainState,
 } from './harness/drain_queue.js';
-import { classifyExit, type EndedPod } from './harness/collect_evidence.js';
-import { FAST_KINDS, missingKinds } from './harness/lane_coverage.js';
+import { classifyExit, type EndedPod } from './harness/collect_invariant_input.js';
+import { FAST_KINDS, missingKinds } from './harness/check_all_job_kinds_ran.js';
 import { EventLog, eventLogBytes, readEventLogs, readSlots, type LogEvent, type LogLine } from './harness/event_log.js';
 import { runRoundStep, runRound, checkMinimumActivity } from './harness/run_scenario.js';
 

@@ -1,3 +1,3 @@
-import { testScenarios } from './scenario_tests.js';
+import { testScenarios } from './define_scenario_tests.js';
 
 testScenarios('cluster');

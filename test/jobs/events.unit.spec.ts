@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { Signal } from '../../src/common/async/signal.js';
+import { Signal } from '../../src/common/async/in_process_notification.js';
 import { JobsEvents, type JobsEvent } from '../../src/jobs/jobs.events.js';
 
 const EVENT: JobsEvent = { type: 'hint_ignored' };

@@ -5,8 +5,8 @@
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { fieldOf } from '../../src/common/errors.js';
-import { LockedJobs } from '../../src/jobs/fast_lane/locked_jobs.js';
-import { LaneChange } from '../../src/jobs/gates/lane_change.js';
+import { LockedJobs } from '../../src/jobs/fast_lane/jobs_locked_by_transactions.js';
+import { LaneChange } from '../../src/jobs/admission/move_jobs_between_lanes.js';
 import type { Job, JobLane } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../support/fake_clock.js';

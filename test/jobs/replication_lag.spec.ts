@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { RowLockedError, UnacknowledgedWriteError } from '../../src/common/errors.js';
 import { engineDatabase } from '../../src/common/mongo/engine_database.js';
-import type { WriteOptions, WritePolicy } from '../../src/common/mongo/store_writer.js';
+import type { WriteOptions, WritePolicy } from '../../src/common/mongo/write_with_lock_timeout.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { LaggingReplicaSet } from '../support/lagging_replica_set.js';
 import { TestDatabase } from '../support/test_pod.js';

@@ -8,7 +8,7 @@ import { randomUUID } from 'node:crypto';
 import { JobsModule } from '../../src/jobs/jobs.module.js';
 import { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.js';
 import { PartitionLeaseService } from '../../src/jobs/fast_lane/partition_lease.service.js';
-import { SideEffectService } from '../../src/jobs/enqueue/side_effect.service.js';
+import { SideEffectService } from '../../src/jobs/enqueue/enqueue.service.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../../src/jobs/store/collections.js';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import type { KafkaSettings } from '../../src/kafka/kafka.options.js';

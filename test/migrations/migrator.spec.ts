@@ -4,7 +4,7 @@ import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
 import { MIGRATIONS } from '../../src/migrations/catalog.js';
 import type { MigrationStep } from '../../src/migrations/migration.types.js';
 import { Migrator } from '../../src/migrations/migrator.js';
-import { useDatabase } from './support.js';
+import { useDatabase } from './migration_test_database.js';
 
 const { collection, open, boot, restore, snapshot, storedFormat, addPod, migrate } = useDatabase();
 

@@ -7,7 +7,7 @@ import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import type { DataSchedule } from '../../src/schedules/dynamic_schedules.js';
-import { DueSlots } from '../../src/schedules/due_slots.js';
+import { DueSlots } from '../../src/schedules/enqueue_due_schedules.js';
 import { findSchedulesDueBy } from '../../src/schedules/schedules.store.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase } from '../support/test_pod.js';

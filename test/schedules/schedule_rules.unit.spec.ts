@@ -1,7 +1,7 @@
 /** Tests the rules for enqueueing a schedule's due occurrences (slots) and for skipping late ones. */
 import { describe, expect, it } from '@jest/globals';
 import { parseCron } from '../../src/schedules/cron.js';
-import { nextSlot, slotsOf } from '../../src/schedules/next_slot.js';
+import { nextSlot, slotsOf } from '../../src/schedules/next_run_time.js';
 import { checkDeclaration } from '../../src/schedules/schedule_declaration.js';
 import {
   defaultPolicy,

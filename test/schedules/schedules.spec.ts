@@ -5,7 +5,7 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Scope } from '@nestjs/common';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
-import { retryDeadBatch } from '../../src/admin/store/bulk.store.js';
+import { retryDeadBatch } from '../../src/admin/store/bulk_actions.store.js';
 import { retryDeadJob } from '../../src/jobs/store/job_actions.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
@@ -16,7 +16,7 @@ import {
   TargetOutcomeUnknown,
   TargetUnreachable,
 } from '../../src/jobs/targets/target_errors.js';
-import { DueSlots } from '../../src/schedules/due_slots.js';
+import { DueSlots } from '../../src/schedules/enqueue_due_schedules.js';
 import { Schedule } from '../../src/schedules/schedule.decorator.js';
 import type { SlotRun } from '../../src/schedules/schedule_declaration.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isAlive, identifyProcess } from '../../scripts/services/process_identity.js';
 import type { Provider, Service, ServiceName } from '../../scripts/services/services.types.js';
-import { down, ServiceMissingError, status, up } from '../../scripts/services/services.js';
-import { readRecord, writeRecord } from '../../scripts/services/state.store.js';
+import { down, ServiceMissingError, status, up } from '../../scripts/services/start_and_stop_servers.js';
+import { readRecord, writeRecord } from '../../scripts/services/running_servers.store.js';
 
 const IDLE = ['-e', 'setInterval(() => undefined, 1000)'];
 

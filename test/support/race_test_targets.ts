@@ -5,7 +5,7 @@
  */
 import type { Connection, mongo } from 'mongoose';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
-import type { SideEffectService } from '../../src/jobs/enqueue/side_effect.service.js';
+import type { SideEffectService } from '../../src/jobs/enqueue/enqueue.service.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { JobRejected } from '../../src/jobs/targets/target_errors.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';

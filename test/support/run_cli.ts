@@ -1,5 +1,5 @@
 /** Runs `npx sidelane` in this process. */
-import { runCli } from '../../src/cli/command.js';
+import { runCli } from '../../src/cli/run_cli.js';
 
 export async function cli(uri: string, ...args: string[]): Promise<{ code: number; output: string }> {
   let output = '';

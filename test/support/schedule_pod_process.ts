@@ -1,6 +1,6 @@
 /**
- * A pod process for test/schedules/schedules_multi_process.spec.ts. It is a real application with an accelerated clock, which
- * starts at the same time in all pods. The test starts it with `fork` and controls it with IPC messages.
+ * A pod process for test/schedules/schedules_multi_process.spec.ts. It is a real application with an accelerated clock,
+ * which starts at the same time in all pods. The test starts it with `fork` and controls it with IPC messages.
  */
 import { Logger, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -17,8 +17,8 @@ import { LongLaneWorker } from '../../src/jobs/long_lane/long_lane.worker.js';
 import { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.js';
 import { History } from '../../src/jobs/observability/history_recorder.js';
 import { PartitionLeaseService } from '../../src/jobs/fast_lane/partition_lease.service.js';
-import { TargetPause } from '../../src/jobs/gates/target_pause.js';
-import { SideEffectService } from '../../src/jobs/enqueue/side_effect.service.js';
+import { TargetPause } from '../../src/jobs/admission/target_pause.js';
+import { SideEffectService } from '../../src/jobs/enqueue/enqueue.service.js';
 import {
   HOST_COLLECTIONS,
   JOBS_COLLECTIONS,

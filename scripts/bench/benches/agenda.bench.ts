@@ -2,15 +2,15 @@
 // queues use no-op handlers and the same MongoDB server. Agenda runs with its fastest settings.
 import type { Connection } from 'mongoose';
 import type { Bench, BenchContext } from '../bench.types.js';
-import { CommandCount } from '../command_count.js';
+import { CommandCount } from '../mongo_command_count.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
-import { fastLaneVariant } from '../fast_lane.variants.js';
-import { longLaneVariant } from '../long_lane.variants.js';
+import { EnginePod } from '../benchmark_app.js';
+import { fastLaneVariant } from '../measure_fast_lane.js';
+import { longLaneVariant } from '../measure_long_lane.js';
 import { casesOf, interleave, ratioOf, type Measured, type Variant } from '../measure.js';
-import { loadPeers } from '../peers/install_queue_libraries.js';
-import { drainVariant, enqueueVariant } from '../peers/measure_throughput.js';
-import type { Peer } from '../peers/peer.types.js';
+import { loadPeers } from '../other_queues/install_queue_libraries.js';
+import { drainVariant, enqueueVariant } from '../other_queues/measure_throughput.js';
+import type { Peer } from '../other_queues/queue_adapter.types.js';
 import { payloadOf, runConcurrently, seconds } from '../workload.js';
 
 const FAST = 'bench:fast';

@@ -3,11 +3,11 @@
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Bench } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
-import { fastLaneVariant } from '../fast_lane.variants.js';
+import { EnginePod } from '../benchmark_app.js';
+import { fastLaneVariant } from '../measure_fast_lane.js';
 import { casesOf, interleave, ratioOf, type Variant } from '../measure.js';
-import { loadPeers } from '../peers/install_queue_libraries.js';
-import { drainVariant } from '../peers/measure_throughput.js';
+import { loadPeers } from '../other_queues/install_queue_libraries.js';
+import { drainVariant } from '../other_queues/measure_throughput.js';
 import { inChunks, seconds, workItem } from '../workload.js';
 
 const FAST = 'bench:fast';

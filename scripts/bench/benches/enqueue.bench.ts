@@ -5,7 +5,7 @@ import { mongo, type Connection } from 'mongoose';
 import { inTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
+import { EnginePod } from '../benchmark_app.js';
 import { casesOf, interleave, ratioOf, type Case, type Ratio, type Variant } from '../measure.js';
 import { runConcurrently, seconds, workItem } from '../workload.js';
 

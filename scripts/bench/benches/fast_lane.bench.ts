@@ -4,8 +4,8 @@
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
-import { baselineVariant, fastLaneVariant } from '../fast_lane.variants.js';
+import { EnginePod } from '../benchmark_app.js';
+import { baselineVariant, fastLaneVariant } from '../measure_fast_lane.js';
 import { BenchTopic } from '../kafka_topic.js';
 import { boundOf, casesOf, interleave, ratioOf, type BenchResult, type Case, type Ratio } from '../measure.js';
 import { withLatency } from '../simulated_latency.js';

@@ -4,9 +4,9 @@ import { SchedulesModule } from '../../../src/schedules/schedules.module.js';
 import { SchedulesService } from '../../../src/schedules/schedules.service.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
+import { EnginePod } from '../benchmark_app.js';
 import { boundOf, casesOf, interleave, type Variant } from '../measure.js';
-import { unlessFailed } from '../pod_events.js';
+import { unlessFailed } from '../wait_for_jobs.js';
 
 const TARGETS = 10;
 const SCHEDULES = 20;

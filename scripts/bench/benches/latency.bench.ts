@@ -7,11 +7,11 @@ import { setTimeout as wait } from 'node:timers/promises';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
+import { EnginePod } from '../benchmark_app.js';
 import { caseOf, interleave, percentile, ratioOf, type Measured, type Variant } from '../measure.js';
-import { loadPeers } from '../peers/install_queue_libraries.js';
-import type { Peer } from '../peers/peer.types.js';
-import { unlessFailed } from '../pod_events.js';
+import { loadPeers } from '../other_queues/install_queue_libraries.js';
+import type { Peer } from '../other_queues/queue_adapter.types.js';
+import { unlessFailed } from '../wait_for_jobs.js';
 import { runConcurrently, seconds, workItem } from '../workload.js';
 
 const TARGET = 'bench:latency';

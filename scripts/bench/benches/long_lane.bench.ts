@@ -2,8 +2,8 @@
 // baselines are minimal claim loops that delete finished jobs in batches or one at a time.
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
-import { longBaselineVariant, longLaneVariant } from '../long_lane.variants.js';
+import { EnginePod } from '../benchmark_app.js';
+import { longBaselineVariant, longLaneVariant } from '../measure_long_lane.js';
 import { boundOf, casesOf, interleave, ratioOf } from '../measure.js';
 
 const TARGET = 'bench:long';

@@ -6,12 +6,12 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';
-import { EnginePod } from '../engine_pod.js';
+import { EnginePod } from '../benchmark_app.js';
 import { boundOf, caseOf, type Case, type Ratio } from '../measure.js';
 import { runConcurrently } from '../workload.js';
 
 const TARGET = 'bench:memory';
-const WORKER = fileURLToPath(new URL('../memory.worker.ts', import.meta.url));
+const WORKER = fileURLToPath(new URL('../memory_test_process.ts', import.meta.url));
 const MB = 1024 * 1024;
 /** Peak memory (RSS) in the last quarter of the run may be at most this many times the peak in the second quarter. */
 const MAX_GROWTH = 1.25;

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { cacheFolder } from '../state.store.js';
+import { cacheFolder } from '../running_servers.store.js';
 import type { Log } from '../services.types.js';
 
 const run = promisify(execFile);

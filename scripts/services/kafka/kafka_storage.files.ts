@@ -6,7 +6,7 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFi
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { LOOPBACK } from '../loopback.port.js';
-import { cacheFolder } from '../state.store.js';
+import { cacheFolder } from '../running_servers.store.js';
 import { classpath, KAFKA_VERSION } from './kafka_jars.maven.js';
 
 const run = promisify(execFile);

@@ -8,7 +8,7 @@ import { MongoBinary } from 'mongodb-memory-server-core/lib/util/MongoBinary.js'
 import { onPath } from '../debian.packages.js';
 import type { Log } from '../services.types.js';
 import { withLock } from '../file_lock.js';
-import { cacheFolder } from '../state.store.js';
+import { cacheFolder } from '../running_servers.store.js';
 
 const run = promisify(execFile);
 const SERIES = '8.0';

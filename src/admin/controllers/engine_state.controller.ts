@@ -5,7 +5,7 @@ import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
-import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
+import { AdminBody, AdminParam, AdminQuery } from '../http/request_validation.js';
 import { ListOf, singlePage } from '../http/list.dto.js';
 import { RequiresRole } from '../http/role.js';
 import * as dto from '../dto/engine_state.dto.js';

@@ -5,9 +5,9 @@ import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
-import { AdminBody, AdminParam, AdminQuery } from '../http/input.js';
+import { AdminBody, AdminParam, AdminQuery } from '../http/request_validation.js';
 import { RequiresRole } from '../http/role.js';
-import { ReasonDto } from '../http/reason.dto.js';
+import { ReasonDto } from '../http/audit_reason.dto.js';
 import {
   CancelledDto,
   DeadJobBody,

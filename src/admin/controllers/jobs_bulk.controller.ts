@@ -7,7 +7,7 @@ import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/actor.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
-import { AdminBody } from '../http/input.js';
+import { AdminBody } from '../http/request_validation.js';
 import { RequiresRole } from '../http/role.js';
 import { BulkAnswerDto, BulkCancelAnswerDto, BulkCancelDto, BulkDto, BulkRetryDto } from '../dto/jobs_bulk.dto.js';
 import { JobsBulkCancel } from '../services/jobs/jobs_bulk_cancel.service.js';

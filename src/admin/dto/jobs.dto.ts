@@ -6,7 +6,7 @@ import { WAIT_REASONS } from '../contract/index.js';
 import { IsPlainText, IsTime, IsWholeNumber } from '../http/field_validators.js';
 import { ListOf } from '../http/list.dto.js';
 import { PagingDto } from '../http/paging.dto.js';
-import { ReasonDto } from '../http/reason.dto.js';
+import { ReasonDto } from '../http/audit_reason.dto.js';
 import { JobLane, JobStatus } from '../../jobs/jobs.types.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/dead_job_causes.js';
 import { LAST_ERROR_CHARS } from '../../jobs/policy/stored_error_text.js';

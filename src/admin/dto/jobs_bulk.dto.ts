@@ -6,7 +6,7 @@ import { IsOptional, Matches, Max, Min, ValidateNested } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
 import { MAX_CURSOR_CHARS } from '../http/paging.dto.js';
-import { ReasonDto } from '../http/reason.dto.js';
+import { ReasonDto } from '../http/audit_reason.dto.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/dead_job_causes.js';
 import { LAST_ERROR_CHARS } from '../../jobs/policy/stored_error_text.js';
 import { JOB_ID } from './jobs.dto.js';

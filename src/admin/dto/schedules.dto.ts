@@ -3,7 +3,7 @@ import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional, IsString } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsWholeNumber } from '../http/field_validators.js';
-import { ReasonDto } from '../http/reason.dto.js';
+import { ReasonDto } from '../http/audit_reason.dto.js';
 import { MissedSlotPolicy, SkipReason } from '../../schedules/schedule_rules.js';
 
 export class CronOverrideBody extends ReasonDto {

@@ -3,7 +3,7 @@ import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsTime } from '../http/field_validators.js';
-import { RequiredReasonDto } from '../http/reason.dto.js';
+import { RequiredReasonDto } from '../http/audit_reason.dto.js';
 import { COUNTS_EXAMPLE, REASONS_EXAMPLE, ReasonCountsDto, StatusCountsDto } from './counts.dto.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';

@@ -8,11 +8,11 @@ import type { OnModuleInit, Type } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { BootError, errorText } from '../../common/errors.js';
-import { safeLog } from '../../common/safe_log.js';
+import { safeLog } from '../../common/non_throwing_logger.js';
 import { rememberActor } from './actor.js';
 import { adminError } from './error.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
-import { isRead } from './request.guard.js';
+import { isRead } from './csrf.guard.js';
 import { ADMIN_ROLES, satisfiesRole, requiredRoleOf, rememberRole } from './role.js';
 
 const NO_GUARDS =

@@ -16,7 +16,7 @@ import { AdminErrorBody } from './error.dto.js';
 import { AdminErrorFilter } from './error.filter.js';
 import { AdminGuard } from './admin.guard.js';
 import { DatabaseTimeoutInterceptor } from './database_timeout.js';
-import { AdminRequestGuard } from './request.guard.js';
+import { AdminRequestGuard } from './csrf.guard.js';
 
 /**
  * The name of the OpenAPI security scheme that the admin routes refer to. Define the scheme to match your guards:

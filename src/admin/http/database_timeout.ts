@@ -7,7 +7,7 @@ import { Observable } from 'rxjs';
 import { CommitUnknownError, NoAnswerError } from '../../common/errors.js';
 import { replyTimers, type Timer } from '../../common/ports/clock.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
-import { isRead } from './request.guard.js';
+import { isRead } from './csrf.guard.js';
 
 /** While a request is pending, the database is pinged at this interval. */
 const PING_INTERVAL_MS = 1_500;

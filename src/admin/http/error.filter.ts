@@ -12,7 +12,7 @@ import {
   RowLockedError,
   stackOf,
 } from '../../common/errors.js';
-import { safeLog } from '../../common/safe_log.js';
+import { safeLog } from '../../common/non_throwing_logger.js';
 import { isDatabaseUnavailable } from '../../common/mongo/database_unavailable.js';
 import { AdminError } from './error.js';
 import type { AdminErrorBody } from './error.dto.js';

@@ -1,7 +1,7 @@
 import type { Provider } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../jobs/jobs.options.js';
-import { OwnershipCheck } from '../../jobs/observability/ownership_check.js';
+import { OwnershipCheck } from '../../jobs/observability/jobs_without_worker.js';
 import { SCHEDULES_COLLECTIONS, type SchedulesCollections } from '../../schedules/schedules.store.js';
 import { SchedulesTick } from '../../schedules/schedules_tick.js';
 import { AdminAudit } from './audit.service.js';

@@ -13,8 +13,8 @@ import type { Clock } from '../../common/ports/clock.js';
 import type { Tx } from '../../common/transactions/transaction.js';
 import type { JobsConfig } from '../../jobs/jobs.options.js';
 import type { AdminAudit } from './audit.service.js';
-import type { OwnershipCheck } from '../../jobs/observability/ownership_check.js';
-import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedules/next_slot.js';
+import type { OwnershipCheck } from '../../jobs/observability/jobs_without_worker.js';
+import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedules/next_run_time.js';
 import type { ScheduleDoc, SlotRunDoc } from '../../schedules/schedules.schema.js';
 import type { SchedulesService } from '../../schedules/schedules.service.js';
 import {

@@ -3,7 +3,7 @@
  * the size of the backlog.
  */
 import type * as Api from '../contract/index.js';
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { mongo } from 'mongoose';
 import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';

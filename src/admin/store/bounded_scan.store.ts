@@ -4,7 +4,7 @@
  * there.
  */
 import type { mongo, Types } from 'mongoose';
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 

@@ -6,7 +6,7 @@
  */
 import type * as Api from '../contract/index.js';
 import type { JobLane, JobStatus } from '../../jobs/jobs.types.js';
-import { runCombinedQuery, type Subquery } from '../../jobs/store/combined_query.store.js';
+import { runCombinedQuery, type Subquery } from '../../jobs/store/union_query.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import {
   findDeadTargetNames,

@@ -1,6 +1,6 @@
 /** Queries that find jobs by id, ordering key, dedupe key, trace id or job type (`code`). */
 import type { mongo, Types } from 'mongoose';
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
 import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
 import { scanJobs, type ScanResult } from './bounded_scan.store.js';

@@ -1,13 +1,13 @@
 /** Collects the database state that `npx sidelane doctor` checks. All queries are read-only and bounded in size. */
 import type { Connection } from 'mongoose';
 import { findIndexProblems, type IndexSpec } from '../../common/mongo/indexes.js';
-import { findForeignDocuments, type ForeignDocuments } from '../../common/mongo/collection_conflicts.store.js';
+import { findForeignDocuments, type ForeignDocuments } from '../../common/mongo/collection_name_conflicts.store.js';
 import { systemTime } from '../../common/ports/clock.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { JobStatus, type JobLane } from '../../jobs/jobs.types.js';
 import { namedTargets, unknownTargets } from '../../jobs/policy/unknown_targets.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
-import { listPartitions, listWorkers } from '../../jobs/store/engine_state.store.js';
+import { listPartitions, listWorkers } from '../../jobs/store/cluster_state.store.js';
 import { countStates, knownTargets, oldestDue, findUnownedWithDueJobs } from '../../jobs/store/health.store.js';
 import {
   PARTITION_INDEXES,
@@ -20,7 +20,7 @@ import {
 import { findWaitingTargetNames } from '../../jobs/store/target_names.store.js';
 import { jobIndexesFor } from '../../jobs/store/sharding.store.js';
 import { listTargets } from '../../jobs/store/target_pause.store.js';
-import { openMigrationDatabase } from '../../migrations/format.store.js';
+import { openMigrationDatabase } from '../../migrations/data_format_version.store.js';
 import { Migrator, type MigrationStatus } from '../../migrations/migrator.js';
 import { SCHEDULE_INDEXES } from '../../schedules/schedules.schema.js';
 import {

@@ -1,6 +1,6 @@
 /** Queries that only `npx sidelane doctor` needs. For everything else it uses the engine's queries. */
 import type { Connection, mongo } from 'mongoose';
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { SampledJob } from './malformed_jobs.js';
 

@@ -1,6 +1,6 @@
 /** Turns the collected facts into findings for an on-call operator: what is wrong, its effect, and how to fix it. */
 import { couldRunSince, findUnservedPartitions, needsAttention } from '../../jobs/policy/alert_rules.js';
-import { SECTIONS, type RunbookTopic } from '../../jobs/policy/runbook.js';
+import { SECTIONS, type RunbookTopic } from '../../jobs/policy/runbook_links.js';
 import type { PartitionDoc } from '../../jobs/store/jobs.schema.js';
 import { releasePartitionsCommand } from './doctor.store.js';
 import { MAX_JOB_COUNT, type EngineFacts, type Facts, type JobFacts } from './collect_facts.js';

@@ -1,12 +1,12 @@
 /** `npx sidelane migrate`: runs every pending migration step, including the steps that pods do not run at boot. */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
-import { assertNoCollectionConflicts } from '../../common/mongo/collection_conflicts.store.js';
+import { assertNoCollectionConflicts } from '../../common/mongo/collection_name_conflicts.store.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
-import { ensureIndexes, refuseStandalone } from '../../jobs/store/boot.store.js';
+import { ensureIndexes, refuseStandalone } from '../../jobs/store/database_setup.store.js';
 import { openHostCollections, ownCollections } from '../../jobs/store/collections.js';
 import { DATA_FORMAT } from '../../jobs/store/jobs.schema.js';
-import { openMigrationDatabase, readMeta } from '../../migrations/format.store.js';
+import { openMigrationDatabase, readMeta } from '../../migrations/data_format_version.store.js';
 import { Migrator } from '../../migrations/migrator.js';
 
 export interface MigrationResult {

@@ -7,11 +7,11 @@
  * arrive late is fenced: its filter checks the state that the writer expects.
  */
 import mongoose, { type ClientSession } from 'mongoose';
-import { markDatabaseFailure } from '../error_origin.js';
+import { markDatabaseFailure } from '../mark_database_errors.js';
 import { NoAnswerError } from '../errors.js';
 import { replyTimers } from '../ports/clock.js';
 import type { PrimaryWatch } from './primary_watch.js';
-import { labelTransient } from './write_errors.js';
+import { labelTransient } from './driver_errors.js';
 
 export interface Command {
   /** The name used in error messages, such as `jobs.updateOne`. */

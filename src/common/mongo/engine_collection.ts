@@ -6,7 +6,7 @@ import type { ClientSession, mongo } from 'mongoose';
 import type { CausalClock } from './causal_clock.js';
 import type { Command, CommandRunner } from './command_runner.js';
 import { retryRead } from './read_retry.js';
-import { isDuplicateKey } from './write_errors.js';
+import { isDuplicateKey } from './driver_errors.js';
 
 export interface CommandContext {
   readonly client: mongo.MongoClient;

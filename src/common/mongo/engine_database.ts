@@ -10,9 +10,9 @@ import { CausalClock } from './causal_clock.js';
 import { CommandRunner } from './command_runner.js';
 import { engineCollection } from './engine_collection.js';
 import { engineTransaction, type EngineTransaction } from './engine_transaction.js';
-import { MajorityCheck } from './majority_check.store.js';
+import { MajorityCheck } from './majority_replication_check.store.js';
 import { PrimaryWatch } from './primary_watch.js';
-import { StoreWriter } from './store_writer.js';
+import { StoreWriter } from './write_with_lock_timeout.js';
 import { joinTransaction, type ForeignTx, type Tx } from '../transactions/transaction.js';
 import { findWeakCommits } from './write_concern_check.js';
 

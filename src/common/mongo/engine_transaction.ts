@@ -1,6 +1,6 @@
 /** The transactions that the engine starts itself, on the application's connection. */
 import type { Connection } from 'mongoose';
-import { isDatabaseFailure, markDatabaseFailure } from '../error_origin.js';
+import { isDatabaseFailure, markDatabaseFailure } from '../mark_database_errors.js';
 import { ClaimLostError, fieldOf, RowLockedError, TransactionInterruptedError } from '../errors.js';
 import { systemTime } from '../ports/clock.js';
 import type { CausalClock } from './causal_clock.js';

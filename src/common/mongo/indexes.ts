@@ -4,7 +4,7 @@
  */
 import type { mongo } from 'mongoose';
 import { BootError } from '../errors.js';
-import { isDuplicateKey } from './write_errors.js';
+import { isDuplicateKey } from './driver_errors.js';
 
 export interface IndexSpec extends mongo.IndexDescription {
   name: string;

@@ -7,7 +7,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ClientSession, mongo } from 'mongoose';
 import { stackOf, TransactionEndedError } from '../errors.js';
-import { safeLog } from '../safe_log.js';
+import { safeLog } from '../non_throwing_logger.js';
 import { systemTime } from '../ports/clock.js';
 import { abandon, transactionContext, drainSessionQueue, Tx, type ForeignTx } from './transaction.js';
 

@@ -6,11 +6,11 @@
  *
  * `withTimeout` cannot be used, because this timeout excludes the callback's run time and restarts with each attempt.
  */
-import { markDatabaseFailure } from '../error_origin.js';
+import { markDatabaseFailure } from '../mark_database_errors.js';
 import { CommitUnknownError, TransactionEndedError } from '../errors.js';
 import { replyTimers, type Timer } from '../ports/clock.js';
 import { isDatabaseUnavailable } from '../mongo/database_unavailable.js';
-import { isCommitUnknown } from '../mongo/write_errors.js';
+import { isCommitUnknown } from '../mongo/driver_errors.js';
 
 /** The driver retries a commit for two minutes, and may then spend 30 more seconds on server selection. */
 export const COMMIT_TIMEOUT_MS = 150_000;

@@ -8,13 +8,13 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import mongoose, { type ClientSession, type Connection, type mongo } from 'mongoose';
 import { errorText, InvalidInputError, stackOf, TransactionEndedError } from '../errors.js';
-import { safeLog } from '../safe_log.js';
+import { safeLog } from '../non_throwing_logger.js';
 import { systemTime } from '../ports/clock.js';
 import { crashPoint } from '../ports/crash_points.js';
 import { addSessionHook, attemptOf, isSessionHookPending, type CommitHook } from './session_hooks.js';
 import { COMMIT_TIMEOUT_MS, CommitTimeout } from './commit_timeout.js';
 import { translateLimitError } from './transaction_limits.js';
-import { isTransient } from '../mongo/write_errors.js';
+import { isTransient } from '../mongo/driver_errors.js';
 
 /**
  * A transaction that the application commits itself, from `connection.transaction()` or `session.startTransaction()`.

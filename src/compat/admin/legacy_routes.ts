@@ -22,7 +22,7 @@ import { resolveAdminOptions } from '../../admin/jobs_admin.options.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../../jobs/store/collections.js';
 import { SchedulesController } from '../../admin/controllers/schedules.controller.js';
 import { SchedulesAdmin } from '../../admin/services/schedules_admin.service.js';
-import { adaptController, arrayOf } from './adapt_controller.js';
+import { adaptController, arrayOf } from './derive_legacy_controller.js';
 import { JOB, JOB_DETAIL, JOB_PAGE, SCHEDULE, TARGET, WORKER } from './responses.js';
 
 const LegacySchedulesController = adaptController(SchedulesController, {

@@ -6,7 +6,7 @@ import './styles/header.css';
 import './styles/components.css';
 import './styles/overview.css';
 import './styles/jobs.css';
-import './styles/lists.css';
+import './styles/pages.css';
 import './styles/dialogs.css';
 import './styles/narrow_screens.css';
 

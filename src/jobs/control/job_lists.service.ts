@@ -2,7 +2,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { isUnsettled } from '../gates/job_changes.js';
+import { isUnsettled } from '../admission/block_jobs_being_updated.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, type JobStatus } from '../jobs.types.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';

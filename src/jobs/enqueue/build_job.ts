@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import mongoose, { type Types } from 'mongoose';
 import { InvalidInputError } from '../../common/errors.js';
 import { JobLane, JobStatus, type JobPriority } from '../jobs.types.js';
-import { toJsonValue } from '../policy/payload.js';
+import { toJsonValue } from '../policy/payload_to_json.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { parsePayload } from '../targets/payload_schema.js';

@@ -14,14 +14,14 @@ import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
-import { TargetPause, type Probe } from '../gates/target_pause.js';
+import { TargetPause, type Probe } from '../admission/target_pause.js';
 import {
   RateLimiter,
   notStartedResults,
   type Admission,
   type BatchSplit,
   type RateKeys,
-} from '../gates/rate_limiter.js';
+} from '../admission/rate_limiter.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
@@ -30,10 +30,10 @@ import { cutAtRefused } from '../policy/rate_limit.js';
 import { SUSPECT_CRASHES } from '../policy/crash_recovery.js';
 import { JobRunner, type RunResults } from '../runs/job_runner.js';
 import { JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';
-import { LockedJobs } from './locked_jobs.js';
+import { LockedJobs } from './jobs_locked_by_transactions.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell, LockedJob } from './partition_state.js';
-import { PageReader, type Page } from './page_reader.js';
+import { PageReader, type Page } from './job_page_reader.js';
 import { InflightMarkers } from './inflight_markers.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 

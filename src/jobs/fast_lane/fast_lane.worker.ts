@@ -22,12 +22,12 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { Cell, type OwnedPartition } from './partition_state.js';
 import { BatchRunner, type RoundResult } from './batch_runner.js';
-import { LockedJobs } from './locked_jobs.js';
-import { PendingJobChanges } from './pending_job_changes.js';
+import { LockedJobs } from './jobs_locked_by_transactions.js';
+import { PendingJobChanges } from './uncommitted_job_updates.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
-import { EngineLoops } from '../pod/engine_loops.js';
+import { EngineLoops } from '../pod/background_loops.js';
 import { ABORT_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
-import { TargetPause, type Probe } from '../gates/target_pause.js';
+import { TargetPause, type Probe } from '../admission/target_pause.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 
 /** The scope of one polling query for due jobs: every combination of these targets and partitions. */

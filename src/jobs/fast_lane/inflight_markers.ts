@@ -15,7 +15,7 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js'
 import { markInflight, type MarkerWriteResult, type MarkerRequest } from '../store/fast_lane.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell } from './partition_state.js';
-import { PendingJobChanges } from './pending_job_changes.js';
+import { PendingJobChanges } from './uncommitted_job_updates.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
 const MAX_MARKERS_PER_WRITE = 64;

@@ -1,5 +1,5 @@
 /** In-memory state of the partitions that this pod owns and of their cells. A cell is one target in one partition. */
-import type { LockWait } from '../../common/mongo/store_writer.js';
+import type { LockWait } from '../../common/mongo/write_with_lock_timeout.js';
 import type { InflightMarker, JobDoc, PendingJobChange } from '../store/jobs.schema.js';
 import type { LeaseTerm } from '../store/partition_lease.store.js';
 import type { PreparedOutcome } from '../runs/outcome.service.js';
@@ -125,7 +125,7 @@ export class Cell {
   hot = false;
   running = false;
   /**
-   * A backlog is scanned page by page, sorted by ordering key (see page_reader.ts). This is the last key that the
+   * A backlog is scanned page by page, sorted by ordering key (see job_page_reader.ts). This is the last key that the
    * current scan has read. Undefined if no scan is active.
    */
   scanCursor: string | undefined;

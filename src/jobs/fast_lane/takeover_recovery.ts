@@ -31,7 +31,7 @@ import { readTerm } from '../store/partition_lease.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import type { OwnedPartition } from './partition_state.js';
-import { LockedJobs } from './locked_jobs.js';
+import { LockedJobs } from './jobs_locked_by_transactions.js';
 import { confirmDeadEvents, type PendingDeath } from '../runs/dead_job_events.js';
 import { JobFinalizer } from '../runs/job_finalizer.js';
 import { JobOutcome } from '../runs/outcome.service.js';

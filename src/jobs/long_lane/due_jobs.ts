@@ -5,9 +5,9 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import type { LockWait } from '../../common/mongo/store_writer.js';
-import { TargetPause, type Probe } from '../gates/target_pause.js';
-import { concurrencyGroupOf, groupOf, orderFairly, keysOf, selectOwnShare } from '../policy/claim_plan.js';
+import type { LockWait } from '../../common/mongo/write_with_lock_timeout.js';
+import { TargetPause, type Probe } from '../admission/target_pause.js';
+import { concurrencyGroupOf, groupOf, orderFairly, keysOf, selectOwnShare } from '../policy/choose_jobs_to_claim.js';
 import { LivePods } from '../pod/live_pods.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { findTargetsWithWork, readDue, readOtherKeys, type DueJob } from '../store/long_lane.store.js';

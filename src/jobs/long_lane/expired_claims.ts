@@ -20,7 +20,7 @@ import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
 import { decideAfterExpiry, decideAfterShutdown } from '../policy/crash_recovery.js';
-import { CANCELLED } from '../policy/on_end_reasons.js';
+import { CANCELLED } from '../policy/job_end_reasons.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { findExpired, releaseExpiredSlot } from '../store/long_lane.store.js';
@@ -34,7 +34,7 @@ import {
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { ClaimRenewal } from './claim_renewal.js';
 import { JobFinalizer } from '../runs/job_finalizer.js';
-import { EngineLoops } from '../pod/engine_loops.js';
+import { EngineLoops } from '../pod/background_loops.js';
 import { OutageGrace } from '../pod/outage_grace_period.js';
 import { JobOutcome } from '../runs/outcome.service.js';
 

@@ -3,13 +3,13 @@ import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { settlesWithin } from '../../common/async/timeout.js';
-import { RateLimiter } from '../gates/rate_limiter.js';
-import { TargetPause, type GatePass } from '../gates/target_pause.js';
+import { RateLimiter } from '../admission/rate_limiter.js';
+import { TargetPause, type GatePass } from '../admission/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
 import { SHUTDOWN_MARGIN_MS } from '../pod/shutdown_timeouts.js';
-import type { RunResult } from '../policy/outcome.js';
+import type { RunResult } from '../policy/job_outcome.js';
 import { LazyAbort, RunCalledOff } from '../runs/job_runner.js';
 import { JobRunner, type RunResults } from '../runs/job_runner.js';
 import { JobOutcome, type PreparedOutcome } from '../runs/outcome.service.js';
@@ -17,7 +17,7 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js'
 import type { JobDoc, JobProgress } from '../store/jobs.schema.js';
 import { expireClaimsAt } from '../store/long_lane.store.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { OutcomeBatch } from './outcome_batch.js';
+import { OutcomeBatch } from './batch_outcome_writer.js';
 
 const MAX_NOTE_CHARS = 500;
 /** Maximum wait for an unused rate-limit ticket to be returned. It is short because the pod may be shutting down. */

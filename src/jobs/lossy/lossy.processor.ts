@@ -13,7 +13,7 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobRunner } from '../runs/job_runner.js';
 import { LazyAbort, RunCalledOff } from '../runs/job_runner.js';
 import { ABORT_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
-import type { RunResult } from '../policy/outcome.js';
+import type { RunResult } from '../policy/job_outcome.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';

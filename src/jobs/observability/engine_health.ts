@@ -10,10 +10,10 @@ import { TIMED_OUT, withTimeout } from '../../common/async/timeout.js';
 import { JobsEvents, type HealthProblem } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { logText } from '../policy/logged_error_text.js';
-import { EngineLoops } from '../pod/engine_loops.js';
+import { EngineLoops } from '../pod/background_loops.js';
 import { OutageGrace } from '../pod/outage_grace_period.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
-import { OwnershipCheck } from './ownership_check.js';
+import { OwnershipCheck } from './jobs_without_worker.js';
 
 /** The engine's health as this pod sees it. */
 export interface HealthReport {

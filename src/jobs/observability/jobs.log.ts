@@ -5,7 +5,7 @@
  */
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { stackOf } from '../../common/errors.js';
-import { safeLog } from '../../common/safe_log.js';
+import { safeLog } from '../../common/non_throwing_logger.js';
 import { JobsEvents, type JobsEvent, type RowRef } from '../jobs.events.js';
 import { logText } from '../policy/logged_error_text.js';
 

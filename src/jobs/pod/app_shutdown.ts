@@ -11,7 +11,7 @@
  */
 import type { INestApplicationContext } from '@nestjs/common';
 import type { Server, ServerResponse } from 'node:http';
-import { safeLog } from '../../common/safe_log.js';
+import { safeLog } from '../../common/non_throwing_logger.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { SHUTDOWN_MARGIN_MS } from './shutdown_timeouts.js';
 

@@ -3,7 +3,7 @@
  * both values.
  */
 import { Injectable } from '@nestjs/common';
-import type { Share } from '../policy/claim_plan.js';
+import type { Share } from '../policy/choose_jobs_to_claim.js';
 
 @Injectable()
 export class LivePods {

@@ -11,7 +11,7 @@ import { JobsEvents } from '../jobs.events.js';
 import type { JobKey } from '../store/shard_targeted_writes.store.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { deleteExpired, findExpired, trimDead } from '../store/retention.store.js';
-import { EngineLoops } from './engine_loops.js';
+import { EngineLoops } from './background_loops.js';
 
 /** Maximum number of jobs per delete command. */
 export const RETENTION_BATCH_SIZE = 500;

@@ -10,7 +10,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { errorText } from '../../common/errors.js';
-import { safeLog } from '../../common/safe_log.js';
+import { safeLog } from '../../common/non_throwing_logger.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';

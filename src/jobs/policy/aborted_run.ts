@@ -1,6 +1,6 @@
 /** Adjusts the result of a run that the engine aborted because of a shutdown, a lost claim or a timeout. */
 import { DeliveryMode } from '../jobs.types.js';
-import type { RunResult } from './outcome.js';
+import type { RunResult } from './job_outcome.js';
 
 /**
  * The abort itself may have made the handler fail, so the failure does not count as an attempt. An at-least-once job

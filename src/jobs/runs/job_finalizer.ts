@@ -19,7 +19,7 @@ import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { POD, type Pod } from '../pod/pod_identity.js';
 import { MAX_ON_END_TRIES, type ReclaimVerdict, type TakeoverVerdict } from '../policy/crash_recovery.js';
-import { endOfDeadJob, toJobEnd, type Ended } from '../policy/on_end_reasons.js';
+import { endOfDeadJob, toJobEnd, type Ended } from '../policy/job_end_reasons.js';
 import {
   HOST_COLLECTIONS,
   JOBS_COLLECTIONS,

@@ -12,7 +12,7 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { DeliveryMode, Job, JobContext } from '../jobs.types.js';
 import { inRunSpan } from './job_traces.js';
 import { resultAfterAbort, resultAfterTimeout, withoutTargetBlame } from '../policy/aborted_run.js';
-import { classifyError, classifyInBatch, targetVerdict, type RunResult } from '../policy/outcome.js';
+import { classifyError, classifyInBatch, targetVerdict, type RunResult } from '../policy/job_outcome.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { TargetOutcomeUnknown } from '../targets/target_errors.js';

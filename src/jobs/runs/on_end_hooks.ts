@@ -1,12 +1,12 @@
 /** Calls the `on_end` hooks within one transaction. If the transaction fails, decides whether a hook caused it. */
-import { isDatabaseFailure } from '../../common/error_origin.js';
+import { isDatabaseFailure } from '../../common/mark_database_errors.js';
 import { fieldOf, RowLockedError } from '../../common/errors.js';
 import type { Clock } from '../../common/ports/clock.js';
 import { isCausedByUnavailableDatabase } from '../../common/mongo/database_unavailable.js';
 import type { Tx } from '../../common/transactions/transaction.js';
 import { settlesWithin } from '../../common/async/timeout.js';
-import { isTransient } from '../../common/mongo/write_errors.js';
-import { toJobEnd, type Ended } from '../policy/on_end_reasons.js';
+import { isTransient } from '../../common/mongo/driver_errors.js';
+import { toJobEnd, type Ended } from '../policy/job_end_reasons.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { toJob } from './job_runner.js';

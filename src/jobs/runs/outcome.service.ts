@@ -1,6 +1,6 @@
 /**
- * Stores the outcomes of runs for both lanes. policy/outcome.ts decides what happens to a job, store/outcome_update.ts
- * builds the write, and this service sends it.
+ * Stores the outcomes of runs for both lanes. policy/job_outcome.ts decides what happens to a job,
+ * store/outcome_update.ts builds the write, and this service sends it.
  *
  * - If the pod crashes before the write, the partition's next owner recovers fast-lane jobs from their in-flight
  *   markers. Long-lane jobs are reclaimed when their claim expires.
@@ -13,11 +13,11 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
 import { GroupCommit } from '../../common/async/group_commit.js';
-import type { LockWait } from '../../common/mongo/store_writer.js';
+import type { LockWait } from '../../common/mongo/write_with_lock_timeout.js';
 import { JobsEvents, toJobRef, type JobsEvent } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
-import { decideOutcome, rulesFor, type JobDecision, type RunResult } from '../policy/outcome.js';
+import { decideOutcome, rulesFor, type JobDecision, type RunResult } from '../policy/job_outcome.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { releaseFollowers, type KeyRef } from '../store/blocked_jobs.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
@@ -37,7 +37,7 @@ import {
   type UpdateOne,
 } from '../store/outcome_update.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
-import { CANCELLED, TOO_LATE, type Ended } from '../policy/on_end_reasons.js';
+import { CANCELLED, TOO_LATE, type Ended } from '../policy/job_end_reasons.js';
 import { JobFinalizer } from './job_finalizer.js';
 import type { RunResults } from './job_runner.js';
 import { POD, type Pod } from '../pod/pod_identity.js';

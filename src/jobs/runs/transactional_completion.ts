@@ -2,12 +2,12 @@
  * Implements `ctx.complete`, which completes a job in the same transaction as the handler's own writes. If crash
  * recovery or an admin changed the job first, the conditional write matches nothing and the transaction is rolled back.
  *
- * After a database failure (error_origin.ts), the transaction is retried until the run times out or is aborted, because
- * the handler has already done its work. If a commit's response was lost and the retry finds the job gone, either that
- * commit or another pod ended the job. The handler then gets the `CommitUnknownError` of that commit.
+ * After a database failure (mark_database_errors.ts), the transaction is retried until the run times out or is aborted,
+ * because the handler has already done its work. If a commit's response was lost and the retry finds the job gone,
+ * either that commit or another pod ended the job. The handler then gets the `CommitUnknownError` of that commit.
  */
 import { Inject, Injectable } from '@nestjs/common';
-import { isDatabaseFailure } from '../../common/error_origin.js';
+import { isDatabaseFailure } from '../../common/mark_database_errors.js';
 import { ClaimLostError, CommitUnknownError, SidelaneError } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { isCausedByUnavailableDatabase } from '../../common/mongo/database_unavailable.js';

@@ -2,7 +2,7 @@
  * The audit log of admin actions. Each entry is written in its action's transaction. Entries are immutable, except for
  * `count` and `jobs` of a bulk action.
  */
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import { mongo, type ClientSession, type Types } from 'mongoose';
 import { historyErrorText } from '../policy/stored_error_text.js';
 import type { HostCollections, JobsCollections } from './collections.js';

@@ -3,7 +3,7 @@
  * jobs of that key (its followers). If the blocked jobs stayed due, every poll would find them again.
  */
 import type { mongo, Types } from 'mongoose';
-import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
+import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';
 import { filtersByTarget, updateJobs } from './shard_targeted_writes.store.js';
 import type { JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';

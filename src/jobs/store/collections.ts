@@ -2,7 +2,7 @@
 import type { Connection, mongo } from 'mongoose';
 import { engineDatabase, type EngineDatabase } from '../../common/mongo/engine_database.js';
 import type { EngineTransaction } from '../../common/mongo/engine_transaction.js';
-import type { OwnCollection } from '../../common/mongo/collection_conflicts.store.js';
+import type { OwnCollection } from '../../common/mongo/collection_name_conflicts.store.js';
 import type { JobsConfig } from '../jobs.options.js';
 import type {
   AuditDoc,

@@ -13,7 +13,7 @@
 import type { ClientSession, mongo } from 'mongoose';
 import { TransactionEndedError } from '../../common/errors.js';
 import { attemptOf } from '../../common/transactions/session_hooks.js';
-import { isDuplicateKey, labelTransient, writeErrorsOf } from '../../common/mongo/write_errors.js';
+import { isDuplicateKey, labelTransient, writeErrorsOf } from '../../common/mongo/driver_errors.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 

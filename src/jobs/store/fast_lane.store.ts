@@ -2,7 +2,7 @@
  * Fast-lane queries and in-flight marker writes. A cell is one target in one partition. Queries for waiting jobs have a
  * limit and an index hint. They must filter on `status` and `lane`, or the partial indexes do not apply.
  */
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { mongo, Types } from 'mongoose';
 import type { JobsCollections } from './collections.js';
 import type { InflightMarker, JobDoc, PartitionDoc, PendingJobChange } from './jobs.schema.js';

@@ -3,7 +3,7 @@
  * of waiting, paused or dead jobs (invariant 10).
  */
 import type { JobLane, JobStatus } from '../jobs.types.js';
-import { runCombinedQuery, type Subquery } from './combined_query.store.js';
+import { runCombinedQuery, type Subquery } from './union_query.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc, WorkerDoc } from './jobs.schema.js';
 import { SORTS, type ByLane } from './target_names.store.js';

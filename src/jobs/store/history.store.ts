@@ -3,8 +3,8 @@
  * holds the totals of all targets. Pods only increment the counters.
  */
 import type { mongo } from 'mongoose';
-import { oneBatch } from '../../common/mongo/single_batch.js';
-import { isDuplicateKey, writeErrorsOf } from '../../common/mongo/write_errors.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
+import { isDuplicateKey, writeErrorsOf } from '../../common/mongo/driver_errors.js';
 import { emptyHistoryCounts, type HistoryCounts } from '../policy/history_counters.js';
 import type { JobsCollections } from './collections.js';
 import type { HistoryDoc, HistoryStep } from './jobs.schema.js';

@@ -5,9 +5,9 @@
  * expected status. If the job changed after the transaction's snapshot, the write conflicts. The driver then retries
  * the transaction, which sees the change and matches nothing.
  *
- * gates/job_changes.ts keeps the fast lane from starting the job in the meantime. A crash before the commit changes
- * nothing. If the commit's response is lost, the driver retries the commit. An admin who repeats the request gets a
- * 409.
+ * admission/block_jobs_being_updated.ts keeps the fast lane from starting the job in the meantime. A crash before the
+ * commit changes nothing. If the commit's response is lost, the driver retries the commit. An admin who repeats the
+ * request gets a 409.
  */
 import type { ClientSession, Types } from 'mongoose';
 import { keyOf, type JobKey } from './shard_targeted_writes.store.js';

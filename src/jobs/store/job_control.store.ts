@@ -1,5 +1,5 @@
 /** Queries and updates for `JobControl`, by target and key. Reads are bounded and use an index. */
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import { JobStatus, type JobLane } from '../jobs.types.js';
 import { keyOf, type JobKey } from './shard_targeted_writes.store.js';

@@ -159,7 +159,10 @@ export interface InflightMarker {
   at: Date;
 }
 
-/** Announces that an open transaction is cancelling, rescheduling or retrying a job (gates/job_changes.ts). */
+/**
+ * Announces that an open transaction is cancelling, rescheduling or retrying a job
+ * (admission/block_jobs_being_updated.ts).
+ */
 export interface PendingJobChange {
   token: string;
   _id: Types.ObjectId;

@@ -5,9 +5,9 @@
  * same claim token. A write that matches nothing has lost a race, which is normal. The indexes are partial, so a read
  * must repeat its index's conditions on `status` and `lane`.
  */
-import { oneBatch } from '../../common/mongo/single_batch.js';
-import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
-import { isDuplicateKey } from '../../common/mongo/write_errors.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
+import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';
+import { isDuplicateKey } from '../../common/mongo/driver_errors.js';
 import type { mongo, Types } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
 import { filtersByTarget, updateJobs, type JobKey } from './shard_targeted_writes.store.js';

@@ -3,7 +3,7 @@
  * write is safe to repeat after a lost response.
  */
 import type { ClientSession, mongo, Types } from 'mongoose';
-import type { LockWait, WriteOptions } from '../../common/mongo/store_writer.js';
+import type { LockWait, WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';
 import { deleteJobs, filtersByTarget, groupBy } from './shard_targeted_writes.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';

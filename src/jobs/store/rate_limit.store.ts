@@ -5,7 +5,7 @@
  * Tickets of jobs that did not start are released. After a crash or a lost response the tickets stay used, so fewer
  * jobs than the limit may run in that window, but never more. The TTL index deletes unused documents.
  */
-import { isDuplicateKey } from '../../common/mongo/write_errors.js';
+import { isDuplicateKey } from '../../common/mongo/driver_errors.js';
 import { takeTickets, type RateWindow, type TakenTickets } from '../policy/rate_limit.js';
 import type { JobsCollections } from './collections.js';
 

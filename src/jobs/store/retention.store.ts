@@ -5,7 +5,7 @@
  * dead job between the read and the delete, that job must not be deleted. A retry removes `expire_at`, so the delete
  * checks that field again. After a crash, the next pass deletes the remaining jobs.
  */
-import { oneBatch } from '../../common/mongo/single_batch.js';
+import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { mongo } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
 import { deleteJobs, filtersByTarget, type JobKey } from './shard_targeted_writes.store.js';

@@ -4,7 +4,7 @@
  * there are no other names.
  */
 import type { JobLane } from '../jobs.types.js';
-import { runCombinedQuery, MAX_SUBQUERIES, type Subquery } from './combined_query.store.js';
+import { runCombinedQuery, MAX_SUBQUERIES, type Subquery } from './union_query.store.js';
 import type { JobsCollections } from './collections.js';
 
 export type ByLane = Readonly<Record<JobLane, readonly string[]>>;

@@ -10,7 +10,7 @@
  * A write that matches nothing is normal. The pod then reads the document and uses the stored state.
  */
 import type { ClientSession, mongo } from 'mongoose';
-import { isDuplicateKey, labelTransient } from '../../common/mongo/write_errors.js';
+import { isDuplicateKey, labelTransient } from '../../common/mongo/driver_errors.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { TargetDoc } from './jobs.schema.js';
 

@@ -1,5 +1,5 @@
 import { setMethodMetadata, getMethodMetadata } from '../../common/setup/decorated_methods.js';
-import { alsoOnClass } from '../../compat/class_target.js';
+import { alsoOnClass } from '../../compat/job_target_class_decorator.js';
 import type { BatchJobHandler, JobHandler, JsonValue } from '../jobs.types.js';
 import type { DefinedTarget } from './define_target.js';
 

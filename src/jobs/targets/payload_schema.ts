@@ -7,7 +7,7 @@
 import type { ValidationError } from 'class-validator';
 import { errorText, InvalidInputError, SidelaneError } from '../../common/errors.js';
 import type { JsonValue } from '../jobs.types.js';
-import { toJsonValue } from '../policy/payload.js';
+import { toJsonValue } from '../policy/payload_to_json.js';
 import { transformer, validator } from './class_validator_loader.js';
 import { findDateSchemaError } from './schema_date_check.js';
 

@@ -2,7 +2,7 @@ import type { Tx } from '../../common/transactions/transaction.js';
 import type { BatchJobHandler, DeliveryMode, Job, JobEnd, JobHandler, JobLane, JsonValue } from '../jobs.types.js';
 import type { RateLimit } from '../policy/rate_limit.js';
 import type { RetryPolicy } from '../policy/retry.js';
-import type { CodeRules } from '../policy/outcome.js';
+import type { CodeRules } from '../policy/job_outcome.js';
 import type { PayloadSchema } from './payload_schema.js';
 
 /** The options of a target, which is a named queue with a handler. `Payload` is the type that the handler receives. */

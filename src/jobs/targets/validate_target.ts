@@ -6,7 +6,7 @@ import type { JobsConfig } from '../jobs.options.js';
 import { DeliveryMode, JobLane } from '../jobs.types.js';
 import { validateRateLimit } from '../policy/rate_limit.js';
 import { validateRetryPolicy } from '../policy/retry.js';
-import type { CodeRules } from '../policy/outcome.js';
+import type { CodeRules } from '../policy/job_outcome.js';
 import { findPayloadSchemaError } from './payload_schema.js';
 import type { JobTargetOptions, RegisteredTarget } from './target_options.js';
 

@@ -7,7 +7,7 @@
  */
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { RedisConnection } from '../../common/redis/redis_connection.js';
-import { Signal } from '../../common/async/signal.js';
+import { Signal } from '../../common/async/in_process_notification.js';
 import { cellOf, JobsEvents, type HintedCell } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';

@@ -4,7 +4,7 @@
  */
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
-import { readDeadBatch, removeDeadBatch, retryDeadBatch } from '../../../src/admin/store/bulk.store.js';
+import { readDeadBatch, removeDeadBatch, retryDeadBatch } from '../../../src/admin/store/bulk_actions.store.js';
 import { TestDatabase } from '../../support/test_pod.js';
 
 const database = new TestDatabase();

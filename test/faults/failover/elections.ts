@@ -3,7 +3,7 @@
  * election timeout.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { poll } from '../../support/cluster/poll.js';
+import { poll } from '../../support/cluster/poll_until.js';
 import type { Server } from '../../support/cluster/mongo_process.js';
 import { MEMBER_DELAY_MS } from '../harness/mongo_cluster.js';
 import type { Fault, FaultContext } from './inject_fault.js';

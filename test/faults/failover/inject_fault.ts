@@ -1,7 +1,7 @@
 /** Injects one replica set fault while a pod is paused at a crash point. */
 import type { ReplicaSet } from '../../support/cluster/replica_set.js';
 import type { Server } from '../../support/cluster/mongo_process.js';
-import { Breakpoint } from '../harness/breakpoint.js';
+import { Breakpoint } from '../harness/pause_at_crash_point.js';
 import { monotonicMs, readEventLogs } from '../harness/event_log.js';
 import type { World } from '../harness/scenario_environment.js';
 import { isHit, stepOf, type InjectionPoint } from './injection_points.js';

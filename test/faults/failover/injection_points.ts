@@ -1,6 +1,6 @@
 /** Plans when failovers are injected. An injection point is a crash point plus the target whose job must reach it. */
 import { CRASH_POINTS, type CrashPoint } from '../../../src/common/ports/crash_points.js';
-import { kindOf, KINDS } from '../harness/lane_coverage.js';
+import { kindOf, KINDS } from '../harness/check_all_job_kinds_ran.js';
 import { FAST_TARGETS, LONG_TARGETS } from '../harness/pod_settings.js';
 import type { SeededRandom } from '../harness/seeded_random.js';
 

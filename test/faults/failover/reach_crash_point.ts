@@ -1,5 +1,5 @@
 /** Makes a pod reach a crash point while only jobs of one target are due. */
-import type { Breakpoint } from '../harness/breakpoint.js';
+import type { Breakpoint } from '../harness/pause_at_crash_point.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { LEASE_MS, PARTITIONS } from '../harness/pod_settings.js';
 import { waitForLeases, until } from '../harness/lease_takeover.js';

@@ -2,10 +2,10 @@
  * Checks the invariants that must hold after every scenario, using only the collected evidence. Each violation names
  * the invariant and the affected jobs.
  */
-import { groupBy, runsOf, type Evidence, type Run, type Violation } from './invariant_evidence.js';
+import { groupBy, runsOf, type Evidence, type Run, type Violation } from './invariant_input.js';
 import { checkHealthyPods } from './healthy_pod_invariants.js';
 import { checkOrdering } from './ordering_invariants.js';
-import { checkOwnership } from './ownership_invariants.js';
+import { checkOwnership } from './lease_invariants.js';
 import { checkJobs } from './job_invariants.js';
 import { checkSchedules } from './schedule_invariants.js';
 import { engineOptions } from './pod_settings.js';
@@ -19,7 +19,7 @@ export {
   type ScheduleHistory,
   type SlotJob,
   type Violation,
-} from './invariant_evidence.js';
+} from './invariant_input.js';
 
 const GRACE_MS = engineOptions({ max_crashes: 1 }).shutdown_grace_ms!;
 

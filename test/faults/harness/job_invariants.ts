@@ -1,5 +1,5 @@
 /** Checks that no job is lost, appears without a commit, is delivered too often or becomes DEAD without a reason. */
-import { groupBy, retriesOf, type Evidence, type ProducedJob, type Run, type Violation } from './invariant_evidence.js';
+import { groupBy, retriesOf, type Evidence, type ProducedJob, type Run, type Violation } from './invariant_input.js';
 import { isAtMostOnce, isBatch, isLossy, ON_END_TARGETS } from './pod_settings.js';
 
 /** Error messages of the test handlers (pod_targets.ts) that prove that the job was not delivered. */

@@ -30,7 +30,7 @@ import { ClaimRenewal } from '../../../src/jobs/long_lane/claim_renewal.js';
 import { PartitionLeaseService } from '../../../src/jobs/fast_lane/partition_lease.service.js';
 import { observeCrashPoints } from '../../../src/common/ports/crash_points.js';
 import { SchedulesTick } from '../../../src/schedules/schedules_tick.js';
-import { pauseIfArmed } from './breakpoint.js';
+import { pauseIfArmed } from './pause_at_crash_point.js';
 import { EventLog } from './event_log.js';
 import { commandMs, engineOptions, type FromPod, type PodSettings, type ToPod } from './pod_settings.js';
 import { WorkloadProducer } from './pod_producer.js';

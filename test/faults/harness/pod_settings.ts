@@ -45,7 +45,7 @@ export interface PodSettings {
   leases?: { partition_ms: number; claim_ms: number; renew_ms?: number; worker_ms?: number };
   /** Adds one target with `max_running: 2` and one with a rate limit. */
   limits?: boolean;
-  /** Lets the test pause the pod at a crash point (see breakpoint.ts). */
+  /** Lets the test pause the pod at a crash point (see pause_at_crash_point.ts). */
   breakpoints?: boolean;
 }
 

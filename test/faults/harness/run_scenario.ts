@@ -5,15 +5,15 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startCluster, type Cluster } from './mongo_cluster.js';
-import { findUnsentDeadJobs } from './unsent_dead_jobs.js';
+import { findUnsentDeadJobs } from './find_undelivered_dead_jobs.js';
 import { drain, waitForPartitionOwners, type Drained } from './drain_queue.js';
 import { RestartableMongod } from './restartable_mongod.js';
-import { collectEvidence, collectPartialEvidence } from './collect_evidence.js';
+import { collectEvidence, collectPartialEvidence } from './collect_invariant_input.js';
 import { checkInvariants, runsOf, type Evidence, type Violation } from './invariants.js';
-import { kindsWithout, missingKinds } from './lane_coverage.js';
+import { kindsWithout, missingKinds } from './check_all_job_kinds_ran.js';
 import { monotonicMs } from './event_log.js';
 import { hashCodeUnderTest } from '../../support/compile_cache.js';
-import { Sampler } from './database_sampler.js';
+import { Sampler } from './database_state_monitor.js';
 import type { RoundReport, Scenario } from './scenario.types.js';
 import { until } from './lease_takeover.js';
 import { topologiesOf, type Topology } from './mongo_topologies.js';

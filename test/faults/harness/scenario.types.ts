@@ -1,5 +1,5 @@
 import type { Violation } from './invariants.js';
-import type { Kind } from './lane_coverage.js';
+import type { Kind } from './check_all_job_kinds_ran.js';
 import type { LogLine } from './event_log.js';
 import type { Topology } from './mongo_topologies.js';
 import type { World } from './scenario_environment.js';

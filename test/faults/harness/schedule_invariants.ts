@@ -1,5 +1,5 @@
 /** Checks that each scheduled time (slot) gets exactly one job, that the job runs, and that the schedule continues. */
-import { groupBy, type Evidence, type Run, type Violation } from './invariant_evidence.js';
+import { groupBy, type Evidence, type Run, type Violation } from './invariant_input.js';
 import { LEASE_MS } from './pod_settings.js';
 
 /** A scheduled job counts as stuck if it is still RUNNING when its schedule has reached a run time this much later. */

@@ -1,5 +1,5 @@
 /** Shards `jobs` with one chunk per target, and moves these chunks between two shards. */
-import { runCli } from '../../../src/cli/command.js';
+import { runCli } from '../../../src/cli/run_cli.js';
 import type { Server } from '../../support/cluster/mongo_process.js';
 import { FAST_TARGETS, isAtMostOnce, LONG_TARGETS, PAIR_TARGET } from './pod_settings.js';
 

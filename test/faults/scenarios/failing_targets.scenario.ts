@@ -1,5 +1,5 @@
 import { MAX_ON_END_TRIES } from '../../../src/jobs/policy/crash_recovery.js';
-import { groupBy } from '../harness/invariant_evidence.js';
+import { groupBy } from '../harness/invariant_input.js';
 import {
   FAST_TARGETS,
   isAtMostOnce,

@@ -1,5 +1,5 @@
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
-import { findUnsentDeadJobs } from '../harness/unsent_dead_jobs.js';
+import { findUnsentDeadJobs } from '../harness/find_undelivered_dead_jobs.js';
 import { Deck, type SeededRandom } from '../harness/seeded_random.js';
 import { MIN_JOBS } from '../harness/run_scenario.js';
 import type { Scenario } from '../harness/scenario.types.js';

@@ -11,7 +11,7 @@ import { startChild, type Child } from '../../support/child_process.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import * as race from '../../support/race_test_targets.js';
 import { realClock } from '../../support/real_clock.js';
-import { sized } from '../../support/test_size.js';
+import { sized } from '../../support/small_or_large_run.js';
 import { waitFor } from '../../support/wait_for.js';
 
 const TIMEOUT_MS = 60_000;

@@ -4,7 +4,7 @@ import mongoose, { type ClientSession } from 'mongoose';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
-import { JobChangeCoordinator } from '../../../src/jobs/gates/job_changes.js';
+import { JobChangeCoordinator } from '../../../src/jobs/admission/block_jobs_being_updated.js';
 import type { Job, JobEnd, JobLane } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { RowLockedError } from '../../../src/common/errors.js';

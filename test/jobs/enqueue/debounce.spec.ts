@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { partitionOf, type EnqueueOptions } from '../../../src/jobs/enqueue/build_job.js';
-import type { EnqueueResult } from '../../../src/jobs/enqueue/side_effect.service.js';
+import type { EnqueueResult } from '../../../src/jobs/enqueue/enqueue.service.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { inTransaction, outsideTransaction } from '../../../src/common/transactions/transaction.js';
 import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
-import type { EnqueueResult } from '../../../src/jobs/enqueue/side_effect.service.js';
+import type { EnqueueResult } from '../../../src/jobs/enqueue/enqueue.service.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 type Enqueue = (pod: TestPod, jobs: { dedupe_key?: string }[]) => Promise<boolean[]>;

@@ -7,7 +7,7 @@ import { JobControl } from '../../../src/jobs/control/job_control.service.js';
 import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
-import { JobChangeCoordinator } from '../../../src/jobs/gates/job_changes.js';
+import { JobChangeCoordinator } from '../../../src/jobs/admission/block_jobs_being_updated.js';
 import { deleteJobInStatus } from '../../../src/jobs/store/job_actions.store.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';

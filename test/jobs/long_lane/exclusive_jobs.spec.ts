@@ -3,7 +3,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { startChild, type Child } from '../../support/child_process.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase } from '../../support/test_pod.js';
-import { sized } from '../../support/test_size.js';
+import { sized } from '../../support/small_or_large_run.js';
 
 const T = 'test:exclusive';
 const JOBS = sized(500, 2_000);

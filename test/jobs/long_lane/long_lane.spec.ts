@@ -3,7 +3,7 @@ import { setImmediate as turn, setTimeout } from 'node:timers/promises';
 import { ClaimLostError } from '../../../src/common/errors.js';
 import type { Job, JobContext } from '../../../src/jobs/jobs.types.js';
 import { Claims } from '../../../src/jobs/long_lane/claims.js';
-import { concurrencySlotName } from '../../../src/jobs/policy/claim_plan.js';
+import { concurrencySlotName } from '../../../src/jobs/policy/choose_jobs_to_claim.js';
 import { claimJobs, readClaimed } from '../../../src/jobs/store/long_lane.store.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';

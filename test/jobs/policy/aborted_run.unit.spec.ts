@@ -1,7 +1,7 @@
 /** Tests how a handler's result is classified if the engine has aborted the run. */
 import { describe, expect, it } from '@jest/globals';
 import { resultAfterAbort, resultAfterTimeout } from '../../../src/jobs/policy/aborted_run.js';
-import type { RunResult } from '../../../src/jobs/policy/outcome.js';
+import type { RunResult } from '../../../src/jobs/policy/job_outcome.js';
 
 const error = new Error('aborted');
 

@@ -13,7 +13,7 @@ import {
   planClaims,
   type Candidate,
   type ClaimLimits,
-} from '../../../src/jobs/policy/claim_plan.js';
+} from '../../../src/jobs/policy/choose_jobs_to_claim.js';
 import { decideAfterExpiry } from '../../../src/jobs/policy/crash_recovery.js';
 import { retryDelayMs, validateRetryPolicy } from '../../../src/jobs/policy/retry.js';
 

@@ -1,6 +1,6 @@
 /** Tests `ctx.complete` when the handler has done its work but the database is unavailable. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { markDatabaseFailure } from '../../../src/common/error_origin.js';
+import { markDatabaseFailure } from '../../../src/common/mark_database_errors.js';
 import { CommitUnknownError } from '../../../src/common/errors.js';
 import type { Job, JobContext } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

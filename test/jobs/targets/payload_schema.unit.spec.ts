@@ -16,7 +16,7 @@ import { z } from 'zod';
 import { InvalidInputError, type SidelaneError } from '../../../src/common/errors.js';
 import { resolveJobsOptions } from '../../../src/jobs/jobs.options.js';
 import type { Job, JsonValue } from '../../../src/jobs/jobs.types.js';
-import type { SideEffectService } from '../../../src/jobs/enqueue/side_effect.service.js';
+import type { SideEffectService } from '../../../src/jobs/enqueue/enqueue.service.js';
 import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.registry.js';
 import { parsePayload, type PayloadSchema } from '../../../src/jobs/targets/payload_schema.js';
 import { defineTarget, type JobOf, type PayloadOf } from '../../../src/jobs/targets/define_target.js';

@@ -1,4 +1,6 @@
-/** One mongod or mongos process on loopback. To test another MongoDB version, put its `bin` folder first on the PATH. */
+/**
+ * One mongod or mongos process on loopback. To test another MongoDB version, put its `bin` folder first on the PATH.
+ */
 import mongoose from 'mongoose';
 import { existsSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

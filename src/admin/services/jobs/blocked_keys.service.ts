@@ -16,7 +16,7 @@ import {
   type KeyPosition,
   type WaitingKeyJob,
 } from '../../store/blocked_keys.store.js';
-import { findDeadHeads } from '../../store/waiting.store.js';
+import { findDeadHeads } from '../../store/wait_reasons.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { encodeKeyCursor, decodeKeyCursor } from '../cursor.js';
 

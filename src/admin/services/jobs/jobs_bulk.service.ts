@@ -22,11 +22,11 @@ import {
   REFUSED,
   type DeathClass,
 } from '../../../jobs/policy/dead_job_causes.js';
-import { RETRIED, SKIPPED } from '../../../jobs/policy/on_end_reasons.js';
-import { JobChangeCoordinator } from '../../../jobs/gates/job_changes.js';
+import { RETRIED, SKIPPED } from '../../../jobs/policy/job_end_reasons.js';
+import { JobChangeCoordinator } from '../../../jobs/admission/block_jobs_being_updated.js';
 import { JobFinalizer } from '../../../jobs/runs/job_finalizer.js';
 import type { ScanPosition } from '../../store/bounded_scan.store.js';
-import * as bulk from '../../store/bulk.store.js';
+import * as bulk from '../../store/bulk_actions.store.js';
 import { CHANGE_BUDGET_MS, BULK_CONFLICT_RETRY, COUNT_BUDGET_MS, BULK_BATCH_SIZE } from './bulk_limits.js';
 import { encodeScanCursor, decodeScanCursor } from '../cursor.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';

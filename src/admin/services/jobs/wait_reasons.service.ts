@@ -5,7 +5,7 @@ import { WAIT_REASONS } from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
-import { concurrencyGroupOf, concurrencySlotName } from '../../../jobs/policy/claim_plan.js';
+import { concurrencyGroupOf, concurrencySlotName } from '../../../jobs/policy/choose_jobs_to_claim.js';
 import { sharedWaitReason, waitReason, type WaitContext, type RetryState } from '../../policy/wait_reason.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
 import type { OrderingKeyRef } from '../../../jobs/store/job_actions.store.js';
@@ -19,7 +19,7 @@ import {
   readWaiting,
   findOccupiedSlots,
   type WaitingJob,
-} from '../../store/waiting.store.js';
+} from '../../store/wait_reasons.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 

@@ -7,7 +7,7 @@ import { pageOf } from '../../http/list.dto.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { findAudit, listAudit, type AuditFilter } from '../../../jobs/store/audit.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { setQuiet, findUnsettledByMarker } from '../../../jobs/store/engine_state.store.js';
+import { setQuiet, findUnsettledByMarker } from '../../../jobs/store/cluster_state.store.js';
 import type { WorkerDoc } from '../../../jobs/store/jobs.schema.js';
 import { AdminAudit } from '../audit.service.js';
 import { encodeScanCursor, decodeScanCursor } from '../cursor.js';

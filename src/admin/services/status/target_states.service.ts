@@ -22,7 +22,7 @@ import { oldestDue } from '../../../jobs/store/health.store.js';
 import type { TargetDoc } from '../../../jobs/store/jobs.schema.js';
 import type { ByLane, LikelyTarget, StoredTargetNames } from '../../../jobs/store/target_names.store.js';
 import { pauseByAdmin, readTarget, resumeByAdmin } from '../../../jobs/store/target_pause.store.js';
-import { sampleOldestDue } from '../../store/waiting.store.js';
+import { sampleOldestDue } from '../../store/wait_reasons.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import { NO_TOTALS, HistoryReader } from './history.service.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';

@@ -1,7 +1,7 @@
 /** Renders the open dialog, if any. */
 import type { ReactNode } from 'react';
 import { useActiveDialog } from '../state/dialog.js';
-import { CancelWaiting } from './cancel_waiting.js';
+import { CancelWaiting } from './cancel_waiting_jobs.js';
 import {
   Cancel,
   Pause,

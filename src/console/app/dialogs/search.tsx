@@ -13,7 +13,7 @@ import { useQuery, useSuspenseQuery } from '../api/query_cache.js';
 import { withQuery } from '../api/client.js';
 import type { SearchResult, List, Overview, Schedule } from '../../../admin/contract/index.js';
 import { Icon } from '../components/icon.js';
-import { KeyHistory } from '../components/key_history.js';
+import { KeyHistory } from '../components/jobs_with_same_key.js';
 import { settings } from '../settings.js';
 import { useTimes } from '../state/time_formatter.js';
 import { jobLink, jobsLink, scheduleLink, targetLink } from '../state/links.js';

@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import type { Issue } from '../../../../src/admin/contract/index.js';
 import { issueSubject, runbookUrl } from '../../../../src/console/app/messages/runbook.js';
-import { SECTIONS } from '../../../../src/jobs/policy/runbook.js';
+import { SECTIONS } from '../../../../src/jobs/policy/runbook_links.js';
 import { ANCHOR_ALIASES, anchorOf, runbookHtml } from '../../../../scripts/runbook_html.js';
 
 const operations = readFileSync('docs/operations.md', 'utf8');

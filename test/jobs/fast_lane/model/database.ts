@@ -3,7 +3,7 @@
  * fencing conditions as its counterpart in src/jobs/store. Outcomes follow the real rules in src/jobs/policy.
  */
 import type { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
-import type { JobDecision } from '../../../../src/jobs/policy/outcome.js';
+import type { JobDecision } from '../../../../src/jobs/policy/job_outcome.js';
 import { decideAfterTakeover } from '../../../../src/jobs/policy/crash_recovery.js';
 
 export const SECOND = 1_000;

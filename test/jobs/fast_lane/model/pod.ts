@@ -4,7 +4,7 @@
  */
 import type { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
 import { planPage, takeBatch } from '../../../../src/jobs/policy/ordering.js';
-import { decideOutcome, targetVerdict, type RunResult } from '../../../../src/jobs/policy/outcome.js';
+import { decideOutcome, targetVerdict, type RunResult } from '../../../../src/jobs/policy/job_outcome.js';
 import { LEASE_MS, PAGE, SECOND, type Database, type ModelMarker, type ModelJob } from './database.js';
 import { LONGEST_SEND_MS, type BatchTicks, type Target } from './target.js';
 

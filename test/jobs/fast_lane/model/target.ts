@@ -1,6 +1,6 @@
 /** A model of the job target. It sees every job start and records violations of the guarantees. */
 import { DeliveryMode } from '../../../../src/jobs/jobs.types.js';
-import type { RunResult } from '../../../../src/jobs/policy/outcome.js';
+import type { RunResult } from '../../../../src/jobs/policy/job_outcome.js';
 import { inOrder, SECOND, type Database, type ModelJob } from './database.js';
 
 export const LONGEST_SEND_MS = 12 * SECOND;

@@ -6,7 +6,7 @@ import type { SearchResult, JobDetail } from '../../../../admin/contract/index.j
 import { Json } from '../../components/json_viewer.js';
 import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/common.js';
 import { RunbookLink } from '../../components/runbook_link.js';
-import { KeyHistory } from '../../components/key_history.js';
+import { KeyHistory } from '../../components/jobs_with_same_key.js';
 import { settings } from '../../settings.js';
 import { useTimes } from '../../state/time_formatter.js';
 import { jobLink, jobsLink } from '../../state/links.js';

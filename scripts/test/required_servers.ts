@@ -1,0 +1,33 @@
+// The programs and services that some test suites need besides MongoDB. Each function installs or starts one of them,
+// and throws if that is not possible on this machine.
+import { spawnSync } from 'node:child_process';
+import { findBrowser } from '../services/browser.js';
+import { ensureProgram } from '../services/debian.packages.js';
+import { prepareKafka } from '../services/kafka/kafka.broker.js';
+import { asEnvironment, up, type ServiceName } from '../services/start_and_stop_servers.js';
+
+/** Puts the service's address into this process's environment, which the suites inherit. */
+export async function startService(name: ServiceName): Promise<void> {
+  Object.assign(process.env, asEnvironment(await up([name], console.log)));
+}
+
+export const REQUIREMENTS = {
+  async Kafka(): Promise<void> {
+    if (!process.env['KAFKA_BROKERS']) await prepareKafka(console.log); // kcat's mock broker is not enough
+    await startService('kafka');
+  },
+  /** For suites that stop or freeze their broker. */
+  'a local Kafka': (): Promise<string> => prepareKafka(console.log),
+  kcat: (): Promise<string> => ensureProgram('kcat', ['kcat'], console.log),
+  async Redis(): Promise<void> {
+    await ensureProgram('redis-server', ['redis-server'], console.log); // the suites start servers of their own
+    await startService('redis');
+  },
+  'a browser': (): Promise<string> => findBrowser(console.log),
+  async 'the git history'(): Promise<void> {
+    if (spawnSync('git', ['cat-file', '-e', '3b865df']).status !== 0)
+      throw new Error('commit 3b865df not found; try `git fetch --unshallow`');
+  },
+} as const;
+
+export type Requirement = keyof typeof REQUIREMENTS;
