@@ -61,8 +61,8 @@ function validateSasl(sasl: KafkaSasl): string[] {
 }
 
 /**
- * Whether both have the same brokers, TLS and SASL settings. Ignores fields that are functions, because the application
- * may create new functions each time its settings are read.
+ * Returns true if two configurations have the same brokers, TLS and SASL settings. Ignores fields that are functions,
+ * because the application may create new functions each time its settings are read.
  */
 export function isSameAccess(one: KafkaAccess, other: KafkaAccess): boolean {
   const isIdentical = one.brokers === other.brokers && one.ssl === other.ssl && one.sasl === other.sasl;

@@ -27,15 +27,16 @@ const ALL_REPLICAS = -1;
 export const DEADLINE_GRACE_MS = 500;
 const METADATA_MAX_AGE_MS = 300_000;
 /**
- * After a kafkajs timeout, wait at least this long for the broker's response. The response may already have arrived:
- * after a process stall, Node runs timers before it reads from sockets.
+ * Minimum time to keep waiting for the broker's response after kafkajs has timed out. If this process stalled, the
+ * response may already be in the socket's buffer, because Node runs timers before it reads from sockets.
  */
 const MIN_RESPONSE_WAIT_MS = 100;
 
 /**
- * Disables kafkajs retries. With retries, a send to several partitions could resolve although one partition was never
- * written, and a record that may have arrived would be sent again. All values are explicit because the kafkajs defaults
- * depend on NODE_ENV.
+ * Disables kafkajs retries, for two reasons. A retry could duplicate a record that has already arrived. And with
+ * retries, a send to several partitions can succeed although one partition was never written.
+ *
+ * All values are explicit because the kafkajs defaults depend on NODE_ENV.
  */
 const NO_RETRIES = { retries: 0, initialRetryTime: 100, maxRetryTime: 1_000, factor: 0.2, multiplier: 2 };
 
@@ -66,7 +67,7 @@ export class KafkaConnection {
       authenticationTimeout: config.connect_timeout_ms,
       requestTimeout: config.request_timeout_ms,
       enforceRequestTimeout: true,
-      logLevel: logLevel.NOTHING, // every failure is stored with its job
+      logLevel: logLevel.NOTHING, // no kafkajs logs are needed, because each error is stored in the failed job
       retry: NO_RETRIES,
       socketFactory: this.tracker.socketFactory,
       ...toClientSecurity(config, config.connect_timeout_ms),
@@ -101,8 +102,10 @@ export class KafkaConnection {
 
   /**
    * Groups records by Kafka partition, keeping their order. If the topic's metadata is unavailable, returns all records
-   * in one group, together with the failure. Takes at most `connect_ms` and leaves the client connected. So grouping
-   * and then sending fit in the same time limit as `send` alone.
+   * in one group, together with the failure.
+   *
+   * This takes at most `connect_ms` and leaves the client connected. A `send` that follows need not connect, so both
+   * calls together stay within the time limit of one `send`.
    */
   async groupByPartition(
     records: readonly KafkaRecord[],
@@ -183,10 +186,12 @@ export class KafkaConnection {
   }
 
   /**
-   * Keeps waiting for the broker's response after kafkajs has timed out, and returns whether the broker acknowledged
-   * the records. kafkajs can time out too early, because it uses the wall clock, which can jump, or advance while this
-   * process is stalled. The broker must get the full request timeout, because an unknown outcome makes an at-most-once
-   * job DEAD.
+   * Keeps waiting for the broker's response after kafkajs has timed out. Returns whether the broker acknowledged the
+   * records.
+   *
+   * kafkajs can time out too early, because it measures with the wall clock. That clock can jump, and it keeps running
+   * while this process is stalled. So this method waits until the request timeout has really passed. Giving up early
+   * would leave the outcome unknown, and an at-most-once job would become DEAD.
    */
   private async isAcknowledgedLate(send: TrackedSend, startedAt: number): Promise<boolean> {
     const left_ms = startedAt + this.config.request_timeout_ms - machineTimers.monotonic();
@@ -223,10 +228,11 @@ export class KafkaConnection {
   }
 
   /**
-   * Tries the brokers one after another until one connects. kafkajs tries the next broker only when `connect` is called
-   * again, and it waits longer than our timeout for an unresponsive broker. So each broker gets half of the remaining
-   * time, and the last broker gets all of it. No record is sent until this finishes, so these retries cannot cause
-   * duplicates.
+   * Tries the brokers one after another until one connects. kafkajs tries only one broker per `connect` call, and an
+   * unresponsive broker would use up the whole connect timeout. So this method waits for each broker for half of the
+   * remaining time, and for the last broker for all of it.
+   *
+   * These retries cannot cause duplicates, because no record is sent before the client is connected.
    */
   private async connectToAny(): Promise<void> {
     let left_ms = this.config.connect_timeout_ms;

@@ -19,13 +19,13 @@ export type KafkaFailureClass = 'answered' | 'not_sent' | 'unknown' | 'timed_out
 
 /** Details of a failed send that the kafkajs error does not contain. */
 export interface KafkaSendFacts {
-  /** The error code that the broker returned for exactly these records. */
+  /** The error code in the broker's response to this send, if it is known. */
   readonly code?: number | undefined;
   /** The broker may have appended the records before the error occurred. */
   readonly appended?: boolean;
   /**
-   * True if the send may cover several Kafka partitions. Only at-least-once targets make such sends, so if the failure
-   * is classified wrongly, the worst result is that records are sent again.
+   * True if the records may go to several Kafka partitions. The failure of such a send can be classified wrongly. At
+   * worst, the records are then sent again, which is acceptable because only at-least-once targets make such sends.
    */
   readonly spread?: boolean;
 }
@@ -61,7 +61,10 @@ export class KafkaLoginFailed extends Error {
   }
 }
 
-/** A send resolved without acknowledging its records. kafkajs silently skips partitions that it does not know. */
+/**
+ * kafkajs reported success, but the broker did not acknowledge the records. This happens because kafkajs silently skips
+ * partitions that it does not know.
+ */
 export class KafkaNotCovered extends Error {
   constructor(destination: string) {
     super(`Kafka did not acknowledge the records for ${destination}`);
@@ -89,15 +92,15 @@ export function isTopicMissing(error: unknown): boolean {
 }
 
 /**
- * The Kafka error codes UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER and NOT_ENOUGH_REPLICAS. They mean that the broker did
- * not store the records, unless its response has an offset.
+ * The Kafka error codes UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER and NOT_ENOUGH_REPLICAS. They normally mean that the
+ * broker did not store the records. But if the response also contains an offset, the broker may have stored them.
  */
 const NOT_WRITTEN = new Set<unknown>([3, 6, 19]);
 /** The Kafka error codes REQUEST_TIMED_OUT and NETWORK_EXCEPTION. */
 const TIMED_OUT = new Set<unknown>([7, 13]);
 /**
- * The Kafka error code CORRUPT_MESSAGE. It counts as a definite failure of the job, although Kafka marks it retriable.
- * The error concerns one record, so it must not pause the target and block all other jobs.
+ * The Kafka error code CORRUPT_MESSAGE. Kafka marks this error as retriable, but Sidelane treats it as a definite
+ * failure of the job. The error concerns only one record, so it must not pause the whole target.
  */
 const REFUSED = new Set<unknown>([2]);
 /** The Kafka error codes UNSUPPORTED_SASL_MECHANISM and SASL_AUTHENTICATION_FAILED. */
@@ -123,12 +126,12 @@ export function classifyKafkaFailure({ phase, cause, facts }: KafkaSendFailure):
   if (chain.some(({ name }) => name === 'KafkaDeadlineExceeded')) return 'unknown';
   const protocolError = chain.find(({ type }) => typeof type === 'string');
   if (phase === 'send') return protocolError ? classifyMetadataError(protocolError) : classifyClientError(chain);
-  // The error code of the produce response is not known here. The kafkajs error is unreliable, because it may come from
-  // a later metadata request.
+  // At this point, the records were written to a socket, but the broker's error code for them is unknown. The kafkajs
+  // error is no reliable substitute, because it may come from a later metadata request.
   if (!facts.spread || !protocolError) return 'unknown';
   const failureClass = classifyResponse(protocolError.code, chain);
-  // In a send to several partitions, only the request with the first record is tracked. One broker may have returned an
-  // error while that request still has no response.
+  // A send to several partitions can consist of several requests. `phase` describes only the request with the first
+  // record. That request may still be unanswered although another broker has returned an error.
   return phase === 'answered' || failureClass === 'answered' ? failureClass : 'unknown';
 }
 
@@ -146,7 +149,7 @@ export function isLoginFailure(error: unknown): boolean {
 export const isRequestTimeout = (error: unknown): boolean =>
   causeChain(error).some(({ name }) => name === 'KafkaJSRequestTimeoutError');
 
-/** Classifies the error code in a broker's response. That response is final, because kafkajs retries are disabled. */
+/** Classifies the error code in a broker's response. No other response can follow, because kafkajs does not retry. */
 function classifyResponse(code: unknown, chain: readonly ErrorFields[]): KafkaFailureClass {
   if (NOT_WRITTEN.has(code)) return 'not_sent';
   if (TIMED_OUT.has(code)) return 'timed_out';
@@ -155,8 +158,8 @@ function classifyResponse(code: unknown, chain: readonly ErrorFields[]): KafkaFa
 }
 
 /**
- * Classifies a broker error that occurred before any record was written, and so comes from a metadata request.
- * ILLEGAL_SASL_STATE counts as `not_sent` although it is not retriable, because the next connection logs in again.
+ * Classifies a broker's error response to a metadata request. No record has been sent at that point. Kafka marks
+ * ILLEGAL_SASL_STATE as not retriable. It still counts as `not_sent` here, because the next connection logs in again.
  */
 function classifyMetadataError({ retriable, code }: ErrorFields): KafkaFailureClass {
   return retriable === false && code !== ILLEGAL_SASL_STATE ? 'answered' : 'not_sent';

@@ -32,13 +32,15 @@ export function toRecord(job: Job, topic: string): KafkaRecord {
 }
 
 /**
- * Returns the record's W3C `traceparent` header: `job.traceparent` if it is valid, otherwise the one in the job's
- * headers. If neither is valid, derives the value from `trace_id`, so that it is the same for every attempt.
+ * Returns the record's W3C `traceparent` header. Uses `job.traceparent` or, if that is not valid, the job's
+ * `traceparent` header. If neither is valid, derives a value from `trace_id`, so that every attempt sends the same
+ * value.
  */
 function traceparentOf({ id, traceparent, trace_id = id, headers }: Job): string {
   const known = [traceparent, headers['traceparent']].find((text) => text !== undefined && TRACEPARENT.test(text));
   if (known !== undefined) return known;
   const plain = trace_id.replaceAll('-', '').toLowerCase();
-  // Set the sampled flag (`01`): no sampling decision was made, and with `00` most consumers would record nothing.
+  // End with the W3C flag "sampled" (`01`). The job has no sampling decision, and with `00` most consumers would not
+  // record the trace.
   return `00-${TRACE_ID.test(plain) ? plain : hash('md5', trace_id, 'hex')}-${id.slice(-16)}-01`;
 }

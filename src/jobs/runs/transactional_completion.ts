@@ -1,10 +1,12 @@
 /**
  * Implements `ctx.complete`, which completes a job in the same transaction as the handler's own writes. If crash
- * recovery or an admin changed the job first, the conditional write matches nothing and the transaction is rolled back.
+ * recovery or an admin has changed the job first, the transaction is rolled back.
  *
- * After a database failure (mark_database_errors.ts), the transaction is retried until the run times out or is aborted,
- * because the handler has already done its work. If a commit's response was lost and the retry finds the job gone,
- * either that commit or another pod ended the job. The handler then gets the `CommitUnknownError` of that commit.
+ * If the database fails (see mark_database_errors.ts), the transaction is retried, because the handler has already done
+ * its work. The retries stop when the run times out or is aborted.
+ *
+ * The response to a commit can be lost. If the retry then finds that this run no longer owns the job, there are two
+ * possible causes: the commit succeeded, or another pod ended the job. So the handler gets a `CommitUnknownError`.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isDatabaseFailure } from '../../common/mark_database_errors.js';
@@ -20,8 +22,8 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 const RETRY_DELAY_MS = 1_000;
 
 /**
- * Maximum number of tries if the handler's `ctx.complete` callback throws connection errors. They may come from a
- * service other than the database, so they are not retried until the run times out.
+ * Maximum number of tries if the callback passed to `ctx.complete` throws connection errors. Database failures have no
+ * such limit, but these errors may come from another service.
  */
 const MAX_WORK_FAILURES = 3;
 
@@ -79,7 +81,7 @@ export class Completion {
       run.onWork(false);
     };
     let unknownCommit: CommitUnknownError | undefined;
-    run.onWork(false); // waiting for a free connection also counts as waiting for the database
+    run.onWork(false); // the wait for a free connection is time spent on the database, not in the callback
     for (let workFailures = 0; ;) {
       try {
         return await outsideTransaction(() =>

@@ -125,8 +125,8 @@ export interface Removals {
 }
 
 export async function removalsSince({ audit }: JobsCollections, change: Types.ObjectId): Promise<Removals> {
-  // Read from the start of the second in which the entry `change` was created, because ObjectIds from different pods
-  // are unordered within a second.
+  // Start at the beginning of the second in which the given audit entry was created. Within one second, ObjectIds from
+  // different pods do not sort by time.
   const from = mongo.ObjectId.createFromTime(change.getTimestamp().getTime() / 1_000);
   const projection = { action: 1, subject: 1, count: 1, 'jobs._id': 1 } as const;
   const options = { projection, sort: { _id: 1 }, ...oneBatch(MAX_LATER_ENTRIES), hint: '_id_' } as const;

@@ -21,8 +21,8 @@ export interface Head extends CellId {
 type Jobs = JobsCollections['jobs'];
 
 /**
- * Postpones the due jobs that are blocked by `heads`, the first jobs of their ordering keys. If the result's `matched`
- * is 0, nothing changed, so reading the jobs again would give the same result.
+ * Postpones the due jobs that wait for the first job of their ordering key. `heads` lists these first jobs. If the
+ * result has `matched: 0`, nothing has changed, so the caller need not read the jobs again.
  */
 export function deferBehind<H extends Head>(
   { jobs, writer }: JobsCollections,
@@ -54,8 +54,8 @@ async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, opt
           partition,
           order_key,
           version: { $gte: version },
-          // Match only jobs that sort after the blocking job. A job that sorts before it may have been enqueued or
-          // retried since the read, and must stay due.
+          // Match only jobs that sort after the blocking job. A job that sorts before it is not blocked and must stay
+          // due. Such a job may have been enqueued or retried after the caller read the key's jobs.
           $or: [{ version: { $gt: version } }, { _id: { $gt: _id } }],
           next_run_at: { $lte: now },
         },
@@ -72,13 +72,17 @@ async function deferFollowers(jobs: Jobs, heads: readonly Head[], now: Date, opt
  * Returns the heads (first jobs of their ordering keys) that no longer block their key. Call it after postponing the
  * later jobs of those keys.
  *
- * A concurrent cancel of a head releases only the jobs that it sees as postponed. Jobs that it misses would wait for a
- * deleted head. So this function writes to every head: a cancel in progress gets a write conflict and retries, and a
- * completed cancel shows up as a missing head. The write uses `$inc`, because MongoDB skips an update that changes
- * nothing, and a skipped update causes no conflict.
+ * This guards against a race. A transaction that cancels a head also makes the key's postponed jobs due again. But it
+ * does not see jobs that were postponed after its snapshot, so those jobs would wait for a deleted head. This function
+ * therefore writes to every head:
+ * - If the cancellation is in progress, it gets a write conflict and is retried.
+ * - If the cancellation has finished, the head is missing and this function returns it.
+ *
+ * The write uses `$inc`, because an update that changes nothing causes no conflict.
  */
 async function findGoneHeads<H extends Head>(jobs: Jobs, heads: readonly H[], options: WriteOptions): Promise<H[]> {
-  // If the first job of a key was rescheduled, it counts as gone: the later jobs were postponed to its old due time.
+  // Treat a rescheduled first job like a deleted one, because the later jobs of its key still wait for its old due
+  // time.
   const waiting: mongo.Filter<JobDoc> = {
     _id: { $in: heads.map(({ _id }) => _id) },
     $or: heads.flatMap(({ _id, next_run_at }) => [
@@ -98,9 +102,7 @@ export interface KeyRef extends CellId {
   readonly next_run_at: Date;
 }
 
-/**
- * For ordering keys that are no longer blocked, makes the postponed jobs due again, but never before a job's `run_at`.
- */
+/** Makes the postponed jobs of these ordering keys due again. No job becomes due before its own `run_at`. */
 export function releaseFollowers(
   { jobs, writer }: JobsCollections,
   keys: readonly KeyRef[],
@@ -120,8 +122,8 @@ async function release(jobs: Jobs, keys: readonly KeyRef[], now: Date, options: 
           partition,
           order_key,
           next_run_at: { $gt: now },
-          // A job with failed attempts may be waiting for its own retry backoff. Release such a job only if its due
-          // time equals that of the job that blocked it.
+          // A job with failed attempts may be waiting for its own retry backoff. Make such a job due only if it has the
+          // same due time as the blocking job, because that shows that it was postponed.
           $or: [{ attempts: 0 }, { next_run_at }],
         },
         update: [{ $set: { next_run_at: { $max: ['$run_at', now] } } }],

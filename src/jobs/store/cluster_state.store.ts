@@ -16,8 +16,8 @@ const INFLIGHT_FIELDS = { outcome_token: 1, target: 1, code: 1, key: 1, version:
 export type InflightJobDoc = Pick<JobDoc, '_id' | keyof typeof INFLIGHT_FIELDS>;
 
 /**
- * Returns, per in-flight marker, the jobs that have no recorded result yet. A marker stays until the next one replaces
- * it, so most markers list only finished jobs.
+ * Returns the jobs without a recorded result for each fast-lane batch. A batch's in-flight marker stays until the next
+ * batch replaces it, so most markers list only finished jobs.
  */
 export async function findUnsettledByMarker(
   { jobs }: JobsCollections,
@@ -47,7 +47,7 @@ export async function readJobStatuses(
   { jobs }: JobsCollections,
   ids: readonly Types.ObjectId[],
 ): Promise<Map<string, JobStatus>> {
-  if (ids.length === 0) return new Map(); // actions on a target or schedule have no job ids
+  if (ids.length === 0) return new Map();
   const docs = await jobs.find({ _id: { $in: [...ids] } }, { projection: { status: 1 } }).toArray();
   return new Map(docs.map(({ _id, status }) => [_id.toHexString(), status]));
 }

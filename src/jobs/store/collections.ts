@@ -37,8 +37,8 @@ export interface JobsCollections extends Pick<EngineDatabase, 'writer' | 'majori
 
 /**
  * The engine's collections, opened on the application's MongoDB client. Transactions must use these, because a session
- * works only with the client that created it. Queries for the application and the admin API also use them, because
- * there can be any number of such queries.
+ * works only with the client that created it. Queries from the application and the admin API use them too, so that a
+ * flood of such queries cannot overload the engine's own client.
  */
 export interface HostCollections extends JobsCollections {
   readonly inTransaction: EngineTransaction;
@@ -140,9 +140,8 @@ export function ownCollections(collections: JobsCollections): OwnCollection[] {
     collection: collections[name] as unknown as OwnCollection['collection'],
     fields: FIELDS[name],
     ...(name === 'rateLimits' && { former_names: { tickets: 'slots' } }),
-    // The migration from the legacy engine converts partitions last, so a partition without `rev` shows that the
-    // migration has not finished. Jobs cannot show this: a legacy pod that is still running may write a job in the old
-    // format after the migration.
+    // A partition without `rev` shows that the migration from the legacy engine has not finished, because partitions
+    // are converted last. A job in the old format proves nothing: a legacy pod may have written it after the migration.
     ...(name === 'partitions' && { non_legacy_fields: ['rev'] }),
   }));
 }

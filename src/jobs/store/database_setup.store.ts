@@ -40,8 +40,8 @@ Then run this once:
 }
 
 /**
- * A TTL so long that no document expires, whatever date a test's fake clock uses. It cannot be arbitrarily large,
- * because MongoDB rejects a TTL that is longer than the time since 1970.
+ * A TTL for tests. It is so long that no document expires, even if a fake clock wrote an old date. It cannot be much
+ * longer, because MongoDB rejects a TTL that is longer than the time since 1970.
  */
 const NEVER_EXPIRE_S = 40 * 365 * 24 * 3_600;
 
@@ -61,12 +61,14 @@ export async function ensureIndexes(collections: HostCollections, config: Expiry
 type Expiry = Pick<BootConfig, 'expires'>;
 
 /**
- * Creates indexes, including TTL indexes. With `expires: 'never'` (tests), a new TTL index gets a TTL of 40 years, and
- * an existing one is left unchanged. Changing a TTL needs an exclusive lock, which can wait a minute for the open
- * transaction of a killed test.
+ * Creates indexes, including TTL indexes.
  *
- * The next normal boot resets a TTL of exactly 40 years to 0. An index with any other TTL may belong to the
- * application, and resetting it would delete the application's data.
+ * Tests pass `expires: 'never'`. A new TTL index then gets a TTL of 40 years. An existing index stays unchanged,
+ * because changing its TTL needs an exclusive lock. If a killed test left a transaction open, getting that lock can
+ * take a minute.
+ *
+ * A boot without that option changes a TTL of exactly 40 years back to 0. It never changes any other TTL: such an index
+ * may belong to the application, and a TTL of 0 would delete the application's data.
  */
 async function createExpiring(
   { setZeroTtl }: HostCollections,
@@ -84,7 +86,8 @@ async function createExpiring(
       (await findIndexProblems(collection, specs.filter(isTtlIndex).map(withExpiryDisabled))).length === 0
     ) {
       const restoreExpiry = (): Promise<unknown> => setZeroTtl(collection, 'expiry');
-      // Retry once after a lock timeout, so that a slow database is not reported as an index conflict.
+      // Retry once after a lock timeout. If the TTL stays unchanged, `createIndexes` below reports an index conflict,
+      // although the database was only slow.
       await restoreExpiry()
         .catch((firstError: unknown) => (isLocked(firstError) ? restoreExpiry() : Promise.reject(firstError)))
         .catch(rethrowIfUnavailable);

@@ -1,14 +1,17 @@
 /**
  * Inserts new jobs, with or without the caller's transaction.
  *
- * Two callers may enqueue the same `dedupe_key` for a target concurrently. The unique index `dedupe` lets one win. The
- * other gets "not inserted", never an error:
- * - Outside a transaction, the index rejects the duplicates and the error lists them (one round trip).
- * - Inside a transaction, a rejected insert would abort the transaction, so only new keys are inserted. A single job
- *   uses an upsert (one round trip). Several jobs need a read of their keys first (two round trips). A duplicate can
- *   still occur if the other job was committed after this transaction's snapshot, or if the read was skipped. The
- *   driver then runs the caller's transaction again, because the error is labeled as transient: write conflicts already
- *   have that label, and this file adds it to duplicate key errors.
+ * Two callers may enqueue the same `dedupe_key` for a target concurrently. The unique index `dedupe` lets only one of
+ * them insert the job. The other caller gets the result "not inserted", never an error.
+ *
+ * Outside a transaction, all jobs are sent in one round trip. MongoDB rejects the duplicates and lists them.
+ *
+ * Inside a transaction, a rejected insert would abort the transaction, so only jobs with new keys are inserted. A
+ * single job uses an upsert (one round trip). For several jobs, the existing keys are read first (two round trips).
+ *
+ * A transaction can still hit a duplicate if that read was skipped, or if the other job was committed after the
+ * transaction's snapshot. It then gets a write conflict or a duplicate key error. MongoDB labels the first as
+ * transient, and this file gives the second the same label. So the driver retries the caller's transaction.
  */
 import type { ClientSession, mongo } from 'mongoose';
 import { TransactionEndedError } from '../../common/errors.js';
@@ -26,8 +29,8 @@ export type Inserted = boolean[];
 const DEDUPE_INDEX_FILTER = { generated_key: null } as unknown as mongo.Filter<JobDoc>;
 
 /**
- * Inserts the jobs in the caller's transaction, except those whose dedupe key exists. `precheck: false` skips the read
- * of existing dedupe keys. A duplicate then makes the whole transaction retry.
+ * Inserts the jobs in the caller's transaction, except those whose dedupe key exists. If `precheck` is false, several
+ * jobs are inserted without first checking their keys. A duplicate then makes the driver retry the whole transaction.
  */
 export async function insertInTransaction(
   { jobs }: HostCollections,
@@ -100,7 +103,7 @@ async function insertNewKeys(
   const filter = { dedupe_key: { $in: [...givenKeys] }, target, ...DEDUPE_INDEX_FILTER };
   const found = await jobs.find(filter, { ...options, hint: 'dedupe' }).toArray();
   const known = new Set(found.map(scopedDedupeKey));
-  // If the caller ended its transaction during the read, the insert would run outside of it.
+  // The caller may have ended its transaction during the query above. The insert would then run without a transaction.
   if (!attempt || attemptOf(session) !== attempt) throw new TransactionEndedError();
   const fresh = docs.filter((doc) => !known.has(scopedDedupeKey(doc)));
   if (fresh.length > 0) await insert(jobs, fresh, { session });
@@ -108,8 +111,10 @@ async function insertNewKeys(
 }
 
 /**
- * The fields that a debounced enqueue overwrites on the waiting job. The other fields hold the job's progress. The time
- * of the job's rate-limit ticket (`ticket_at`) is cleared, because the new payload may have a different rate-limit key.
+ * The fields that a debounced enqueue overwrites on the waiting job. The other fields hold the job's progress.
+ *
+ * The new job has no `ticket_at`, so that field is cleared and the job must pass the rate limit again. This is needed
+ * because the new payload may have a different rate-limit key.
  */
 const OVERWRITTEN_FIELDS = [
   'code',
@@ -131,13 +136,14 @@ const OVERWRITTEN_FIELDS = [
 ] as const satisfies readonly (keyof JobDoc)[];
 
 /**
- * Debounced enqueue: updates the waiting job with the same `waiting_key`, or inserts a new job. Returns true on insert.
+ * Enqueues a debounced job: updates the waiting job with the same `waiting_key`, or inserts a new job if there is none.
+ * Returns true if it inserted a job. The update never makes the waiting job due earlier, because a retry, a pause or a
+ * rate limit may have delayed that job.
  *
- * Two transactions that find no waiting job would both insert. So each first writes a lock document for the debounce
- * key. The second transaction gets a write conflict, retries, and then finds the job of the first.
+ * Two concurrent transactions could both find no waiting job and both insert one. To prevent this, each first writes a
+ * lock document for the debounce key. The second transaction gets a write conflict, is retried, and finds the new job.
  *
- * This update and a claim of the job cannot overlap, because both lock the job's document. Claims skip locked jobs. The
- * due time never moves earlier, because a retry, a pause or a rate limit may have delayed the job.
+ * A pod cannot claim the job during the update, because both writes lock the job's document. Pods skip locked jobs.
  */
 export async function upsertDebounced(
   collections: HostCollections,
@@ -166,8 +172,8 @@ export async function upsertDebounced(
 }
 
 /**
- * Builds the expression that keeps the later of two start deadlines: the waiting job's and the new enqueue's. With the
- * earlier deadline, the debounced job might never run.
+ * Builds an expression that returns the later of two start deadlines: the waiting job's deadline and the new one. With
+ * the earlier deadline, the debounced job might be deleted before it runs.
  */
 const laterDeadline = (limit: Date | undefined): unknown =>
   limit === undefined
@@ -194,15 +200,15 @@ async function lockDebounceKey(
 }
 
 /**
- * If two transactions upsert the same new document, one gets a duplicate key error. Labels that error as transient, so
- * that the driver retries the transaction.
+ * Labels a duplicate key error as transient, so that the driver retries the transaction. The error occurs if two
+ * transactions upsert the same new document.
  */
 function rethrowDuplicateAsTransient(error: unknown): never {
   if (isDuplicateKey(error)) labelTransient(error);
   throw error;
 }
 
-/** Increments a counter in the caller's transaction, so the numbers follow commit order. */
+/** Increments a counter and returns its new value. Uses the caller's transaction, so the values follow commit order. */
 export async function bumpCounter({ counters }: HostCollections, key: string, session: ClientSession): Promise<number> {
   const options = { session, upsert: true, returnDocument: 'after' } as const;
   const counter = await counters

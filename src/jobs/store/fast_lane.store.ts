@@ -1,6 +1,8 @@
 /**
- * Fast-lane queries and in-flight marker writes. A cell is one target in one partition. Queries for waiting jobs have a
- * limit and an index hint. They must filter on `status` and `lane`, or the partial indexes do not apply.
+ * Reads fast-lane jobs, and records in the partition's document which jobs are about to run (the in-flight marker).
+ *
+ * Every query for waiting jobs has a limit and an index hint. It must filter on `status` and `lane`, or MongoDB cannot
+ * use the partial indexes.
  */
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { mongo, Types } from 'mongoose';
@@ -18,9 +20,12 @@ export interface CellId {
 }
 
 /**
- * Finds the cells (one target in one partition) that have due jobs, in one query. The sort must match the index, or the
- * server may read the whole backlog. `full` means that the query reached `limit`, so one cell's large backlog may hide
- * other cells. `next` is the earliest due time among the cells without due jobs, if it is at most `ahead_ms` from now.
+ * Finds the cells that have due jobs, in one query. A cell is one target in one partition. The sort must match the
+ * index, or the server may read the whole backlog.
+ *
+ * The result also has these fields:
+ * - `full`: the query reached its limit. One cell with a large backlog may have hidden other cells.
+ * - `next`: the earliest time at which another cell will have a due job. Missing if that is more than `ahead_ms` away.
  */
 export async function findCellsWithWork(
   { jobs }: JobsCollections,
@@ -58,8 +63,8 @@ export async function findCellsWithWork(
 }
 
 /**
- * Returns the ordering key of each due job, earliest due time first. A key appears once per job. The index covers the
- * query. `next` is the due time of the next delayed job, if it is at most `ahead_ms` from now.
+ * Returns the ordering key of each due job, earliest due time first. A key appears once per job. The query reads only
+ * the index. If another job becomes due within `ahead_ms`, the result has that job's due time in the field `next`.
  */
 export async function findDueKeys(
   { jobs }: JobsCollections,
@@ -83,12 +88,12 @@ export async function findDueKeys(
   return { keys: due.map(({ order_key }) => order_key), next: docs[due.length]?.next_run_at };
 }
 
-/** Selects the jobs of the given keys, or of all keys that sort after `after`. */
+/** The ordering keys to read: either the listed keys, or all keys that are greater than a given key. */
 export type ReadRange = { readonly keys: readonly string[] } | { readonly after: string };
 
 /**
- * Reads waiting jobs in (order_key, version, _id) order. For each ordering key, the result starts with the key's first
- * job and leaves out no job in between.
+ * Reads waiting jobs, sorted by `order_key`, `version` and `_id`. For each ordering key in the result, the jobs start
+ * with the key's first job and have no gaps.
  */
 export async function readOrdered(
   { jobs }: JobsCollections,
@@ -126,9 +131,7 @@ export async function findDeadHeads(
     .then((docs) => docs.map((doc) => Object.assign(doc, { target, partition })));
 }
 
-/**
- * A projection that excludes the job fields that a run does not need, or whose values are known from the query filter.
- */
+/** Excludes the job fields that a run does not need. Also excludes the fields whose values the query filter gives. */
 const RUN_FIELDS = {
   lane: 0,
   status: 0,
@@ -143,8 +146,8 @@ const RUN_FIELDS = {
 } as const;
 
 /**
- * Returns the jobs of an in-flight marker that have no result recorded under the marker's token. These jobs may have
- * been sent.
+ * Returns the jobs of a batch that have no recorded result. The handler may already have sent these jobs. `token`
+ * identifies the batch.
  */
 export async function findUnsettled(
   { jobs }: JobsCollections,
@@ -160,13 +163,12 @@ export async function findUnsettled(
 }
 
 /**
- * The result of writing an in-flight marker:
- * - `marked`: the marker was written.
- * - `lost`: this pod no longer holds the lease.
- * - `locked`: another transaction has locked the partition document.
- * - `changed`: an admin or the application changed jobs of the partition after its revision (`rev`) was read, so the
- *   jobs must be read again.
- * - `occupied`: the target already has a marker that the request may not replace. `by` is that marker's token.
+ * The result of recording a batch as in flight:
+ * - `marked`: the batch's in-flight marker was written.
+ * - `lost`: this pod no longer holds the partition's lease.
+ * - `locked`: another transaction has locked the partition's document.
+ * - `changed`: an admin or the application has changed jobs in the partition, so the pod must read the jobs again.
+ * - `occupied`: the target already has a marker that this write may not replace. The field `by` holds its token.
  */
 export type MarkerWriteResult =
   | { result: 'marked' | 'lost' | 'locked' }
@@ -175,26 +177,32 @@ export type MarkerWriteResult =
 
 export interface MarkerRequest {
   readonly term: LeaseTerm;
-  /** The partition's revision number from before the jobs were read. The write fails if the revision has changed. */
+  /** The revision number that the partition had before the pod read the jobs. The write fails if it has changed. */
   readonly rev: number;
   readonly marker: InflightMarker;
-  /** Tokens of earlier in-flight markers whose batches have finished. The new marker may replace only these markers. */
+  /** Tokens of the target's finished batches. The write may replace only the in-flight markers of these batches. */
   readonly replaces: readonly string[];
-  /** In-flight markers to keep, because a lock has so far prevented writing the outcomes of their jobs. */
+  /**
+   * In-flight markers of earlier batches that must stay. Some of their jobs are locked, so the pod has not yet been
+   * able to write the outcomes of those jobs.
+   */
   readonly locked?: readonly InflightMarker[];
 }
 
 /**
- * Marks any number of batches as in flight with one command. This is the last step before a send. The filter proves
- * that this pod still owns the partition and that no admin changed its jobs since they were read (`rev`). If the pod
- * then crashes, the next owner recovers exactly these jobs. If the response is lost, nothing is sent, but a takeover
- * would treat the jobs as sent: an at-most-once job may become DEAD without having run.
+ * Records any number of batches as in flight, with one command. This is the last step before the handlers run. If the
+ * pod crashes afterwards, the partition's next owner recovers exactly these jobs.
  *
- * A command whose response was lost may be applied late, after the next batch's marker. If it replaced that marker, the
- * next owner would not know which jobs were sent and would send them again. So each marker lists the older markers that
- * it may replace.
+ * The write succeeds only if this pod still owns the partition and the partition's revision (`rev`) is unchanged. A new
+ * revision means that a job may have been cancelled, rescheduled or retried since the pod read the batch.
  *
- * The response contains only a count. If the count is too low, a read finds out which markers were written.
+ * If MongoDB's response is lost, the pod does not run the batch. But the write may still be applied:
+ * - A new owner would then treat the jobs as sent. So an at-most-once job may become DEAD although it never ran.
+ * - The write may arrive late, after the pod has recorded its next batch. It must not replace the in-flight marker of
+ *   that batch, or a new owner would not know about those jobs and would send them again. So each request lists the
+ *   older markers that it may replace.
+ *
+ * MongoDB returns only the number of successful writes. If any failed, this function reads the partitions to see which.
  */
 export async function markInflight(
   collections: JobsCollections,
@@ -243,7 +251,7 @@ function buildMarkerUpdate(
   };
 }
 
-/** Derives the result of one marker write from the partition document read after the write. */
+/** Determines whether one batch was recorded as in flight. `doc` is the partition's document after the write. */
 function toMarkerResult(
   { term, marker, replaces }: MarkerRequest,
   doc: PartitionDoc | undefined,
@@ -257,7 +265,7 @@ function toMarkerResult(
   return { result: 'changed', rev: doc.rev, changes: doc.changes ?? [] };
 }
 
-/** Removes the in-flight markers of previous owners after their jobs have been recovered. */
+/** Removes in-flight markers that previous owners of the partition left. Call it after recovering the listed jobs. */
 export async function removeMarkers(
   { partitions, writer }: JobsCollections,
   term: LeaseTerm,

@@ -22,8 +22,9 @@ export async function findUnownedWithDueJobs(
     return docs.map(({ target }) => target);
   };
   let remaining = await unownedPartitions(collections, now);
-  // First find one due job per target, which rules out most targets. Then check each remaining partition for one target
-  // that has due jobs: a busy target usually has jobs in nearly all partitions.
+  // Each iteration first looks for one due job per target, and drops the targets that have none. It then picks one
+  // target with due jobs, and checks each remaining partition for that target. This needs few iterations, because a
+  // busy target usually has jobs in nearly all partitions.
   for (let open = targets; open.length > 0 && remaining.length > 0;) {
     const [busy, ...others] = await query(open.map((target) => dueFast(target, remaining, now)));
     remaining = remaining.filter((partition) => !found.has(partition));
@@ -92,10 +93,12 @@ export async function countStates(
 }
 
 /**
- * Returns the due time of each target's oldest due job. In the fast lane, only `partitions` are searched. Each query
- * returns the oldest job of one partition, and the next query searches for an even older job. With randomly spread
- * jobs, 64 partitions need about five round trips for all targets together. Fewer are needed if `known` already holds
- * an early due time for each target.
+ * Returns the due time of each target's oldest due job. In the fast lane, only the given partitions are searched.
+ *
+ * A fast-lane query returns the oldest job of only one partition. So the query is repeated, each time for an older job
+ * than the last result, until it finds none. With jobs spread randomly over 64 partitions, this takes about five round
+ * trips for all targets together. The option `known` gives a due time per target to start from, which can save round
+ * trips.
  */
 export async function oldestDue(
   collections: JobsCollections,
@@ -104,7 +107,7 @@ export async function oldestDue(
 ): Promise<Map<string, Date>> {
   const { fast = [], long = [] } = targets;
   const oldest = new Map(known);
-  // To find an older job, subtract 1 ms and use `$lte`. `$lt` may scan all jobs that have the same due time.
+  // Use `$lte` with the oldest due time so far minus 1 ms. `$lt` may scan all jobs that have exactly that due time.
   const older = (target: string): Subquery => {
     const oldestSoFar = oldest.get(target);
     return dueFast(target, partitions, oldestSoFar ? new Date(oldestSoFar.getTime() - 1) : now);

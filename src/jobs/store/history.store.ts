@@ -34,7 +34,7 @@ export interface TargetMinuteStats {
 
 /**
  * Adds the counts to the stored statistics in one command. If two pods upsert the same new document, one gets a
- * duplicate key error. That increment was not applied, so it is sent again.
+ * duplicate key error. That pod then repeats the failed upsert.
  */
 export async function addToHistory({ history }: JobsCollections, minutes: readonly TargetMinuteStats[]): Promise<void> {
   const operations = minutes.flatMap((minute) => [buildIncrement(minute, 'minute'), buildIncrement(minute, 'hour')]);
@@ -94,7 +94,7 @@ export async function readHistory(
   return docs.map((doc) => ({ at: doc.at, ...countersOf(doc) }));
 }
 
-/** Returns the per-minute statistics of all targets from `since` on. */
+/** Returns the per-minute statistics of all targets, starting at the given time. */
 export async function readSince(
   { history }: JobsCollections,
   since: Date,

@@ -1,13 +1,13 @@
 /**
- * Admin changes to a single job. Each runs in a transaction together with its audit entry.
+ * Applies an admin action to a single job. The action and its audit entry are written in one transaction.
  *
- * A worker, another admin or the retention cleanup may write the job concurrently, so each write filters on the
- * expected status. If the job changed after the transaction's snapshot, the write conflicts. The driver then retries
- * the transaction, which sees the change and matches nothing.
+ * A worker, another admin or the retention cleanup may change the job concurrently. So each filter includes the
+ * expected status. If the job changed after the transaction's snapshot, MongoDB reports a write conflict. The driver
+ * then retries the transaction, and the filter no longer matches. While the transaction is open,
+ * admission/block_jobs_being_updated.ts keeps the fast lane from starting the job.
  *
- * admission/block_jobs_being_updated.ts keeps the fast lane from starting the job in the meantime. A crash before the
- * commit changes nothing. If the commit's response is lost, the driver retries the commit. An admin who repeats the
- * request gets a 409.
+ * A crash before the commit changes nothing. If the commit's response is lost, the driver retries the commit. An admin
+ * who repeats the request gets HTTP status 409.
  */
 import type { ClientSession, Types } from 'mongoose';
 import { keyOf, type JobKey } from './shard_targeted_writes.store.js';
@@ -24,8 +24,8 @@ export type ReadJob = Omit<JobDoc, keyof typeof WITHOUT_LARGE_FIELDS>;
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
 /**
- * Reads a job outside a transaction, so the result may be stale. However, a fast-lane job's `partition` never changes,
- * and a job's `lane` changes only if its target moves to the other lane.
+ * Reads a job outside a transaction, so the result may be stale. Two fields are stable: a fast-lane job's `partition`
+ * never changes, and `lane` changes only if the job's target moves to the other lane.
  */
 export async function readJobById({ jobs }: JobsCollections, _id: Types.ObjectId): Promise<ReadJob | undefined> {
   return ((await jobs.findOne({ _id }, { projection: WITHOUT_LARGE_FIELDS })) as ReadJob | null) ?? undefined;
@@ -40,17 +40,20 @@ export async function readJobInTransaction(
 }
 
 /**
- * Builds the update that retries a dead job and resets its attempts. It sets `retried_at`, because otherwise a schedule
- * would treat the run as a first attempt and skip it as too late. It keeps `outcome_token`, because otherwise a
- * takeover that finds the job in an old in-flight marker would treat the job as sent.
+ * Builds the update that retries a dead job and resets its attempts.
+ *
+ * The update sets `retried_at`, so that a schedule's job is not skipped for being late.
+ *
+ * The update keeps `outcome_token`. The partition may still list the job's old batch as in flight. Without the token, a
+ * pod that takes over the partition would assume that the job was sent and has no result yet.
  */
 export function buildRetryUpdate(
   now: Date,
   next_run_at = now,
 ): { $set: Partial<JobDoc>; $unset: typeof CLEARED_ON_RETRY } {
   const fresh = { status: 'PENDING', attempts: 0, crashes: 0 } as const;
-  // For a delayed retry, also set `run_at`. Otherwise the job would become due as soon as an earlier job of its
-  // ordering key finishes.
+  // For a delayed retry, also set `run_at`. When an earlier job of the same ordering key finishes, the later jobs can
+  // be made due again. Only `run_at` keeps the delay in that case.
   const paced = next_run_at > now && { run_at: next_run_at };
   return { $set: { ...fresh, next_run_at, ...paced, retried_at: now, updated_at: now }, $unset: CLEARED_ON_RETRY };
 }
@@ -65,14 +68,14 @@ const CLEARED_ON_RETRY = {
 } as const;
 
 /**
- * Matches the job only if it became DEAD at the time that the caller saw (`closed_at`). Since then, the job may have
- * been retried and failed for another reason.
+ * Matches a dead job only if its `closed_at` is still the value that the caller read. A different value means that the
+ * job was retried and failed again, perhaps for another reason.
  */
 const closedAtFilter = (closed_at: Date | undefined) => ({ ...(closed_at && { closed_at }) });
 
 /**
- * Retries a dead job and returns it. Returns `undefined` if the job is no longer DEAD, is past its `start_before`, or
- * became DEAD at a different time than `closed_at`.
+ * Retries a dead job and returns it. Returns `undefined` if the job is no longer DEAD, if its start deadline has
+ * passed, or if its `closed_at` differs from the given one.
  */
 export async function retryDeadJob(
   session: ClientSession,
@@ -91,8 +94,7 @@ export async function retryDeadJob(
 }
 
 /**
- * Deletes a job and returns it. Returns `undefined` if the job no longer has this status, or became DEAD at a different
- * time than `closed_at`.
+ * Deletes a job and returns it. Returns `undefined` if the job's `status` or `closed_at` differs from the given one.
  */
 export async function deleteJobInStatus(
   session: ClientSession,

@@ -22,7 +22,10 @@ export async function findByKeys(
   return found.filter((doc) => targets.includes(doc.target));
 }
 
-/** Finds jobs by debounce key. One key can have a waiting job and a running job, and briefly two waiting jobs. */
+/**
+ * Finds the waiting and running jobs of these debounce keys. A key can have one of each. For a short time, it can also
+ * have two waiting jobs.
+ */
 export async function findDebounced(
   { jobs }: HostCollections,
   waitingKeys: readonly string[],
@@ -66,9 +69,11 @@ type PositionFields = Pick<JobDoc, 'lane' | '_id' | 'partition' | 'order_key' | 
 export const lanePositionOf = (doc: PositionFields): LanePosition => ORDER[doc.lane].fields.map(([name]) => doc[name]);
 
 /**
- * Lists a target's waiting jobs after a cursor position. Runs up to one range query per sort field, until the page is
- * full. The first query finds jobs that differ from the cursor only in the last field, the next one jobs that differ in
- * the field before it, and so on.
+ * Lists a target's waiting jobs that come after a pagination cursor. Runs one range query per sort field, and stops
+ * when the page is full. For the sort fields (a, b, c), the queries find jobs with:
+ * 1. the cursor's a and b, and a later c,
+ * 2. the cursor's a, and a later b,
+ * 3. a later a.
  */
 export async function listWaiting(
   { jobs }: JobsCollections,
@@ -113,7 +118,7 @@ export async function listClaimed({ jobs }: JobsCollections, target: string, lim
   return jobs.find({ status: 'RUNNING', target, lease_until: { $gt: new Date(0) } }, options).toArray();
 }
 
-/** Returns the target's in-flight markers from all partitions. */
+/** Returns the target's batches that are recorded as in flight, from all partitions. */
 export async function findMarkersOfTarget({ partitions }: JobsCollections, target: string): Promise<InflightMarker[]> {
   const docs = await partitions.find({ 'inflight.target': target }, { projection: { _id: 0, inflight: 1 } }).toArray();
   return docs.flatMap(({ inflight }) => inflight.filter((marker) => marker.target === target));

@@ -13,8 +13,10 @@ export interface JobConditions {
   /** Matches dead jobs by their error message, with numbers and ids masked. */
   readonly error?: string | undefined;
   /**
-   * Filters by start deadline. `too_late` matches jobs whose deadline is at or before the given time, and after `since`
-   * if that is set. `in_time` matches jobs whose deadline is after the given time, or that have no deadline.
+   * Filters by start deadline:
+   * - `{ in_time: t }` matches jobs that have no deadline, or a deadline after t.
+   * - `{ too_late: t }` matches jobs with a deadline at or before t.
+   * - `{ too_late: t, since: s }` also requires the deadline to be after s.
    */
   readonly start_before?: { readonly in_time: Date } | { readonly too_late: Date; readonly since?: Date } | undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * Documents and indexes of the engine's collections. Field and index names are stored data, and queries refer to
- * indexes by name in hints.
+ * Defines the documents and indexes of the engine's collections. Do not simply rename a field or an index: existing
+ * databases contain these names, and queries use the index names as hints.
  */
 import type { Types } from 'mongoose';
 import type { IndexSpec } from '../../common/mongo/indexes.js';
@@ -43,8 +43,8 @@ export interface JobDoc {
   lane: JobLane;
   key?: string;
   /**
-   * The ordering key: the job's `key`, or its `dedupe_key` if it has no key. The ordering key determines the job's
-   * partition and the order in which jobs are read.
+   * The job's `key`, or its `dedupe_key` if it has no key. This value determines the job's partition. The fast lane
+   * also sorts jobs by it when reading them.
    */
   order_key: string;
   partition: number;
@@ -63,9 +63,9 @@ export interface JobDoc {
   status: JobStatus;
   /** Number of failed runs that count towards `max_attempts`. */
   attempts: number;
-  /** How often the job's pod lost its partition (fast lane) or let its claim expire (long lane) during a run. */
+  /** Number of runs during which the pod lost the job: its partition (fast lane) or its claim (long lane). */
   crashes: number;
-  /** How many pods called `on_end` for this job during crash recovery and never finished the call. */
+  /** Number of pods that started the `on_end` hook while recovering this job from a crash, and never finished it. */
   on_end_tries?: number;
   priority: JobPriority;
   /** The start time that the caller requested. `next_run_at` is never earlier. */
@@ -79,13 +79,13 @@ export interface JobDoc {
   start_before?: Date;
   last_error?: string;
   /**
-   * Fast lane: the token of the last in-flight marker for which this job's result was recorded ("not sent" is also a
-   * result). If a marker with a different token lists the job, the job may be running.
+   * Fast lane: the token of the last batch in which this job got a result. "Not sent" also counts as a result. If the
+   * partition's `inflight` list has the job in a batch with a different token, the job may be running.
    *
-   * Long lane: the token of the expired claim that made the job DEAD.
+   * Long lane: if the job became DEAD because its claim expired, the token of that claim.
    */
   outcome_token?: string;
-  /** Incremented to lock the job or to force a write conflict with a concurrent cancel. The value has no meaning. */
+  /** A dummy counter. Incrementing it locks the job, and conflicts with any transaction that is cancelling the job. */
   deferrals?: number;
   /** Long lane, while RUNNING: the id of the pod that claimed the job. */
   claimed_by?: string;
@@ -98,8 +98,8 @@ export interface JobDoc {
    */
   started_at?: Date;
   /**
-   * While RUNNING with `max_running`: the name of the job's concurrency slot. It consists of the job type (`code`) or
-   * ordering key, and a slot number. The unique index `running` enforces the limit across all pods.
+   * Set while the job is RUNNING, if its target has `max_running`. Names the concurrency slot that the job holds: the
+   * job type (`code`) or key, plus a slot number. A unique index on this field enforces the limit across all pods.
    */
   running_code?: string;
   /** Set only for targets with `running_per: 'key'`: the job's key, or `''` if it has none. */
@@ -107,17 +107,17 @@ export interface JobDoc {
   progress?: JobProgress;
   /** Set when a running job is cancelled. The handler's signal aborts, and the job never runs again. */
   cancel_requested?: CancelRequest;
-  /** When the job was last retried from DEAD. A retried scheduled job runs no matter how late it is. */
+  /** When the job was last retried from DEAD. If this is set, a schedule's job is never skipped for being late. */
   retried_at?: Date;
   /**
-   * Long lane: when a run was last interrupted without using an attempt. A scheduled job then runs again no matter how
-   * late it is. Also set if the pod crashed between the claim and the start, because recovery cannot distinguish that
-   * from an interrupted run.
+   * Long lane: the last time that a run was interrupted without counting as an attempt. If this is set, a schedule's
+   * job is never skipped for being late. It is also set if the pod crashed after claiming the job but before starting
+   * it, because crash recovery cannot tell the two cases apart.
    */
   interrupted_at?: Date;
   /**
-   * When the job took the rate-limit ticket for its last run. Written with that run's outcome, so after a crash the job
-   * needs a new ticket.
+   * When the rate limit last allowed this job to start. It is stored only together with the run's outcome. So after a
+   * crash, the job must pass the rate limit again.
    */
   ticket_at?: Date;
   /** When the job became DEAD or DONE. */
@@ -125,8 +125,8 @@ export interface JobDoc {
   /** While DEAD: the failure class, the normalized error, and the id that groups similar dead jobs. */
   death?: Death;
   /**
-   * Set on a dead job if its target has `after_dead: 'block'`. Later jobs of its key wait until it is retried or
-   * skipped.
+   * Set on a dead job if its target has `after_dead: 'block'`. Later jobs with the same key wait until the dead job is
+   * retried or skipped.
    */
   holds_key?: true;
   /** When the TTL index deletes the job. Set only if the target has `keep_done_ms` or `keep_dead_ms`. */
@@ -148,20 +148,23 @@ export interface JobDoc {
   updated_at: Date;
 }
 
-/** Lists the jobs of a fast-lane batch. Written before the send, so a takeover knows what may have been sent. */
+/**
+ * Lists the jobs of a fast-lane batch. A pod stores this record before it runs the batch. If the pod crashes, the
+ * partition's next owner knows which jobs may have been sent.
+ */
 export interface InflightMarker {
   target: string;
-  /** The delivery mode, which decides how a takeover recovers the jobs. Missing if migrated from the legacy engine. */
+  /** Decides how the jobs are recovered after a crash. Missing in records that were migrated from the legacy engine. */
   mode?: DeliveryMode;
-  /** Identifies the in-flight marker. It is copied to a job's `outcome_token` when that job's result is recorded. */
+  /** Identifies the batch. When a job's result is recorded, this token is copied to the job's `outcome_token`. */
   token: string;
   ids: Types.ObjectId[];
   at: Date;
 }
 
 /**
- * Announces that an open transaction is cancelling, rescheduling or retrying a job
- * (admission/block_jobs_being_updated.ts).
+ * Notifies the pod that owns a partition that an open transaction is cancelling, rescheduling or retrying a job. See
+ * admission/block_jobs_being_updated.ts.
  */
 export interface PendingJobChange {
   token: string;
@@ -170,13 +173,13 @@ export interface PendingJobChange {
   order_key: string;
   version: number;
   /**
-   * The job's due time before the change. Later jobs of the same ordering key may have been postponed to this time.
-   * Missing if the job blocked no other jobs.
+   * The job's due time before the transaction changed the job. Later jobs of the same ordering key may have been
+   * postponed to this time. Missing if the job blocked no other jobs.
    */
   next_run_at?: Date;
-  /** The target's jobs are moving to the long lane. None of them may start in this partition. */
+  /** Set while the jobs of `target` move to the long lane. The partition's owner must not start any of them. */
   leaves?: true;
-  /** The job is still in the long lane, and moves to the fast lane as soon as it is unlocked. */
+  /** Set if the job must move to the fast lane, but a transaction has locked it. It moves when the lock is released. */
   comes?: true;
 }
 
@@ -188,18 +191,18 @@ export interface PartitionDoc {
   lease_token?: string;
   lease_until: Date | null;
   /**
-   * The latest in-flight marker of each target, plus older markers of jobs whose outcome could not be written because
-   * of a lock. The jobs that a marker lists may already have finished.
+   * The latest batch of each target. Its jobs may be running, or may already have finished. An older batch stays in the
+   * list while a lock prevents writing the outcome of one of its jobs.
    */
   inflight: InflightMarker[];
   /**
-   * Job changes whose transaction may still be open. Each entry stops the jobs of one ordering key from starting, or
-   * all jobs of the target if `leaves` is set.
+   * The jobs that transactions may still be changing. Each entry stops the jobs of one ordering key from starting. An
+   * entry with `leaves: true` stops all jobs of its target.
    */
   changes?: PendingJobChange[];
   /**
-   * The partition's revision number, incremented whenever entries are added to `changes`. Jobs that were read at an
-   * older revision cannot be marked in flight, because that read may include a cancelled job or miss a retried one.
+   * The partition's revision number. It is incremented whenever entries are added to `changes`. A pod cannot start a
+   * batch that it read at an older revision, because the batch may include a cancelled job or lack a retried job.
    */
   rev: number;
 }
@@ -219,18 +222,21 @@ export interface WorkerDoc {
   targets?: string[];
   /** The subset of `targets` that the pod runs in the long lane. */
   long_targets?: string[];
-  /** The pod's `DATA_FORMAT`. Missing before format 3. */
+  /** The pod's `DATA_FORMAT`. Releases with a `DATA_FORMAT` below 3 do not write this field. */
   format?: number;
 }
 
 /**
- * `job_meta`: settings that all pods share. This must remain the collection's only document, because pods of data
- * format 2 refuse to boot if any document there lacks `partitions`.
+ * `job_meta`: settings that all pods share. Do not add other documents to this collection. Older releases
+ * (`DATA_FORMAT` 2) refuse to boot if any document in it has no `partitions` field.
  */
 export interface MetaDoc {
   _id: string;
   partitions: number;
-  /** The format of the stored data. A pod whose `DATA_FORMAT` is lower refuses to boot. Missing before format 3. */
+  /**
+   * The format version of the stored data. A pod with a lower `DATA_FORMAT` refuses to boot. Versions below 3 do not
+   * have this field.
+   */
   format?: number;
   /** The ids of the completed migration steps. */
   migrations?: string[];
@@ -241,31 +247,31 @@ export interface MetaDoc {
  */
 export interface TargetDoc {
   _id: string;
-  /** `open` means that jobs may run. An open circuit breaker is stored as `paused` with `by: 'engine'`. */
+  /** `open` means that jobs may run. A tripped circuit breaker is stored as `paused`, with `by: 'engine'`. */
   state: 'open' | 'paused';
   /** When the current state began. */
   since: Date;
   reason: string;
-  /** Who last changed `state`. A successful probe ends an automatic pause. Only an admin ends an admin pause. */
+  /** Who last changed `state`. The engine ends its own pause if a trial job succeeds, but never an admin's pause. */
   by: 'engine' | 'admin';
   /** The admin who paused or resumed the target. */
   actor?: string;
   /**
-   * When the last admin pause ended. For jobs that the pause delayed, lateness is measured from this time. A new pause
-   * does not clear it.
+   * When the last admin pause ended. Alerts measure a job's waiting time from this time at the earliest. A new pause
+   * does not clear this field.
    */
   resumed_at?: Date;
   /**
-   * Automatic pause: a fencing token that changes on each failure. A circuit-breaker probe may end the pause only if
-   * the token has not changed since the probe started.
+   * A fencing token for an automatic pause. It changes on each failure. The circuit breaker's trial run (probe) may end
+   * the pause only if the token has not changed since that run started.
    */
   token?: string;
   /**
-   * Automatic pause: id of the job that failed. That job itself may be the problem, so another job is preferred as the
-   * circuit-breaker probe.
+   * Id of the job whose failure caused the automatic pause. That job itself may be the problem, so the circuit breaker
+   * prefers another job for its trial run.
    */
   cause?: string;
-  /** Automatic pause: the earliest time of the next circuit-breaker probe. */
+  /** During an automatic pause, the earliest time of the circuit breaker's next trial run. */
   probe_at?: Date;
   /** The pod that holds the permit to run the circuit-breaker probe. The permit expires at `probe_until`. */
   probe_by?: string;
@@ -273,8 +279,8 @@ export interface TargetDoc {
 }
 
 /**
- * `job_audit`: one document per admin action, written in the action's transaction. Also written when the application
- * cancels a job that was retried from DEAD, so that the admin who retried it can see what happened.
+ * `job_audit`: one document per admin action, written in the action's transaction. A document is also written if an
+ * admin retried a dead job and the application then cancels that job. The admin can then see why the job is gone.
  */
 export interface AuditDoc {
   _id: Types.ObjectId;
@@ -287,11 +293,11 @@ export interface AuditDoc {
   subject: string;
   count: number;
   reason?: string;
-  /** The new value, if `action` does not imply it. For example, the cron expression of an override. */
+  /** The value that the action set, if any. For example, the new cron expression for `schedule.override`. */
   detail?: string;
   /**
-   * The affected jobs as they were before the action. For a deleted job, this is the only remaining record. A bulk
-   * action stores only its first jobs.
+   * The affected jobs as they were before the action. For a deleted job, this is the only remaining record. For a bulk
+   * action, the list has at most `MAX_AUDITED_JOBS` jobs.
    */
   jobs?: AuditedJob[];
 }
@@ -302,19 +308,19 @@ export type AuditedJob = Pick<
 >;
 
 /**
- * `job_rate_limits`: the tickets (permits to start a job) taken for one rate-limit key in the current window. `_id` is
+ * `job_rate_limits`: the job starts that were allowed for one rate-limit key in the current time window. `_id` is
  * `<target or scope> <key>`.
  */
 export interface RateLimitDoc {
   _id: string;
-  /** Each entry records that `n` rate-limit tickets were granted at the time `at`. */
+  /** Each entry records how many jobs were allowed to start (`n`), and when (`at`). */
   tickets: { at: Date; n: number }[];
   expire_at: Date;
 }
 
 export type HistoryStep = 'minute' | 'hour';
 
-/** `job_history`: one target's statistics for the minute or hour (`step`) that starts at `at`. */
+/** `job_history`: one target's statistics for one minute or one hour. The field `at` is the start of that period. */
 export interface HistoryDoc {
   _id: string;
   target: string;
@@ -391,7 +397,7 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
   // Finds expired long-lane claims.
   { name: 'leases', key: { lease_until: 1 }, partialFilterExpression: { status: 'RUNNING' } },
   {
-    // Enforces `max_running`: each concurrency slot can be held by one job only.
+    // Enforces `max_running: n`. There are n values of `running_code` per limit, and no two jobs can share one.
     name: 'running',
     key: { running_code: 1 },
     unique: true,
@@ -434,9 +440,9 @@ export const JOB_INDEXES: readonly IndexSpec[] = [
 export const SHARD_KEY = { target: 1 } as const;
 
 /**
- * The indexes of `jobs` when it is sharded. A unique index of a sharded collection must begin with the shard key, so
- * each unique index gets a copy that begins with `target`. The original stays, without `unique`, for queries that do
- * not filter on `target`.
+ * The indexes of `jobs` when it is sharded. MongoDB requires a unique index of a sharded collection to begin with the
+ * shard key, `target`. So each unique index becomes two indexes: a unique one that begins with `target`, and a
+ * non-unique one with the original fields. The second serves queries that do not filter on `target`.
  */
 export const SHARDED_JOB_INDEXES: readonly IndexSpec[] = [
   { name: 'target_1', key: SHARD_KEY },

@@ -21,8 +21,11 @@ const byTime = (a: Date, b: Date): number => a.getTime() - b.getTime();
 
 /**
  * Finds the targets that have due jobs, in one query. The sort must match the index, or the server may read the whole
- * backlog. `full` means that the query reached `limit`, so one target's large backlog may hide other targets. `next` is
- * the due time of the next delayed job, if it is at most `ahead_ms` from now.
+ * backlog.
+ *
+ * The result also has these fields:
+ * - `full`: the query reached its limit. One target with a large backlog may have hidden other targets.
+ * - `next`: the time at which the next delayed job becomes due, if that is within `ahead_ms`.
  */
 export async function findTargetsWithWork(
   { jobs }: JobsCollections,
@@ -64,8 +67,8 @@ interface DueRange {
 }
 
 /**
- * Reads a target's due jobs, most urgent first. Skips the job types (`code`) that are listed in `busy`. With
- * `keys: true`, it also returns each job's ordering key, and the index then no longer covers the query.
+ * Reads a target's due jobs, most urgent first. The option `busy` lists job types (`code`) to skip. Pass `keys: true`
+ * to also get each job's key. MongoDB must then read the documents, not only the index.
  */
 export async function readDue(
   { jobs }: JobsCollections,
@@ -86,8 +89,9 @@ export async function readDue(
 }
 
 /**
- * For targets with `running_per: 'key'`: reads due jobs in key order, starting after the key `after`. Each key in
- * `without` is skipped with one index seek, however many jobs it has.
+ * Reads the due jobs of a target with `running_per: 'key'`, sorted by key.
+ * - `after`: only greater keys are read.
+ * - `without`: keys to skip. Skipping a key costs one index seek, even if the key has many jobs.
  */
 export async function readOtherKeys(
   { jobs }: JobsCollections,
@@ -113,7 +117,7 @@ export async function readOtherKeys(
     .toArray();
 }
 
-/** Returns the `max_running` concurrency slots that are in use across all pods. */
+/** Returns the concurrency slots that running jobs hold on all pods. `max_running: n` provides n such slots. */
 export async function findUsedSlots({ jobs }: JobsCollections): Promise<string[]> {
   const docs = await jobs
     .find(
@@ -134,20 +138,21 @@ export function findSlotHolders(
 
 export interface Claim {
   readonly pod: string;
-  /** The fencing token. It is unique per claim, and every later write filters on it. */
+  /** The fencing token, which is unique per claim. Every later write to the job must match this token. */
   readonly token: string;
   readonly now: Date;
   readonly until: Date;
   /**
-   * Names of the rate-limited targets. The claim does not set `started_at` on their jobs, because the pod first calls
-   * the application's `rate_limit.key` function. If that call crashes the pod, the jobs must not count as started.
+   * Names of the rate-limited targets. Their jobs are claimed without setting `started_at`. Before such a job starts,
+   * the pod calls the application's `rate_limit.key` function. If that function crashes the pod, the job must not count
+   * as started.
    */
   readonly limited: readonly string[];
 }
 
 /**
- * Claims the jobs that are still available and returns their number. If two pods race for a job, only one gets it.
- * After a lost response, `readClaimed` shows which jobs were claimed. If the pod crashes first, the lease expires.
+ * Claims the jobs that are still available and returns their number. If two pods race for a job, only one gets it. If
+ * MongoDB's response is lost, call `readClaimed` to see which jobs were claimed. If the pod crashes, its claims expire.
  */
 export function claimJobs(
   { jobs, writer }: JobsCollections,
@@ -204,9 +209,11 @@ const RUN_FIELDS = {
 } as const;
 
 /**
- * Claims a job together with the `max_running` concurrency slot `running_code`. Returns `busy` if the unique index
- * `running` shows that the slot is in use. Returns `taken` if the job is no longer available, or if a debounced enqueue
- * has changed the job type (`code`) or ordering key that the slot was chosen for.
+ * Claims a job whose target has `max_running`, and takes the concurrency slot that `running_code` names. Returns the
+ * job, or:
+ * - `busy` if another job holds the slot. A unique index detects this.
+ * - `taken` if the job is no longer available, or no longer fits the slot. A slot belongs to one job type (`code`) or
+ *   key, and a debounced enqueue can change both.
  */
 export async function claimExclusive(
   { jobs, writer }: JobsCollections,
@@ -269,8 +276,8 @@ function updateClaimed(
 export type ClaimedJob = Pick<JobDoc, '_id' | 'target' | 'lane' | 'attempts' | 'claim_token'>;
 
 /**
- * Extends the leases of the running jobs that this pod still holds. A delayed renewal may be applied after a newer one,
- * so `$max` prevents it from shortening a lease.
+ * Extends the leases of the running jobs that this pod still holds. Uses `$max`, so that an older renewal that arrives
+ * late cannot shorten a lease.
  */
 export function renewClaims(
   collections: JobsCollections,
@@ -312,8 +319,8 @@ export const claimId = (doc: Pick<JobDoc, '_id' | 'claim_token'>): string =>
   `${doc._id.toHexString()}:${doc.claim_token}`;
 
 /**
- * Matches the jobs that are still RUNNING under one of these claim tokens. If this pod has claimed a job twice, the
- * filter matches either claim. Compare the job's `claimId` to see which claim is current.
+ * Matches the jobs that are still RUNNING with one of these claim tokens. `docs` may hold both an old and a new claim
+ * of the same job. To see which of them is current, call `claimId` on the matched job.
  */
 function ownClaimsFilter(docs: readonly ClaimedJob[]): mongo.Filter<JobDoc> {
   const tokens = [...new Set(docs.map((doc) => doc.claim_token!))];
@@ -345,9 +352,9 @@ export async function writeProgress(
 }
 
 /**
- * Returns running jobs whose lease has expired, without payloads. If a job's target is not in `targets`, the job is
- * included only if it holds a concurrency slot or was cancelled. The remaining jobs of such targets are left to the
- * pods that register those targets, and must not use up `limit`.
+ * Returns running jobs whose lease has expired, without payloads. Jobs of targets other than the given ones are
+ * included only if they hold a `max_running` slot or were cancelled. Other pods recover the rest, so the query excludes
+ * those jobs and they cannot fill the result.
  */
 export async function findExpired(
   { jobs }: JobsCollections,
@@ -372,9 +379,9 @@ export async function findExpired(
 }
 
 /**
- * Releases the concurrency slot of a job whose claim has expired. Also replaces the claim token, because the old pod
- * may only be slow. With a valid token, it would keep running its job concurrently with the next job that gets the
- * slot.
+ * Frees the `max_running` slot of a job whose claim has expired, so that another job can start. Also replaces the claim
+ * token. The pod that claimed the job may be slow and not dead. With a valid token, that pod would keep running the
+ * job, and the limit would be exceeded.
  */
 export async function releaseExpiredSlot(
   { jobs, writer }: JobsCollections,

@@ -1,7 +1,7 @@
 /**
- * Moves waiting jobs to their target's current lane. Each write filters on the status and the old lane. So a job that
- * was claimed in the meantime stays in its lane, and two pods can safely move the same jobs concurrently. After a lost
- * response, the next call moves the remaining jobs.
+ * Moves waiting jobs to their target's current lane. An update matches only jobs that are still waiting in the old
+ * lane. So a job that a pod has just claimed stays in its lane, and two pods can safely move the same jobs
+ * concurrently. If MongoDB's response is lost, the next call moves the remaining jobs.
  */
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
@@ -122,7 +122,7 @@ export async function moveSliceToLongLane(
   return docs;
 }
 
-/** Reads the next batch of jobs to move (`slice`), and returns the ids of those that another transaction has locked. */
+/** Reads the next batch of jobs to move, and returns the ids of those that another transaction has locked. */
 export async function findLocked(collections: JobsCollections, slice: Slice): Promise<readonly Types.ObjectId[]> {
   const locked = await findLockedAmong(collections, await readSlice(collections, slice));
   return locked.map(({ _id }) => _id);

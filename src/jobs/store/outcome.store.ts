@@ -1,6 +1,6 @@
 /**
- * Writes job outcomes. Each write is fenced: it matches only if the job is still in the state that the writer saw. So a
- * write is safe to repeat after a lost response.
+ * Writes job outcomes. Each write is fenced: it matches only if the job is still in the state that the pod read. So it
+ * is safe to repeat a write if MongoDB's response is lost.
  */
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { LockWait, WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';

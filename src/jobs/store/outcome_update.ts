@@ -1,16 +1,15 @@
 /**
- * Builds the fenced writes that record job outcomes in both lanes. Does no I/O. A fence is the part of a filter that
- * checks that the job is still in the state the writer saw.
+ * Builds the writes that record job outcomes in both lanes. Does no I/O. Each write is fenced: its filter checks that
+ * the job is still in the state that the pod read. So a write is safe to repeat if MongoDB's response is lost.
  *
- * Fast lane: the job must be PENDING with the `attempts` and `outcome_token` that were read. A late write matches
- * nothing if a takeover has recovered the job, an admin has retried or deleted it, or the same write was already
- * applied.
+ * Fast lane: the job must be PENDING, with unchanged `attempts` and `outcome_token`. A write matches nothing if:
+ * - the partition's new owner has recovered the job,
+ * - an admin has retried or deleted the job, or
+ * - the same write was already applied.
  *
- * Long lane: the job must be RUNNING with the same claim token. A late write matches nothing if the job was recovered
- * or claimed again, or the same write was already applied. A cancelled job must not become PENDING again, so the
- * updates that requeue a job exclude cancelled jobs. `deleteCancelledOperation` removes those.
- *
- * Every write here is therefore safe to repeat after a lost response.
+ * Long lane: the job must be RUNNING with the same claim token. A write matches nothing if the job was recovered or
+ * claimed again, or if the same write was already applied. A cancelled job must not become PENDING again, so the
+ * updates that requeue a job exclude cancelled jobs. `deleteCancelledOperation` deletes such a job instead.
  */
 import type { mongo } from 'mongoose';
 import { JobLane, JobStatus } from '../jobs.types.js';
@@ -21,7 +20,7 @@ import { BY_ID, groupBy, keyOf } from './shard_targeted_writes.store.js';
 import type { HistoryEntry, JobDoc } from './jobs.schema.js';
 
 export interface RunRecord {
-  /** Fast lane: token of the batch's in-flight marker. */
+  /** Fast lane: the token that identifies the job's batch (see `InflightMarker`). */
   readonly token: string;
   readonly pod: string;
   readonly now: Date;
@@ -37,12 +36,12 @@ export type Operation = mongo.AnyBulkWriteOperation<JobDoc>;
 export type UpdateOne = Extract<Operation, { updateOne: unknown }>;
 export type DeleteOne = Extract<Operation, { deleteOne: unknown }>;
 
-/** The job fields that the fencing filter needs, plus the time of the job's rate-limit ticket. */
+/** The job fields that are needed to write an outcome. The filter uses all but `ticket_at`, which the write stores. */
 export type FencedJob = Pick<
   JobDoc,
   '_id' | 'target' | 'lane' | 'attempts' | 'outcome_token' | 'claim_token' | 'ticket_at'
 >;
-/** Adds the job type (`code`). If the job becomes DEAD, the type is needed to group it with similar dead jobs. */
+/** A job that may become DEAD. Its job type (`code`) is needed to group it with similar dead jobs. */
 type FailableJob = FencedJob & Pick<JobDoc, 'code'>;
 
 /** The job fields that belong to a claim. They are unset when the claim ends. */
@@ -63,11 +62,12 @@ export function fenceOf(doc: FencedJob): mongo.Filter<JobDoc> {
   return { ...keyOf(doc), status: JobStatus.pending, attempts: doc.attempts, outcome_token };
 }
 
-/** A placeholder token that matches no job. Filtering on a missing token would match every unclaimed job. */
+/** Replaces a missing claim token in a filter, and matches no job. `undefined` would match every unclaimed job. */
 export const NO_CLAIM = 'no claim';
 
 /**
- * Builds a condition that matches the token as it was read. If there was no token, `null` matches the missing field.
+ * Builds the condition that a job's `outcome_token` is unchanged. If the job had none, `null` matches the missing
+ * field.
  */
 function tokenAsRead(token: string | undefined): mongo.Condition<string | undefined> {
   return (token ?? null) as mongo.Condition<string | undefined>;
@@ -132,8 +132,8 @@ function deadFields(doc: FailableJob, run: RunRecord, error: unknown): Partial<J
 }
 
 /**
- * Delays a job and releases its claim, if any. `run.token` is the token of the in-flight marker that lists the job, or
- * empty if there is none. Pass `interrupted_at` if the handler had started.
+ * Delays a job. In the long lane, also releases the claim. In the fast lane, `run.token` identifies the job's batch,
+ * and is empty if the job is in no batch. Pass `interrupted_at` if the handler had started.
  */
 export function postponeOperation(
   doc: FencedJob,
@@ -176,8 +176,8 @@ export function doneUpdate(now: Date, keep_done_ms: number): mongo.UpdateFilter<
 }
 
 /**
- * Requeues jobs without using an attempt, because they did not run or did not cause their batch's failure. In the fast
- * lane, records that they are no longer in flight. In the long lane, releases their claims and keeps their due times.
+ * Requeues jobs without using an attempt. This is for jobs that did not run, or whose batch failed because of another
+ * job. Fast-lane jobs are recorded as no longer in flight. Long-lane jobs lose their claims and keep their due times.
  * Pass `interrupted_at` if the handlers had started.
  */
 export function requeueOperations(docs: readonly FencedJob[], token: string, interrupted_at?: Date): Operation[] {
@@ -209,8 +209,8 @@ function groupAlike(docs: readonly FencedJob[]): FencedJob[][] {
 const ticketOf = ({ ticket_at }: FencedJob): Pick<FencedJob, 'ticket_at'> => (ticket_at ? { ticket_at } : {});
 
 /**
- * Records how a job was recovered after a partition takeover: counts the crash, and may make the job DEAD. Repeating
- * the write changes nothing, because it sets the job's `outcome_token` to the token of the in-flight marker.
+ * Recovers a job that was in flight when its pod lost the partition: counts the crash, and may make the job DEAD. The
+ * write changes the job's `outcome_token`, so a repeated write matches nothing.
  */
 export function takeoverOperation(
   doc: FailableJob & Pick<JobDoc, 'crashes'>,
@@ -230,9 +230,9 @@ export function takeoverOperation(
 }
 
 /**
- * Records a success that arrives after another pod has recovered the job. Matches only if that recovery made the job
- * DEAD because the outcome of this same run was unknown. `token` identifies the run: it is the token of the in-flight
- * marker or of the claim.
+ * Records a late success: the handler succeeded, but another pod has already recovered the job. The write matches only
+ * if that pod made the job DEAD because the outcome of this run was unknown. `token` identifies the run. It is the
+ * batch's token in the fast lane, and the claim token in the long lane.
  */
 export function correctionOperation(
   doc: FencedJob,
@@ -251,8 +251,8 @@ export function correctionOperation(
 }
 
 /**
- * Recovers a long-lane job whose lease has expired: the job becomes due again, or DEAD. If the old pod has renewed the
- * lease since the job was read, the write matches nothing and that pod keeps the job.
+ * Recovers a long-lane job whose lease has expired: the job becomes due again, or DEAD. The pod that claimed the job
+ * may have renewed the lease in the meantime. The write then matches nothing, and that pod keeps the job.
  */
 export function reclaimOperation(
   doc: FailableJob & Pick<JobDoc, 'crashes' | 'lease_until'>,
@@ -282,11 +282,11 @@ const leaseAsRead = ({ lease_until }: Pick<JobDoc, 'lease_until'>): mongo.Filter
 });
 
 /**
- * Counts the job's crash and the coming `on_end` call before recovery calls that hook. The hook may crash this pod too,
- * and the next recovery must know about that.
+ * Updates the job's `crashes` and `on_end_tries` during crash recovery, before this pod calls the `on_end` hook. The
+ * counters are written first because the hook may crash this pod too. The next pod that recovers the job must see that.
  *
- * The job can still be recovered after this write. In the fast lane it remains in its in-flight marker. In the long
- * lane this pod claims it, which also keeps other pods from calling the hook concurrently.
+ * Another pod can still recover the job after this write. A fast-lane job stays listed as in flight. A long-lane job is
+ * claimed by this pod, and that claim also keeps other pods from calling the hook concurrently.
  */
 export function onEndTryOperation(
   doc: FencedJob & Pick<JobDoc, 'crashes' | 'lease_until' | 'cancel_requested'>,
@@ -308,8 +308,8 @@ export function onEndTryOperation(
 }
 
 /**
- * Resets the count of unfinished `on_end` calls to `tries`, after a call failed on a database error and not by a crash.
- * Pass `doc` as it was stored after that call was counted.
+ * Restores the previous value of `on_end_tries`. Used if the `on_end` call failed because of a database error, which
+ * must not count as a crash. `doc` must be the job as `onEndTryOperation` left it.
  */
 export function undoOnEndTryOperation(doc: FencedJob & Pick<JobDoc, 'crashes'>, tries: number): UpdateOne {
   const filter = { ...fenceOf(doc), crashes: doc.crashes };

@@ -2,8 +2,9 @@
  * Stores which pod owns each partition, and until when. fast_lane/partition_lease.service.ts decides how long a pod may
  * rely on a lease that the database has confirmed.
  *
- * A lease term is the period from acquiring a partition until losing it. Writes during a term filter on the owner and
- * the fencing token. If such a write matches nothing, the term has ended, which is normal.
+ * A lease term lasts from when a pod acquires a partition until the pod loses it. During a term, the pod's writes to
+ * the partition must match the owner and the fencing token. If such a write matches nothing, the term has ended. That
+ * is not an error.
  */
 import type { mongo } from 'mongoose';
 import { crashPoint } from '../../common/ports/crash_points.js';
@@ -25,11 +26,11 @@ export interface PodLeaseSet {
 }
 
 /**
- * Extends this pod's leases, including expired ones that no other pod has taken (a takeover changes `owner`). So the
- * pod keeps its partitions through a database outage.
+ * Extends this pod's leases. An expired lease is extended too, unless another pod has taken the partition. This lets
+ * the pod keep its partitions through a database outage.
  *
- * A delayed renewal may be applied after a newer one, so `$max` prevents it from shortening a lease. If a transaction
- * has locked one partition, the others are still renewed.
+ * Uses `$max`, so that an older renewal that arrives late cannot shorten a lease. If a transaction has locked one
+ * partition, the other leases are still renewed.
  */
 export async function renewLeases(
   { partitions, writer }: JobsCollections,
@@ -54,7 +55,7 @@ function ownedFilter({ owner, partitions, now }: PodLeaseSet): mongo.Filter<Part
 }
 
 /**
- * Returns the partitions without a valid lease. Scans all partitions, so only a pod below its fair share calls this.
+ * Returns the partitions without a valid lease. This scans all partitions, so a pod calls it only if it owns too few.
  */
 export async function readFree({ partitions }: JobsCollections, now: Date): Promise<number[]> {
   const docs = await partitions
@@ -64,8 +65,8 @@ export async function readFree({ partitions }: JobsCollections, now: Date): Prom
 }
 
 /**
- * Acquires free partitions with one new fencing token. Returns those that were acquired, including the in-flight
- * markers of their previous owners. If two pods race for a partition, only one gets it.
+ * Acquires free partitions, all with the same new fencing token. Returns the documents of the acquired partitions,
+ * which list the batches that previous owners left in flight. If two pods race for a partition, only one gets it.
  */
 export async function takePartitions(
   collections: JobsCollections,
@@ -84,8 +85,8 @@ export async function takePartitions(
 }
 
 /**
- * Releases an idle partition and removes its in-flight markers, because the outcomes of their jobs are all written.
- * Only the markers whose tokens are in `unrecovered` stay, so that the next owner recovers their jobs.
+ * Releases an idle partition and clears its list of in-flight batches, because all their outcomes are written. The
+ * exception is `unrecovered`: the batches with these tokens stay listed, so that the next owner recovers their jobs.
  */
 export async function releasePartition(
   { partitions, writer }: JobsCollections,
@@ -146,8 +147,8 @@ export async function removeWorker({ workers }: JobsCollections, pod_id: string,
 }
 
 /**
- * Reads the partitions that the pod holds under this fencing token. The result shows which partitions the pod acquired,
- * even if the response to that write was lost.
+ * Reads the partitions that the pod holds with this fencing token. This shows which partitions `takePartitions`
+ * acquired, even if MongoDB's response to its update was lost.
  */
 export async function readTerm(
   { partitions }: JobsCollections,

@@ -1,27 +1,26 @@
 /**
- * Stores rate-limit tickets (permits to start a job), in one document per target (or scope) and rate-limit key. One
- * atomic update drops expired tickets and grants new ones, so concurrent pods cannot exceed the limit.
+ * Stores the state of rate limits. A job needs a permit, called a ticket, to start. There is one document for each
+ * rate-limit key of a target or scope. One atomic update drops expired tickets and grants new ones, so concurrent pods
+ * cannot exceed the limit.
  *
- * Tickets of jobs that did not start are released. After a crash or a lost response the tickets stay used, so fewer
- * jobs than the limit may run in that window, but never more. The TTL index deletes unused documents.
+ * If a job does not start, its ticket is released. After a crash or a lost MongoDB response, the ticket stays used.
+ * Fewer jobs than the limit may then run in that time window, but never more. The TTL index deletes unused documents.
  */
 import { isDuplicateKey } from '../../common/mongo/driver_errors.js';
 import { takeTickets, type RateWindow, type TakenTickets } from '../policy/rate_limit.js';
 import type { JobsCollections } from './collections.js';
 
-/**
- * How long a document is kept after its last rate-limit ticket expires, in case the database server's clock is ahead.
- */
+/** Keeps a document this long after its time window has ended, in case the database server's clock is ahead. */
 const KEEP_LONGER_MS = 60_000;
 /**
- * Maximum number of tries to take tickets. If two pods upsert the same new document concurrently, one gets a duplicate
+ * Maximum number of upserts per request. If two pods upsert the same new document concurrently, one gets a duplicate
  * key error and tries again.
  */
 const MAX_TRIES = 5;
 
 export interface RateTicketGrant {
   readonly granted: number;
-  /** All tickets in the current window, including those just granted. */
+  /** All permits that were granted in the current time window, including the new ones. */
   readonly taken: readonly TakenTickets[];
 }
 
@@ -34,8 +33,8 @@ export async function takeRateTickets(
   for (let tries = 1; ; tries++) {
     try {
       const before = await rateLimits.findOneAndUpdate({ _id: idOf(request) }, pipeline(window, now, want), options);
-      // The response does not say how many tickets the update granted. So repeat the update's calculation on the
-      // document from before the update.
+      // MongoDB does not report how many permits the update granted. So repeat the same calculation here, on the old
+      // version of the document.
       return takeTickets(before?.tickets ?? [], window, now, want);
     } catch (error) {
       if (!isDuplicateKey(error) || tries === MAX_TRIES) throw error;
@@ -44,8 +43,9 @@ export async function takeRateTickets(
 }
 
 /**
- * Releases unused rate-limit tickets. Has no effect after their window has ended. Must not be retried after an error or
- * a lost response, because a second write could release the tickets of other jobs.
+ * Releases the rate-limit permits of jobs that did not start. Has no effect after their time window has ended. Do not
+ * retry this after an error: the first write may have been applied, and a second could release the permits of other
+ * jobs.
  */
 export async function freeRateTickets(
   { rateLimits, writer }: JobsCollections,

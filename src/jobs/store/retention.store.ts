@@ -1,9 +1,11 @@
 /**
  * Deletes finished jobs in batches after their retention period (`keep_done_ms`, `keep_dead_ms`).
  *
- * MongoDB's TTL monitor and other pods may delete the same jobs concurrently, which is harmless. If an admin retries a
- * dead job between the read and the delete, that job must not be deleted. A retry removes `expire_at`, so the delete
- * checks that field again. After a crash, the next pass deletes the remaining jobs.
+ * Expired jobs are first read and then deleted. If an admin retries a dead job between these steps, that job must stay.
+ * A retry removes `expire_at`, so the second step checks that field again.
+ *
+ * MongoDB's TTL monitor and other pods may delete the same jobs concurrently, which is harmless. After a crash, the
+ * next cleanup deletes the remaining jobs.
  */
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { mongo } from 'mongoose';
@@ -27,8 +29,8 @@ export async function findExpired({ jobs }: JobsCollections, now: Date, limit: n
 const MAX_TRIMMED = 100;
 
 /**
- * Deletes a target's dead jobs except the newest `keep`, and returns the number deleted. If a job is locked, the
- * remaining jobs are left to the next call, because waiting for the lock would delay other schedules.
+ * Limits the dead jobs of a schedule's target: keeps the newest ones and deletes the rest. Returns the number deleted.
+ * Stops at a locked job, because waiting for the lock would delay other schedules. The next call deletes what is left.
  */
 export async function trimDead({ jobs, writer }: JobsCollections, target: string, keep: number): Promise<number> {
   const dead = { status: JobStatus.dead, target };

@@ -1,7 +1,7 @@
 /**
- * Every write to `jobs` filters on exactly one target, because `target` is the shard key. Without such a filter,
- * `mongos` sends a multi-document write to all shards and does not check the shard version. That write can miss a
- * document while the document's chunk moves to another shard.
+ * The filter of every write to `jobs` must name exactly one target, because `target` is the shard key. Otherwise
+ * `mongos` sends a multi-document write to all shards and does not check the shard version. Such a write can miss a
+ * document whose chunk is moving to another shard.
  */
 import type { mongo } from 'mongoose';
 import type { JobDoc } from './jobs.schema.js';

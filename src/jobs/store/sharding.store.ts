@@ -48,14 +48,16 @@ async function readShardKey(
 }
 
 /**
- * Infers the shard key from the indexes, for a database user who has only the `readWrite` role and may not read the
- * sharding catalog. The shard key must be a prefix of every unique index. If the engine's unique indexes exist, their
- * only common prefix is `target`.
+ * Infers the shard key from the indexes. This is needed if the database user has only the `readWrite` role, which
+ * cannot read the sharding catalog.
+ *
+ * MongoDB requires every unique index to begin with the shard key. The unique indexes in `SHARDED_JOB_INDEXES` have
+ * only `target` as a common prefix. So if they all exist, the shard key is `target`.
  */
 async function inferShardKey(collection: mongo.Collection): Promise<ShardKey | undefined> {
   const indexes = await readIndexes(collection);
   if (indexes.length === 0) return undefined;
-  // MongoDB 6.0 cannot explain a majority read.
+  // In MongoDB 6.0, `explain` does not support the read concern `majority`.
   const plan = await collection.find({}, { readConcern: { level: 'local' } }).explain('queryPlanner');
   if (!JSON.stringify(plan['queryPlanner']).includes('"SHARDING_FILTER"')) return undefined;
   const has = ({ key }: IndexSpec): boolean => indexes.some((index) => index['unique'] && sameKey(index['key'], key));

@@ -1,7 +1,9 @@
 /**
- * Finds the distinct target names in `jobs` with an index skip scan: each seek jumps to the next name, so the cost does
- * not depend on the number of jobs. The scan starts from all expected names at once, so one command usually proves that
- * there are no other names.
+ * Finds the distinct target names in `jobs` with an index skip scan. Each index seek jumps from one name to the next,
+ * so the cost does not depend on the number of jobs.
+ *
+ * The caller lists the names that it expects. One command then seeks the name that follows each of them. Usually that
+ * finds only expected names, and no further command is needed.
  */
 import type { JobLane } from '../jobs.types.js';
 import { runCombinedQuery, MAX_SUBQUERIES, type Subquery } from './union_query.store.js';
@@ -11,8 +13,8 @@ export type ByLane = Readonly<Record<JobLane, readonly string[]>>;
 
 export interface StoredTargetNames extends ByLane {
   /**
-   * Targets of running jobs whose lease expired long ago. Probably no pod has registered these targets, because such a
-   * pod would have recovered the jobs.
+   * Targets that have running jobs whose lease expired long ago. Probably no pod has registered these targets.
+   * Otherwise the jobs would have been recovered.
    */
   readonly abandoned: readonly string[];
   /**
@@ -36,7 +38,7 @@ export interface LikelyTarget {
 
 interface ScanRequest {
   readonly likely: readonly LikelyTarget[];
-  /** Maximum number of unexpected names to search for. */
+  /** The scan may stop after it has found this many target names that are not listed in `likely`. */
   readonly maxUnexpected: number;
 }
 
@@ -73,9 +75,12 @@ interface SkipScanOptions {
 }
 
 /**
- * Finds the distinct target names in each category of jobs, such as one lane's waiting jobs or the dead jobs. The first
- * command seeks the first name in each category, and the name that follows each expected name. If these seeks do not
- * fit in one command, the expected names are used later, and only for categories that turn out to have jobs.
+ * Finds the distinct target names in each category of jobs. A category is, for example, the dead jobs or one lane's
+ * waiting jobs.
+ *
+ * The first command finds the first name in each category. It also finds the name that follows each name that the
+ * caller expects. If there are too many expected names for one command, that second part moves to the next step. It
+ * then covers only the categories that have jobs.
  */
 async function skipScan(
   collections: JobsCollections,
@@ -100,7 +105,7 @@ async function skipScan(
   return { names, complete: frontier.length === 0 };
 }
 
-/** Each sort matches an index exactly, so that the server stops at the first document. */
+/** The sort order for each category of jobs. Each matches an index, so a query with `$limit: 1` reads one entry. */
 export const SORTS = {
   fast: { target: 1, partition: 1, order_key: 1, version: 1, _id: 1 },
   long: { target: 1, priority: -1, next_run_at: 1, _id: 1, code: 1 },
@@ -111,8 +116,8 @@ export const SORTS = {
 function nextName({ where, target: after }: Name): Subquery {
   const filter = where === 'dead' ? { status: 'DEAD' } : { status: 'PENDING', lane: where };
   return [
-    // Find the next name with `$gte` on the smallest possible name after `after` (names contain no NUL). `$gt: after`
-    // may scan all jobs of the target `after`.
+    // Find the next target name. `$gt` may scan all jobs of the current target, so use `$gte` with the smallest name
+    // that can follow. Names contain no NUL, so that is the current name plus U+0001.
     { $match: { ...filter, target: { $gte: `${after}\u0001` } } },
     { $sort: SORTS[where] },
     { $limit: 1 },

@@ -1,9 +1,11 @@
 /**
- * Stores the pause state that all pods share: one `job_targets` document per target that is or was paused.
+ * Stores the pause state that all pods share: one `job_targets` document per target that is or was paused. An admin can
+ * pause a target. The engine also pauses it, like a circuit breaker, if the external system is down. A trial run
+ * (probe) then tests whether the system is back.
  *
- * Pods and admins write the same document, so the writes are fenced:
- * - `token` changes whenever a run finds the target down. A circuit-breaker probe can end or extend the pause only if
- *   the token has not changed since the probe started. So it never changes a newer pause or an admin pause.
+ * Pods and admins write the same document, so the writes are conditional:
+ * - `token` changes whenever a failure is recorded. A probe can end or extend the pause only if the token has not
+ *   changed since the probe started. So a probe never changes a newer pause or an admin pause.
  * - `probe_by` and `probe_until` identify the permit to run a probe. No other permit is granted before `probe_until`.
  * - The engine's writes require `by: 'engine'` or an unpaused target, so they never change an admin pause.
  *
@@ -49,14 +51,14 @@ export async function pauseByAdmin(
   const doc = await targets.findOne({ _id: target }, { session });
   if (doc?.state === 'paused' && doc.by === 'admin') return 'unchanged';
   if (!doc) return insertIn(session, targets, { _id: target, ...paused });
-  // If the document changed after the snapshot, this write conflicts and the driver retries the transaction.
+  // If the document has changed since the transaction began, the driver gets a write conflict and retries.
   const result = await targets.updateOne({ _id: target }, { $set: paused, $unset: NO_PROBE }, { session });
   return result.matchedCount === 1 ? 'changed' : 'unchanged';
 }
 
 /**
- * Ends an admin pause or an automatic pause. With `since`, ends only the pause that began at that time, so that a newer
- * pause is not ended by mistake. Returns `unchanged` if no pause matches.
+ * Ends an admin pause or an automatic pause. Returns `unchanged` if no pause matches. The option `since` is the start
+ * time of the pause to end. It prevents ending a newer pause by mistake.
  */
 export async function resumeByAdmin(
   session: ClientSession,
@@ -66,8 +68,8 @@ export async function resumeByAdmin(
   const pause = { _id: target, state: 'paused', ...(since && { since }) } as const;
   const doc = await targets.findOne(pause, { session });
   if (!doc) return 'unchanged';
-  // Set `resumed_at` only for an admin pause. Job lateness is measured from that time, and the end of an automatic
-  // pause must not reset it.
+  // Set `resumed_at` only when an admin pause ends. Alerts measure the waiting time of jobs from `resumed_at`, and the
+  // time spent in an automatic pause must count as waiting.
   const resumed = doc.by === 'admin' && { resumed_at: now };
   const result = await targets.updateOne(
     { ...pause, by: doc.by },
@@ -86,12 +88,12 @@ async function insertIn(
     await targets.insertOne(doc, { session });
     return 'changed';
   } catch (error) {
-    if (isDuplicateKey(error)) labelTransient(error); // the engine paused the target since our read, so retry
+    if (isDuplicateKey(error)) labelTransient(error); // another writer created the document first, so retry
     throw error;
   }
 }
 
-/** The fields that are stored when a run finds the target down. */
+/** The fields that are stored when a job fails because the target's external system is down. */
 export interface TargetDownReport {
   readonly token: string;
   readonly reason: string;
@@ -102,8 +104,10 @@ export interface TargetDownReport {
 }
 
 /**
- * Pauses the target after a run found it down. `startedAt` is when that run began. Returns `unchanged` if the target is
- * already paused (by another pod, an admin, or an earlier try of this write), or if a pause ended after `startedAt`.
+ * Pauses the target after a job failed because the external system is down. `startedAt` is when that job started.
+ *
+ * Returns `unchanged` if a pause ended after `startedAt`, or if the target is already paused. Another pod, an admin or
+ * an earlier try of this write may have paused it.
  */
 export async function pauseByEngine(
   { targets }: JobsCollections,
@@ -162,8 +166,8 @@ export async function openAfterProbe(
 }
 
 /**
- * Acquires the permit to run a circuit-breaker probe. Only one pod can hold the permit. If that pod crashes or the
- * response is lost, no pod probes the target before `until`.
+ * Acquires the permit to run a circuit-breaker probe. Only one pod can hold the permit. If that pod crashes or
+ * MongoDB's response is lost, no pod probes the target until the permit expires.
  */
 export async function takeProbe(
   { targets, writer }: JobsCollections,

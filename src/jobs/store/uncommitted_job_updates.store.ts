@@ -1,7 +1,7 @@
 /**
- * Supports changing a waiting fast-lane job in a transaction that may stay open for a minute. The transaction locks
- * only the job's document, so the pod that owns the partition must be notified separately
- * (admission/block_jobs_being_updated.ts).
+ * Lets a transaction change a waiting fast-lane job safely. The transaction may stay open for a minute, and it locks
+ * only the job's document. That lock does not stop the partition's owner from starting the job. So the change is also
+ * announced in the partition's document (see admission/block_jobs_being_updated.ts).
  */
 import type { ClientSession, mongo } from 'mongoose';
 import type { WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';
@@ -21,7 +21,7 @@ export async function lockWaiting(session: ClientSession, { jobs }: HostCollecti
   return locked.matchedCount === 1;
 }
 
-/** Reads the in-flight markers of these partitions, including those left by crashed owners. */
+/** Reads the batches that are recorded as in flight in these partitions, including the batches of crashed pods. */
 export async function readMarkers(
   { partitions }: JobsCollections,
   numbers: readonly number[],
@@ -32,9 +32,11 @@ export async function readMarkers(
 }
 
 /**
- * Stores the pending job changes in their partitions' documents. Also increments each partition's revision (`rev`), so
- * that jobs that were read earlier can no longer be marked in flight. If the response is lost and the changing
- * transaction aborts, the partition's owner finds the job unlocked and continues.
+ * Records in each partition's document which jobs a transaction is changing. Also increments the partition's revision
+ * (`rev`), so that the partition's owner cannot start a batch that it read earlier.
+ *
+ * If MongoDB's response is lost and the transaction aborts, the entries may stay behind. The owner then sees that the
+ * jobs are not locked, and continues.
  */
 export async function announceChanges(
   { partitions, writer }: JobsCollections,
@@ -47,7 +49,8 @@ export async function announceChanges(
   const updates = [...byPartition].map(([partition, $each]): mongo.AnyBulkWriteOperation<PartitionDoc> => ({
     updateOne: { filter: { partition }, update: { $push: { changes: { $each } }, $inc: { rev: 1 } } },
   }));
-  // This write is safe to retry. An entry that is pushed twice has the same token, so both copies are removed together.
+  // This write is safe to retry. It may then add an entry twice, but `removeChanges` removes both copies by their
+  // token.
   await writer.write((options) => partitions.bulkWrite(updates, { ordered: false, ...options }));
 }
 
@@ -68,8 +71,8 @@ const touch = (jobs: JobsCollections['jobs'], docs: readonly JobKey[], options: 
   updateJobs(jobs, filtersByTarget(docs, {}), { $inc: { deferrals: 1 } }, options);
 
 /**
- * After a job was changed, releases the later jobs of its ordering key that were postponed behind it, so that they are
- * due again. If another job still blocks them, a later read postpones them again.
+ * Call this after a job was changed. Later jobs of its ordering key may have been postponed to wait for it, and this
+ * function makes them due again. If another job still blocks them, the fast lane postpones them again.
  */
 export async function releaseBehind(
   collections: JobsCollections,
@@ -83,7 +86,7 @@ export async function releaseBehind(
   if (!head) return;
   const isSameOrEarlier =
     head.version < version || (head.version === version && head._id.toHexString() <= _id.toHexString());
-  // Release nothing if the first job of the key still blocks the later jobs until the same due time.
+  // Do nothing if the later jobs are still blocked until the same time, by the changed job or by an earlier one.
   if (isSameOrEarlier && head.next_run_at.getTime() === next_run_at.getTime()) return;
   await releaseFollowers(collections, [{ target, partition, order_key, next_run_at }], now);
 }

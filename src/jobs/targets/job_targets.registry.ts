@@ -21,7 +21,7 @@ export class JobTargetsRegistry {
 
   /**
    * Registers a target and its handler without a decorator. Throws `duplicate_target` if the name is taken, and
-   * `invalid_target` for invalid options. `place` describes the call site in error messages.
+   * `invalid_target` for invalid options. The second argument describes the call site for error messages.
    */
   register<Received = JsonValue>(
     declared: JobTargetOptions<NoInfer<Received>> & JobTargetRef<unknown, Received>,

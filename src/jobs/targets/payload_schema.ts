@@ -27,7 +27,7 @@ export interface StandardSchema<Input = unknown, Output = unknown> {
   };
 }
 
-/** A schema that validates payloads. It must be synchronous, so that an enqueue waits only for the database. */
+/** A schema that validates payloads. It must be synchronous, so that validation adds no I/O wait to an enqueue. */
 export type PayloadSchema = PayloadClass | StandardSchema | SafeParseSchema;
 
 /** The payload type that `enqueue` accepts: the schema's input type, or an instance of the class. */
@@ -82,8 +82,8 @@ export function parsePayload(target: string, schema: PayloadSchema, payload: Jso
 }
 
 /**
- * Returns an explanation for the error message if the rejected value is a serialized `Date`. Startup rejects most
- * schemas that require a `Date`, but it cannot inspect the schemas of every library.
+ * Returns a hint for the error message if the rejected value is a serialized `Date`. Most schemas that require a `Date`
+ * are already rejected at startup, but that check does not support every schema library.
  */
 function dateHint(payload: JsonValue, path: Issue['path']): string {
   const value = path.reduce<unknown>((at, step) => (at as Record<string, unknown> | undefined)?.[step], payload);
@@ -97,7 +97,8 @@ function validate(target: string, schema: PayloadSchema, payload: JsonValue, fie
   try {
     // Validate a copy, because libraries may mutate their input.
     const copy = structuredClone(payload);
-    // Prefer safeParse. zod's "~standard" would run an asynchronous schema a second time instead of rejecting it.
+    // Prefer `safeParse`, which throws if a zod schema is asynchronous. zod's `~standard.validate` would catch that
+    // error and run the schema a second time.
     if (isSafeParse(schema)) return fromSafeParse(assertSynchronous(schema.safeParse(copy)), payload);
     if (isStandard(schema)) return fromStandardSchema(assertSynchronous(schema['~standard'].validate(copy)));
     return validateWithClass(schema, copy);
@@ -109,7 +110,7 @@ function validate(target: string, schema: PayloadSchema, payload: JsonValue, fie
 
 function assertSynchronous(result: unknown): unknown {
   if (typeof (result as PromiseLike<unknown> | undefined)?.then !== 'function') return result;
-  // The promise is never awaited, and an unhandled rejection would crash the process.
+  // The schema returned a promise. Ignore its rejection, because an unhandled rejection would crash the process.
   (result as PromiseLike<unknown>).then(undefined, () => undefined);
   throw new Error('it returned a promise');
 }

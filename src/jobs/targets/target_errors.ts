@@ -7,10 +7,11 @@ import { isDelay } from '../policy/retry.js';
 
 /**
  * Throw this if the handler's request never reached the external system. The run does not count as an attempt, and the
- * target is paused automatically. If the target's other jobs succeed, only this job is delayed.
+ * target is paused automatically. If the target's other jobs then succeed, the target resumes and only this job is
+ * delayed.
  *
- * At-least-once handlers can also throw it if the request may have arrived, provided that the job itself cannot have
- * caused the failure.
+ * An at-least-once handler can also throw this if the request may have arrived. Do that only if the job itself cannot
+ * have caused the failure.
  */
 export class TargetUnreachable extends Error {
   constructor(message: string, options?: ErrorOptions & { retry_after_ms?: number }) {
@@ -23,9 +24,10 @@ export class TargetUnreachable extends Error {
 }
 
 /**
- * Throw this if the handler's request may or may not have reached the external system. An at-most-once job becomes
- * DEAD. An at-least-once job is retried later, as with `TargetUnreachable`. But if the target's other jobs succeed, the
- * run counts as a failed attempt, because this job may be causing the failure.
+ * Throw this if you do not know whether the handler's request reached the external system.
+ *
+ * An at-most-once job becomes DEAD. An at-least-once job is retried later, normally without using an attempt. The run
+ * does count as a failed attempt if the target's other jobs succeed, because this job may then be the cause.
  */
 export class TargetOutcomeUnknown extends Error {
   constructor(message: string, options?: ErrorOptions & { target_up?: boolean }) {
@@ -34,8 +36,8 @@ export class TargetOutcomeUnknown extends Error {
     this.target_up = options?.target_up ?? false;
   }
   /**
-   * True if the external system responded, so it is not down. An at-most-once target is then not paused. Default:
-   * false.
+   * Set this to true if the external system responded and therefore is not down. The error then does not pause an
+   * at-most-once target. Default: false.
    */
   readonly target_up: boolean;
 }
@@ -53,8 +55,8 @@ export class SharedFailure extends Error {
 
 /**
  * Return this in a batch result for a job that you did not send because an earlier job with the same ordering key
- * failed. The held-back job runs again after the earlier job, and this run does not count as an attempt. If the batch
- * has no earlier job with that key, the error counts as a failed attempt.
+ * failed. The job does not use an attempt, and runs again after the earlier job. If the batch has no earlier job with
+ * that key, this error counts as a failed attempt.
  */
 export class JobHeldBack extends Error {
   constructor(message: string, options?: ErrorOptions) {
@@ -82,8 +84,8 @@ export class JobPostponed extends Error {
 }
 
 /**
- * Throw this if the job can never succeed. It becomes DEAD without retries, as with any error that has `dead_now:
- * true`.
+ * Throw this if the job can never succeed. The job becomes DEAD without retries. Any other error with the property
+ * `dead_now: true` has the same effect.
  */
 export class JobRejected extends Error {
   readonly dead_now = true;

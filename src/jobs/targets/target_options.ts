@@ -48,7 +48,7 @@ export interface JobTargetOptions<Payload = JsonValue> {
   /** A job becomes DEAD after this many failed attempts. Default: the number of retry delays plus one. */
   max_attempts?: number;
   /**
-   * A job becomes DEAD after its pod has crashed or lost its lease this many times while running it. Default: the
+   * A job becomes DEAD after this many of its runs were interrupted by a pod crash or a lost lease. Default: the
    * module's `max_crashes`.
    */
   max_crashes?: number;
@@ -73,8 +73,9 @@ export interface JobTargetOptions<Payload = JsonValue> {
    */
   max_running?: number;
   /**
-   * Whether `max_running` applies per job type (`code`) or per job `key`, such as a tenant id. With `key`, the next job
-   * comes from the key with the fewest running jobs, regardless of how many jobs each key has waiting. Default: `code`.
+   * Whether `max_running` applies per job type (`'code'`) or per job key (`'key'`), such as a tenant id. If it applies
+   * per key, the key with the fewest running jobs goes first. The number of waiting jobs does not matter. Default:
+   * `'code'`.
    */
   running_per?: 'code' | 'key';
   /**
@@ -94,9 +95,13 @@ export interface JobTargetOptions<Payload = JsonValue> {
    * same transaction as that state change, so your writes and enqueues with `tx` commit together with the change. The
    * hook is called again if the transaction is retried.
    *
-   * The hook cannot prevent the change. The error is logged and the change is made without the hook if the hook throws,
-   * has crashed three pods, or needs more than 20 calls or 10 s (30 s on a sharded cluster) for one job. The exception
-   * is a `JobControl` call in your own transaction: then your transaction fails.
+   * The hook cannot prevent the change. Sidelane logs an error and makes the change without the hook if the hook:
+   * - throws,
+   * - has crashed three pods, or
+   * - needs more than 20 calls or 10 s (30 s on a sharded cluster) for one job.
+   *
+   * This does not apply if you make the change with `JobControl` in your own transaction. If the hook fails there, your
+   * transaction fails.
    */
   on_end?(job: Job<Payload>, end: JobEnd, tx: Tx): Promise<unknown>;
   /** @deprecated Use `on_end`, and check that `end.state` is `'dead'`. */

@@ -14,7 +14,7 @@ const DAY_MS = 24 * 3600 * 1000;
 
 /**
  * Maximum values of the numeric target options. Huge durations would produce invalid dates, which BSON stores as 1970.
- * `max_running` is limited because the engine builds a list with one concurrency slot per allowed job.
+ * `max_running` is limited because the engine builds a list of that length.
  */
 const MAX_VALUES: Readonly<Partial<Record<keyof RegisteredTarget, number>>> = {
   timeout_ms: 30 * DAY_MS,
@@ -197,8 +197,8 @@ function checkCode(target: string, code: string, { max_attempts, retry, ...rest 
 
 function checkFast(target: RegisteredTarget, { exclusive }: JobTargetOptions, { fast_lane }: JobsConfig): void {
   const { name, timeout_ms } = target;
-  // A job starts only if the partition lease lasts longer than its `timeout_ms` (invariant 5). Leases are sized for
-  // `fast_lane.timeout_ms`, so a job with a longer timeout might never start.
+  // A job starts only if the partition's lease will outlast the job's timeout (invariant 5). The lease duration is
+  // based on `fast_lane.timeout_ms`, so a job with a longer timeout might never start.
   const max = fast_lane.timeout_ms;
   if (timeout_ms > max)
     throw invalid(name, 'timeout_ms', `expected at most fast_lane.timeout_ms (${max}), got ${timeout_ms}`);

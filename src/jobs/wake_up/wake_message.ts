@@ -58,8 +58,8 @@ function cellsOf([lane, target, ...partitions]: Group): HintedCell[] {
 }
 
 /**
- * Collects the distinct target and partition pairs for the next wake-up hint. If there are more than `MAX_CELLS`, the
- * hint says "all" instead of listing them.
+ * Collects the distinct (target, partition) pairs for the next wake-up message. If there are more than `MAX_CELLS`
+ * pairs, the message contains "all" instead of a list.
  */
 export class PendingCells {
   private cells = new Map<string, HintedCell>();

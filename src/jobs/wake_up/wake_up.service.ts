@@ -1,6 +1,6 @@
 /**
- * Sends wake-up hints, which name the cells (one target in one partition) that have new jobs. A commit wakes this pod's
- * lanes directly, and other pods through Redis pub/sub if Redis is configured. Received hints are not forwarded.
+ * Wakes the workers after a commit. A wake-up hint lists the targets and partitions that have new jobs. This pod's
+ * lanes get the hint directly. Other pods get it through Redis pub/sub, if Redis is configured, and do not forward it.
  *
  * A lost hint only delays jobs until the next poll. Hints therefore never block or fail a commit, and are not buffered
  * while Redis is unavailable.
@@ -19,7 +19,7 @@ import { decodeWake, encodeWake, PendingCells, wakeChannel } from './wake_messag
 export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
   /** Notifies each lane of the targets and partitions that may have due jobs, whichever pod enqueued them. */
   readonly hinted: Readonly<Record<JobLane, Signal<readonly HintedCell[] | 'all'>>>;
-  /** Fires when an admin cancels a RUNNING job through this pod. Other pods read the request from the database. */
+  /** Fires when this pod's admin API cancels a RUNNING job. Other pods learn of the cancellation from the database. */
   readonly cancelRequested: Signal<string>;
   private readonly channel: string;
   private readonly pending = new PendingCells();
@@ -61,8 +61,8 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
     const link = new RedisConnection(this.config.redis.url, () => undefined, { connectionName: 'sidelane-listen' });
     this.subscriber = link;
     link.client.on('message', (_channel, text) => this.onMessage(text));
-    // Subscribe after every reconnect. A connection error needs no handling, because the next connection subscribes
-    // again. Report an error reply: it means that the Redis user may publish but not subscribe.
+    // Subscribe after every reconnect. Ignore connection errors, because the next connection subscribes again. Report
+    // only errors that Redis itself returns. They mean that the Redis user may publish but not subscribe.
     link.client.on('ready', () => {
       link.client.subscribe(this.channel).catch((error: Error) => {
         if (error.name === 'ReplyError') this.events.emit({ type: 'loop_failed', loop: 'wake_up', error });
@@ -93,8 +93,8 @@ export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {
   }
 
   /**
-   * Publishes the pending wake-up hints to Redis, one message at a time. Hints from commits in the meantime go into the
-   * next message, whose size is limited.
+   * Publishes the pending wake-up hints to Redis, one message at a time. Hints that are added while a message is being
+   * sent go into the next message. `PendingCells` limits the size of a message.
    */
   private async publish(): Promise<void> {
     if (this.publishing) return;
