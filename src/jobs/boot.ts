@@ -32,8 +32,8 @@ const engines = new WeakSet<Connection>();
 
 const RETRY_MS = 1_000;
 /**
- * The minimum clock error that a sync with the database clock tolerates. Without this minimum, `lease.margin_ms: 0`
- * would reject every reply from the database as too slow.
+ * Lower bound for `lease.margin_ms` when the pod reads the database's time. The pod rejects a reply that takes longer
+ * than twice the margin, so a margin of 0 would reject every reply.
  */
 const MIN_MARGIN_MS = 100;
 
@@ -114,8 +114,8 @@ export async function openClock(
   config: JobsConfig,
   events: JobsEvents,
 ): Promise<DatabaseClock> {
-  // Accept a time from the database only if the query took at most twice `lease.margin_ms`. The clock error is then at
-  // most `lease.margin_ms`, which the lease checks tolerate.
+  // A time read from the database can be wrong by half the duration of the query. The lease checks allow for an error
+  // of `lease.margin_ms`. So accept the time only if the query took at most twice that long.
   const clock = new DatabaseClock(databaseTime, undefined, 2 * Math.max(config.lease.margin_ms, MIN_MARGIN_MS));
   await waitForDatabase(() => clock.sync(), clock, config, events);
   return clock;

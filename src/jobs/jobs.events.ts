@@ -107,8 +107,8 @@ export type JobsEvent =
   /** A job became DEAD. */
   | { type: 'dead'; row: RowRef; reason: string }
   /**
-   * A DEAD job turned out to have succeeded. A pod that took over the job had made it DEAD because its outcome was
-   * unknown. The pod that ran the job reported success later, so the job is no longer DEAD.
+   * A DEAD job turned out to have succeeded, so it is no longer DEAD. The job's pod seemed to have crashed, and another
+   * pod made the job DEAD because the outcome was unknown. Later, the first pod reported the success.
    */
   | { type: 'delivered_after_all'; row: RowRef }
   /**
@@ -130,8 +130,8 @@ export type JobsEvent =
    */
   | { type: 'claimed'; rows: number; conflicts: number }
   /**
-   * Long lane: this pod recovered running jobs whose claim had expired. The fields count the jobs that were requeued
-   * (`again`), became DEAD or were cancelled.
+   * Long lane: this pod recovered running jobs whose claim had expired. The three fields count the jobs that will run
+   * again, the jobs that became DEAD, and the jobs that were cancelled.
    */
   | { type: 'reclaimed'; again: number; dead: number; cancelled: number }
   /**
@@ -154,7 +154,10 @@ export type JobsEvent =
   | { type: 'expired'; rows: number }
   /** A job was deleted because it missed its `start_before` deadline. */
   | { type: 'too_late'; row: RowRef }
-  /** A job was deleted because an admin or the application cancelled it. `actor` is missing if the job was running. */
+  /**
+   * A job was deleted because an admin or the application cancelled it. The `actor` field names who cancelled it, and
+   * is set only if the job was not running.
+   */
   | { type: 'cancelled'; row: RowRef; actor?: string }
   /** A target's `on_end` hook threw, timed out or aborted its transaction. The job was finalized without the hook. */
   | { type: 'on_end_failed'; row: RowRef; error: unknown }
@@ -165,13 +168,16 @@ export type JobsEvent =
   /** One iteration of a background loop failed. The loop continues. */
   | { type: 'loop_failed'; loop: string; error: unknown }
   /**
-   * Startup is waiting, because the database is unavailable or a pod with an older version blocks a migration. It gives
-   * up after another `left_ms`.
+   * Startup is waiting, because the database is unavailable or a pod with an older version blocks a migration.
+   * `left_ms` is the time that remains until startup fails.
    */
   | { type: 'boot_waits'; error: unknown; left_ms: number }
   /** A migration step started. `format` is the data format version that it produces. */
   | { type: 'migration_started'; step: string; format: number }
-  /** A setup warning, emitted once per pod. `off` is the problem, `causes` is its effect, and `cure` is the fix. */
+  /**
+   * A warning about the setup, emitted once per pod. Three fields describe it: the problem (`off`), its effect
+   * (`causes`) and the fix (`cure`).
+   */
   | {
       type: 'setup_warned';
       code: 'weak_commits' | 'redis_evicts' | 'leases_held';
@@ -211,15 +217,18 @@ export type JobsEvent =
   /** Emitted when a health problem begins, every `health.repeat_ms` while it lasts, and when it ends. */
   | { type: 'health_changed'; problem: HealthProblem; state: 'began' | 'lasts' | 'ended'; detail: string }
   /**
-   * A scheduled occurrence (slot) was skipped. `at` is `tick` if no job was enqueued for it, or `run` if its job was
-   * skipped just before the handler would have been called.
+   * An occurrence of a schedule was skipped. The `at` field says at which stage:
+   * - `tick`: no job was enqueued for the occurrence.
+   * - `run`: a job was enqueued, but its handler was not called.
    */
   | {
       type: 'slot_skipped';
       target: string;
       code: string;
       slot: Date;
-      /** If several occurrences were skipped together, `first` is the time of the oldest and `slot` of the newest. */
+      /**
+       * If several occurrences were skipped together, the time of the oldest one. The `slot` field holds the newest.
+       */
       first?: Date;
       at: 'tick' | 'run';
       reason: string;

@@ -243,7 +243,8 @@ const watched = new WeakSet<MongooseInstance>();
 
 /**
  * Tracks transactions on every Mongoose connection, not only on the engine's. An enqueue cannot join a transaction of
- * another `MongoClient`. It must detect that case and throw, or its job would remain after the transaction aborts.
+ * another `MongoClient`, so the enqueue must detect such a transaction and throw. Otherwise the job would be stored
+ * even if the transaction aborts.
  */
 function watchConnections(base: MongooseInstance): void {
   for (const connection of base.connections) watchConnection(connection);

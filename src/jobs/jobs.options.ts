@@ -108,7 +108,7 @@ export interface JobsConfig {
   readonly admin: DeprecatedAdminOptions & {
     /** Maximum number of jobs that one bulk action changes. Default: 10,000. */
     readonly bulk_limit: number;
-    /** Maximum number of jobs that a count scans. Larger counts are reported as "at least". Default: 10,000. */
+    /** Counting stops at this number of jobs, and the result is then reported as "at least". Default: 10,000. */
     readonly count_limit: number;
   };
   /** Intervals and thresholds of the health check. */
@@ -116,7 +116,8 @@ export interface JobsConfig {
     /** Interval at which the health check queries the database. Default: 1 min. */
     readonly check_ms: number;
     /**
-     * A background loop is reported as stalled if its next successful iteration is this long overdue. Default: 1 min.
+     * The health check reports a background loop as stalled if its next successful iteration is late by more than this.
+     * Default: 1 min.
      */
     readonly late_ms: number;
     /** The health check reports a problem if the event loop is blocked for longer than this. Default: 2 s. */
@@ -135,8 +136,8 @@ export interface JobsConfig {
   /** Lossy (best-effort) jobs, which are queued in Redis instead of MongoDB. */
   readonly lossy: {
     /**
-     * How long to wait after a commit for Redis to accept its lossy jobs. Jobs that are not accepted in time count as
-     * dropped. Default: 200 ms.
+     * After a commit, how long to wait for Redis to accept the transaction's lossy jobs. Jobs that are not accepted in
+     * time count as dropped. Default: 200 ms.
      */
     readonly handover_timeout_ms: number;
     /** Maximum number of jobs that this pod is sending to Redis at a time. Further jobs are dropped. Default: 1,000. */
@@ -164,7 +165,8 @@ export type JobsModuleOptions = DeepPartial<JobsConfig>;
 /** `JobsConfig` plus an internal setting that only `sidelane/testing` uses. */
 export interface BootConfig extends JobsConfig {
   /**
-   * Stops MongoDB's TTL index from deleting jobs, because the server's clock may be years ahead of a test's fake clock.
+   * If set, MongoDB's TTL index deletes no jobs. The index uses the server's clock, which may be years ahead of a
+   * test's fake clock.
    */
   readonly expires?: 'never';
 }
@@ -290,8 +292,8 @@ function crossFieldErrors({ lease, fast_lane, long_lane }: JobsConfig): string[]
       `jobs.lease.heartbeat_ms: expected at most half of lease.ttl_ms (${lease.ttl_ms / 2}), got ${lease.heartbeat_ms}`,
     );
   }
-  // A job starts only if the partition lease lasts longer than the handler timeout. The timeout must therefore fit even
-  // just before a heartbeat, when the lease has only `ttl_ms - heartbeat_ms` left.
+  // A job starts only if the remaining lease time is longer than the handler timeout. That must be true even just
+  // before a heartbeat, when only `ttl_ms - heartbeat_ms` remains.
   const maxTimeoutMs = lease.ttl_ms - lease.heartbeat_ms - lease.margin_ms;
   if (fast_lane.timeout_ms > maxTimeoutMs) {
     errors.push(
@@ -304,8 +306,8 @@ function crossFieldErrors({ lease, fast_lane, long_lane }: JobsConfig): string[]
       `jobs.long_lane.renew_ms: expected at most a third of long_lane.lease_ms (${long_lane.lease_ms / 3}), got ${long_lane.renew_ms}`,
     );
   }
-  // A job starts only if its claim stays valid until the first renewal. No job could ever start unless `lease_ms` is
-  // longer than `renew_ms + margin_ms`.
+  // A job starts only if its claim stays valid until the first renewal. So the claim must last longer than the renewal
+  // interval plus the safety margin, or no job would ever start.
   if (long_lane.renew_ms + lease.margin_ms >= long_lane.lease_ms) {
     errors.push(
       `jobs.long_lane.lease_ms: expected more than long_lane.renew_ms + lease.margin_ms (${long_lane.renew_ms + lease.margin_ms}), got ${long_lane.lease_ms}`,

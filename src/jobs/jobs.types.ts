@@ -80,8 +80,9 @@ export interface Job<Payload = JsonValue> {
 }
 
 /**
- * The argument of `on_end`: why a job became DEAD, was removed or was retried. The hook is not called on success,
- * because successful jobs are deleted in bulk. Use `ctx.complete` to write data together with a success.
+ * The argument of the `on_end` hook. It says why a job became DEAD, was removed or was retried. The hook is not called
+ * for successful jobs, because the engine deletes those in bulk. To write data in the same transaction as a job's
+ * success, use `ctx.complete`.
  */
 export interface JobEnd {
   /**
@@ -142,20 +143,23 @@ export interface JobContext {
    */
   progress(percent: number, note?: string): void;
   /**
-   * Runs `work` and completes the job in one transaction, so a follow-up job that `work` enqueues is enqueued exactly
-   * once. If this run no longer owns the job, it rolls back and throws `ClaimLostError`.
+   * Runs the callback and completes the job in one transaction. So if the callback enqueues a follow-up job, that job
+   * is enqueued exactly once. If this run no longer owns the job, the transaction is rolled back and the call throws
+   * `ClaimLostError`.
    *
-   * `work` may be called several times: while the database is unavailable, it is retried until the run's timeout.
+   * The callback may run several times. While the database is unavailable, the transaction is retried until the run
+   * times out.
    *
-   * Once this resolves, the job has succeeded, whatever the handler does next. The next job of an `exclusive` target
-   * may then start. Not available in batch handlers.
+   * Once the returned promise resolves, the job has succeeded, whatever the handler does next. The next job of an
+   * `exclusive` target may then start. Not available in batch handlers.
    */
   complete(work: (tx: Tx) => Promise<unknown>): Promise<void>;
 }
 
 /**
  * The result of a batch handler: one entry per job, in order, with `undefined` for success or an error for failure.
- * Return nothing if all jobs succeeded. `SharedFailure` and `JobHeldBack` have their special meaning only here.
+ * Return nothing if all jobs succeeded. To use `SharedFailure` or `JobHeldBack`, return it as an entry. If a handler
+ * throws one of them, it counts as an ordinary error.
  */
 export type BatchAnswer = readonly (Error | undefined)[] | void;
 

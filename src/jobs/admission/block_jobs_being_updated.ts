@@ -1,14 +1,16 @@
 /**
- * Prevents the fast lane from starting a job that a transaction is cancelling, rescheduling or retrying. An
+ * Prevents the fast lane from starting a job while a transaction cancels, reschedules or retries that job. An
  * application's transaction may stay open for a minute, so it must lock only its own jobs and no shared document.
  *
- * 1. The transaction writes to the job, and so locks it.
- * 2. The change is announced on the partition document, outside the transaction. From then on, the partition's owner
- *    cannot mark jobs that it read earlier as in flight, and starts no job with the same ordering key. The existing
- *    in-flight markers show whether the job is already being sent.
- * 3. A successful write to the job from outside proves that the transaction has ended. The later jobs of the same key
- *    are then made due, and the announcement is removed. The pod that made the change does this. If that pod crashed or
- *    the transaction aborted, the partition's owner does it (fast_lane/uncommitted_job_updates.ts).
+ * 1. The transaction writes to the job, which locks the job.
+ * 2. This pod records the change on the partition document, outside the transaction. From then on, the partition's
+ *    owner must read its jobs again before it can send any. It also starts no job with the same ordering key.
+ * 3. This pod reads the partition's list of in-flight jobs, to learn whether the job is already being sent.
+ * 4. After the commit, this pod writes to the job from outside the transaction. If that succeeds, the lock is gone. The
+ *    pod then makes the later jobs of the ordering key due again, and removes the record of step 2.
+ *
+ * If this pod crashes or the transaction aborts, the partition's owner performs step 4 (see
+ * fast_lane/uncommitted_job_updates.ts).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -50,8 +52,8 @@ export class JobChangeCoordinator {
    * job is already in flight, and `lost` if it has changed since it was read.
    */
   async take(tx: Tx | ForeignTx, job: WaitingJob): Promise<'taken' | 'running' | 'lost'> {
-    if (job.lane !== JobLane.fast) return 'taken'; // in the long lane, the document lock alone blocks a claim
-    // Check before locking: the lock would block the outcome write of a job that is in flight.
+    if (job.lane !== JobLane.fast) return 'taken'; // no pod can claim a long-lane job that a transaction has locked
+    // Check before locking the job. If the job is in flight, the lock would stop its pod from storing the outcome.
     if ((await this.findInflight([job])).size > 0) return 'running';
     if (!(await store.lockWaiting(tx.session, this.host, job))) return 'lost';
     await this.announce(tx, [job]);
@@ -59,8 +61,8 @@ export class JobChangeCoordinator {
   }
 
   /**
-   * Records on the partition documents that the transaction has changed these jobs, so that no job with the same
-   * ordering key starts until it ends. Pass the jobs as they were before the change.
+   * Records on the partition documents that the transaction has changed these jobs. No job with the same ordering key
+   * then starts until the transaction ends. Pass the jobs as they were before the change.
    */
   async announce(tx: Tx | ForeignTx, jobs: readonly ChangedJob[]): Promise<void> {
     const now = this.clock.now();
@@ -83,8 +85,8 @@ export class JobChangeCoordinator {
   }
 
   /**
-   * Call for jobs that cannot move to the fast lane yet, because another transaction has locked them. This blocks their
-   * ordering keys. The partition's owner moves the jobs when that transaction ends.
+   * Blocks the ordering keys of jobs that must move to the fast lane but are locked by another transaction. The
+   * partition's owner moves the jobs when that transaction ends.
    */
   async announceIncoming(jobs: readonly Omit<store.PartitionedJobChange, 'token'>[]): Promise<void> {
     const changes = jobs.map((job) => ({ ...job, token: this.ids.token(), comes: true as const }));
@@ -97,8 +99,9 @@ export class JobChangeCoordinator {
   }
 
   /**
-   * Completes job changes after their transaction has ended: makes the later jobs of the same ordering keys due, and
-   * removes the changes from the partition documents. Throws a lock error if a transaction is still open. Idempotent.
+   * Cleans up after the transactions that changed these jobs. Later jobs that were postponed behind a changed job
+   * become due again. The records of the changes are removed from the partition documents. Throws a lock error if a
+   * transaction is still open. Idempotent.
    */
   async settle(changes: readonly store.PartitionedJobChange[]): Promise<void> {
     await store.waitUntilUnlocked(this.collections, changes);
@@ -116,7 +119,8 @@ export class JobChangeCoordinator {
     try {
       await this.settle(changes);
     } catch (error) {
-      if (!isLocked(error)) throw error; // if a job is locked again, the partition's owner completes the change later
+      // if another transaction has locked a job, the partition's owner cleans up later
+      if (!isLocked(error)) throw error;
     }
   }
 
@@ -128,8 +132,8 @@ export class JobChangeCoordinator {
     const markers = await store.readMarkers(this.collections, partitions);
     const marked = waiting.filter((job) => isUnsettled(job, markers));
     if (marked.length === 0) return new Set();
-    // Ignore a job's in-flight marker if no live pod registers its target. No pod would send or recover the job, so it
-    // would appear to be in flight forever.
+    // A job does not count as in flight if no live pod has registered its target. No pod would send or recover such a
+    // job, so it would appear to be in flight forever.
     const known = await this.knownTargets();
     return new Set(marked.filter(({ target }) => known?.has(target) !== false));
   }
@@ -142,8 +146,8 @@ export class JobChangeCoordinator {
 }
 
 /**
- * A crashed admin transaction can lock a pod's heartbeat document for this long. The pod then looks dead, but it still
- * sends jobs.
+ * Extra time for which a pod without heartbeats still counts as live. If the process of an admin transaction crashes,
+ * the transaction can lock a pod's heartbeat document for this long. That pod looks dead, but it still sends jobs.
  */
 const MAX_LOCK_MS = 60_000;
 
@@ -154,7 +158,7 @@ function followersDueAt({ _id, status, next_run_at, holds_key }: BlockingJob, no
   return holds_key ? nextBlockedKeyCheck({ _id }, now) : undefined;
 }
 
-/** Whether an in-flight marker lists the job and no result is recorded for that marker. If so, it may be running. */
+/** Whether the job may be running: it is listed in an in-flight batch, and has no outcome from that batch yet. */
 export function isUnsettled(
   job: Pick<WaitingJob, '_id' | 'outcome_token'>,
   markers: readonly Pick<InflightMarker, 'token' | 'ids'>[],

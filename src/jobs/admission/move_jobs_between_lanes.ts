@@ -1,9 +1,9 @@
 /**
- * Moves a target's waiting jobs to the other lane after a deploy has changed the target's `lane`.
+ * Moves a target's waiting jobs to the other lane after a deploy has changed the target's `lane` option.
  *
- * The jobs move only when no live pod runs the target in the old lane. During a rolling deploy, that is after the last
- * old pod has stopped. An old pod that boots late sees the new pods and moves nothing back. A rollback works like any
- * other lane change.
+ * The jobs move only when no live pod uses the old lane for the target. In a rolling deploy, they move after the last
+ * old pod has stopped. If an old pod boots late, it sees the new pods and does not move the jobs back. A rollback works
+ * like any other lane change.
  *
  * This pod starts no job of the target until the move is done, so that newer jobs cannot overtake older ones. The move
  * does not wait for jobs that another transaction has locked. If the pod crashes, the next pod moves the rest.
@@ -34,7 +34,8 @@ import { JobChangeCoordinator } from './block_jobs_being_updated.js';
 import { TargetPause } from './target_pause.js';
 
 /**
- * This poll is only a fallback. Every minute, the health check looks for jobs in the wrong lane and triggers a move.
+ * How often to look for jobs in the wrong lane. This is only a fallback, because the health check also looks for such
+ * jobs every minute.
  */
 const POLL_INTERVAL_MS = 3_600_000;
 const ERROR_DELAY_MS = 1_000;
@@ -152,8 +153,8 @@ export class LaneChange {
   }
 
   /**
-   * Returns the number of moved jobs. A job that another transaction has locked is moved later. Until then, the other
-   * jobs of its ordering key wait.
+   * Moves the target's waiting jobs to the fast lane, and returns how many were moved. If another transaction has
+   * locked a job, that job is moved later. Until then, the other jobs of its ordering key wait.
    */
   private async moveToFastLane(target: string): Promise<number> {
     let count = 0;
@@ -172,8 +173,9 @@ export class LaneChange {
   }
 
   /**
-   * Returns the number of moved jobs. A job that another transaction has locked is moved after the next health check.
-   * No other job waits for it, because the long lane is unordered.
+   * Moves the target's waiting jobs to the long lane, and returns how many were moved. If another transaction has
+   * locked a job, that job is moved after the next health check. The long lane is unordered, so no other job has to
+   * wait.
    */
   private async moveToLongLane(target: string): Promise<number> {
     let count = 0;
@@ -191,27 +193,28 @@ export class LaneChange {
       } catch (error) {
         const locked = isLocked(error) ? await store.findLocked(this.collections, slice) : [];
         if (locked.length === 0) throw error;
-        lockedIds.push(...locked); // exclude them from the next slice
+        lockedIds.push(...locked); // try again without the locked jobs
       }
     }
     return count;
   }
 
   /**
-   * Moves one slice of a partition's jobs to the long lane.
+   * Moves a limited number of a partition's jobs to the long lane, in one transaction.
    *
-   * A stalled partition owner may resume and try to send jobs that it read earlier. To prevent that, the move uses the
-   * same protocol as an admin's change of a job (block_jobs_being_updated.ts), which locks only the moved jobs. Jobs
-   * that an in-flight marker lists may be running. They stay in the fast lane until their outcome or a takeover ends
-   * the marker.
+   * The partition's owner may have stalled after it read these jobs, and may try to send them when it resumes. The
+   * protocol in block_jobs_being_updated.ts prevents that, and locks only the moved jobs.
+   *
+   * Jobs that are marked as in flight may be running. They stay in the fast lane until their outcome is stored or a new
+   * owner recovers them.
    */
   private moveSlice(slice: store.Slice): Promise<{ found: number; moved: number }> {
     return this.host.inTransaction(async (tx) => {
       const jobs = await store.moveSliceToLongLane(tx.session, this.host, slice);
       if (jobs.length === 0) return { found: 0, moved: 0 };
       await this.changes.announceLeaving(tx, { partition: slice.partition, ...jobs[0]! });
-      // Move back any job that the partition's owner has marked as in flight since the markers were last read. After
-      // `announceLeaving`, the owner cannot mark any more jobs.
+      // The partition's owner may have marked some of these jobs as in flight since the last check. Return those jobs
+      // to the fast lane. The call above stops the owner from marking any more.
       const marked = await this.readInflightIds(slice);
       const late = jobs.filter(({ _id }) => marked.some((id) => id.equals(_id)));
       if (late.length > 0) await store.revertToFastLane(tx.session, this.host, late);

@@ -10,7 +10,7 @@ export interface CachedPause extends ProbeTimes {
   /** Start of the pause, in epoch milliseconds. */
   readonly since: number;
   readonly reason: string;
-  /** Fencing token of the failure that caused an automatic pause. An admin pause has none. */
+  /** Identifies the latest failure of an automatic pause, and serves as a fencing token. An admin pause has none. */
   readonly token?: string;
   readonly cause?: string;
 }
@@ -62,7 +62,7 @@ export class PauseCache {
     return this.unwritten.length === 0;
   }
 
-  /** True if the running write is the only one queued, so its result reflects all local changes. */
+  /** True if no other write is queued behind the current one. Its result then reflects all local changes. */
   get isLastWrite(): boolean {
     return this.unwritten.length === 1;
   }

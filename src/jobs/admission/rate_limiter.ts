@@ -1,9 +1,9 @@
 /**
- * Takes rate-limit tickets (permits to start) for jobs that are about to run. Sends one database command per rate-limit
- * key in a batch. Returns which jobs must wait, and until when.
+ * Applies rate limits to jobs that are about to run, and returns which jobs must wait and until when. Each job needs a
+ * ticket, which is a permit to start. A batch costs one database command per rate-limit key.
  *
- * The limit counts when tickets are taken, not when jobs start. So a job must start soon after it gets its ticket, by
- * `start_by` at the latest.
+ * The database records when a job got its ticket, but not when the job started. So the job must start soon after it
+ * gets the ticket, or the real rate could exceed the limit.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -17,15 +17,15 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { toJob, type RunResults } from '../runs/job_runner.js';
 import { wasCalled, type RunResult } from '../policy/job_outcome.js';
 
-/** The rate-limit key of each job. Undefined for a job whose ticket from an earlier attempt is still valid. */
+/** The rate-limit key of each job. Undefined if the job still has a valid permit to start from an earlier attempt. */
 export type RateKeys = Map<JobDoc, string | undefined>;
 
 export interface Admission {
   readonly batch: JobDoc[][];
   readonly rest: (readonly JobDoc[])[];
-  /** The rate-limited jobs and their results. Jobs with the same ordering keys are removed from `rest`. */
+  /** The jobs that the rate limit refused, with their results. `rest` contains no job of their ordering keys. */
   readonly refused: RunResults;
-  /** Monotonic time after which the rate-limit tickets are too old to use, so no job of the batch may start. */
+  /** Monotonic time at which the batch's rate-limit permits expire. No job of the batch may start later. */
   readonly start_by: number;
 }
 
@@ -35,17 +35,17 @@ export interface BatchSplit {
   readonly rest: (readonly JobDoc[])[];
 }
 
-/** A claimed long-lane job that needs a rate-limit ticket. */
+/** A claimed long-lane job that must pass the rate limit before it starts. */
 export interface TicketCandidate {
   readonly doc: JobDoc;
   readonly target: RegisteredTarget;
   /** If set, the job does not run. Its claim is released, and this value is recorded as its result. */
   refusal: RunResult | undefined;
-  /** Monotonic time after which the job's rate-limit ticket is too old to use. */
+  /** Monotonic time at which the job's rate-limit permit expires. */
   startBy: number;
   /**
-   * True if the job was claimed without a free concurrency slot, so it will not run now. If it is over its rate limit,
-   * it is postponed, so that the lane reaches the jobs behind it (see `isThrottled`).
+   * True if the job was claimed only to check its rate limit. The pod has no capacity to run it now. If the job is over
+   * the limit, it is postponed and no longer hides the jobs behind it (see `isThrottled`).
    */
   readonly lookahead: boolean;
 }
@@ -54,7 +54,7 @@ export interface TicketCandidate {
 export class RateLimiter {
   /** Long-lane targets for which the rate limit refused some of the most recently claimed jobs. */
   private readonly throttled = new Set<string>();
-  /** The rate-limit ticket of each job. Jobs that got their tickets in the same request share one object. */
+  /** The rate-limit permit of each job. Jobs that got their permits in the same request share one object. */
   private readonly tickets = new WeakMap<JobDoc, Ticket>();
 
   constructor(
@@ -64,11 +64,12 @@ export class RateLimiter {
   ) {}
 
   /**
-   * Calls the target's `rate_limit.key` function for each job and adds the results to `keys`. The jobs must already be
-   * claimed or marked in flight, so that a crash in this application code is counted for them.
+   * Computes each job's rate-limit key with the application's `rate_limit.key` function, and stores it in `keys`. That
+   * function may crash the process. So the jobs must already be claimed or marked as in flight, or the crash would not
+   * increase their crash count.
    *
-   * Returns a failure for each job without a valid rate-limit key. That failure uses an attempt; otherwise the job
-   * would be retried forever.
+   * Returns a failure for each job that has no valid rate-limit key. The failure counts as an attempt, so that the job
+   * is not retried forever.
    */
   computeKeys(target: RegisteredTarget, jobs: readonly JobDoc[], keys: RateKeys): RunResults {
     const failures: RunResults = new Map();
@@ -84,9 +85,9 @@ export class RateLimiter {
   }
 
   /**
-   * Fast lane: takes rate-limit tickets and reduces the batch to the jobs that may start. If a rate-limit key has no
-   * tickets left, this also refuses its jobs that are next in line after the batch (in `split.rest`). So a page of jobs
-   * that share one rate-limit key needs only one database request.
+   * Fast lane: applies the rate limit to a batch, and keeps only the jobs that may start. If a rate-limit key has
+   * reached its limit, jobs with that key are also refused when they are next in line after the batch. This saves a
+   * database request for each later batch of the page.
    */
   async admit(target: RegisteredTarget, split: BatchSplit, keys: RateKeys): Promise<Admission> {
     const running = new Set(split.batch.map(([head]) => head!.order_key));
@@ -94,7 +95,8 @@ export class RateLimiter {
     const { results, start_by } = await this.takeTickets(target, split.batch.flat(), waiting, keys);
     const { start, heads } = cutAtRefused(split.batch, (job) => results.has(job));
     const starting = new Set(start.flat());
-    // Give back the tickets of jobs that cannot start because an earlier job of the same ordering key was refused.
+    // A job cannot start if an earlier job of its ordering key was refused. Release the rate-limit permits of such
+    // jobs.
     void this.releaseUnused(notStartedResults(split.batch.flat().filter((job) => !starting.has(job))));
     const refused = [...heads, ...waiting.filter((job) => results.has(job))];
     const blockedKeys = new Set(refused.map((job) => job.order_key));
@@ -107,23 +109,24 @@ export class RateLimiter {
   }
 
   /**
-   * Whether the rate limit refused some of the target's most recently claimed jobs. If so, the jobs of one rate-limit
-   * key may fill the front of the backlog. The long lane then claims extra jobs, so that it postpones that key's jobs
-   * quickly and reaches the jobs of other keys.
+   * Whether the rate limit refused any of the target's most recently claimed jobs. If so, the front of the queue may be
+   * full of jobs that share one rate-limit key. The long lane then claims more jobs than it can run. This lets it
+   * postpone those jobs quickly and reach the jobs of other keys.
    */
   isThrottled(target: string): boolean {
     return this.throttled.has(target);
   }
 
-  /** Long lane: takes rate-limit tickets for claimed jobs, and sets `refusal` on the jobs that got none. */
+  /** Long lane: applies the rate limit to claimed jobs, and sets `refusal` on each job that must not start. */
   async admitClaimed(jobs: readonly TicketCandidate[]): Promise<void> {
     const byTarget = new Map<RegisteredTarget, TicketCandidate[]>();
     for (const running of jobs) byTarget.set(running.target, [...(byTarget.get(running.target) ?? []), running]);
     await awaitAll(
       [...byTarget].map(async ([target, unsorted]) => {
         const claimed = unsorted.sort((a, b) => byUrgency(a.doc, b.doc));
-        // A job that was claimed only for the rate-limit check (`lookahead`) has been in a crash, so it may be a poison
-        // job. Release all these claims and claim no extra jobs next time, so that a new crash counts for fewer jobs.
+        // Some jobs were claimed only to check their rate limit. If one of them has crashed a pod before, it may do so
+        // again, and that would increase the crash count of every claimed job. So release all claims of this target,
+        // and claim no extra jobs next time.
         if (claimed.some(({ doc: job, lookahead }) => lookahead && job.crashes > 0)) {
           this.throttled.delete(target.name);
           for (const running of claimed) running.refusal = { kind: 'not_started' };
@@ -146,9 +149,9 @@ export class RateLimiter {
   }
 
   /**
-   * Gives back the rate-limit tickets of jobs whose handler was not called. That happens, for example, on shutdown,
-   * when a claim or ticket is too old, or after an admin's change. Without this, a job limited to one run per day would
-   * be a day late. Call this before another pod can start the jobs.
+   * Releases the rate-limit permits of jobs whose handler was not called. For example, the pod began to shut down, a
+   * claim or permit expired, or an admin changed a job. Without the release, a job that is limited to one run per day
+   * would run a day late. Call this before another pod can start the jobs.
    */
   async releaseUnused(results: RunResults): Promise<void> {
     const unused = new Map<Ticket, number>();
@@ -159,15 +162,15 @@ export class RateLimiter {
       delete job.ticket_at;
       unused.set(ticket, (unused.get(ticket) ?? 0) + 1);
     }
-    // If this write fails, the rate-limit tickets stay used, as if the jobs had started.
+    // Ignore errors. The jobs then count toward the rate limit as if they had started.
     await Promise.all(
       [...unused].map(([ticket, n]) => freeRateTickets(this.collections, { ...ticket, n }).catch(() => undefined)),
     );
   }
 
   /**
-   * Takes rate-limit tickets for `jobs`. The returned `results` list the jobs that must not start. The `waiting` jobs
-   * take no tickets, but they are also refused if their rate-limit key has no tickets left.
+   * Requests a rate-limit permit for each job, and returns a result for each job that was refused. No permits are
+   * requested for the jobs in the `waiting` list. Such a job is refused only if its rate-limit key reaches the limit.
    */
   private async takeTickets(
     target: RegisteredTarget,
@@ -196,7 +199,7 @@ export class RateLimiter {
       return refused.length;
     });
     const counts = await awaitAll(refusals).catch(async (error: unknown) => {
-      await this.releaseUnused(notStartedResults(jobs)); // other rate-limit keys may have got their tickets
+      await this.releaseUnused(notStartedResults(jobs)); // the requests for other rate-limit keys may have succeeded
       throw error;
     });
     const count = counts.reduce((sum, refused) => sum + refused, 0);
@@ -208,11 +211,13 @@ export class RateLimiter {
 interface Ticket {
   readonly target: string;
   readonly key: string;
-  /** The ticket's timestamp as stored in the database. */
+  /** When the rate-limit permit was granted, as stored in the database. */
   readonly at: Date;
 }
 
-/** Like `Promise.all`, but waits for every promise before it rejects, so that all granted tickets can be released. */
+/**
+ * Like `Promise.all`, but rejects only after every promise has settled. The caller can then undo those that succeeded.
+ */
 async function awaitAll<T>(work: readonly Promise<T>[]): Promise<T[]> {
   await Promise.allSettled(work);
   return Promise.all(work);
@@ -221,7 +226,9 @@ async function awaitAll<T>(work: readonly Promise<T>[]): Promise<T[]> {
 export const notStartedResults = (jobs: readonly JobDoc[]): RunResults =>
   new Map(jobs.map((job) => [job, { kind: 'not_started' }]));
 
-/** Omits jobs that need no rate-limit ticket, or whose rate-limit key has not been computed yet. */
+/**
+ * Groups jobs by rate-limit key. Omits a job if it already has a permit to start, or if its key is not computed yet.
+ */
 function groupByRateKey(jobs: readonly JobDoc[], keys: RateKeys): Map<string, JobDoc[]> {
   const groups = new Map<string, JobDoc[]>();
   for (const job of jobs) {

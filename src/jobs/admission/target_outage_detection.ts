@@ -6,7 +6,7 @@
 /** Maximum number of failed jobs tracked per target. The oldest entry is evicted first. */
 const MAX_TRACKED_JOBS = 1000;
 
-/** `batch`: some job of the batch caused the failure, but it is not known which. */
+/** What caused a delivery to fail: the target is down, this job is faulty, or an unknown job in its batch is faulty. */
 export type DeliveryFailureCause = 'target' | 'job' | 'batch';
 
 interface Failure {
@@ -20,7 +20,7 @@ export class FailureAttribution {
   private responses = 0;
   /** The most recent delivery failure, by job id. */
   private readonly failures = new Map<string, Failure>();
-  /** How many responses the target had sent when a job was last found to be the cause of its own failure. */
+  /** The target's response count at the last time that a failure was newly blamed on a job. */
   private responsesAtLastJobFault = -1;
   /** How many responses the target had sent when a connection was last dropped during a call. */
   private responsesAtLastDisconnect = -1;
@@ -30,11 +30,14 @@ export class FailureAttribution {
   }
 
   /**
-   * Records a delivery failure and returns its cause. The job is the cause if it failed before and the target has
-   * responded to other jobs since. But if two jobs fail like this with no response in between, the target is down.
+   * Records that a job could not be delivered, and returns the cause:
+   * - `job`: the job has failed before, and the target has responded to other jobs since then. But if two jobs fail
+   *   like this with no response in between, the second failure is blamed on the target.
+   * - `batch`: the job seems to be the cause, but it shared its batch with other jobs, so any of them may be faulty.
+   * - `target`: all other cases.
    *
-   * `alone` means that the job was the only one in its batch. A job that was the cause last time is assumed to be the
-   * cause again, unless the failure would cost it an attempt (`usesAttempt`).
+   * A job that was the cause last time is blamed again without these checks, unless the failure would count as an
+   * attempt.
    */
   attribute(jobId: string, { alone, usesAttempt }: { alone: boolean; usesAttempt: boolean }): DeliveryFailureCause {
     const { responses } = this;

@@ -1,18 +1,18 @@
 /**
- * The circuit breaker: pauses unreachable targets and applies admin pauses (invariant 6). Jobs use no attempts during a
- * pause.
+ * The circuit breaker. It pauses unreachable targets, and enforces the pauses that admins set (invariant 6). Jobs do
+ * not use up their attempts while the target is paused.
  *
- * The state is stored in `job_targets` and cached per pod. A local change updates the cache at once and is written in
- * the background, so no run fails because the database is unavailable. On every heartbeat, `refresh` reads the changes
- * of other pods and admins.
+ * The pause state is stored in `job_targets`, and each pod caches it. A pod updates its cache at once and writes to the
+ * database in the background, so an unavailable database does not fail a run. On every heartbeat, `refresh` reads what
+ * other pods and admins have changed.
  *
- * One pod at a time holds the permit to send a probe, which is one trial job. An automatic pause ends when the target
- * responds to the probe, unless a newer failure was recorded since the probe began (see store/target_pause.store.ts).
- * Concurrency then ramps up. This class never probes or changes an admin pause.
+ * A probe is one trial job for a paused target. Only one pod at a time has the permit to send a probe. If the target
+ * responds, the automatic pause ends and concurrency ramps up. But the pause continues if a newer failure was recorded
+ * during the probe (see store/target_pause.store.ts). This class never probes or changes an admin's pause.
  *
- * A run's result affects the circuit breaker only if the pause state has not changed since the run began. A long run
- * may begin before a pause and end during or after it. Its success does not prove that the target is back, and its
- * failure does not prove a new outage.
+ * The circuit breaker ignores a run's result if the pause state changed during the run. For example, a long run may
+ * begin before a pause and end during or after it. Its success does not prove that the target is back, and its failure
+ * does not prove a new outage.
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -52,7 +52,7 @@ export class TargetPause implements OnModuleInit {
   /** Fires when the ramp-up after a pause raises a target's concurrency. */
   readonly rampedUp = new Signal<string>((error) => this.report(error));
   private readonly caches = new Map<string, PauseCache>();
-  /** Per target, tracks whether the target or single jobs cause delivery failures. Created on the first failure. */
+  /** Each target's recent delivery failures, used to tell an outage from a faulty job. Created on the first failure. */
   private readonly attributions = new Map<string, FailureAttribution>();
   /** Targets whose jobs must not start on this pod, even if they are not paused. Used while their jobs change lanes. */
   private readonly blockedLocally = new Set<string>();
@@ -69,15 +69,15 @@ export class TargetPause implements OnModuleInit {
     @Inject(JobTargetsRegistry) private readonly targets: JobTargetsRegistry,
   ) {}
 
-  /** Loads the stored pauses before any job runs. If that fails, they are loaded again before the first job starts. */
+  /** Loads the stored pauses at startup. If that fails, the load is retried before the first job starts. */
   async onModuleInit(): Promise<void> {
     if (this.config.workers !== 'off') await this.refresh().catch(this.report);
   }
 
   /** Reloads the pause state of all targets with one query. On error, the caches stay unchanged. */
   async refresh(): Promise<void> {
-    // Retry queued pause writes without awaiting them. A transaction may have locked the target's document, and that
-    // must not delay the heartbeat's lease renewals.
+    // Retry storing this pod's own changes, but do not wait for that. A transaction may have locked a target's
+    // document, and the heartbeat must still renew the leases on time.
     for (const cache of this.caches.values()) void cache.flush();
     const revisionsBefore = new Map([...this.caches].map(([target, { revision }]) => [target, revision]));
     const docs = new Map((await store.listTargets(this.collections)).map((doc) => [doc._id, doc]));
@@ -93,9 +93,10 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Decides whether a job of this target may start now. Returns `allowed` (yes), `blocked` (no) or `probe` (one trial
-   * job for a paused target). After `probe`, this pod holds the probe permit and must call `reportUp`, `reportDown` or
-   * `releaseProbe`.
+   * Decides whether a job of this target may start now. Returns `allowed`, `blocked` or `probe`.
+   *
+   * `probe` means that the target is paused, and that this pod was chosen to send one trial job. The caller must then
+   * call `reportUp`, `reportDown` or `releaseProbe`.
    *
    * Sends no database command if the target is not paused. Never rejects: after a database error it returns `blocked`.
    */
@@ -117,8 +118,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Returns whether a job of this target may start now, according to the cache. Unlike `pass`, it never queries the
-   * database and takes no permit for a circuit-breaker probe.
+   * Returns whether a job of this target may start now, according to the cache. Unlike `pass()`, this method never
+   * queries the database and never reserves the trial run of a paused target.
    */
   peek(target: string): Gate {
     const cache = this.caches.get(target);
@@ -136,7 +137,9 @@ export class TargetPause implements OnModuleInit {
     if (this.blockedLocally.delete(target)) this.resumed.send(target);
   }
 
-  /** Returns this pod's latest permit for a circuit-breaker probe. Call it right after `pass` has returned `probe`. */
+  /**
+   * Returns this pod's permit to send a trial job to a paused target. Call this right after `pass()` returns `probe`.
+   */
   heldProbe(target: string): Probe | undefined {
     return this.caches.get(target)?.permit;
   }
@@ -162,8 +165,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Returns how many more jobs the ramp-up after a pause allows to start, in addition to those in `running`. Runs that
-   * began before the pause ended do not count: they add no new load and may last for hours.
+   * Returns how many more jobs may start while concurrency ramps up after a pause. `running` has one entry per current
+   * run. Runs that began before the pause ended are not counted, because they add no new load and may last for hours.
    */
   remainingAllowance(target: string, running: readonly GatePass[]): number {
     const cache = this.caches.get(target);
@@ -177,10 +180,10 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Updates the circuit breaker from run results. Returns `down: true` if the target is unreachable.
+   * Updates the circuit breaker with the results of a run. Returns `down: true` if the target is unreachable.
    *
-   * A failure caused by the job itself (see `FailureAttribution`) must not keep pausing the target. If any job of a
-   * batch could be the cause, the jobs are returned in `alone` and run individually next time.
+   * One faulty job must not pause the target again and again (see `FailureAttribution`). If a batch seems to contain
+   * such a job, its jobs are returned in the `alone` list. Each of them must run in its own batch next time.
    */
   recordResults(target: RegisteredTarget, results: RunResults, gatePass: GatePass): { down: boolean; alone: JobDoc[] } {
     const { name, delivery_mode } = target;
@@ -220,10 +223,11 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Returns true if a dropped connection should not pause an at-most-once target. Such a job is not retried, so no
-   * second try can show whether the job or the target caused the failure. A target may send to many receivers, and one
-   * bad receiver must not pause it. So the target is paused only if a second run loses its connection, with no response
-   * from the target in between.
+   * Whether to ignore a dropped connection instead of pausing the target. Applies only to at-most-once targets.
+   *
+   * Their jobs are not retried after a dropped connection, so no retry can show whether the job or the target was at
+   * fault. A target may send to many receivers, and one bad receiver must not stop all of them. So the target is paused
+   * only if two runs lose their connection and the target sends no response in between.
    */
   private toleratesDisconnect({ name, delivery_mode }: RegisteredTarget, results: RunResults): boolean {
     if (delivery_mode !== DeliveryMode.atMostOnce) return false;
@@ -236,9 +240,9 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Returns the result to record when the job, not the target, caused a delivery failure. If nothing was sent, the job
-   * is delayed for as long as a pause of the target would have lasted. If the outcome is unknown, the job may be making
-   * the target hang, so the job uses an attempt.
+   * Converts the result of a job that caused its own delivery failure. If nothing was sent, the job is delayed by the
+   * length of one automatic pause. If the outcome is unknown, the job may be making the target hang, so the run counts
+   * as a failed attempt.
    */
   private toJobFailure(result: RunResult): RunResult {
     if (result.kind === 'unknown') return { kind: 'answered', error: result.error };
@@ -266,8 +270,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Pauses an unreachable target, or extends its pause if the failed run was a circuit-breaker probe. `gatePass` says
-   * why the run was allowed to start. It defaults to this pod's probe permit, if there is one.
+   * Pauses an unreachable target. If the failed run was a circuit-breaker probe, extends the pause instead. By default,
+   * the run counts as a probe if this pod holds the permit to send one.
    */
   reportDown(
     target: string,
@@ -294,8 +298,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Records that the target responded. If the run was a circuit-breaker probe, this ends the pause. Only then does it
-   * write to the database.
+   * Records that the target responded. If the run was a circuit-breaker probe, this ends the pause. Other runs cause no
+   * database write.
    */
   reportUp(target: string, gatePass: GatePass = this.heldProbe(target) ?? this.clock.now()): void {
     this.attributions.get(target)?.recordResponse();
@@ -308,8 +312,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Releases an unused permit for a circuit-breaker probe, so that another worker may probe the target. Does nothing if
-   * the probe's result was already reported.
+   * Gives up this pod's right to send a trial job to a paused target, so that another worker may send one. Does nothing
+   * if the result of the trial job was already reported.
    */
   releaseProbe(target: string, probe: Probe | undefined = this.heldProbe(target)): void {
     const cache = this.caches.get(target);
@@ -319,7 +323,7 @@ export class TargetPause implements OnModuleInit {
     this.write(cache, () => store.releaseProbePermit(this.collections, target, { ...probe, pod: this.pod.id }));
   }
 
-  /** Resolves when this pod's queued pause changes are written, or a write has failed. Never rejects. */
+  /** Waits until this pod has stored its changes to the pause state, or until a write fails. Never rejects. */
   async flush(target?: string): Promise<void> {
     if (target !== undefined) await this.caches.get(target)?.flush();
     else await Promise.all([...this.caches.values()].map((cache) => cache.flush()));
@@ -328,7 +332,7 @@ export class TargetPause implements OnModuleInit {
   private async requestPermit(cache: PauseCache): Promise<Gate> {
     if (!cache.isFlushed) {
       void cache.flush();
-      return 'blocked'; // the pause must be stored before a probe permit can be taken
+      return 'blocked'; // the database grants a trial run only after the pause is stored
     }
     const { probe_ms } = this.config.pause;
     const send_ms = this.config.fast_lane.timeout_ms + this.config.lease.margin_ms;
@@ -346,8 +350,8 @@ export class TargetPause implements OnModuleInit {
   }
 
   /**
-   * Writes a pause change in the background. If another pod or an admin changed the state first, loads their state into
-   * the cache.
+   * Stores the new pause state in the background. If another pod or an admin changed the stored state first, that state
+   * replaces the cached one.
    */
   private write(cache: PauseCache, send: () => Promise<store.PauseWriteResult>): void {
     cache.write(async () => {

@@ -1,7 +1,7 @@
 /**
- * Finds the jobs that a key passed to `JobControl` refers to. A job with that `dedupe_key` takes precedence. Otherwise
- * the key is treated as a debounce key: it matches the waiting job or, if there is none, the running one. Two jobs with
- * the same debounce key can briefly wait at the same time.
+ * Finds jobs by key for `JobControl`. The key is first matched against `dedupe_key`. If no job matches, it is treated
+ * as a debounce key. A debounce key matches the waiting job, or the running job if none is waiting. For a short time,
+ * it can match two waiting jobs.
  */
 import type { ClientSession } from 'mongoose';
 import { waitingKeyOf } from '../enqueue/build_job.js';

@@ -34,9 +34,9 @@ const actor = 'the application';
 /**
  * Lets the application find, cancel, reschedule and retry its jobs by target and key.
  *
- * A change joins the caller's transaction, if there is one. That transaction may stay open for a minute, because the
- * change locks only the job's document. The returned result is final once the transaction commits: a job reported as
- * `cancelled` never starts.
+ * A change joins the caller's transaction, if there is one. The change locks only the job's document, so it is safe to
+ * keep that transaction open for up to a minute. The returned result is final once the transaction commits: a job
+ * reported as `cancelled` never starts.
  */
 @Injectable()
 export class JobControl {
@@ -163,8 +163,8 @@ export class JobControl {
   }
 
   /**
-   * Records in the audit log that a previously retried job was cancelled. Without this entry, the admin API would
-   * assume that the job is gone because the retry succeeded.
+   * Records in the audit log that a job was cancelled after it had been retried. Without this entry, the admin API
+   * would see that the job is gone and conclude that the retry succeeded.
    */
   private async auditCancel(tx: Tx | ForeignTx, job: JobDoc): Promise<void> {
     const change = {

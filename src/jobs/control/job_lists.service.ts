@@ -48,7 +48,7 @@ export interface JobCount {
   readonly count: number;
   /** True if `count` is a lower bound: counting stops at `admin.count_limit` waiting jobs or 1,000 running jobs. */
   readonly at_least: boolean;
-  /** How long the oldest waiting job has been due, in ms. 0 if no job is due, and when counting running jobs. */
+  /** How long the oldest waiting job has been due, in ms. It is 0 if no job is due or if running jobs were counted. */
   readonly oldest_due_ms: number;
 }
 
@@ -114,7 +114,10 @@ export class JobLists {
     };
   }
 
-  /** Finds the running jobs of a fast-lane target. They stay PENDING, so only the in-flight markers identify them. */
+  /**
+   * Finds the running jobs of a fast-lane target. Their status stays PENDING while they run, so their ids are read from
+   * the lists of in-flight jobs on the partition documents.
+   */
   private async findInFlight(target: string): Promise<store.JobSummaryDoc[]> {
     const markers = await store.findMarkersOfTarget(this.collections, target);
     const ids = markers.flatMap((marker) => marker.ids);

@@ -13,8 +13,8 @@ import { parsePayload } from '../targets/payload_schema.js';
 
 /**
  * Debounces enqueues. While a job with this key is waiting, a new enqueue replaces that job's payload and options
- * instead of inserting a second job. The job is then delayed to the start time of the new enqueue, but to at most
- * `max_wait_ms` after the first enqueue. A running job is never changed: the enqueue inserts a new job.
+ * instead of inserting a second job. The job also takes the start time of the new enqueue, but `max_wait_ms` limits the
+ * total delay. If the job is already running, it is not changed, and the enqueue inserts a new job.
  */
 export interface Debounce {
   /** Enqueues with the same target and key are merged. */

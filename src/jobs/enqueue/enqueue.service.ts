@@ -124,8 +124,8 @@ export class SideEffectService {
     const unique = firstOfEachKey(lossy.length > 0 ? prepared.filter((entry) => !isLossy(entry)) : prepared);
     const written: JobDoc[] = [];
     if (unique.length > 0) {
-      // Register the `afterCommit` hook before the first `await`, while the transaction is still open. The commit waits
-      // for the write below, so `written` is filled before the hook runs.
+      // Register the hook before the first `await`, while the transaction is still open. The commit waits for the write
+      // below, so the hook sees the complete list of written jobs.
       if (transaction) afterCommit(transaction, () => this.notifyCommitted(written));
       written.push(...(await this.writeAll(unique, transaction)));
       if (!transaction) outsideTransaction(() => this.notifyCommitted(written));
@@ -196,9 +196,9 @@ export class SideEffectService {
     const withExplicitKey = jobs.filter((job) => !job.generated_key);
     const keys = withExplicitKey.map((job) => job.dedupe_key);
     const targets = new Set(withExplicitKey.map((job) => job.target));
-    // Inserting an existing dedupe key aborts the transaction attempt. So look for existing keys first if the engine
-    // cannot retry the transaction, or is already retrying it. Otherwise look only if these targets had duplicates
-    // recently.
+    // MongoDB aborts the transaction if an insert has a duplicate dedupe key. A query for existing keys avoids that.
+    // Run the query first if the engine cannot retry the transaction, if this is already a retry, or if these targets
+    // had duplicates recently.
     const shouldPrecheck = !(tx instanceof Tx) || tx.careful || this.knownKeys.isNeeded(targets);
     const inserted = await inSession(tx, () =>
       insertInTransaction(this.collections, jobs, keys, tx.session, shouldPrecheck),

@@ -1,14 +1,13 @@
 /**
- * Runs one round of a cell (one target in one partition). A round reads a page of jobs and splits it into batches. For
- * each batch it writes an in-flight marker (the list of jobs about to be sent), runs the handlers and writes the
- * outcome.
+ * Reads one page of jobs for one target in one partition, and runs the jobs in batches. Each batch has three steps:
+ * store the list of its jobs (the in-flight marker), call the handlers, and store the outcome.
  *
- * The delivery guarantees depend on the order of these steps:
- * - If an outcome is not written yet, the cell writes it before it runs anything else.
- * - No job starts without a marker, and no marker is written unless the lease outlasts the handler timeout.
- * - With a rate limit, the application's `rate_limit.key` function runs first, under a separate marker. Then the
- *   rate-limit tickets are taken, and then the batch's marker is written.
- * - The lease is checked again right before each job starts, because the marker write may have been slow.
+ * The delivery guarantees depend on these rules:
+ * - If the outcome of a batch is not stored yet, no other job of that target and partition runs.
+ * - A job starts only after its marker is stored. A marker is written only if the lease outlasts the handler timeout.
+ * - If the target has a rate limit, the application's `rate_limit.key` function runs first, with a marker of its own.
+ *   Next, the rate limit is applied. The batch's marker is written last.
+ * - The lease is checked again right before each job starts, because writing the marker may have been slow.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -37,32 +36,38 @@ import { PageReader, type Page } from './job_page_reader.js';
 import { InflightMarkers } from './inflight_markers.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
-/** `again`: more jobs may be due. `empty`: no job is due. `stopped`: no more jobs may start now. */
+/**
+ * What the worker should do after it has processed a page of jobs.
+ * - `again`: read another page, because more jobs may be due.
+ * - `empty`: wait, because no job is due.
+ * - `stopped`: wait, because no more jobs may start now.
+ */
 export type RoundResult = 'again' | 'empty' | 'stopped';
 
 interface Round {
-  /** Set if the target is paused and this round runs the circuit-breaker probe (one trial job). */
+  /** Set if the target is paused and this pod may run one trial job (the circuit-breaker probe). */
   readonly probe?: Probe | undefined;
   /** Monotonic time right before the page was read. */
   readonly readAt: number;
   /**
-   * The partition's revision before the page of jobs was read. If an admin has changed jobs since then, the revision is
-   * outdated and the write of the in-flight marker fails.
+   * The partition's revision number from before the page was read. The number increases when an admin changes a job.
+   * The database then refuses to mark the jobs of this page as in flight.
    */
   readonly rev: number;
   /** The rate-limit keys computed so far for the jobs of this page. */
   readonly keys: RateKeys;
   /**
-   * The in-flight marker that was written before the application's `rate_limit.key` function was called. `open` holds
-   * the marker's jobs that have no outcome yet. The field is cleared when another marker replaces this one.
+   * Jobs are marked as in flight before the application's `rate_limit.key` function is called for them. This field
+   * holds the id of that marker, and those of its jobs that have no outcome yet. It is cleared when another marker
+   * replaces that one.
    */
   rateKeyMarker?: { readonly token: string; readonly open: Set<JobDoc> } | undefined;
   stopping(): boolean;
 }
 
 /**
- * The result of one batch. With `end`, the worker stops processing the current page of jobs. Otherwise it continues,
- * but skips the ordering keys in `blocked`.
+ * The result of one batch. If it has an `end` field, the worker abandons the current page of jobs. Otherwise the worker
+ * continues with the page, but skips the blocked ordering keys.
  */
 type BatchRunResult = { readonly end: RoundResult } | { readonly blocked: ReadonlySet<string> };
 
@@ -76,8 +81,8 @@ const runsAlone = (cell: Cell, job: JobDoc): boolean => job.crashes > 0 || cell.
 @Injectable()
 export class BatchRunner {
   /**
-   * The cell (one target in one partition) that is running a suspected poison job. A pod runs at most one such
-   * fast-lane job at a time.
+   * The target and partition of the suspected poison job that is running now. The fast lane of a pod runs at most one
+   * such job at a time.
    */
   private cellRunningSuspect: Cell | undefined;
 
@@ -99,8 +104,9 @@ export class BatchRunner {
   async run(cell: Cell, { probe, stopping }: Pick<Round, 'probe' | 'stopping'>): Promise<RoundResult> {
     if (stopping() || cell.owned.releasing || !this.mayStart(cell)) return 'stopped';
     const now = this.clock.now();
-    // Save the partition's revision (`rev`) before reading the jobs. Another target of this partition may update `rev`
-    // during the read. With that newer value, jobs that an admin has cancelled could still be marked as in flight.
+    // Save the partition's revision number before reading the jobs. During the read, a batch of another target may load
+    // a newer number. With the newer number, the database would let this pod send jobs that an admin has just
+    // cancelled.
     const round: Round = {
       probe,
       stopping,
@@ -118,8 +124,8 @@ export class BatchRunner {
       return 'again';
     }
     if (cell.scanCursor !== undefined) return 'again';
-    // This page had no job to run. If it is the last page of a backlog scan, and earlier pages ran or postponed jobs,
-    // read again at once. Otherwise wait for the next poll.
+    // This page had no job to run. Read again at once if a backlog scan has just ended and that scan ran or postponed
+    // any job. Otherwise wait for the next poll.
     return page.fromScan && cell.scanMadeProgress ? 'again' : 'empty';
   }
 
@@ -129,8 +135,8 @@ export class BatchRunner {
   }
 
   /**
-   * Whether this cell (one target in one partition) must wait because it has a suspected poison job, and the pod is
-   * already running another such job.
+   * Whether the target has a suspected poison job in this partition that must wait. A pod runs only one such job at a
+   * time.
    */
   mustWait(cell: Cell): boolean {
     return cell.hasWaitingSuspect && this.cellRunningSuspect !== undefined;
@@ -138,10 +144,10 @@ export class BatchRunner {
 
   /**
    * Writes the outcome of the last batch, if it is not stored yet. If another transaction has locked some of the jobs,
-   * `LockedJobs` retries their writes later.
+   * `LockedJobs` writes their outcomes later.
    *
-   * The write is conditional, so it is safe even after the lease has ended. If the next owner has already recovered the
-   * jobs, the write changes only those whose outcome that owner recorded as unknown.
+   * The write is conditional, so it is safe even after the lease has ended. The partition's next owner may already have
+   * recovered the jobs. In that case, the write changes a job only if its outcome was recorded as unknown.
    */
   async flushOutcome(cell: Cell): Promise<void> {
     const { unwritten, owned } = cell;
@@ -161,8 +167,8 @@ export class BatchRunner {
       await this.outcome.write(outcome);
     } catch (error) {
       if (!isLocked(error)) throw error;
-      // The first write may have shared a command with other batches, so the locked job may belong to one of them.
-      // Retry this batch's outcome alone.
+      // A job was locked. The failed command may have included other batches, so that job may not belong to this batch.
+      // Try again with this batch alone.
       await this.outcome.write(outcome, 'fail_fast');
     }
   }
@@ -188,8 +194,8 @@ export class BatchRunner {
     while (rest.length > 0) {
       if (round.stopping() || cell.owned.releasing || !this.mayRun(cell, round.probe)) return 'stopped';
       const max_rows = round.probe ? 1 : this.pause.maxBatchSize(target);
-      // Jobs of one ordering key run one after another. Only the first starts immediately, so only that job may take a
-      // rate-limit ticket now.
+      // Jobs of one ordering key run one after another, but a job must start soon after it passes the rate limit. So a
+      // rate-limited batch takes only one job per ordering key, unless a batch handler receives all jobs at once.
       const max_per_key = target.rate_limit && target.handler ? 1 : Infinity;
       const taken = takeBatch(rest, { max_rows, max_bytes: target.batch_bytes, max_per_key }, (job) =>
         runsAlone(cell, job),
@@ -231,11 +237,11 @@ export class BatchRunner {
 
   /**
    * Computes the rate-limit keys for the jobs of the batch, and for the first job of each other ordering key on the
-   * page. A job without a valid rate-limit key fails at once and uses an attempt.
+   * page. A job without a valid rate-limit key fails at once, and that counts as an attempt.
    *
-   * This calls application code, which may crash the process. An in-flight marker is written first, so that the
-   * partition's next owner counts the crash for these jobs. Nothing is sent yet, so the marker has the at-least-once
-   * mode: after a crash, the jobs are not treated as possibly delivered.
+   * The keys come from application code, which may crash the process. So the jobs are first marked as in flight. After
+   * a crash, the partition's next owner then increases their crash count. They are marked with the at-least-once mode,
+   * because nothing is sent yet and it is safe to run them again.
    */
   private async computeRateKeys(
     cell: Cell,
@@ -244,8 +250,8 @@ export class BatchRunner {
   ): Promise<BatchSplit | { end: RoundResult }> {
     const { target } = cell;
     const running = new Set(batch.map(([head]) => head!.order_key));
-    // If the job must run alone, also compute its rate-limit key alone. If that crashes the pod, the crash is not
-    // counted for other jobs.
+    // If this batch is a job that must run alone, compute no rate-limit keys for other jobs. If the job crashes the
+    // pod, only its own crash count then increases.
     const others = runsAlone(cell, batch[0]![0]!) ? [] : rest.map(([head]) => head!);
     const upcoming = others.filter((job) => !running.has(job.order_key) && !runsAlone(cell, job));
     const jobs = [...batch.flat(), ...upcoming].filter((job) => !round.keys.has(job));
@@ -273,7 +279,7 @@ export class BatchRunner {
     const marker = await this.markAdmitted(cell, batch.flat(), round.rev);
     if (marker === 'lost') return { end: 'stopped' };
     if (marker === 'outdated') return { end: 'again' }; // an admin changed jobs, so reread the page
-    round.rateKeyMarker = undefined; // replaced by the batch's own in-flight marker
+    round.rateKeyMarker = undefined; // the write above replaced the stored list of in-flight jobs
     const started = this.clock.monotonic();
     const gatePass = round.probe ?? this.clock.now();
     const mayStart = (): boolean =>
@@ -325,8 +331,8 @@ export class BatchRunner {
   }
 
   /**
-   * Jobs are marked as in flight while their rate-limit keys are computed. This records those that never started as not
-   * sent. Otherwise they would still appear to be in flight.
+   * Records a "not sent" outcome for jobs that were marked as in flight only to compute their rate-limit keys. Without
+   * an outcome, those jobs would still appear to be in flight.
    */
   private async closeRateKeyMarker(cell: Cell, { rateKeyMarker }: Round): Promise<void> {
     if (!rateKeyMarker || rateKeyMarker.open.size === 0) return;

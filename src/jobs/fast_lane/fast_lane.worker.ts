@@ -1,10 +1,11 @@
 /**
- * Finds the cells that have due jobs and runs them round-robin, up to each target's `concurrency`. A cell is one target
- * in one partition. It is hot if it is known to have work, and cold otherwise. A round is one turn of a cell: it reads
- * one page of jobs and runs them (see batch_runner.ts).
+ * Finds due fast-lane jobs in the partitions that this pod owns (see partition_lease.service.ts), and runs them.
  *
- * One polling query covers all cold cells, so a lost wake-up hint only delays a job. See partition_lease.service.ts for
- * which partitions this pod owns.
+ * Each pair of a target and a partition is called a cell. A cell is "hot" if it may have due jobs, and "cold"
+ * otherwise. Hot cells take turns, up to each target's `concurrency`. In each turn (a "round"), the worker reads one
+ * page of jobs and runs them (see batch_runner.ts).
+ *
+ * The worker polls all cold cells with one query. So if a wake-up hint is lost, the job is only delayed.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject, Injectable } from '@nestjs/common';
@@ -39,9 +40,9 @@ interface ColdGroup {
 @Injectable()
 export class FastLaneWorker {
   private readonly cells = new Map<OwnedPartition, Map<string, Cell>>();
-  /** All cells (one target in one partition) in round-robin order. The cell that has waited longest comes first. */
+  /** All target-partition pairs in round-robin order. The pair that has waited longest comes first. */
   private readonly queue = new Set<Cell>();
-  /** The rounds in progress, each of which reads and runs one page of jobs. A graceful shutdown waits for them. */
+  /** One promise for each page of jobs that is being read or run. A graceful shutdown waits for these promises. */
   private readonly active = new Set<Promise<RoundResult>>();
   private readonly runningByTarget = new Map<string, number>();
   readonly loop: RunLoop;
@@ -103,9 +104,9 @@ export class FastLaneWorker {
   }
 
   /**
-   * For tests: polls once, then runs one page of jobs for every cell (one target in one partition) that has work.
-   * Returns the number of cells that found work, plus the number of pending job changes (such as cancels) that
-   * completed and unblocked their ordering keys.
+   * For tests: polls once, then runs one page of jobs for each target-partition pair that has due jobs. Returns a count
+   * of the work done. It counts each pair that found work, and each change to a job (such as a cancellation) that has
+   * stopped blocking its ordering key.
    */
   async runOnce(): Promise<number> {
     await this.coldCheck();
@@ -142,9 +143,9 @@ export class FastLaneWorker {
   private async drain(): Promise<void> {
     let running = true;
     const ended = Promise.all([this.loop.stop(), this.waitForRounds()]).finally(() => (running = false));
-    // Retry failed outcome writes until the shutdown times out, because the partition's next owner treats an unwritten
-    // outcome as unknown. Every wait here has a time limit, because a poll, a running batch or a write may hang for a
-    // minute.
+    // Keep trying to store the remaining outcomes until the shutdown times out. The partition's next owner would treat
+    // a missing outcome as unknown. Every wait below has a time limit, because a poll, a batch or a write may hang for
+    // a minute.
     while (!this.shutdownTimedOut) {
       const before = running; // a batch that ends during this iteration may leave a new unwritten outcome
       const wait = new Promise<void>((resolve) => void this.clock.after(this.config.fast_lane.error_poll_ms, resolve));
@@ -172,19 +173,20 @@ export class FastLaneWorker {
   }
 
   /**
-   * Polls the idle cells (one target in one partition) and flags those with due jobs as `hot`. Skips a paused target
-   * unless its circuit-breaker probe is due.
+   * Queries the database for target-partition pairs that have new due jobs, and sets their `hot` flag. Skips a paused
+   * target unless its circuit-breaker probe is due.
    */
   private async coldCheck(): Promise<boolean> {
     if (this.locked.jobs.size > 0) void this.locked.retryAll();
     await this.dropLostCells();
     const open = this.targets.inLane(JobLane.fast).filter((target) => this.pause.peek(target.name) !== 'blocked');
     let foundAny = false;
-    // The query result has a size limit. One cell (one target in one partition) with a large backlog can fill it and
-    // hide other cells. The next query excludes the cells already found, so repeat until the result is not full.
+    // The query returns a limited number of jobs. The backlog of one target in one partition can fill the result and
+    // hide other due jobs. So repeat the query, without the pairs already found, until the result is not full.
     //
-    // The query also returns jobs that become due within `ahead_ms`. If only such jobs fill the result, repeat the
-    // query for due jobs only. Also poll again soon, because the result may have missed the job that becomes due next.
+    // The query also returns jobs that will be due soon. If the result is full and holds only such jobs, query again
+    // for due jobs only. In that case also poll again soon, because the result may have missed the job that is due
+    // next.
     const { idle_poll_ms } = this.config.fast_lane;
     for (let ahead_ms = idle_poll_ms.at(-1)!, again = true; again;) {
       again = false;
@@ -224,7 +226,7 @@ export class FastLaneWorker {
   }
 
   /**
-   * Groups the targets that are idle in the same partitions, so that one polling query covers each group. The result is
+   * Groups the targets that must be polled in the same partitions, so that each group needs only one query. There is
    * nearly always a single group.
    */
   private coldGroups(targets: readonly RegisteredTarget[]): ColdGroup[] {
@@ -246,8 +248,8 @@ export class FastLaneWorker {
   }
 
   /**
-   * Starts processing the cells (one target in one partition) that have work, in round-robin order, while their target
-   * has a free concurrency slot.
+   * Starts work on the target-partition pairs that may have due jobs, in round-robin order. Skips a pair if its target
+   * has reached its concurrency limit.
    */
   private startRounds(): void {
     for (const cell of this.hotCells()) {
@@ -270,8 +272,8 @@ export class FastLaneWorker {
 
   private runRound(cell: Cell): Promise<RoundResult> {
     const run = this.tryRound(cell).then(async (result) => {
-      // Store any change to the target's pause state. The concurrency slot is already free, so other jobs do not wait
-      // for this write. A graceful shutdown does wait, because this promise is still in `active`.
+      // Store any change to the target's pause state. This run no longer counts toward the concurrency limit, so other
+      // jobs do not wait for the write. A graceful shutdown still waits for it.
       await this.pause.flush(cell.target.name);
       if (cell.owned.releasing) await this.releaseIdlePartitions();
       return result;
@@ -281,8 +283,8 @@ export class FastLaneWorker {
   }
 
   /**
-   * Releases the idle partitions that this pod is giving up, because other pods are waiting for them. After an error,
-   * the next heartbeat retries.
+   * Releases the idle partitions that this pod is giving up, so that other pods can take them without delay. After an
+   * error, the next heartbeat retries.
    */
   private releaseIdlePartitions(): Promise<void> {
     return this.leases
@@ -291,8 +293,8 @@ export class FastLaneWorker {
   }
 
   /**
-   * Reads and runs one page of jobs for a cell (one target in one partition). Never throws. After an error, the next
-   * poll retries the cell.
+   * Reads and runs one page of jobs for one target in one partition. Never throws. After an error, the next poll
+   * retries.
    */
   private async tryRound(cell: Cell): Promise<RoundResult> {
     const { name } = cell.target;
@@ -309,7 +311,8 @@ export class FastLaneWorker {
       const gate = await this.pause.pass(name);
       if (gate === 'blocked') return 'stopped';
       if (gate === 'probe') probe = this.pause.heldProbe(name);
-      // Clear `hot` before reading the jobs, so that a wake-up hint that arrives while they run is not lost.
+      // Clear the flag before reading the jobs, not afterwards. A wake-up hint may set it again while the jobs run, and
+      // that hint must not be lost.
       cell.hot = false;
       result = await this.rounds.run(cell, { probe, stopping: () => this.stopping });
       if (result !== 'empty') cell.hot = true;
@@ -327,8 +330,9 @@ export class FastLaneWorker {
   }
 
   /**
-   * Retries a failed outcome write, even if the target is paused. A pause can last for days, and a crash during it
-   * would leave the outcome unknown to the next owner. Uses no concurrency slot, because nothing is sent.
+   * Tries again to store a batch's outcome, even if the target is paused. A pause can last for days, and the outcome
+   * would be lost if the pod crashed in that time. This sends no job, so it does not count toward the concurrency
+   * limit.
    */
   private async flushOutcome(cell: Cell): Promise<RoundResult> {
     cell.running = true;
@@ -355,9 +359,11 @@ export class FastLaneWorker {
   }
 
   /**
-   * Writes the remaining outcomes of partitions whose lease was lost, then drops their in-memory state. After an error,
-   * the next poll retries. If this pod has acquired such a partition again, the recovery of its in-flight jobs has been
-   * waiting for these writes, and starts now.
+   * Cleans up after lost leases: stores the remaining outcomes, then drops the in-memory state. After an error, the
+   * next poll retries.
+   *
+   * This pod may have acquired such a partition again. Its in-flight jobs can be recovered only after these outcomes
+   * are stored, so this method then starts the recovery.
    */
   private async dropLostCells(): Promise<void> {
     const ended = [...this.cells].filter(([owned]) => owned.lost && owned.running === 0);
@@ -370,7 +376,7 @@ export class FastLaneWorker {
     if (ended.length > 0) await this.leases.recoverAcquired();
   }
 
-  /** Retries all failed outcome writes concurrently. */
+  /** Tries again to store all outcomes that could not be written. The writes run concurrently. */
   private async flushAllOutcomes(): Promise<void> {
     await Promise.all([
       mapLimit([...this.queue], (cell) => this.flushOutcomeIfIdle(cell), WRITE_CONCURRENCY),
@@ -378,7 +384,7 @@ export class FastLaneWorker {
     ]);
   }
 
-  /** Retries the failed outcome write of a cell (one target in one partition). A running cell does that itself. */
+  /** Tries again to store a batch's outcome. Does nothing if the run that will store it is still in progress. */
   private async flushOutcomeIfIdle(cell: Cell): Promise<void> {
     if (cell.unwritten && !cell.running) await this.flushOutcome(cell);
   }

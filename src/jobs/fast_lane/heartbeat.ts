@@ -14,7 +14,7 @@ import { PartitionLeaseService } from './partition_lease.service.js';
 const ERROR_DELAY_MS = 1_000;
 /**
  * Extra time for releasing partitions during shutdown. The release can take seconds on a busy machine, for example
- * during a rebuild in watch mode.
+ * while a development server recompiles the application.
  */
 const EXTRA_RELEASE_MS = 3_000;
 
@@ -44,8 +44,9 @@ export class Heartbeat {
     try {
       await this.leases.heartbeat();
     } catch (error) {
-      // Reload the paused targets anyway: heartbeats can fail for hours while jobs keep running, and admin pauses must
-      // still take effect. The reload is not awaited, so that it does not delay the next lease renewal.
+      // Reload the paused targets even though the heartbeat failed. Heartbeats can fail for hours while jobs keep
+      // running, and an admin must still be able to pause a target. Do not wait for the reload, or it would delay the
+      // next renewal.
       void this.pause.refresh().catch(() => undefined);
       throw error;
     }
@@ -63,11 +64,12 @@ export class Heartbeat {
   }
 
   /**
-   * Releases idle partitions at once. Keeps renewing the leases of the others, and releases them when `drained` settles
-   * (the lane has stopped). A lease that cannot be released expires.
+   * Releases the idle partitions at once. The leases of busy partitions are renewed until the `drained` promise
+   * settles, which means that the fast lane has stopped. Then they are released too. A lease that cannot be released
+   * expires.
    *
-   * After `drained`, this takes at most `2 * FINAL_COMMAND_TIMEOUT_MS`, plus up to `EXTRA_RELEASE_MS` if part of the
-   * shutdown grace period is left.
+   * Once the lane has stopped, this method takes at most `2 * FINAL_COMMAND_TIMEOUT_MS`. It may take up to
+   * `EXTRA_RELEASE_MS` longer if the shutdown grace period has not ended.
    */
   async stop(drained: Promise<unknown>): Promise<void> {
     const started = this.clock.monotonic();

@@ -3,7 +3,8 @@
  * last step before the jobs are sent. After a crash, the next owner recovers only the jobs that a marker lists, so a
  * job sent without a marker could be sent twice.
  *
- * Concurrent marker writes share one database command. Each has its own filter, which checks the lease.
+ * The markers of concurrent batches are written in one database command. Each update in that command checks its own
+ * lease.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -22,8 +23,10 @@ const MAX_MARKERS_PER_WRITE = 64;
 const MAX_WAIT_MS = 50;
 
 /**
- * On success, the token of the new in-flight marker. `lost`: the lease has ended. `outdated`: an admin changed jobs of
- * the partition after this pod read them.
+ * The result of marking a batch as in flight.
+ * - An object: the jobs are marked, and `token` identifies the batch.
+ * - `lost`: the lease has ended.
+ * - `outdated`: an admin changed jobs of the partition after this pod read them.
  */
 export type SetMarkerResult = { readonly token: string } | 'lost' | 'outdated';
 
@@ -46,8 +49,10 @@ export class InflightMarkers {
   }
 
   /**
-   * Marks the jobs as in flight. `rev` is the partition's revision from before the jobs were read. `mode` is the
-   * delivery mode that the next owner applies to them if this pod crashes. If this throws, the batch must not start.
+   * Marks the jobs as in flight. The batch must not start if this method throws.
+   *
+   * @param rev The partition's revision number from before the jobs were read.
+   * @param mode The delivery mode that the partition's next owner applies to the jobs if this pod crashes.
    */
   async set(
     cell: Cell,
@@ -75,14 +80,14 @@ export class InflightMarkers {
         this.leases.lose(owned);
         return 'lost';
       case 'changed':
-        // Block the ordering keys of the changed jobs before updating the partition's revision (`rev`). With the new
-        // revision, the database would allow those jobs to be marked as in flight.
+        // Block the ordering keys of the changed jobs first. Once this pod uses the new revision number, the database
+        // no longer stops it from sending those jobs.
         this.changes.track(owned, marked.changes);
         owned.rev = Math.max(owned.rev, marked.rev);
         return 'outdated';
       case 'occupied':
-        // The partition has an unexpected in-flight marker, and this pod does not know the outcome of its jobs. Such
-        // jobs are recovered only when the partition is acquired, so give up the lease.
+        // The partition document lists in-flight jobs whose outcome this pod does not know. Only a pod that newly
+        // acquires the partition recovers such jobs. So give up the lease.
         this.leases.lose(owned);
         throw new Error(
           `unexpected in-flight marker ${marked.by}; this pod stops serving the partition, and ` +

@@ -1,10 +1,13 @@
 /**
- * Reads the next page of jobs for a cell (one target in one partition) and selects those that may run.
+ * Reads the next page of jobs for one target in one partition, and selects the jobs that may run.
  *
- * The reader first queries the index for the ordering keys of up to `batch_size` due jobs. If it finds fewer jobs than
- * that, it reads the jobs of those keys. Otherwise the cell has a backlog, and the reader starts a backlog scan: it
- * reads all keys page by page, then queries the index again. Each page starts after the last key of the previous page,
- * even if that key has more jobs, so one busy key cannot starve the others.
+ * The reader first gets the ordering keys of up to `batch_size` due jobs from the index.
+ * - If fewer jobs are due, it reads the jobs of those keys.
+ * - Otherwise there is a backlog, and the reader starts a backlog scan. The scan reads all ordering keys page by page.
+ *   When the scan ends, the reader queries the index again.
+ *
+ * Each page of a scan starts after the last key of the previous page, even if that key has more jobs. So one busy key
+ * cannot starve the others.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -19,8 +22,8 @@ export interface Page {
   /** For each ordering key, the jobs that may run now, in order. */
   readonly sequences: readonly (readonly JobDoc[])[];
   /**
-   * True if jobs that wait for an earlier job of their ordering key were postponed. The next read will then find other
-   * keys.
+   * True if the reader postponed any jobs because they wait behind an earlier job of their ordering key. The next read
+   * will then find the jobs of other keys.
    */
   readonly deferred: boolean;
   readonly fromScan: boolean;
@@ -43,8 +46,8 @@ const sortsAfter = (key: string, other: string): boolean => Buffer.compare(Buffe
 /** MongoDB truncates a response at about this size, even if more documents match. */
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 /**
- * Assume that MongoDB has truncated any page above this size. The next job may be larger than `max_payload_bytes`, if
- * it was enqueued when that limit was higher.
+ * A page above this size is treated as truncated. MongoDB cuts a response off when the next job does not fit, and that
+ * job can be very large: it may have been enqueued when `max_payload_bytes` was higher.
  */
 const ASSUME_TRUNCATED_BYTES = 8 * 1024 * 1024;
 /** Bytes to reserve per job for fields that are added after enqueue. `max_payload_bytes` does not limit them. */
@@ -66,10 +69,10 @@ export class PageReader {
       cell.nextDueAt = undefined; // schedule no wake-up
       return undefined;
     }
-    // Get the ordering keys of locked jobs before the read. If such a job's outcome is written during the read, the
-    // page may still contain the job, and it must not run again.
+    // Get the blocked ordering keys before the read, not after it. A locked job has already run, and its outcome may be
+    // stored during the read. The page may still contain that job, but the job must not run again.
     const locked = cell.lockedKeys();
-    // Exclude ordering keys that a lock blocks, so that their jobs do not fill the page and crowd out other keys.
+    // Skip the ordering keys of locked jobs. Otherwise their jobs could fill the page and crowd out other keys.
     const isFree = (key: string): boolean => !locked.has(key) && cell.mayDefer(key, now);
     if (cell.scanCursor === undefined) {
       const { batch_size, idle_poll_ms } = this.config.fast_lane;
@@ -90,12 +93,12 @@ export class PageReader {
   }
 
   /**
-   * Reads the next page of a backlog scan, which goes through the jobs sorted by ordering key. If the page has no due
-   * job, the scan skips ahead to the next keys with due jobs, because millions of delayed jobs may lie in between.
+   * Reads the next page of a backlog scan, which reads the jobs in the order of their ordering keys. Millions of
+   * delayed jobs may lie between two due jobs. So if a page has no due job, the scan jumps ahead to the keys of the
+   * oldest due jobs.
    *
-   * The keys to skip to are taken from the oldest due jobs, which may all belong to one busy key. So a skip can pass
-   * over other keys that have due jobs. To avoid starving them, a scan that skips also checks one page of the skipped
-   * keys.
+   * The oldest due jobs may all have the same key, so the jump can skip other keys that have due jobs. To avoid
+   * starving those keys, the scan also reads one page of the skipped keys.
    */
   private async continueScan(cell: Cell, after: string, now: Date, isFree: (key: string) => boolean): Promise<RawPage> {
     const hasDue = ({ jobs }: RawPage): boolean => jobs.some(({ next_run_at }) => next_run_at <= now);
@@ -124,8 +127,8 @@ export class PageReader {
   }
 
   /**
-   * Reads the page of jobs that follows the ordering key `after`. `cell.skippedCursor` points to the next skipped keys
-   * that must be checked. If this page includes that position, the cursor moves to the end of the page.
+   * Reads the page of jobs that starts after the given ordering key. `cell.skippedCursor` is the position from which
+   * skipped keys must still be checked. If the page covers that position, the cursor moves to the end of the page.
    */
   private async readAfter(cell: Cell, after: string): Promise<RawPage> {
     const read = await this.read(cell, { after });
@@ -159,8 +162,8 @@ export class PageReader {
   }
 
   /**
-   * With `after_dead: 'block'`, a DEAD job blocks the later jobs of its ordering key. This adds such DEAD jobs to the
-   * page with a future due time, so that they block like jobs that wait for a retry.
+   * If the target has `after_dead: 'block'`, a DEAD job blocks the later jobs of its ordering key. This method adds
+   * such DEAD jobs to the page and gives them a future due time. They are then handled like jobs that wait for a retry.
    */
   private async withDeadHeads(cell: Cell, jobs: readonly JobDoc[], now: Date): Promise<readonly JobDoc[]> {
     if (cell.target.after_dead !== 'block' || jobs.length === 0) return jobs;

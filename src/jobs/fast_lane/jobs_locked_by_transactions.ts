@@ -1,10 +1,12 @@
 /**
- * Tracks jobs whose outcome cannot be written because another transaction has locked them. That transaction may be
- * slow, or it may stay open for a minute because its client was killed. Jobs of other ordering keys keep running. Until
- * a job's outcome is written:
+ * Tracks jobs whose outcome cannot be stored because another transaction has locked them. That transaction may be slow.
+ * If its client was killed, it may stay open for a minute.
+ *
+ * Until a locked job's outcome is stored:
  * - No job with the same ordering key runs. Otherwise the locked job could be sent twice, or overtaken by a later job.
- * - Each new in-flight marker for the same target and partition keeps the job marked, under its original marker token.
- *   If this pod crashes, the next owner recovers the job.
+ *   Jobs of other ordering keys keep running.
+ * - The job stays marked as in flight, with the token of its original batch, even when newer batches start. If this pod
+ *   crashes, the partition's next owner recovers the job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -37,8 +39,8 @@ export class LockedJobs {
   }
 
   /**
-   * Retries the blocked outcome writes without holding up the lane. Awaits a retry that is already in progress instead
-   * of starting another. Never rejects.
+   * Tries again to store the outcomes of all locked jobs, while other jobs keep running. If a job's write is already in
+   * progress, waits for that write instead of starting another. Never rejects.
    */
   async retryAll(): Promise<void> {
     await mapLimit([...this.jobs.keys()], (job) => this.write(job, 'background'), WRITE_CONCURRENCY);

@@ -1,16 +1,18 @@
 /**
  * Acquires, renews and releases this pod's share of the partition leases, so that only one pod runs a partition's jobs
- * (invariant 5). A lease term lasts from acquiring a partition until losing it, and has its own fencing token.
+ * (invariant 5). Each time a pod acquires a partition, it starts a new lease term with a new fencing token.
  *
- * The database decides who owns a partition and until when. This pod's monotonic clock only decides when to stop
- * trusting the last response: `deadline = monotonic time BEFORE the renewal was sent + ttl`. So a slow or lost response
- * never makes the pod trust a lease for longer than the database grants it. A pod that sleeps past the deadline
- * (stopped process, blocked event loop) starts nothing until a heartbeat confirms that it still owns the partition. If
- * another pod has taken the partition, the term is lost.
+ * The database decides who owns a partition and until when. The pod also keeps its own deadline: the monotonic time
+ * BEFORE it sent the renewal, plus the TTL. So even after a slow or lost response, the pod never trusts a lease for
+ * longer than the database granted it.
  *
- * Renewals wait for nothing else. Takeover recovery (handling the previous owner's in-flight jobs) calls the
- * application's `on_end` hook, which may hang, so it runs in the background. If a command never returns, the next
- * heartbeat starts anyway.
+ * A pod may miss that deadline, for example because its process was stopped or its event loop was blocked. It then
+ * starts no job until a heartbeat confirms that it still owns the partition. If another pod has taken the partition,
+ * the lease is lost.
+ *
+ * Nothing may delay a renewal. So the previous owner's in-flight jobs are recovered in the background, because recovery
+ * calls the application's `on_end` hook, which may hang. If a database command never returns, the next heartbeat starts
+ * anyway.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -49,8 +51,8 @@ export class PartitionLeaseService {
   readonly taken = new Signal((error) => this.events.emit({ type: 'loop_failed', loop: 'heartbeat', error }));
   private readonly held = new Map<number, OwnedPartition>();
   /**
-   * For each partition, this pod's state from its last lease that has ended. That state may hold job outcomes that are
-   * not in the database yet.
+   * For each partition, the state of the last lease that this pod lost or released. That state may hold job outcomes
+   * that are not in the database yet.
    */
   private readonly ended = new Map<number, OwnedPartition>();
   /**
@@ -63,13 +65,14 @@ export class PartitionLeaseService {
   private beatsUntilSync = 0;
   private beats = 0;
   /**
-   * Number of the latest heartbeat whose result was applied. Results of earlier heartbeats are stale. A late result of
-   * a timed-out heartbeat is still applied; otherwise a slow but working database would make every pod lose its leases.
+   * Sequence number of the latest heartbeat whose response was processed. Responses to earlier heartbeats are ignored.
+   * A response is still processed if it arrives after its timeout. Otherwise a slow but working database would make
+   * every pod lose its leases.
    */
   private lastAppliedBeat = 0;
   /**
-   * The running recovery of previous owners' in-flight jobs. Only one runs at a time, so that hanging `on_end` hooks
-   * cannot use up the connection pool.
+   * Set while this pod recovers the jobs that previous owners left in flight. Only one recovery runs at a time, so that
+   * hanging `on_end` hooks cannot use up the connection pool.
    */
   private recovering: Promise<void> | undefined;
   /** True during shutdown, when the pod must not acquire more partitions. */
@@ -104,9 +107,10 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Whether the lease will outlast a run of `ms` milliseconds. Called before each job starts. It checks both the
-   * monotonic clock and the database's clock, because after a failover the new primary's clock may be ahead of the old
-   * primary's.
+   * Whether the lease will outlast a run of `ms` milliseconds. Called before each job starts.
+   *
+   * The lease must be valid by both the monotonic clock and the database's clock. After a failover, the new primary's
+   * clock may be ahead, so the lease may expire earlier than the monotonic clock predicts.
    */
   mayStart(owned: OwnedPartition, ms: number): boolean {
     if (owned.lost || !owned.isRecovered) return false;
@@ -131,12 +135,14 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Renews the leases, reads which partitions this pod owns, records that the pod is alive, and rebalances.
+   * Renews the leases, reads which partitions this pod owns, records that the pod is alive, and rebalances. This costs
+   * four database commands. Syncing the clock adds one command, and acquiring partitions adds three.
    *
-   * The renewal is sent and applied first. Otherwise, with a slow database, too little of the lease would remain to
-   * start a job. A heartbeat costs four database commands, plus one to sync the clock and three to acquire partitions.
-   * Throws if the database fails or does not respond within a third of the lease TTL. A response that arrives after
-   * this timeout is still applied.
+   * The leases are renewed first, and the pod uses the new expiry at once. If that waited for the other commands, a
+   * slow database could leave too little lease time to start a job.
+   *
+   * Throws if the database fails or does not respond within a third of the lease TTL. A later response is still
+   * processed.
    */
   async heartbeat(): Promise<void> {
     const beat = ++this.beats;
@@ -148,7 +154,7 @@ export class PartitionLeaseService {
       if (timedOut) throw new Error(`lease heartbeat timed out after ${ms} ms without a response from MongoDB`);
     } catch (error) {
       if (timedOut || isDatabaseUnavailable(error)) this.outage.failed('heartbeat', started);
-      this.beatsUntilSync = 0; // sync again: after a failover, the new primary has a different clock
+      this.beatsUntilSync = 0; // sync the clock next time, because a new primary may have a different time
       throw error;
     }
   }
@@ -204,10 +210,11 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Releases the idle partitions that are flagged as `releasing`. During shutdown, this includes partitions where the
-   * previous owner's in-flight jobs are not recovered yet. Their in-flight markers stay, so the next owner can recover
-   * the jobs without waiting for the lease to expire. Recovery is idempotent, so this is safe even if this pod's
-   * recovery is still running.
+   * Releases the idle partitions that this pod is giving up.
+   *
+   * During shutdown, a partition is released even if the previous owner's in-flight jobs are not recovered yet. Those
+   * jobs stay marked as in flight, so the next owner can recover them without waiting for the lease to expire. This pod
+   * may still be recovering them too. That is safe, because recovery is idempotent.
    */
   async releaseFlagged(): Promise<void> {
     const mayRelease = (owned: OwnedPartition): boolean => owned.isRecovered || this.leaving;
@@ -233,12 +240,14 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Graceful shutdown: releases the idle partitions, removes this pod from the live pods, and stops acquiring
-   * partitions. The leases of busy partitions are left to expire.
+   * Releases the idle partitions during a graceful shutdown, and announces that this pod takes no new work. The pod
+   * acquires no more partitions. Busy partitions are not released.
    *
-   * Called when the shutdown begins, so that other pods can serve the idle partitions, and again after the last
-   * handlers finish. First recovers the in-flight jobs of previous owners, because no other pod may be left to do it.
-   * The in-flight markers of jobs that could not be recovered stay on their partition.
+   * This method is called twice. The first call comes when the shutdown begins, so that other pods can serve the idle
+   * partitions. The second comes after the handlers have finished. Leases that remain after that expire.
+   *
+   * Before the release, the pod tries to recover the jobs that previous owners left in flight, because it may be the
+   * last pod. Jobs that it cannot recover stay marked as in flight.
    */
   async leave({ sending = false } = {}): Promise<void> {
     this.leaving = true;
@@ -258,11 +267,11 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Starts recovering the previous owner's in-flight jobs in newly acquired partitions, and waits briefly for that. No
-   * job of a partition is read until its recovery is done. After an error, the next heartbeat retries.
+   * Starts to recover the jobs that previous owners left in flight, and waits briefly for the result. No job of a
+   * partition is read until its recovery is done. After an error, the next heartbeat retries.
    *
-   * If this pod was also the previous owner, recovery waits until its handlers have finished and their outcomes are
-   * written. Otherwise recovery would record known outcomes as unknown.
+   * The previous owner may be this pod. Recovery then waits until the old handlers have finished and their outcomes are
+   * stored. Otherwise it would record known outcomes as unknown.
    */
   async recoverAcquired(): Promise<void> {
     if ([...this.held.values()].every((owned) => owned.isRecovered)) return;
@@ -285,9 +294,9 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Updates this pod's leases from the partition documents: extends the renewed leases and drops the lost ones. `terms`
-   * holds the leases from the start of the heartbeat. Returns the partitions that this pod owns but cannot start
-   * serving until the next heartbeat.
+   * Compares the partition documents with the leases that this pod held when the heartbeat began. Extends the leases
+   * that were renewed, and drops those that were lost. Returns the partitions that this pod owns but cannot serve until
+   * the next heartbeat.
    */
   private async reconcile(
     terms: readonly OwnedPartition[],
@@ -302,10 +311,10 @@ export class PartitionLeaseService {
       else if (isRenewed(doc)) Object.assign(owned, { deadline, until });
       if (!owned.lost) this.changes.track(owned, doc?.changes);
     }
-    if (this.leaving) return []; // a partition that is being released may still show this pod as its owner
-    // If the database shows this pod as the owner of a partition that the pod does not track, the acquisition succeeded
-    // but its response was lost. Start serving the partition now, or its jobs stall until the lease expires. If the
-    // renewal above did not extend that lease, the next heartbeat handles the partition.
+    if (this.leaving) return []; // skip the step below, which could take back a partition that is being released
+    // This pod may own a partition without knowing it, if the response to its request for the lease was lost. Start
+    // serving such a partition now, or its jobs would stall until the lease expires. If this heartbeat did not renew
+    // that lease, leave the partition for the next heartbeat.
     const found = docs.filter((doc) => !this.held.has(doc.partition));
     const unknown = found.filter(isRenewed);
     const partitions = unknown.map((doc) => doc.partition);
@@ -316,8 +325,8 @@ export class PartitionLeaseService {
   }
 
   /**
-   * Acquires partitions or flags them for release, so that this pod owns `share` of them. Returns true if it flagged
-   * any or tried to acquire any.
+   * Moves the number of this pod's partitions toward its fair share. Acquires partitions if the pod has too few, and
+   * flags some for release if it has too many. Returns true if it flagged or tried to acquire any partition.
    */
   private async balance(share: number): Promise<boolean> {
     const staying = [...this.held.values()].filter((owned) => !owned.releasing);
@@ -347,7 +356,8 @@ export class PartitionLeaseService {
     });
     if (this.unconfirmed === unconfirmed) this.unconfirmed = before;
     this.adopt(won, sentAt + this.config.lease.ttl_ms);
-    if (this.leaving) await this.recoverAndReleaseAll(); // the shutdown began during the write and missed these partitions
+    // If a shutdown began while these partitions were being acquired, it has not released them. Do that now.
+    if (this.leaving) await this.recoverAndReleaseAll();
   }
 
   private adopt(docs: PartitionDoc[], deadline: number): void {

@@ -9,7 +9,9 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 export interface LockedJob {
   readonly target: string;
   readonly order_key: string;
-  /** The in-flight marker of the job's batch, reduced to this job. Undefined if no marker lists the job. */
+  /**
+   * A copy of the batch's in-flight marker that lists only this job. Undefined if the job is not marked as in flight.
+   */
   readonly marker: InflightMarker | undefined;
   /** Writes the job's outcome. Safe to retry after an error. */
   write(wait: LockWait): Promise<void>;
@@ -28,43 +30,49 @@ export class OwnedPartition {
   announced = false;
   /** Number of this partition's targets that are reading jobs, running them or writing their outcomes. */
   running = 0;
-  /** Number of batch outcomes that are not written yet. */
+  /** Number of finished batches whose outcome is not stored yet. */
   unwrittenOutcomes = 0;
-  /** Jobs whose outcome write is blocked by another transaction. Jobs with the same ordering key must wait. */
+  /** Jobs whose outcome cannot be stored because a transaction has locked them. Their ordering keys are blocked. */
   readonly locked = new Set<LockedJob>();
   /** Jobs that an open transaction is changing. Jobs with the same ordering key must wait. */
   readonly changes = new Set<PendingJobChange>();
-  /** Tokens of in-flight markers for targets that this pod does not register. A later owner recovers their jobs. */
+  /**
+   * Ids of the in-flight batches that this pod cannot recover, because their targets are not registered here. A later
+   * owner of the partition recovers them.
+   */
   unknownTargetTokens: readonly string[] = [];
   /**
-   * Per target, the tokens of the in-flight markers that may be in the database under this lease: the last confirmed
-   * marker, and later markers whose write may still be applied.
+   * An in-flight marker is the stored list of a batch's jobs. For each target, this holds the ids of the markers that
+   * may be in the database: the last confirmed marker, and any later ones that were sent without a confirmation.
    *
-   * The list stays short. A database that confirms no marker writes also renews no leases, and the pod sends no marker
-   * without a lease.
+   * These lists stay short. If the database stops confirming writes, the lease expires, and the pod stops sending
+   * markers.
    */
   readonly markerTokens = new Map<string, readonly string[]>();
-  /**
-   * Tokens of the in-flight markers that another pod wrote while it owned the partition. A subset of `markerTokens`.
-   */
+  /** The ids in `markerTokens` that belong to batches of another pod, which owned the partition earlier. */
   private readonly inheritedTokens = new Set<string>();
 
   constructor(
     readonly term: LeaseTerm,
-    /** Monotonic time until which this pod trusts its lease. Measured from before the lease write was sent. */
+    /**
+     * Monotonic time until which this pod trusts its lease: the time just before it requested the lease, plus the TTL.
+     * Each renewal moves it forward.
+     */
     public deadline: number,
     /** The lease expiry as stored in the database, by the database's clock. */
     public until: Date,
-    /** In-flight markers of the previous owner. Their jobs must be recovered before any job of this partition runs. */
+    /**
+     * The batches that the previous owner left in flight. They must be recovered before any job of this partition runs.
+     */
     public unrecovered: InflightMarker[],
     /**
-     * The partition's revision as this pod last read it. Changing a job (for example, cancelling it) increments the
-     * stored revision. The next write of an in-flight marker then fails, and the pod rereads its jobs.
+     * The partition's revision number, as this pod last read it. The stored number increases when a job is changed, for
+     * example cancelled. The database then refuses this pod's next batch, and the pod reads its jobs again.
      */
     public rev: number,
     /**
-     * This pod's state from its previous lease on the partition. Kept until the in-flight jobs are recovered, to
-     * recognize the in-flight markers that this pod wrote itself.
+     * This pod's state from its previous lease on the partition. Recovery uses it to recognize the in-flight batches
+     * that this pod started itself. Cleared after the recovery.
      */
     public previousTerm?: OwnedPartition,
   ) {}
@@ -88,8 +96,8 @@ export class OwnedPartition {
   }
 
   /**
-   * Tracks an in-flight marker from an earlier lease that cannot be removed yet, because another transaction has locked
-   * some of its jobs. The target's next marker replaces it.
+   * Remembers an in-flight batch from an earlier lease. Its marker must stay in the database for now, because another
+   * transaction has locked some of its jobs. The marker of the target's next batch will replace it.
    */
   inheritMarker(marker: InflightMarker): void {
     if (!this.wroteMarker(marker)) this.inheritedTokens.add(marker.token);
@@ -105,8 +113,8 @@ export class OwnedPartition {
 }
 
 /**
- * How long to wait before trying again to postpone the jobs of an ordering key, if one of them was locked. Each try
- * holds up the target's other jobs in the partition until the lock timeout.
+ * Jobs that wait behind an earlier job of their ordering key are postponed. If that fails because a job is locked, the
+ * next try waits this long. Each failed try stalls the target's other jobs in the partition until the lock timeout.
  */
 const DEFER_BACKOFF_MS = 10_000;
 
@@ -116,7 +124,7 @@ export interface UnwrittenOutcome {
   splitByJob(): LockedJob[];
 }
 
-/** The state of one target in one partition. A cell runs one batch at a time and lives until the lease ends. */
+/** The state of one target in one partition, kept until the lease ends. Its batches run one at a time. */
 export class Cell {
   /**
    * True if this target may have due jobs in this partition. Set by wake-up hints and polls, and cleared when a read
@@ -130,8 +138,8 @@ export class Cell {
    */
   scanCursor: string | undefined;
   /**
-   * A backlog scan may skip ranges of ordering keys. To find due jobs in those ranges, a scan that skips also reads one
-   * page after this key.
+   * A backlog scan may skip ordering keys that still have due jobs. So that those jobs do not starve, such a scan also
+   * reads one page of the skipped keys. That page starts after the key stored here.
    */
   skippedCursor = '';
   /** Whether the current backlog scan has already checked one page of skipped ordering keys for due jobs. */
@@ -140,9 +148,12 @@ export class Cell {
   nextDueAt: Date | undefined;
   /** Whether the current backlog scan has run or postponed any job. */
   scanMadeProgress = false;
-  /** True if a suspected poison job on the last page had to wait, because this pod was already running another one. */
+  /** True if a suspected poison job on the last page had to wait. A pod runs only one such job at a time. */
   hasWaitingSuspect = false;
-  /** Ids of jobs whose batch failed as a whole. Each runs alone next time, so that only the bad job uses an attempt. */
+  /**
+   * Ids of jobs whose batch failed as a whole. Each runs alone next time, so that only the faulty job uses up its
+   * attempts.
+   */
   private readonly isolated = new Set<string>();
   private readonly deferBackoffUntil = new Map<string, number>();
   /**
@@ -150,7 +161,7 @@ export class Cell {
    * partition runs.
    */
   unwritten: UnwrittenOutcome | undefined;
-  /** The last in-flight marker that the database confirmed. */
+  /** The last list of in-flight jobs that this pod stored successfully. */
   marker: InflightMarker | undefined;
   /** Number of jobs per read. Shrinks when the jobs are large. */
   pageSize: number;
@@ -168,8 +179,8 @@ export class Cell {
   }
 
   /**
-   * Call before a new in-flight marker is written. Returns the tokens of the earlier markers that the new one may
-   * replace. Their batches have finished, because a batch's outcome is written before the next batch is marked.
+   * Call this before a new batch is marked as in flight. Returns the ids of the earlier batches whose markers may be
+   * overwritten. Those batches have finished, because a batch's outcome is stored before the next batch is marked.
    */
   beginMarker(token: string): readonly string[] {
     const { markerTokens } = this.owned;
@@ -179,16 +190,17 @@ export class Cell {
   }
 
   /**
-   * Call after the database has confirmed the in-flight marker. Forgets the tokens of earlier markers, because a
-   * delayed write of such a marker can no longer succeed. `retained` holds the tokens of the markers that stay in the
-   * database because their jobs are locked.
+   * Call this after a batch has been marked as in flight. Forgets the ids of earlier batches, because a delayed write
+   * can no longer store their markers. The exceptions are listed in `retained`: those batches have locked jobs, so
+   * their markers stay in the database.
    */
   confirmMarker(token: string, retained: readonly string[] = []): void {
     this.owned.markerTokens.set(this.target.name, [token, ...retained]);
   }
 
   /**
-   * Returns the in-flight markers of jobs that another transaction has locked. The next marker write must keep them.
+   * Returns the in-flight markers of jobs that another transaction has locked. These markers must stay in the database
+   * when the next batch is marked as in flight.
    */
   lockedMarkers(): InflightMarker[] {
     return this.lockedJobs().flatMap(({ marker }) => marker ?? []);
@@ -199,9 +211,7 @@ export class Cell {
     return [...this.owned.changes].some(({ target, leaves }) => leaves && target === this.target.name);
   }
 
-  /**
-   * Returns the ordering keys whose jobs must not start, because a transaction has locked or is changing one of them.
-   */
+  /** Returns the blocked ordering keys. A key is blocked while a transaction locks or changes one of its jobs. */
   lockedKeys(): Set<string> {
     const changing = [...this.owned.changes].filter(({ target }) => target === this.target.name);
     return new Set([...this.lockedJobs(), ...changing].map(({ order_key }) => order_key));

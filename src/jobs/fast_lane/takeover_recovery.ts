@@ -1,18 +1,18 @@
 /**
- * Recovers the jobs that a partition's crashed or stalled owner was sending, before any job of the partition runs again
- * (invariant 3). The old owner's in-flight markers list these jobs.
+ * Recovers the jobs that a partition's previous owner was sending when it crashed or stalled. No job of the partition
+ * runs before that (invariant 3). The owner stored an in-flight marker for each batch. A marker lists the batch's jobs
+ * and has a unique token.
  *
- * Recovery is idempotent and may race with the old owner. It writes the marker's token to each job's `outcome_token`.
- * The other writers expect the previous value of that field, so late writes by the old owner or by another recovery
- * match nothing. If this pod crashes before it removes the markers, the next recovery skips the jobs that already have
- * the token.
+ * Recovery is idempotent, and may race with the old owner or with another recovery. It writes the marker's token to
+ * each job's `outcome_token` field. The other writers filter on the previous value of that field, so their late writes
+ * match nothing. (`BatchRunner.flushOutcome` describes the exception for unknown outcomes.) If this pod crashes before
+ * it removes the markers, the next recovery skips the jobs that already have the token.
  *
- * If this pod wrote the marker itself under an earlier lease, it has already written all outcomes (see
- * `PartitionLeaseService.recoverAcquired`). The marker's remaining jobs were never started and are recorded as not
- * sent.
- *
- * A marker is kept if this pod does not register its target, because the pod lacks that target's `on_end` hook and runs
- * none of its jobs. The first owner that registers the target recovers the marker's jobs.
+ * There are two special cases:
+ * - This pod wrote the marker itself, under an earlier lease. It has then already stored all outcomes (see
+ *   `PartitionLeaseService.recoverAcquired`). The remaining jobs never started, so they are recorded as not sent.
+ * - The marker's target is not registered on this pod. The pod cannot call that target's `on_end` hook and runs none of
+ *   its jobs, so it keeps the marker. The first owner that has the target recovers the jobs.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -67,8 +67,8 @@ export class TakeoverRecovery {
         lockedTokens.add(marker.token);
       }
     }
-    // Each locked job of a batch has its own in-flight marker, and these markers share one token. Markers are removed
-    // by token, so wait until all jobs with that token are recovered.
+    // A batch with locked jobs is stored as one in-flight marker per job, all with the same token. Removing a token
+    // removes all of these markers. So remove it only after every one of those jobs is recovered.
     const done = [...recovered].filter((token) => !lockedTokens.has(token));
     if (done.length > 0 && (await removeMarkers(this.collections, owned.term, done)) === 'lost') return 'lost';
     owned.unknownTargetTokens = unknownTargetTokens;
@@ -78,8 +78,8 @@ export class TakeoverRecovery {
   }
 
   /**
-   * Recovers the jobs of one in-flight marker. Returns `locked` if another transaction has locked some of them. The
-   * marker then stays in the database, and jobs of other ordering keys may run.
+   * Recovers the jobs of one in-flight batch. Returns `locked` if another transaction has locked some of the jobs. The
+   * batch then stays marked as in flight, but jobs of other ordering keys may run.
    */
   private async recoverMarker(
     owned: OwnedPartition,
@@ -90,7 +90,8 @@ export class TakeoverRecovery {
     if (jobs === 'lost') return 'lost';
     if (jobs.length === 0) return 'recovered';
     const isOwnMarker = owned.previousTerm?.wroteMarker(marker);
-    const now = this.clock.now(); // reused by retries, to recognize the jobs that the first try made DEAD
+    // Retries use the same timestamp, so that they can recognize the jobs that the first try made DEAD.
+    const now = this.clock.now();
     const write = async (subset: JobDoc[]): Promise<void> => {
       if (isOwnMarker) await writeOutcomes(this.collections, requeueOperations(subset, marker.token));
       else await this.recoverJobs(owned, { marker, target, now }, subset);
@@ -105,9 +106,9 @@ export class TakeoverRecovery {
       target: marker.target,
       order_key: job.order_key,
       marker: { ...marker, ids: [job._id] },
-      // Reread the job, because the failed write above may have incremented its `on_end_tries`. If the job is no longer
-      // found, that write may have recovered it. Then repeat the recovery with the old copy of the job, because its
-      // events have not been emitted yet.
+      // Read the job again, because the failed write above may have increased its `on_end_tries`. If the read finds
+      // nothing, that write may have recovered the job, but it emitted no events. To emit them, repeat the recovery
+      // with the old copy of the job.
       write: async () => {
         const found = await this.readUnsettled(owned, [job._id], marker.token);
         if (found !== 'lost') await write(found.length > 0 ? found : [job]);
@@ -117,10 +118,12 @@ export class TakeoverRecovery {
   }
 
   /**
-   * Returns the jobs of an in-flight marker that have no recorded outcome, or `lost` if this pod has lost the lease.
+   * Returns the jobs of an in-flight batch that have no recorded outcome. Returns `lost` if this pod has lost the
+   * lease.
    *
-   * The lease is verified after the read. If this pod stalled, the next owner may have recovered the jobs and run them
-   * under new markers. Their `outcome_token` then differs from `token`, so they would wrongly appear unrecovered.
+   * The lease must be checked after the read. If this pod stalled, the next owner may have recovered the jobs and run
+   * them in new batches. The jobs then carry the `outcome_token` of a new batch, so the read wrongly reports them as
+   * unrecovered.
    */
   private async readUnsettled(
     { term }: OwnedPartition,

@@ -28,8 +28,8 @@ export class PendingJobChanges {
   ) {}
 
   /**
-   * `changes` is the partition document's list of jobs that open transactions are changing. For each new entry, this
-   * blocks the job's ordering key and starts waiting for the transaction to end.
+   * Blocks the ordering keys of jobs that open transactions are changing, and starts to wait for those transactions to
+   * end. The list of changes comes from the partition document. Changes that are already tracked are skipped.
    */
   track(owned: OwnedPartition, changes: readonly PendingJobChange[] = []): void {
     for (const change of changes) {
