@@ -1,9 +1,9 @@
 /**
- * Starts and stops the engine's background loops. They start after all application modules are initialized and stop
- * before any other module, so the handlers' dependencies are always available.
+ * Starts and stops the engine's background loops. The loops start after all application modules are initialized, and
+ * stop before any module is destroyed. So the handlers' dependencies are always available.
  *
- * Nest calls shutdown hooks only on `app.close()`, or on signals after `app.enableShutdownHooks()`. Otherwise
- * `pod/stop_on_signals.ts` stops the loops.
+ * On a signal, Nest calls shutdown hooks only if the application has called `app.enableShutdownHooks()`. So
+ * `pod/stop_on_signals.ts` also listens for signals and stops the loops.
  */
 import { Inject, Injectable, Module, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';

@@ -1,8 +1,7 @@
 /**
  * Writes long-lane outcomes in batches, so that a busy lane does not send one command per job.
  *
- * A failed write is retried until it succeeds. The job's claim is renewed in the meantime, because the run does not end
- * until `submit` resolves.
+ * A failed write is retried until it succeeds. The pod keeps renewing a job's claim until the job's outcome is written.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';

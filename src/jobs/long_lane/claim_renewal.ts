@@ -1,15 +1,16 @@
 /**
- * A background loop that looks after this pod's running long-lane jobs. It renews all their claims in one update,
- * aborts the handlers of jobs that an admin cancelled, and stores reported progress. It runs until the last handler
- * ends, even during a shutdown.
+ * A background loop for this pod's running long-lane jobs. It renews all their claims in one update, aborts the
+ * handlers of cancelled jobs, and stores reported progress. The loop runs until the last handler ends, even during a
+ * shutdown.
  *
- * The database decides who owns a job. If a renewal does not match a job, either this pod stalled and another pod
- * reclaimed the job, or an admin ended it. The handler is then aborted, and its outcome write will match nothing. If
- * the database does not respond, the pod aborts the handler when the claim is about to expire. That deadline is
- * measured from just before the last successful renewal.
+ * The pod aborts a handler in two more cases:
+ * - The renewal does not match the job. Either another pod reclaimed the job while this pod stalled, or an admin ended
+ *   the job. The update that stores the job's outcome will not match either.
+ * - The database does not respond, and the claim is about to expire. The pod counts the claim's duration from the
+ *   moment when it sent the last successful renewal. This also applies if the response to that renewal came late.
  *
- * A command on a dead connection can hang for 15 minutes. `poll` times out much sooner, and the next call uses another
- * connection. A late response still extends the deadline, measured from when the renewal was sent.
+ * A command on a dead connection can hang for 15 minutes. The loop stops waiting much sooner, and sends its next
+ * command on another connection.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -44,7 +45,9 @@ export class ClaimRenewal {
     wakeUp.cancelRequested.on((id) => this.running.get(id)?.abortRun('cancelled', CANCELLED));
   }
 
-  /** All claimed jobs: waiting for a rate-limit ticket, running, or waiting for their outcome to be written. */
+  /**
+   * Returns all claimed jobs. Each is waiting for the rate limiter, running, or waiting for its outcome to be written.
+   */
   claimedJobs(): RunningJob[] {
     return [...this.running.values()];
   }
@@ -102,7 +105,8 @@ export class ClaimRenewal {
     const docs = jobs.map((job) => job.doc);
     const { matched, locked } = await renewClaims(this.collections, docs, until);
     const owned = matched === jobs.length ? undefined : await findOwned(this.collections, docs);
-    // Schedule the next renewal only after a full success. After an error or a locked job, the next poll tries again.
+    // Schedule the next renewal only if no job was locked. After a lock or an error, the renewal stays due, so the loop
+    // retries it in its next iteration.
     if (locked.length === 0) this.renewAt = sentAt + renew_ms;
     for (const job of jobs) {
       if (locked.includes(job.doc)) continue;

@@ -22,20 +22,20 @@ import { TargetPause, type Probe } from '../admission/target_pause.js';
 import { ShardedConcurrencyGuard } from './sharded_concurrency_guard.js';
 import { CLAIM_CHECK_MS, UnconfirmedClaims, type OpenClaim } from './unconfirmed_claims.js';
 
-/** Maximum number of jobs claimed without a free concurrency slot, only to check their rate limits. */
+/** Maximum number of extra jobs that the pod claims only to postpone them if they exceed their rate limit. */
 const MAX_LOOKAHEAD_JOBS = 100;
 
 /**
- * If a claim hits a locked job, it is retried in the background. The worker waits this long for the retry, which is
- * enough to claim the jobs that are not locked.
+ * If another transaction has locked a job, the pod retries the claim in the background. The worker waits this long for
+ * the retry. That is enough time to claim the jobs that are not locked.
  */
 const BACKGROUND_WAIT_MS = 50;
 
 @Injectable()
 export class Claims {
   /**
-   * True if the last poll claimed jobs, or another pod claimed some of them first. More jobs may be due, so the worker
-   * polls again immediately. Jobs that were only blocked by `max_running` do not count.
+   * True if the last poll claimed a job, or lost a job to another pod. More jobs may be due, so the worker polls again
+   * immediately. A claim that failed only because of `max_running` does not set this flag.
    */
   progressed = false;
   /** Fires when a claim that was retried in the background finishes, so that the worker picks up the claimed jobs. */
@@ -73,8 +73,9 @@ export class Claims {
   }
 
   /**
-   * Finds jobs that this pod claimed but did not start, because the claim's response was lost, an error followed the
-   * claim, or a lock delayed it. Sends one query, or none if the results of all claims are known.
+   * Finds jobs that this pod claimed but did not start. This happens after a lost response, after an error that
+   * followed the claim, or after a wait for a lock. Sends at most one query, and none if the results of all claims are
+   * known.
    */
   adopt(): Promise<RunningJob[]> {
     return this.adoptFrom(this.unconfirmed.due(this.clock.monotonic()));
@@ -92,13 +93,13 @@ export class Claims {
   private async adoptFrom(due: readonly OpenClaim[]): Promise<RunningJob[]> {
     if (due.length === 0) return [];
     const now = this.clock.monotonic();
-    // Before a claim's final check, wait until a majority of the replica set is available. Without a majority, the
-    // query below cannot see a claim that the primary has already applied.
+    // If this is the last query for some claim, first wait until a majority of the replica set is available. Without a
+    // majority, the query could miss a claim that the primary has already applied.
     if (due.some(({ checkUntil }) => checkUntil <= now)) await this.collections.majority.wait();
     const ids = due.flatMap((claim) => claim.ids);
     const found = await store.readClaimed(this.collections, ids, ...due.map(({ token }) => token));
-    // Two claims can list the same job. Match on both the job id and the claim token, so that a job that has already
-    // started is not started again.
+    // This pod may have tried to claim the same job twice. Compare both the job id and the claim token, so that a job
+    // that has already started does not start again.
     const open = new Set(due.flatMap(({ ids, token }) => ids.map((_id) => store.claimId({ _id, claim_token: token }))));
     const jobs = found.filter((job) => open.has(store.claimId(job)));
     const claims = new Map(due.map((claim) => [claim.token, claim]));
@@ -141,8 +142,8 @@ export class Claims {
   }
 
   /**
-   * Filters out paused targets. A paused target stays in the list if this pod gets the permit for its circuit-breaker
-   * probe, and may then run one job.
+   * Filters out paused targets. A paused target stays in the list if this pod wins the right to probe it. The pod may
+   * then run one job as the circuit breaker's trial run.
    */
   private async takePermits(open: readonly OpenTarget[]): Promise<OpenTarget[]> {
     const permitted: OpenTarget[] = [];
@@ -161,8 +162,9 @@ export class Claims {
   }
 
   /**
-   * Selects extra jobs to claim although no concurrency slot is free for them. They do not run. Those over their rate
-   * limit are postponed, so that the lane reaches the jobs behind them.
+   * Selects extra jobs to claim for targets that have hit their rate limit. The pod has no capacity for these jobs and
+   * does not run them. It postpones each job that exceeds its rate limit, so that later polls reach the jobs further
+   * back in the queue.
    */
   private selectLookahead(
     open: readonly OpenTarget[],
@@ -194,8 +196,8 @@ export class Claims {
     const won = claimed.length;
     claimed.push(...(await this.claimBatch(lookahead, new Map(), true)));
     await this.shardedGuard.refuseConflicts(claimed);
-    // Stop tracking the claimed jobs only after all claims above have succeeded. If one claim throws, no job starts
-    // now, and the next poll must still find the jobs that the other claims acquired.
+    // Remove the jobs from the unconfirmed claims only after all claims above have succeeded. If one claim throws, no
+    // job starts now. The next poll must then still find the jobs that were already claimed.
     this.unconfirmed.handOver(claimed.map((job) => job.doc));
     const conflicts = chosen.length - won;
     this.progressed = won > 0 || conflicts > busy;
@@ -226,9 +228,10 @@ export class Claims {
   }
 
   /**
-   * Awaits a claim. If another transaction has locked one of the jobs, returns 'late' and runs `retry` in the
-   * background. `adopt` later finds the claimed jobs by their claim token. `retry` returns the ids of the jobs that are
-   * still locked, or throws if all of them are.
+   * Awaits a claim. If another transaction has locked one of the jobs, returns 'late' and calls `retry()` in the
+   * background. `adopt()` later finds the claimed jobs by their claim token.
+   *
+   * The `retry` callback must return the ids of the jobs that are still locked, or throw if all jobs are locked.
    */
   private async claimOrRetryInBackground<Won>(
     open: OpenClaim,
@@ -244,7 +247,7 @@ export class Claims {
     this.due.skipLocked(ids);
     const background = retry().then(
       (locked) => this.due.skipLocked(locked, ids),
-      // After an error other than a lock timeout, the claim may or may not have been applied. It is checked later.
+      // After any error except a lock timeout, the claim may have been applied. `adopt()` checks that later.
       (error: unknown) => this.due.skipLocked(isLocked(error) ? ids : [], ids),
     );
     this.background.add(background);
@@ -292,8 +295,9 @@ export class Claims {
   }
 
   /**
-   * Stores `started_at` on jobs that got a rate-limit ticket. If the pod crashes after this write, crash recovery
-   * assumes that the jobs may have run. A job that the write did not update gets a `refusal`, so it does not start.
+   * Stores `started_at` on jobs that passed the rate limiter. If the pod crashes after this write, crash recovery
+   * assumes that the jobs may have run. If the write does not update a job, that job must not start, so this method
+   * sets its `refusal` field.
    */
   async start(running: readonly RunningJob[]): Promise<void> {
     if (running.length === 0) return;

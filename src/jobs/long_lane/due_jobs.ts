@@ -19,7 +19,7 @@ export interface OpenTarget {
   readonly slots: number;
   /** Set if the target is paused and this pod may run one job as the circuit-breaker probe. */
   readonly probe?: Probe;
-  /** How many jobs to claim beyond the free concurrency slots, only to check their rate limits. */
+  /** How many extra jobs to claim. They do not run. The pod only postpones them if they exceed their rate limit. */
   readonly lookahead?: number;
 }
 
@@ -29,11 +29,11 @@ interface Backlog {
   readonly limit: number;
 }
 
-/** How many jobs an idle poll reads to find the targets that have work. */
+/** Maximum number of jobs that one query reads to find out which idle targets have work. */
 const COLD_CHECK_LIMIT = 256;
 
 /**
- * How long to skip a job that another transaction has locked. Each try to claim it would wait for the lock and delay
+ * How long to skip a job that another transaction has locked. A claim on that job would wait for the lock and delay
  * other jobs.
  */
 export const LOCKED_MS = 10_000;
@@ -56,8 +56,8 @@ export class DueJobs {
   private readonly locked = new Map<string, number>();
   private failFastUntil = -Infinity;
   /**
-   * For each target with `running_per: 'key'`, the last job `key` that was read. The next read continues after it, so
-   * that the keys take turns.
+   * For each target with `running_per: 'key'`, the ordering key at which the last read stopped. The next read starts at
+   * the following key, so that every key gets its turn.
    */
   private readonly keyCursors = new Map<string, string>();
 
@@ -71,8 +71,8 @@ export class DueJobs {
   }
 
   /**
-   * Leaves the locked jobs in `ids` out of reads for `LOCKED_MS`. `tried` lists jobs whose claim was just retried. They
-   * are no longer left out, unless they are also in `ids`.
+   * Excludes the locked jobs (`ids`) from reads for `LOCKED_MS`. After a retried claim, pass all jobs of that claim as
+   * `tried`. This ends the exclusion of the jobs that are no longer locked.
    */
   skipLocked(ids: readonly Types.ObjectId[], tried: readonly Types.ObjectId[] = []): void {
     for (const id of tried) this.locked.delete(id.toHexString());
@@ -88,9 +88,13 @@ export class DueJobs {
   }
 
   /**
-   * Returns the targets that have due jobs. `next` is the next due time, if it is within `ahead_ms`. `unsure` means
-   * that the query hit its limit, so a job may be due before `next`. Sends one query, plus one for each target whose
-   * backlog fills the result and so hides other targets.
+   * Finds out which targets have due jobs. Returns:
+   * - `withWork`: the targets that have due jobs.
+   * - `next`: the next due time, if it is at most `ahead_ms` from now.
+   * - `unsure`: true if a query reached its limit, so a job may become due earlier than the returned time.
+   *
+   * Normally sends one query. If the jobs of some targets fill the whole result, repeats the query for the other
+   * targets.
    */
   async findWork(
     targets: readonly string[],
@@ -106,7 +110,8 @@ export class DueJobs {
       if (!result.full) break;
       unseen = unseen.filter((name) => !result.found.includes(name));
       if (result.found.length > 0) continue;
-      // Jobs that are not due yet filled the result and may hide due jobs. Query only due jobs from now on.
+      // The result is full, but none of its jobs is due. Due jobs may have been cut off, so query only those from now
+      // on.
       unsure = true;
       ahead = 0;
     }
@@ -114,9 +119,11 @@ export class DueJobs {
   }
 
   /**
-   * Reads the due jobs that this pod may try to claim. `running` counts the running jobs across all pods, per job type
-   * (`code`) or per `key`, as `max_running` counts them. Calls `markHot` for each target that may have more due jobs.
-   * After claiming, call the returned `readAhead` to prefetch the next jobs.
+   * Reads the due jobs that this pod may try to claim. Calls `markHot` for each target that may have more due jobs.
+   * After claiming, call the returned `readAhead` function to prefetch the next jobs.
+   *
+   * The `running` map is used to check `max_running`. It holds the number of running jobs on all pods, per job type
+   * (`code`) or per ordering key.
    */
   async read(
     open: readonly OpenTarget[],
@@ -153,11 +160,11 @@ export class DueJobs {
     const jobs = ahead ?? (await this.readDue(target.name, busy, limit));
     if (isUnlimited && jobs.length >= limit) backlogs.push({ target: target.name, limit });
     const own = isUnlimited ? selectOwnShare(jobs, wanted, this.pods.share) : jobs;
-    // Pods divide the due jobs among themselves to avoid claim conflicts. But if rate-limit tickets are scarce, the
-    // most urgent jobs should get them, so also take the urgent jobs that are assigned to other pods.
+    // Pods divide the due jobs among themselves to avoid claim conflicts. But a rate limit may let only a few jobs
+    // start, and those should be the most urgent ones. So in that case, also take urgent jobs from other pods' shares.
     const mine = lookahead > 0 ? [...new Set([...jobs.slice(0, wanted), ...own])] : own;
-    // A prefetched result (`ahead`) may miss newer jobs, and their wake-up hints are not sent again. So only a fresh
-    // read can show that the target has no more work.
+    // A prefetched result (`ahead`) may miss jobs that were enqueued later, and those jobs will not wake the lane a
+    // second time. So only a fresh read can show that the target has no more work.
     if (ahead || jobs.length >= limit || jobs.length > wanted || mine.length < jobs.length) markHot(target.name);
     return mine;
   }
@@ -181,9 +188,10 @@ export class DueJobs {
   }
 
   /**
-   * Reads due jobs for a target with `running_per: 'key'`, so that the backlog of one `key` cannot starve the other
-   * keys. The first query reads the most urgent jobs. If they belong to only a few keys, a second query reads jobs of
-   * other keys. It continues after the key where the previous call stopped.
+   * Reads due jobs for a target with `running_per: 'key'`, so that the backlog of one ordering key cannot starve the
+   * other keys. The first query reads the most urgent jobs. If these jobs belong to only a few keys, a second query
+   * reads jobs of other keys. The second query goes through the keys round-robin, and continues where the previous call
+   * stopped.
    */
   private async readFairly(
     { target, maxRunning }: { target: RegisteredTarget; maxRunning: number },
@@ -226,16 +234,16 @@ export class DueJobs {
    * so this pod then finds enough of its own jobs in the result.
    */
   private limitFor(target: RegisteredTarget, wanted: number, free: number): number {
-    // The first jobs may all have the same job type (`code`), and `max_running` lets only some of them start. So read
-    // enough jobs for all free concurrency slots of the pod, not only for those of this target.
+    // The most urgent jobs may all have the same job type (`code`), and `max_running` may block most of them. So read
+    // one job for each free concurrency slot of the whole pod, even if this target may use fewer slots.
     if (target.max_running !== undefined) return free;
     return Math.min(wanted * this.pods.share.count, MAX_CANDIDATES);
   }
 }
 
 /**
- * A target's next jobs are prefetched only if its last two claims were at most this far apart. Prefetched jobs are
- * discarded after the same time.
+ * Maximum age of prefetched jobs. Also, the pod prefetches jobs for a target only if at most this much time passed
+ * between the target's last two claims.
  */
 const FRESH_MS = 200;
 
@@ -252,9 +260,7 @@ export class ReadAhead {
 
   constructor(private readonly clock: Clock) {}
 
-  /**
-   * Returns the prefetched jobs. Undefined if there are none, they are stale, or they were read with a smaller limit.
-   */
+  /** Returns the prefetched jobs. Returns undefined if the prefetch is missing, too old, or used a smaller limit. */
   async take(target: string, limit: number): Promise<DueJob[] | undefined> {
     const ahead = this.reads.get(target);
     this.reads.delete(target);

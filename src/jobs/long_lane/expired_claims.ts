@@ -2,13 +2,13 @@
  * A periodic sweep that recovers RUNNING jobs whose claim expired because their pod crashed or stalled. Each job
  * becomes due again or DEAD.
  *
- * The stalled pod may resume, and other pods sweep too. The sweep's update matches only if the claim token is unchanged
- * and the lease is still expired, so the first write wins. After a late renewal, the sweep matches nothing. After a
- * sweep, the other pods' writes match nothing.
+ * A stalled pod may resume, and other pods sweep too. The first write wins, because the sweep updates a job only if its
+ * claim is unchanged and still expired. If the stalled pod renews the claim first, the sweep changes nothing. If the
+ * sweep comes first, the writes of the other pods change nothing.
  *
- * If a job's target is not registered on this pod, its delivery mode and `on_end` hook are unknown. The next deploy may
- * bring the target back, so the sweep only releases the job's concurrency slot. The job stays RUNNING until a pod that
- * registers the target recovers it, or an admin cancels it.
+ * If a job's target is not registered on this pod, the pod does not know its delivery mode or its `on_end` hook. The
+ * next deployment may bring the target back. So the sweep only stops counting the job toward `max_running`. The job
+ * stays RUNNING until a pod with that target recovers it, or an admin cancels it.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -66,11 +66,11 @@ export class ExpiredClaims {
   async sweep(): Promise<number> {
     const now = this.clock.now();
     const found = await this.findExpired(now);
-    // Skip jobs that are running on this pod. Their renewal is only late, and `ClaimRenewal` renews or aborts them.
+    // Skip jobs that are still running on this pod. `ClaimRenewal` will renew their claims or abort their handlers.
     const expired = found.filter((job) => !this.renewal.has(job._id.toHexString()));
     const hasKnownTarget = (job: JobDoc): boolean => this.targets.get(job.target) !== undefined;
-    // If this pod does not register a cancelled job's target, leave the job for one more lease period. A pod that
-    // registers the target can then remove the job and call its `on_end` hook.
+    // The target of a cancelled job may not be registered on this pod. In that case, wait one more `lease_ms` before
+    // removing the job. This gives a pod with that target time to remove the job and call its `on_end` hook.
     const abandonedBefore = new Date(now.getTime() - this.config.long_lane.lease_ms);
     const cancelled = await this.removeCancelled(
       expired.filter((job) => job.cancel_requested && (hasKnownTarget(job) || job.lease_until! <= abandonedBefore)),
@@ -146,9 +146,11 @@ export class ExpiredClaims {
   }
 
   /**
-   * Calls `work` for each job. Continues after an error, so that one bad job does not block the others, but stops if
-   * the database is unavailable. Jobs with an `on_end` hook use the application's connection pool. If that pool is
-   * exhausted, only those jobs are skipped.
+   * Calls `work` for each job. Continues after an error, so that one bad job does not block the others. Throws if the
+   * database is unavailable.
+   *
+   * Jobs with an `on_end` hook use the application's connection pool, which may be exhausted while the database works.
+   * So if such a job cannot reach the database, the loop goes on and skips only the other jobs that have a hook.
    */
   private async forEachJob(jobs: readonly JobDoc[], work: (job: JobDoc) => Promise<void>): Promise<void> {
     let isAppPoolBusy = false;

@@ -20,7 +20,7 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { OutcomeBatch } from './batch_outcome_writer.js';
 
 const MAX_NOTE_CHARS = 500;
-/** Maximum wait for an unused rate-limit ticket to be returned. It is short because the pod may be shutting down. */
+/** Timeout for giving an unused permit back to the rate limiter. It is short because the pod may be shutting down. */
 const TICKET_RETURN_TIMEOUT_MS = 500;
 
 /** The in-memory state of a long-lane job, from its claim until its outcome is written. */
@@ -34,25 +34,27 @@ export class RunningJob {
   completing = false;
   abortReason: RunCalledOff['why'] | undefined;
   /**
-   * If set, the job does not run and this is its result. For example, the rate limiter refused it, or another suspected
-   * poison job is running.
+   * If set, the job does not run, and this value becomes its result. It is set, for example, if the job exceeds its
+   * rate limit, or if the job is a suspected poison job and must wait for its turn.
    */
   refusal: RunResult | undefined;
-  /** Monotonic time after which the job's rate-limit ticket is too old to use. */
+  /** Monotonic time by which the job must start. After that, its permit from the rate limiter is too old. */
   startBy = Infinity;
   private report: Omit<JobProgress, 'at'> | undefined;
 
   constructor(
     readonly doc: JobDoc,
     readonly target: RegisteredTarget,
-    /** Monotonic time until which this pod trusts the claim, measured from before the claim or renewal was sent. */
+    /**
+     * Earliest monotonic time at which the claim can expire: `lease_ms` after the pod sent the claim or its renewal.
+     */
     public deadline: number,
     /**
-     * Why the circuit breaker let the job start: either it is the probe of a paused target, or the target was not
-     * paused at the given time.
+     * Why the circuit breaker let the job start. A `Probe` means that the job is the trial run of a paused target. A
+     * `Date` means that the target was not paused at that time.
      */
     readonly passed: GatePass,
-    /** True if the job has no concurrency slot and was claimed only to check its rate limit. */
+    /** True if the job will not run. The pod claimed it only to postpone it if it exceeds its rate limit. */
     readonly lookahead = false,
   ) {}
 
@@ -129,13 +131,14 @@ export class LongJobRunner {
     try {
       const ended: RunResults = new Map([[doc, result]]);
       this.pause.recordResults(target, ended, running.passed);
-      result = ended.get(doc)!; // The circuit breaker may have changed an unknown outcome into a failed attempt.
+      result = ended.get(doc)!; // The circuit breaker changes the result if it blames the job, not the target.
     } catch (error) {
-      // Only report the error and go on to write the outcome. Otherwise this pod would renew the claim forever.
-      // Rethrowing would crash this process, and then the next process that claims the job.
+      // Report the error and continue, because the outcome must still be written. Without that write, this pod would
+      // renew the claim forever. Rethrowing would crash this process, and later each process that claims the job.
       this.events.emit({ type: 'loop_failed', loop: 'long_lane', error });
     }
-    result = running.refusal ?? result; // applied last: a job that did not run must not affect the circuit breaker
+    // Set this only now, because the circuit breaker must not see the result of a job that did not run.
+    result = running.refusal ?? result;
     running.ended = true;
     onEnded();
     if (target.rate_limit)
@@ -144,8 +147,8 @@ export class LongJobRunner {
   }
 
   /**
-   * Checks, right before the job starts, that its rate-limit ticket is not too old and that its claim will last until
-   * the first renewal. If the claim expired earlier, another pod could run the job concurrently.
+   * Returns true if the job's permit from the rate limiter is not too old, and the job's claim will last until the
+   * first renewal. If the claim expired before that renewal, another pod could run the job concurrently.
    */
   private canStartSafely({ deadline, startBy }: RunningJob): boolean {
     const { lease, long_lane } = this.config;
@@ -154,9 +157,9 @@ export class LongJobRunner {
   }
 
   /**
-   * On shutdown, releases the claims of at-least-once jobs whose handlers ignore the abort signal. This does not count
-   * as an attempt. A job with `max_running` keeps its concurrency slot until this process has exited, because its
-   * handler is still running.
+   * On shutdown, releases the claims of at-least-once jobs whose handlers ignore the abort signal. The interrupted run
+   * does not count as an attempt. If the target has `max_running`, the job keeps its claim until this process has
+   * exited, because the running handler must still count toward that limit.
    */
   async release(jobs: readonly RunningJob[]): Promise<void> {
     // An at-most-once job may already have had its effect. It keeps its claim and becomes DEAD when the claim expires.

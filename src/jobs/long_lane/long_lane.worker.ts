@@ -6,9 +6,10 @@
  * A claim takes two commands. An update writes a new token to the chosen jobs that are still unclaimed. A query then
  * reads the jobs that have this token.
  * - If the update's response is lost, the next poll finds the jobs by the token and runs them. If the pod crashes
- *   first, the claims expire and the jobs are reclaimed.
- * - If the pod stalls until the claim may have expired (measured from before the update), it releases the job without
- *   running it. If another pod has claimed the job since, the release matches nothing.
+ *   before that poll, the claims expire and the jobs are reclaimed.
+ * - If the pod stalls for so long that a claim may have expired, the pod releases the job without running it. The pod
+ *   counts the claim's duration from before it sent the update. If another pod has claimed the job in the meantime, the
+ *   release changes nothing.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, machineTimers, type Clock } from '../../common/ports/clock.js';
@@ -33,12 +34,12 @@ import { LivePods } from '../pod/live_pods.js';
 import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
 import { TargetPause, type GatePass } from '../admission/target_pause.js';
 
-/** How long a suspected poison job is delayed if another one is running on this pod. */
+/** A pod runs only one suspected poison job at a time. It postpones the other suspected jobs by this delay. */
 const SUSPECT_WAIT_MS = 10_000;
 
 /**
- * A suspected poison job that must wait for another one has its claim released. This is the timeout for that write,
- * because another transaction may have locked the job.
+ * How long to wait for the write that postpones a suspected poison job. The wait is limited, because another
+ * transaction may have locked the job.
  */
 const RELEASE_TIMEOUT_MS = 1_000;
 /** For tests: how often `runOnce` retries failed outcome writes. */
@@ -183,7 +184,8 @@ export class LongLaneWorker {
     if (this.stopping || this.livePods.quiet || free <= 0 || open.length === 0) return adopted;
     await this.coldCheck(open.map(({ target }) => target));
     const hot = open.filter(({ target }) => this.hot.has(target.name));
-    // Clear before claiming, so that a wake-up hint that arrives during the claim is not lost.
+    // Remove the targets from `hot` before claiming. A wake-up during the claim then adds its target again and is not
+    // lost.
     for (const { target } of hot) this.hot.delete(target.name);
     const claimed = hot.length === 0 ? [] : await this.claims.claim(hot, free, this.markHot);
     await this.startClaimed(claimed);
@@ -191,8 +193,8 @@ export class LongLaneWorker {
   }
 
   /**
-   * `adopted` holds jobs whose claim was confirmed late, so their concurrency slots may be in use by now. Returns the
-   * jobs that still fit into the free slots, and releases the rest.
+   * Returns the jobs that fit into the free concurrency slots, and releases the rest. The pod learned late that it had
+   * claimed these jobs, so it may have started other jobs in the meantime.
    */
   private fitIntoSlots(adopted: readonly RunningJob[]): RunningJob[] {
     if (adopted.length === 0) return [];
@@ -246,8 +248,9 @@ export class LongLaneWorker {
   }
 
   /**
-   * Returns the target's free concurrency slots on this pod. After a pause, the target starts with a few slots and
-   * ramps up. During a pause this limit is not applied, because only the circuit-breaker probe can start anyway.
+   * Returns the target's free concurrency slots on this pod. After a pause, a ramp-up limit raises the target's
+   * concurrency gradually. The ramp-up limit does not apply during the pause, because only the circuit-breaker probe
+   * can start then.
    */
   private countTargetSlots(running: readonly GatePass[], { name, concurrency }: RegisteredTarget): number {
     const free = concurrency - running.length;
@@ -278,19 +281,18 @@ export class LongLaneWorker {
   }
 
   /**
-   * Starts the claimed jobs. Jobs with a rate limit come last, after the other jobs have started and any suspected
-   * poison jobs that must wait have been released. The reason is that the application's `rate_limit.key` function may
-   * crash the process, and a crash counts against every job that the pod has claimed.
+   * Starts the claimed jobs. Jobs with a rate limit come last, because the application's `rate_limit.key` function may
+   * crash the process. A crash counts against every job that the pod has claimed. So the pod first starts the other
+   * jobs, and releases the suspected poison jobs that must wait.
    *
-   * If the rate limiter fails, the jobs with a rate limit are released without running. Otherwise they would stay
-   * claimed.
+   * If the rate limiter fails, the pod releases the jobs with a rate limit, so that they do not stay claimed.
    */
   private async startClaimed(jobs: readonly RunningJob[]): Promise<void> {
     this.delayExtraSuspects(jobs);
     const needsTicket = ({ target, refusal }: RunningJob): boolean => target.rate_limit !== undefined && !refusal;
     const rateLimited = jobs.filter(needsTicket);
     const others = jobs.filter((job) => !needsTicket(job));
-    // Start renewing these claims now, because getting rate-limit tickets can take a long time.
+    // Start renewing these claims now, because the rate limiter can take a long time.
     for (const job of rateLimited) this.renewal.add(job);
     this.startJobs(others, true);
     if (rateLimited.length === 0) return;
@@ -313,11 +315,11 @@ export class LongLaneWorker {
       const onCompleted = (): void => this.renewal.remove(job); // a completed job has no claim to renew
       const run = this.runs.run(job, { mayStart, onCompleted, onEnded: () => this.onSlotFreed() }).then(() => {
         this.renewal.remove(job);
-        // At this limit, the lane has stopped claiming because too many outcomes were unwritten. Wake it with a timer,
-        // so that the other jobs whose outcomes were in the same write are removed from `active` first.
+        // The lane stops claiming when `active` holds twice `concurrency` jobs, so wake it now. Use a timer, so that
+        // all jobs whose outcomes were written together leave `active` before the next poll.
         if (this.active.size >= 2 * this.config.long_lane.concurrency) this.loop.wakeIn(0);
         this.active.delete(job);
-        // The job counted toward `max_running` until its outcome was written. Wake the lane for jobs that had to wait.
+        // A job counts toward `max_running` until its outcome is written. Another job may start now, so wake the lane.
         if (job.target.max_running !== undefined) this.hint(job.target.name);
       });
       this.active.set(job, run);

@@ -1,10 +1,11 @@
 /**
- * Enforces `max_running` on a sharded cluster when two targets use the same job type (`code`). A unique index normally
- * enforces the limit, but on a sharded cluster that index applies only within one target.
+ * Enforces `max_running` on a sharded cluster when two targets use the same job type (`code`). Each running job holds
+ * one of `max_running` numbered slots, and a unique index stops two jobs from holding the same slot. On a sharded
+ * cluster, that index applies only within one target.
  *
- * After a claim, the pod therefore checks whether a job of another target holds the same concurrency slot. If so, the
- * pod releases its own job without running it. The later of two concurrent claims always sees the earlier one, because
- * the read is causally consistent on every shard. If both see each other, both retry after a random delay.
+ * So after a claim, the pod checks whether a job of another target holds the same slot. If so, the pod releases its own
+ * job without running it. When two pods claim concurrently, the later pod always sees the earlier claim, because the
+ * read is causally consistent on every shard. If each pod sees the other's claim, both retry after a random delay.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -24,8 +25,8 @@ export class ShardedConcurrencyGuard {
   ) {}
 
   /**
-   * Sets `refusal` on each claimed job whose `max_running` slot is also held by a job of another target, so that it
-   * does not start. Does nothing unless the cluster is sharded.
+   * Stops a claimed job from starting if a job of another target holds the same `max_running` slot. It does so by
+   * setting the job's `refusal` field. Does nothing unless the cluster is sharded.
    */
   async refuseConflicts(claimed: readonly RunningJob[]): Promise<void> {
     const slots = claimed.flatMap(({ doc }) => doc.running_code ?? []);

@@ -3,31 +3,31 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import { claimId } from '../store/long_lane.store.js';
 
 export interface OpenClaim {
-  /** The jobs that this claim may still acquire. */
+  /** The jobs that the pod tried to claim and has not yet passed to the worker. */
   ids: readonly Types.ObjectId[];
   readonly token: string;
-  /** Monotonic time until which this pod trusts the claim. */
+  /** Earliest monotonic time at which the claim can expire. */
   readonly deadline: number;
-  /** True if the jobs have no concurrency slot and were claimed only to check their rate limits. */
+  /** True if the jobs will not run. The pod claimed them only to postpone them if they exceed their rate limit. */
   readonly lookahead?: boolean;
   /** True once the claim's result is final, so that no more jobs can appear with its token. */
   confirmed: boolean;
   /** Monotonic time of the next query for the claim's jobs. */
   checkAt: number;
-  /** Monotonic time of the final query for the claim's jobs. `Infinity` until the first query sets it. */
+  /** Monotonic time at which the pod stops searching for the claim's jobs. `Infinity` until the first search. */
   checkUntil: number;
 }
 
-/** The database may apply a claim late. The pod keeps querying for the claim's jobs this long after the first query. */
+/** How long the pod keeps searching for the jobs of an unconfirmed claim. The database may apply a claim late. */
 const MAX_APPLY_DELAY_MS = 30_000;
 
 /** Interval between queries for the jobs of an unconfirmed claim. A busy lane would otherwise query constantly. */
 export const CLAIM_CHECK_MS = 1_000;
 
 /**
- * Tracks claims that may have acquired jobs without this pod starting them, because the response was lost or an error
- * followed the claim. `Claims` queries those jobs by claim token. It repeats the query, because the database may apply
- * a claim after the first query. This class itself sends no database commands.
+ * Tracks unconfirmed claims. If a claim's response is lost or an error follows the claim, this pod may own jobs that it
+ * has not started. The `Claims` class searches for those jobs by their claim token. It repeats the search, because the
+ * database may apply the claim late. This class only keeps the state and sends no database commands.
  */
 export class UnconfirmedClaims {
   private claims: OpenClaim[] = [];
@@ -47,7 +47,7 @@ export class UnconfirmedClaims {
     return this.claims.filter(({ checkAt }) => checkAt <= now);
   }
 
-  /** Records that the jobs of these claims were queried. A query at or after `checkUntil` is the claim's last. */
+  /** Records a search for the jobs of these claims. Once `checkUntil` is reached, a claim's result counts as final. */
   markChecked(claims: readonly OpenClaim[], now: number): void {
     for (const claim of claims) {
       claim.checkAt = now + CLAIM_CHECK_MS;
@@ -57,8 +57,8 @@ export class UnconfirmedClaims {
   }
 
   /**
-   * Stops tracking jobs that were passed to the worker, so that they start only once. Also forgets the claims that
-   * cannot acquire any more jobs.
+   * Stops tracking jobs that were passed to the worker, so that they start only once. Also forgets each claim whose
+   * result is final or whose jobs have all been passed on.
    */
   handOver(jobs: readonly Pick<JobDoc, '_id' | 'claim_token'>[]): void {
     const handed = new Set(jobs.map(claimId));

@@ -66,8 +66,8 @@ export class LossyProcessor {
     // Stop Bull from sending `CLIENT SETNAME`. Bull does not await that command, so a failure would be an unhandled
     // rejection.
     this.queue.setWorkerName = () => Promise.resolve();
-    // Count the jobs lost in a pod crash. Bull fails such a job as "stalled" when its lock expires. `job` is null if
-    // Bull has already removed the job.
+    // Count the jobs that were lost in a pod crash. When the lock of such a job expires, Bull emits `failed` with a
+    // "job stalled" error. The `job` argument is null if Bull has already removed the job.
     this.queue.on('failed', (job: BullJob<unknown> | null, error: Error) => {
       if (error.message.startsWith('job stalled')) this.drops.add(targetOf(job?.data) ?? 'unknown', 'stalled');
     });

@@ -100,8 +100,8 @@ export class LossyQueue implements OnApplicationBootstrap, OnApplicationShutdown
   }
 
   /**
-   * Sends one job to Redis. The job counts toward the in-flight limits until Redis responds or the connection breaks,
-   * even if the caller has stopped waiting.
+   * Sends one job to Redis. The job counts toward the limits on unacknowledged jobs until Redis responds or the
+   * connection breaks. It counts even if the caller has stopped waiting.
    */
   private async send(job: LossyJob, pending: Set<LossyJob>): Promise<void> {
     try {

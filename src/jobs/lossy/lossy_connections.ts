@@ -67,7 +67,7 @@ export class LossyConnections {
     else this.waiting.push(callback);
   }
 
-  /** Bull calls this for each of its connections. */
+  /** Returns a Redis client of the given type. Bull calls this method whenever it needs a connection. */
   open(type: BullConnection): Redis {
     if (type === 'client') return this.main.client;
     // Bull requires unlimited retries and no ready check on its subscriber and blocking connections. These retries

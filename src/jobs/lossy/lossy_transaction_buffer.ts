@@ -21,8 +21,8 @@ export class LossyTransactionBuffer {
 
   add(tx: Tx | ForeignTx, jobs: readonly LossyJob[]): void {
     const existing = this.commits.get(tx.session);
-    // Reuse the session's buffer only if its after-commit hook is still pending. Otherwise the buffer may belong to an
-    // aborted transaction attempt, whose jobs must never be sent, so start a new buffer.
+    // Reuse the session's buffer only if its after-commit hook is still pending. Any other buffer may belong to an
+    // aborted transaction attempt, and the jobs of that attempt must never be sent.
     if (existing && isHookPending(tx, existing.hook)) existing.jobs.push(...jobs);
     else this.begin(tx, [...jobs]);
   }

@@ -51,7 +51,8 @@ export class BacklogReader {
     if (this.clock.monotonic() - this.triedAt >= CACHE_TTL_MS) {
       this.triedAt = this.clock.monotonic();
       this.reading ??= this.read()
-        // A failed read shows up in `sidelane_backlog_read_age_seconds`, and the health check reports the cause.
+        // Ignore the error. The metric `sidelane_backlog_read_age_seconds` grows, and the health check reports the
+        // cause.
         .catch(() => undefined)
         .finally(() => (this.reading = undefined));
     }

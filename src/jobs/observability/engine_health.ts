@@ -27,7 +27,7 @@ export interface HealthReport {
     readonly problems: Readonly<Partial<Record<HealthProblem, { since: Date; count: number; detail: string }>>>;
     /** For each background loop: how long its next successful iteration is overdue, in ms. */
     readonly loops_late_ms: Readonly<Record<string, number>>;
-    /** Longest time in the last 30 to 60 s for which the event loop was blocked, in ms. */
+    /** The longest recent blockage of the event loop, in ms. The measurement covers the last 30 to 60 s. */
     readonly event_loop_blocked_ms: number;
   };
 }
@@ -56,7 +56,10 @@ export const HEALTH_PROBLEMS: readonly HealthProblem[] = [
 /** Interval for checking the background loops and the event loop. These checks do not query the database. */
 const TICK_MS = 10_000;
 const WINDOW_MS = 30_000;
-/** Delay before the next database check if the last one failed, or found a problem that is too recent to report. */
+/**
+ * Shorter delay before the next database check. It applies after a failed check, and after a check that found a new
+ * problem. A problem is reported only if it persists.
+ */
 const RECHECK_MS = 20_000;
 const QUERY_TIMEOUT_MS = 10_000;
 const MAX_LISTED_ITEMS = 5;
@@ -83,7 +86,8 @@ export class EngineHealth {
     @Inject(EngineLoops) private readonly loops: EngineLoops,
     @Inject(OwnershipCheck) private readonly ownership: OwnershipCheck,
     @Inject(OutageGrace) private readonly outage: OutageGrace,
-    // Uses the application's client, because all of the engine's connections may be blocked waiting for a majority.
+    // Use the application's MongoDB client. If most replica set members are down, all of the engine's own connections
+    // may be blocked by writes that wait for a majority.
     @Inject(HOST_COLLECTIONS) private readonly host: HostCollections,
   ) {
     this.loop = loops.open('health', TICK_MS, () => this.runOnce());
@@ -134,15 +138,15 @@ export class EngineHealth {
   }
 
   /**
-   * Decides whether to test that a majority of the replica set acknowledges writes. A worker pod can skip the test
-   * while its heartbeats and its scans for expired claims succeed, because both fail without a majority.
+   * Returns true if the pod should check whether a majority of the replica set acknowledges writes. A worker pod's
+   * heartbeats and its scans for expired claims need a majority. So while they succeed, the pod can skip the check.
    */
   private shouldCheckMajority(due: boolean): boolean {
     return this.outage.isFailing || this.problems.has('no_majority') || (due && this.config.workers === 'off');
   }
 
   private async checkMajority(): Promise<void> {
-    // If no member responds, the problem is reported as `database_unreachable` instead.
+    // If the whole replica set is unreachable, the health check reports `database_unreachable`, not `no_majority`.
     const available = await this.withQueryTimeout(this.host.majority.isAvailable()).catch(() => true);
     if (!this.stopping) this.updateProblem('no_majority', available ? undefined : NO_MAJORITY);
   }

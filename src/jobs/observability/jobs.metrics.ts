@@ -46,7 +46,7 @@ const ZERO_INITIALIZED: Partial<
   outcomesLost: { appliesTo: anyTarget, labelSets: [{}] },
   outcomesKept: { appliesTo: anyTarget, labelSets: [{}] },
   slotsSkipped: { appliesTo: isScheduleTarget, labelSets: [{ at: 'tick' }, { at: 'run' }] },
-  // A nightly schedule may run only once in a pod's lifetime, so alerts must notice the first run in this counter.
+  // A nightly schedule may run only once in a pod's lifetime. Alerts notice that run only if the counter starts at 0.
   ended: { appliesTo: isScheduleTarget, labelSets: [...OUTCOMES].map((outcome) => ({ lane: 'long', outcome })) },
 };
 
@@ -164,8 +164,8 @@ export class JobsMetrics {
   }
 
   /**
-   * Returns a `collect` callback that initializes a counter to 0, if alerts use that counter. Otherwise, for example, a
-   * target's first dead job would create a series that starts at 1, and an alert on `increase()` would miss the job.
+   * If alerts use this counter, returns a `collect` callback that initializes the counter to 0. Without the callback, a
+   * series would start at 1, and `increase()` would miss the first event, such as a target's first dead job.
    */
   private zeroInitializer(metric: MetricName, targets: JobTargetsRegistry): { collect?: (this: Counter) => void } {
     const spec = ZERO_INITIALIZED[metric];

@@ -1,7 +1,7 @@
 /**
- * Finds jobs that no pod will run, for the health check:
- * - due jobs in a partition that no live pod owns;
- * - jobs whose target no live pod has registered in the lane where the jobs are stored.
+ * Finds jobs that no pod will run, for the health check. There are two cases:
+ * - The jobs are due, but no live pod owns their partition.
+ * - No live pod runs the jobs' target in the lane where the jobs are stored.
  *
  * Both cases occur briefly during a startup, deployment or rebalance, so they are reported only if they persist for
  * `CONFIRM_MS`. A check needs only a few database commands, regardless of the backlog size.
@@ -24,7 +24,8 @@ export interface Ownership {
   /** Partitions with due jobs and no live owner. */
   readonly ownerless: readonly number[];
   /**
-   * Targets that no live pod has registered, or whose jobs are stored in a lane in which no live pod runs the target.
+   * Targets that no live pod has registered. Also lists a target if its jobs wait in one lane, but all live pods run
+   * the target in the other lane.
    */
   readonly unknown: readonly string[];
   /** True if the check found a problem that is too recent to report, so the check should be repeated soon. */
@@ -77,8 +78,9 @@ export class OwnershipCheck {
   }
 
   /**
-   * Returns the targets in `names` that no more recently started live pod has registered. This pod is assumed to have
-   * the newest application version for these targets. Returns an empty list before this pod's first heartbeat.
+   * Returns the given targets, except those that a newer live pod has registered. A pod is newer if it started after
+   * this pod. For the returned targets, this pod is assumed to have the latest application version. Returns an empty
+   * list before this pod's first heartbeat.
    */
   async newestFor(names: readonly string[]): Promise<string[]> {
     const pods = await store.readLivePods(this.collections, this.heartbeatCutoff(this.clock.now()));

@@ -26,7 +26,8 @@ class JobsMetricsController {
 }
 
 /**
- * Collects Prometheus metrics and serves them at `GET /metrics`, unless you pass your own `registry`.
+ * Collects Prometheus metrics and serves them at `GET /metrics`. If you pass your own `registry`, the module adds no
+ * route.
  *
  * The route is not behind the admin guards, because scrapers send no admin credentials. It shows only names and
  * numbers, but do not expose it publicly.

@@ -1,6 +1,6 @@
 /**
- * Loads the optional peer dependency prom-client on first use. The root entry point exports the metrics classes, so
- * their code and type declarations must load even if the package is not installed.
+ * Loads the optional peer dependency prom-client on first use. Sidelane's main entry point exports the metrics classes.
+ * So these classes and their type declarations must load even if prom-client is not installed.
  */
 import { loadPackage } from '../../common/setup/optional_dependencies.js';
 /** @ts-ignore Without the package these types become `any`. Only a doc comment is kept in the declaration file. */

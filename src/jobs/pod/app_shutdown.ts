@@ -1,13 +1,15 @@
 /**
  * Shuts a Nest application down gracefully on SIGTERM and SIGINT, with a deadline in case something hangs.
  *
- * By default Nest raises the signal again after its shutdown hooks, so a graceful shutdown looks like a kill. Here the
- * process exits with code 0 instead. The engine stops within `shutdown_grace_ms` + 3 s, but the MongoDB driver can take
- * a minute to close a connection to an unresponsive database. So if the process is still running 4 s after the grace
- * period, it exits with code 1. That is no worse than a crash.
+ * After a graceful shutdown, the process exits with code 0. By default, Nest would raise the signal again, and the
+ * shutdown would look like a kill.
  *
- * After the signal, every HTTP response closes its connection. `server.close()` ends only idle connections, so a client
- * that keeps one connection busy, such as a load balancer, would block the shutdown.
+ * If the process still runs 4 s after `shutdown_grace_ms` has passed, it exits with code 1. That is no worse than a
+ * crash. The engine needs at most 3 of those seconds, but the MongoDB driver can take a minute to close a connection to
+ * an unresponsive database.
+ *
+ * After the signal, every HTTP response closes its connection, because `server.close()` ends only idle connections.
+ * Otherwise a load balancer could keep one connection busy and block the shutdown.
  */
 import type { INestApplicationContext } from '@nestjs/common';
 import type { Server, ServerResponse } from 'node:http';

@@ -1,8 +1,10 @@
 /**
  * Delays takeovers after a database outage. No pod can renew its leases during an outage, so an expired lease does not
- * show that its owner died. Only the owner knows which of its jobs were sent: another pod would have to mark unsent
- * at-most-once jobs as DEAD. So after the outage, the owners get one heartbeat interval to renew their leases and
- * release their claims.
+ * prove that its owner died. After the outage, the owners get one heartbeat interval to renew their leases and release
+ * their claims.
+ *
+ * A needless takeover does harm, because only the owner knows which jobs it really sent. Another pod would have to mark
+ * at-most-once jobs as DEAD, even if they were never sent.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
@@ -31,8 +33,8 @@ export class OutageGrace {
   }
 
   /**
-   * Records a failed database request that began at `started`. The failure is ignored if another request of the same
-   * source has succeeded since then, because that means the database is only slow.
+   * Records a failed database request. `started` is the time at which the request began. The failure is ignored if
+   * another request from the same loop has succeeded since then, because the database is then only slow.
    */
   failed(source: Source, started: number): void {
     if (this.failingSince.has(source) || started < (this.succeededAt.get(source) ?? -Infinity)) return;
@@ -49,8 +51,8 @@ export class OutageGrace {
   }
 
   /**
-   * Returns the time by which a lease must have expired before it may be taken over. This is normally now. During and
-   * shortly after a database outage, it is the start of the outage.
+   * Returns the cutoff time for takeovers: a pod may take over only leases that had expired by then. Normally the
+   * cutoff is the current time. During and shortly after a database outage, the cutoff is the start of the outage.
    */
   takeoverCutoff(): Date {
     const now = this.clock.monotonic();

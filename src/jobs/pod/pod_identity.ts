@@ -23,9 +23,10 @@ export function createPodIdentity(ids: IdSource): Pod {
 }
 
 /**
- * Returns true if the pod id belongs to an exited process on this machine. An id that has our pid, but was not created
- * by this process, belongs to an earlier process, because containers reuse pids. Two machines can share a hostname, so
- * use the result only to word messages.
+ * Returns true if the pod id belongs to an exited process on this machine. Containers reuse pids, so an id may contain
+ * our own pid and still come from an earlier process.
+ *
+ * The result can be wrong, because two machines can share a hostname. Use it only to choose the text of a message.
  */
 export function hasPodExited(id: string, { host }: Pod): boolean {
   const pid = Number(/:(\d+):\w+$/.exec(id)?.[1]);

@@ -1,7 +1,7 @@
 /**
- * Records in `job_workers` that this pod is alive and which targets it runs in each lane. The record is written on
- * every heartbeat, and once before moving jobs between lanes, so that pods which disagree about a target's lane can
- * detect it.
+ * Records in `job_workers` that this pod is alive and which targets it runs in each lane. The pod writes the record on
+ * every heartbeat. It also writes the record before it moves jobs between lanes, so that pods can notice when they
+ * disagree about a target's lane.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { JobLane } from '../jobs.types.js';
@@ -11,8 +11,8 @@ import { writeHeartbeat, removeWorker, clearPodLanes } from '../store/partition_
 import { POD, type Pod } from './pod_identity.js';
 
 /**
- * A pod with more targets than this stores no target names, because readers would mistake a partial list for a complete
- * one.
+ * Maximum number of target names in a pod's record. A pod with more targets stores no names at all, because other pods
+ * would mistake a partial list for a complete one.
  */
 const MAX_LISTED_TARGETS = 500;
 
@@ -47,14 +47,15 @@ export class Presence {
       ...(names.length <= MAX_LISTED_TARGETS && { targets: names, long_targets }),
     };
     // The write returns `undefined` if an admin's transaction has locked the record to change the drain flag (`quiet`).
-    // That transaction may come from a crashed pod. Lease renewal must not wait for it, so keep the last known flag.
+    // Keep the last known flag in that case. The lock may belong to a crashed pod, and waiting for it would stop this
+    // heartbeat from renewing the pod's leases.
     this.quiet = (await writeHeartbeat(this.collections, record, now)) ?? this.quiet;
     return this.quiet;
   }
 
   /**
-   * Announces at the start of a shutdown that this pod takes no new work. The pod's `job_workers` record is not deleted
-   * yet, because a caller that cancels a job must know that this pod may still be running that job.
+   * Announces at the start of a shutdown that this pod takes no new work. The pod keeps its `job_workers` record for
+   * now. When someone cancels a job, the record shows that this pod may still be running the job.
    */
   async announceShutdown(): Promise<void> {
     this.lanes = [];

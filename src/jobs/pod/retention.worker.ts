@@ -1,7 +1,7 @@
 /**
- * Deletes expired jobs, because MongoDB's TTL monitor may be slow or missing. This worker and the TTL monitor can
- * safely run concurrently. Each pod makes one pass per minute, in small batches that do not delay other jobs. Jobs
- * without `expire_at` never expire.
+ * Deletes jobs whose `expire_at` has passed. The TTL index does the same, but MongoDB's TTL monitor may be slow or may
+ * not run at all. This worker and the TTL monitor can safely run concurrently. Each pod makes one pass per minute, in
+ * small batches that do not delay other jobs. Jobs without `expire_at` never expire.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';

@@ -1,7 +1,11 @@
 /**
- * The maximum time that a shutdown takes after the grace period, even if something hangs: 1 s for aborted handlers to
- * stop, 1 s to write their outcomes, 0.5 s for the last lease renewal, 0.5 s to release the partitions, 0.5 s for a
- * scheduler tick, and the rest to close connections.
+ * The maximum time that a shutdown takes after the grace period, even if something hangs:
+ * - 1 s to wait for aborted handlers;
+ * - 1 s to write their outcomes;
+ * - 0.5 s to finish the last lease renewal;
+ * - 0.5 s to release the partitions;
+ * - 0.5 s to finish a scheduler tick;
+ * - 0.5 s to close the connections.
  */
 export const SHUTDOWN_MARGIN_MS = 4_000;
 

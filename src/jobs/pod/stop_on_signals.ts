@@ -54,8 +54,8 @@ export class StopOnSignals {
   listen(stop: () => Promise<void>): void {
     if (this.config.signals === 'off') return;
     this.stop = stop;
-    // Run before the application's listeners, so that we can tell whether there are any. A listener added with `once`
-    // is removed when it runs, so afterwards we would not see it.
+    // Put our listener first, so that it can see all of the application's listeners. Node removes a `once` listener
+    // when it calls that listener, so a later check would miss it.
     for (const signal of SIGNALS) process.prependListener(signal, this.listener);
   }
 
@@ -87,8 +87,8 @@ export class StopOnSignals {
     clearTimeout(timer);
     this.removeListeners();
     const listening = process.rawListeners(signal);
-    // Exit the process only if no other signal listener is going to. Nest's listener counts only while it is
-    // registered: after closing the application, Nest removes it and raises the signal again.
+    // Exit the process, unless another signal listener will do that. Ignore Nest's listener if it is no longer
+    // registered. Nest has then closed the application and raised the signal again, and will do nothing more.
     const appWillExit = appListeners.some((listener) => isOnce(listener) || listening.includes(listener));
     if (!appWillExit && !listening.some(isEngineListener)) process.exit(0);
   }

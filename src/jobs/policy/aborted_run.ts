@@ -3,9 +3,9 @@ import { DeliveryMode } from '../jobs.types.js';
 import type { RunResult } from './job_outcome.js';
 
 /**
- * The abort itself may have made the handler fail, so the failure does not count as an attempt. An at-least-once job
- * becomes due again. An at-most-once job may already have had its effect, so it must not run again. Other results
- * (success, unreachable target, rejected job) are unchanged.
+ * Adjusts the result of an aborted handler. A failure does not count as an attempt, because the abort may have caused
+ * it. An at-least-once job becomes due again. An at-most-once job must not run again, because it may already have had
+ * its effect. Other results, such as `success`, `unreachable` and `rejected`, stay unchanged.
  */
 export function resultAfterAbort(result: RunResult, mode: DeliveryMode): RunResult {
   if (result.kind !== 'answered' && result.kind !== 'timed_out' && result.kind !== 'unknown') return result;

@@ -55,7 +55,7 @@ export const PAUSED_MS = 8 * 60 * MINUTE_MS;
 /** Due jobs normally start within seconds, so a backlog this old needs attention. */
 export const BACKLOG_MS = 5 * MINUTE_MS;
 
-/** Live pods normally take over an expired partition well within this time. */
+/** After a partition's lease expires, another pod normally takes over the partition in much less than this time. */
 const MAX_TAKEOVER_MS = 60_000;
 
 interface ClusterState {
@@ -92,7 +92,7 @@ export function needsAttention(issue: Issue, now: Date): boolean {
   const lastsFor = (ms: number, since: Date): boolean => now.getTime() - since.getTime() >= ms;
   switch (issue.kind) {
     case 'target_down': {
-      // `since` restarts with each outage of a target that keeps failing and recovering. So also check how long the
+      // A target may keep failing and recovering, so that no single outage lasts long. So also check how long the
       // target's oldest job has been waiting.
       const { since, oldest_due_at = since, resumed_at, waiting } = issue;
       const stuck_since = couldRunSince(oldest_due_at, resumed_at);

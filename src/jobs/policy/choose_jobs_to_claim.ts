@@ -31,11 +31,11 @@ export interface Share {
 }
 
 /**
- * Returns the jobs that this pod should try to claim. In a backlog all pods read the same jobs, but only one pod can
- * claim each. To reduce conflicts, the jobs are divided among the pods by job id.
+ * Returns the jobs that this pod should try to claim. In a backlog, all pods read the same jobs, but only one pod can
+ * claim each job. To reduce conflicts, each pod gets a share of the jobs, based on the job ids.
  *
- * A pod takes only its own share if that share fills at least half of its free concurrency slots. Otherwise it takes
- * any job, so that the share of a busy or crashed pod still runs. Higher-priority jobs are taken from any share.
+ * Normally the pod takes its own share, plus any jobs with a higher priority. If its share would fill less than half of
+ * its free concurrency slots, the pod takes jobs from all shares. So the jobs of a busy or crashed pod still run.
  *
  * `jobs` must be sorted with the most urgent first.
  */
@@ -87,7 +87,7 @@ export function orderFairly<T extends Candidate>(
     taken.set(groupOf(job), turn + 1);
     return { job, turn };
   });
-  // The sort is stable, so jobs with the same `turn` stay in order of urgency.
+  // `turn` is the job's position within its group. The sort is stable, so equal positions stay in order of urgency.
   return turns
     .filter(({ turn }) => turn < maxRunning)
     .sort((a, b) => a.turn - b.turn)
@@ -103,7 +103,7 @@ export function byUrgency(a: Candidate, b: Candidate): number {
   );
 }
 
-/** A job type (`code`) cannot contain NUL, so a concurrency slot name with this separator never equals a job type. */
+/** A job type (`code`) cannot contain NUL, so a name that contains this separator never collides with a job type. */
 const SEPARATOR = '\0';
 
 export const groupOf = ({ group, code }: Pick<Candidate, 'group' | 'code'>): string => group ?? code;
@@ -111,8 +111,8 @@ export const groupOf = ({ group, code }: Pick<Candidate, 'group' | 'code'>): str
 const OF_TARGET = `${SEPARATOR}key of `;
 
 /**
- * Names the concurrency group of an ordering key, for targets with `running_per: 'key'`. Other groups are named after a
- * job type (`code`), and this name never equals one.
+ * Returns the name of the group of jobs that share one `max_running` limit, for targets with `running_per: 'key'`.
+ * Other targets use the job type (`code`) as the group name. The two kinds of names never collide.
  */
 export const groupOfKey = (target: string, key: string): string => `${key}${OF_TARGET}${target}`;
 
@@ -131,13 +131,16 @@ export function keysOf(target: string, groups: Iterable<string>): string[] {
   return [...groups].filter((group) => group.endsWith(end)).map((group) => group.slice(0, -end.length));
 }
 
-/** Returns the concurrency group that a concurrency slot belongs to, by removing the number from the slot's name. */
+/** Returns the group's name from the name of one of its `max_running` slots, by removing the slot number. */
 export const groupOfSlot = (slot: string): string => {
   const end = slot.lastIndexOf(SEPARATOR);
   return end >= 0 && /^\d+$/.test(slot.slice(end + 1)) ? slot.slice(0, end) : slot;
 };
 
-/** Names a concurrency slot: `<code>` for the first slot and `<code>\0<n>` for slot n. */
+/**
+ * Each running job holds one of its group's `max_running` numbered slots. Returns the name of a slot: `<code>` for the
+ * first slot and `<code>\0<n>` for slot n.
+ */
 export const concurrencySlotName = (code: string, slot: number): string =>
   slot === 1 ? code : `${code}${SEPARATOR}${slot}`;
 

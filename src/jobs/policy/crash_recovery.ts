@@ -6,8 +6,9 @@ export type TakeoverVerdict =
   | { readonly do: 'count'; readonly crashes: number };
 
 /**
- * After this many crashes a job is a suspected poison job. Such jobs run one at a time. Otherwise a harmless job that
- * always runs together with the poison job would collect the same crashes and also become DEAD.
+ * A job that was running during this many pod crashes is a suspected poison job. Suspected jobs run one at a time.
+ * Otherwise a harmless job that always runs together with a poison job would be blamed for the same crashes, and would
+ * also become DEAD.
  */
 export const SUSPECT_CRASHES = 2;
 
@@ -17,8 +18,8 @@ export const MAX_ON_END_TRIES = 3;
 export const TAKEN_OVER = 'in flight when its partition was taken over';
 
 /**
- * Fast lane: decides whether a job runs again or becomes DEAD after a takeover of its partition. Applies to the jobs
- * that the previous owner had marked as in flight.
+ * Fast lane: decides whether a job runs again or becomes DEAD after another pod takes over its partition. Applies only
+ * to the jobs that the previous owner may have been sending.
  */
 export function decideAfterTakeover(mode: DeliveryMode, crashes: number, maxCrashes: number): TakeoverVerdict {
   const counted = crashes + 1;
@@ -49,7 +50,7 @@ interface LastRun {
  * counting a crash. Otherwise returns `undefined`.
  */
 export function decideAfterShutdown({ crashes, started_at, interrupted_at }: LastRun): ReclaimVerdict | undefined {
-  // An `interrupted_at` before `started_at` belongs to an earlier run.
+  // If the shutdown (`interrupted_at`) came before this run started, it interrupted an earlier run.
   if (!started_at || !interrupted_at || interrupted_at <= started_at) return undefined;
   return { do: 'count', crashes, reason: 'its pod stopped while it ran' };
 }

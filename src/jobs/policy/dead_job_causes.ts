@@ -41,7 +41,7 @@ export function deathOf(
   };
 }
 
-/** Returns the prefix that the ids of all dead-job groups of a target share. It keeps them adjacent in the index. */
+/** Returns the id prefix of a target's dead-job groups. The prefix keeps these groups adjacent in the index. */
 export const deathGroupPrefix = (target: string): string => `${digest(target)}.`;
 
 const digest = (text: string): string => hash('md5', text, 'base64url').slice(0, 12);

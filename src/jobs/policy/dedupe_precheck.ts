@@ -5,8 +5,8 @@
  */
 
 /**
- * The check for existing dedupe keys is skipped after this many consecutive enqueues without a duplicate. So skipping
- * it makes at most one transaction in 50 retry.
+ * The check for existing dedupe keys is skipped after this many consecutive enqueues without a duplicate. So at most 1
+ * in 50 transactions is retried because the check was skipped.
  */
 const SKIP_CHECK_AFTER = 50;
 

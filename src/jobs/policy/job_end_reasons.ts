@@ -30,9 +30,7 @@ export const endOfDeadJob = ({ death }: { readonly death?: { readonly class: str
   why: WHY_DEAD[death?.class as DeathClass],
 });
 
-/**
- * Builds the argument of `on_end`. Pass the job with the attempts, crashes and last error that it had when it ended.
- */
+/** Builds the argument of `on_end`. The job must hold its final values of `attempts`, `crashes` and `last_error`. */
 export const toJobEnd = (ended: Ended, { attempts, crashes, last_error }: EndedJob): JobEnd => ({
   ...ended,
   ...(last_error !== undefined && { error: last_error }),

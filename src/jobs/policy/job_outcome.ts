@@ -13,12 +13,12 @@ export type RunResult =
   | { readonly kind: 'answered'; readonly error: unknown; readonly speaks_for_many?: boolean }
   | { readonly kind: 'rejected'; readonly error: unknown }
   /**
-   * Nothing was sent. `until` is set if other jobs do reach the target: then only this job is delayed, until that time.
+   * Nothing was sent. If other jobs still reach the target, only this job is delayed, and `until` is its new due time.
    */
   | { readonly kind: 'unreachable'; readonly error: unknown; readonly until?: Date }
   /**
-   * The request may have arrived. `broken_off` means that the connection was interrupted. The target's next run shows
-   * whether the problem affects only this job or the whole target.
+   * The request may or may not have arrived. `broken_off` is true if the connection was interrupted. This result alone
+   * does not show whether the problem affects only this job or the whole target.
    */
   | { readonly kind: 'unknown'; readonly error: unknown; readonly target_up: boolean; readonly broken_off?: boolean }
   /** Long lane: the handler did not finish within `timeout_ms`. This does not pause the target. */
@@ -32,9 +32,9 @@ export type RunResult =
   /** The handler asked to be called again later, or a database failure (`error`) interrupted it. */
   | { readonly kind: 'postponed'; readonly delay_ms: number; readonly error?: unknown }
   /**
-   * The job did not start, for example because an earlier job failed or the lease was about to expire.
-   * - `until`: the new due time, if the job is rate-limited or another suspected poison job is running.
-   * - `called`: the handler was called, but the call does not count as an attempt.
+   * The job counts as not started, for example because an earlier job failed or the lease was about to expire.
+   * - `until`: the new due time. Set if the job must wait for a rate limit, or because it is a suspected poison job.
+   * - `called`: true if the handler was in fact called, but the call does not count as an attempt.
    */
   | { readonly kind: 'not_started'; readonly until?: Date; readonly called?: true };
 
@@ -71,8 +71,8 @@ export interface OutcomeRules {
 /** Overrides the target's retry settings for one job type (`code`). */
 export interface CodeRules {
   /**
-   * Number of failed attempts after which the job becomes DEAD. Default: if this job type has its own
-   * `retry.delays_ms`, the number of delays plus one. Otherwise the target's `max_attempts`.
+   * Number of failed attempts after which the job becomes DEAD. If this job type sets its own `retry.delays_ms`, the
+   * default is the number of delays plus one. Otherwise the default is the target's `max_attempts`.
    */
   max_attempts?: number;
   /** The backoff between attempts. Default: the target's `retry`. */
@@ -94,8 +94,8 @@ export function rulesFor(target: TargetRules, code: string): OutcomeRules {
 }
 
 /**
- * Returns the attempt limit that a job type's own list of retry delays implies. If the target's `max_attempts` applied
- * instead and were lower, the last delays would never be used.
+ * Returns the number of attempts that a job needs to use every delay in `retry.delays_ms`. The target's `max_attempts`
+ * may be too low for that.
  */
 function attemptsOf(retry: RetryPolicy | undefined): number | undefined {
   return retry && 'delays_ms' in retry ? retry.delays_ms.length + 1 : undefined;
@@ -123,9 +123,9 @@ export function classifyError(error: unknown, mode: DeliveryMode): RunResult {
 const DATABASE_RETRY_MS = 1_000;
 
 /**
- * Returns the result for a handler that failed on a database error inside an engine call, such as an enqueue. The
- * failure uses no attempt and does not pause the target. The handler may already have sent its request, so an
- * at-most-once job must not run again.
+ * Returns the result for a handler that called the engine, for example to enqueue a job, and got a database error. The
+ * failure does not count as an attempt and does not pause the target. An at-most-once job must not run again, because
+ * the handler may already have sent its request.
  */
 function afterDatabaseFailure(error: unknown, mode: DeliveryMode): RunResult {
   return mode === DeliveryMode.atMostOnce
@@ -175,8 +175,8 @@ function isInterruptedRequest(error: unknown): boolean {
 }
 
 /**
- * Classifies an error that a batch handler returned for one job. `JobHeldBack` means that an earlier job of the same
- * key blocked this one. The first job of a key has no earlier job, so for it the error is a normal failure.
+ * Classifies an error that a batch handler returned for one job. `JobHeldBack` means that an earlier job with the same
+ * ordering key blocked this job. If the batch has no such earlier job, `JobHeldBack` counts as a normal failure.
  */
 export function classifyInBatch(
   error: Error,
@@ -184,8 +184,8 @@ export function classifyInBatch(
 ): RunResult {
   const name = fieldOf(error, 'name');
   if (name === 'JobHeldBack' && !job.first_of_key) return { kind: 'not_started', called: true };
-  // `SharedFailure` means that the whole batch failed. A job that was alone in its batch caused the failure, so it uses
-  // an attempt. Without this rule, that job would be retried forever.
+  // `SharedFailure` means that the whole batch failed, which normally does not count as an attempt. It does count if
+  // the job was alone in its batch. Otherwise that job would be retried forever.
   if (name === 'SharedFailure') {
     return { kind: 'answered', error: fieldOf(error, 'cause'), speaks_for_many: !job.alone };
   }
@@ -251,8 +251,8 @@ function retryOrMarkDead(
 }
 
 /**
- * Postpones a job as if it had been enqueued for that time: `run_at` is set too, so the engine never makes the job due
- * earlier.
+ * Postpones a job. Sets `run_at` as well as `next_run_at`, because the engine may move `next_run_at` to an earlier
+ * time, but never to a time before `run_at`.
  */
 const postponedTo = (run_at: Date): JobDecision => ({ do: 'postpone', next_run_at: run_at, run_at });
 

@@ -1,9 +1,9 @@
 /**
  * Decides which fast-lane jobs of a page (the result of one query) may run, and splits them into batches.
  *
- * A page is sorted by (order_key, version, _id). For each ordering key, it contains the jobs from the first one on,
- * without gaps. So one rule guarantees per-key order: run a key's jobs, and stop at the first one that is not due. That
- * job (the head) blocks the later jobs of the same key (its followers).
+ * A page is sorted by (order_key, version, _id). For each ordering key, the page starts at the first waiting job and
+ * skips no job. So one rule keeps the order within a key: run the jobs in sequence, and stop at the first job that is
+ * not due. That job (the head) blocks the later jobs of the same key (its followers).
  */
 export interface OrderedJob {
   readonly order_key: string;
@@ -14,7 +14,7 @@ export interface OrderedJob {
 
 export interface HeldKey<T> {
   readonly head: T;
-  /** True if a later job of the head's ordering key is due, or if that key may have more jobs on the next page. */
+  /** True if `head` blocks a job that is due, or if the next page may have more jobs with the same ordering key. */
   readonly may_have_due_followers: boolean;
 }
 
@@ -69,9 +69,12 @@ const isBefore = (a: SortableJob, b: SortableJob): boolean =>
 const HOUR_MS = 3_600_000;
 
 /**
- * Returns when to recheck the jobs that a dead job blocks: at the next whole number of hours after the dead job's
- * creation. The recheck is needed because no event reports that a target no longer has `after_dead: 'block'`. The time
- * is deterministic, so a retry or skip of the dead job can compute it again to find and release the blocked jobs.
+ * Returns when to recheck the jobs that a dead job blocks. Rechecks happen every hour, counted from the dead job's
+ * creation. They are needed because the application may remove `after_dead: 'block'` from the target, and no event
+ * reports that.
+ *
+ * The time is deterministic. When an admin retries or skips the dead job, the engine computes the time again and uses
+ * it to find and release the blocked jobs.
  */
 export function nextBlockedKeyCheck({ _id }: { readonly _id: { getTimestamp(): Date } }, now: Date): Date {
   const createdAt = _id.getTimestamp().getTime();

@@ -13,7 +13,7 @@ export interface ProbeTimes {
  * Returns which of the target's jobs may start:
  * - `allowed`: all, because the target is not paused.
  * - `blocked`: none.
- * - `probe`: one job as a circuit-breaker probe, on the pod that gets the probe permit.
+ * - `probe`: one job, as the circuit breaker's trial run. Only one pod gets permission to run it.
  */
 export function gateOf(pause: ProbeTimes | undefined, now: number): Gate {
   if (!pause) return 'allowed';
@@ -36,9 +36,9 @@ export function pauseDurationMs(probe_ms: number, retry_after_ms: unknown): numb
 }
 
 /**
- * Returns how long a pod's permit to run a circuit-breaker probe lasts: the probe interval or the longest possible
- * fast-lane send, whichever is longer. A long-lane probe may outlast its permit. The next probe then runs concurrently,
- * and the result that arrives first decides whether the pause ends.
+ * Returns how long one pod has the exclusive right to probe a paused target. This is the probe interval or the maximum
+ * duration of a fast-lane send, whichever is longer. A long-lane probe may take longer than that. A second probe then
+ * runs concurrently, and the first result decides whether the pause ends.
  */
 export function permitMs({ probe_ms, send_ms }: { probe_ms: number; send_ms: number }): number {
   return Math.max(probe_ms, send_ms);
@@ -57,7 +57,10 @@ export function startRamp(now: number): Ramp {
   return { slots: 1, responses: 0, since: now };
 }
 
-/** Counts a response of the recovering target. Doubles the concurrency limit (`slots`) after one response per slot. */
+/**
+ * Counts a response from a recovering target. Doubles the target's concurrency limit (`slots`) when the number of
+ * responses reaches that limit.
+ */
 export function rampAfterResponse(ramp: Ramp, now: number): Ramp {
   const responses = ramp.responses + 1;
   return responses < ramp.slots ? { ...ramp, responses } : { slots: ramp.slots * 2, responses: 0, since: now };
@@ -65,7 +68,8 @@ export function rampAfterResponse(ramp: Ramp, now: number): Ramp {
 
 /**
  * Doubles a recovering target's concurrency limit (`slots`) for each `period_ms` that passed without a new pause.
- * Responses alone might never raise the limit, because jobs may be slow or there may be no jobs.
+ * `rampAfterResponse` raises the limit too, but only when jobs finish. That is not enough if the target has slow jobs
+ * or no jobs.
  */
 export function rampAfterTime(ramp: Ramp, now: number, period_ms: number): Ramp {
   const periods = Math.floor((now - ramp.since) / period_ms);
@@ -74,7 +78,8 @@ export function rampAfterTime(ramp: Ramp, now: number, period_ms: number): Ramp 
 }
 
 /**
- * Returns the batch size for a recovering target, so that its concurrent batches hold at most `slots` jobs in total.
+ * Returns the batch size for a recovering target. Divides the current limit on running jobs (`slots`) among the batches
+ * that may run concurrently.
  */
 export function rampBatchSize(slots: number, target: { concurrency: number; max_in_flight: number }): number {
   return Math.min(target.max_in_flight, Math.max(1, Math.floor(slots / target.concurrency)));
@@ -82,8 +87,10 @@ export function rampBatchSize(slots: number, target: { concurrency: number; max_
 
 /**
  * Orders the jobs that could be the circuit-breaker probe of a paused target. Jobs that may have caused the failure
- * come last. The other jobs are rotated by an offset taken from the pause's `token`, which changes with each failed
- * probe. Without rotation, two bad jobs could alternate as probes and keep the target paused for all other jobs.
+ * come last.
+ *
+ * The list of the other jobs starts at a position that is derived from `token`. The token changes after each failed
+ * probe, so different jobs get a turn. Otherwise two bad jobs could alternate as probes and keep the target paused.
  */
 export function inProbeOrder<T>(jobs: readonly T[], isSuspect: (job: T) => boolean, token = ''): T[] {
   const others = jobs.filter((job) => !isSuspect(job));

@@ -1,6 +1,9 @@
 /** Computes how long a lane waits before it polls for due jobs again. */
 
-/** Returns the delay before the next poll. Each empty poll selects the next delay in `steps`; the last one repeats. */
+/**
+ * Returns the delay before the next poll. After each poll that finds no jobs, the lane uses the next value in `steps`.
+ * The last value repeats.
+ */
 export function idleDelayMs(emptyChecks: number, steps: readonly number[]): number {
   return steps[Math.min(emptyChecks, steps.length - 1)]!;
 }

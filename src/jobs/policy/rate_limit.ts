@@ -1,11 +1,12 @@
 /**
- * Sliding-window rate limits. A job needs a ticket (a permit) to start. All pods together take at most `limit` tickets
- * per rate-limit key in any `window_ms`. `takeTickets` mirrors the update in store/rate_limit.store.ts; a test compares
- * them.
+ * Sliding-window rate limits. A job needs a permit, called a ticket, to start. For each rate-limit key, all pods
+ * together get at most `limit` tickets in any `window_ms`.
  *
  * A ticket becomes free exactly `window_ms` after it was taken. If the pod knows that the job did not start, it frees
- * the ticket early by decrementing the stored count `n`. If the pod is not sure, the ticket stays taken, so the limit
- * is never exceeded.
+ * the ticket early. If the pod is not sure, the ticket stays taken, so the limit is never exceeded.
+ *
+ * The database applies these rules in an update (store/rate_limit.store.ts). `takeTickets` implements the same rules in
+ * memory, and a test compares the two.
  */
 import type { Job, JsonValue } from '../jobs.types.js';
 
@@ -17,9 +18,11 @@ export interface RateLimit<Payload = JsonValue> {
    */
   key(job: Job<Payload>): string;
   /**
-   * Maximum number of tickets (permits to start a job) per window, from 1 to 100,000. A job may start with a delay
-   * after it requests its ticket: up to three database round trips plus one second. So the target may see more than
-   * `limit` starts within `window_ms`, but never within `window_ms` minus that delay.
+   * Maximum number of jobs that get permission to start in one window, from 1 to 100,000.
+   *
+   * A job starts up to three database round trips plus one second after it asks for permission. Because of this delay,
+   * the target may see more than `limit` starts within `window_ms`. The limit is strict for a period of `window_ms`
+   * minus that delay.
    */
   limit: number;
   /** Length of the sliding window, in ms. At most 31 days. */
@@ -30,8 +33,9 @@ export interface RateLimit<Payload = JsonValue> {
    */
   scope?: string;
   /**
-   * What counts against the limit. `try` (default): every attempt. `job`: a retry needs no new ticket while the job's
-   * earlier ticket is within the window, so retries during an outage do not use up the tickets of new jobs.
+   * What counts against the limit:
+   * - `try` (default): every attempt.
+   * - `job`: each job, at most once per window. So during an outage, retries do not use up the limit for new jobs.
    */
   per?: 'try' | 'job';
 }
@@ -44,7 +48,10 @@ export interface TakenTickets {
   readonly n: number;
 }
 
-/** A job must start within three database round trips plus this margin after requesting its rate-limit ticket. */
+/**
+ * A job must start soon after it asks the rate limiter for a permit: within three database round trips plus this
+ * margin.
+ */
 const START_WITHIN_MS = 1_000;
 
 const MAX_LIMIT = 100_000;
@@ -55,11 +62,12 @@ const MAX_SCOPE_CHARS = 100;
 const MIN_HORIZON_MS = 60_000;
 
 /**
- * Takes up to `want` rate-limit tickets, and returns all tickets in the current window as `taken`.
+ * Grants as many of the requested permits (tickets) as the rate limit allows. Returns their number, and the updated
+ * list of tickets in the window.
  *
- * Pod clocks differ slightly. If the latest ticket is newer than this pod's `now`, the window ends at that ticket's
- * time, because the pod that took it may already have dropped older tickets. To preserve that time, the latest entry is
- * kept even if its count is 0.
+ * Pod clocks differ slightly, so the latest ticket may be newer than this pod's current time. The window then ends at
+ * the time of that ticket, because the other pod may already have removed older tickets. The latest entry stays in the
+ * list even if its count is 0, so that its time is not lost.
  */
 export function takeTickets(
   taken: readonly TakenTickets[],
@@ -77,10 +85,11 @@ export function takeTickets(
 }
 
 /**
- * Returns a new due time for each rate-limited job. Each job gets the time at which another ticket becomes free, so
- * that the whole backlog does not compete for every ticket. Times are planned only one window (at least a minute)
- * ahead, because earlier jobs may end without using their ticket. Further jobs get the same times again. Call this only
- * if the tickets in `taken` have reached the limit.
+ * Returns a new due time for each job that exceeded the rate limit. Call this only if the limit is reached.
+ *
+ * Each job becomes due when a different permit (ticket) becomes free, so that the jobs do not all compete for the same
+ * permit. The due times reach only one window ahead, or one minute if that is longer, because earlier jobs may end
+ * without using their permit. If there are more jobs than due times, several jobs share a due time.
  */
 export function ticketTimes(
   taken: readonly TakenTickets[],
@@ -91,7 +100,8 @@ export function ticketTimes(
   const queue = taken.map(({ at, n }) => ({ free: at.getTime() + window_ms, n })).sort((a, b) => a.free - b.free);
   const horizon = now.getTime() + Math.max(window_ms, MIN_HORIZON_MS);
   const times: Date[] = [];
-  let excess = count(taken) - limit; // positive if the limit was lowered; these tickets must expire first
+  // If the limit was lowered, too many permits are in use. No job can start until the extra permits have expired.
+  let excess = count(taken) - limit;
   for (let at = 0; at < queue.length && times.length < jobCount; at++) {
     const { free, n } = queue[at]!;
     const used = Math.min(n, Math.max(0, excess));
@@ -110,9 +120,9 @@ function count(tickets: readonly TakenTickets[]): number {
 }
 
 /**
- * Returns the deadline for starting a job, given when its rate-limit ticket was requested and granted. The pod makes
- * one more database write before the start, and the deadline allows that write twice the duration of the ticket
- * request. With a fixed deadline, no job could start while the network or replication is slow.
+ * Returns the time by which a job must start after the rate limiter has granted its permit. Before the job starts, the
+ * pod makes one more database write. That write may take twice as long as the request for the permit took. With a fixed
+ * deadline, no job could start while the network or replication is slow.
  */
 export function startBy(requestedAt: number, grantedAt: number): number {
   return grantedAt + 2 * (grantedAt - requestedAt) + START_WITHIN_MS;
@@ -132,8 +142,8 @@ export function rateKeyOf({ key }: RateLimit, job: Job): string {
 }
 
 /**
- * Returns the name under which a target's rate-limit tickets are stored: the target's name, or its `scope` if it has
- * one. A scope gets the prefix "$", which no target name can have.
+ * Returns the name under which the state of a target's rate limit is stored. This is the limit's `scope` if it has one,
+ * and otherwise the target's name. A scope gets the prefix "$", which no target name can have.
  */
 export function ticketScopeOf(target: { readonly name: string; readonly rate_limit?: RateLimit | undefined }): string {
   const scope = target.rate_limit?.scope;
@@ -141,8 +151,8 @@ export function ticketScopeOf(target: { readonly name: string; readonly rate_lim
 }
 
 /**
- * With `per: 'job'`, returns true if the job's rate-limit ticket from an earlier attempt is still valid. The job then
- * needs no new ticket.
+ * Returns true if the job needs no new rate-limit permit (ticket), because its permit from an earlier attempt is still
+ * valid. This applies only to limits with `per: 'job'`.
  */
 export function hasTicket({ per, window_ms }: RateLimit, { ticket_at }: { ticket_at?: Date }, now: Date): boolean {
   return per === 'job' && ticket_at !== undefined && now.getTime() < ticket_at.getTime() + window_ms;
@@ -172,8 +182,8 @@ export function validateRateLimit(raw: RateLimit): string | undefined {
 }
 
 /**
- * Cuts each ordering key's list of jobs before its first rate-limited job, which blocks the later ones. Returns the
- * jobs that may start as `start`, and the blocking jobs as `heads`.
+ * Splits each list of jobs (one list per ordering key) at the first job that exceeds the rate limit. That job blocks
+ * the later jobs of its list. Returns the jobs that may start (`start`) and the blocking jobs (`heads`).
  */
 export function cutAtRefused<T>(
   sequences: readonly (readonly T[])[],

@@ -22,10 +22,10 @@ export interface ExponentialPolicy {
 /** The backoff between a job's attempts: a list of delays, or exponential. */
 export type RetryPolicy = DelaysPolicy | ExponentialPolicy;
 
-/** Caps all delays, because a time outside the range of `Date` would be stored as due immediately. */
+/** Upper limit for all delays. A huge delay would overflow `Date`, and the job would then be due immediately. */
 const MAX_DELAY_MS = 365 * 24 * 3600 * 1000;
 
-/** Returns the delay after failed attempt number `attempts`. `random` is in [0, 1). */
+/** Returns the delay before the next attempt, given the number of failed attempts. `random` is in [0, 1). */
 export function retryDelayMs(attempts: number, policy: RetryPolicy, random: number): number {
   return Math.min(
     MAX_DELAY_MS,
@@ -54,9 +54,8 @@ export function isDelay(value: unknown): value is number {
 const MAX_RETRY_AFTER_MS = 24 * 3600 * 1000;
 
 /**
- * Returns a retry policy that waits for the error's `retry_after_ms` and overrides the target's backoff. The policy
- * adds up to 10% jitter, so that jobs that failed together do not retry together. Returns `undefined` if the error has
- * no valid `retry_after_ms`.
+ * If the error has a valid `retry_after_ms`, returns a retry policy with that delay. This policy replaces the target's
+ * backoff. It adds up to 10% jitter, so that jobs that failed together do not retry together.
  */
 export function retryAfter(error: unknown): DelaysPolicy | undefined {
   const requestedMs = fieldOf(error, 'retry_after_ms');

@@ -8,8 +8,9 @@ export interface NamedTarget {
 }
 
 /**
- * Combines the target names of stored jobs into one list. `abandoned` holds the targets of running jobs whose claim
- * expired long ago. These get no lane, because a pod can recover such a job whichever lane it runs the target in.
+ * Combines the target names of stored jobs into one list. `names.abandoned` holds the targets of running jobs whose
+ * claim expired long ago. Their entries have no `lane`, because any pod with the target can recover those jobs, even if
+ * it runs the target in the other lane.
  */
 export function namedTargets(names: {
   readonly fast: readonly string[];

@@ -1,6 +1,7 @@
 /**
- * Confirms that jobs became DEAD before their `dead` events are emitted. This can require a query: a bulk write does
- * not report which jobs it matched, and a retried write no longer matches the jobs that the first attempt changed.
+ * Ensures that a `dead` event is emitted only for a job that really became DEAD. This can require a query, for two
+ * reasons. A bulk write does not report which jobs it matched. And a retried write does not match the jobs that its
+ * first attempt already changed.
  */
 import type { JobsEvent } from '../jobs.events.js';
 import { JobStatus } from '../jobs.types.js';
@@ -8,7 +9,7 @@ import type { JobsCollections } from '../store/collections.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { readFinalStates } from '../store/outcome.store.js';
 
-/** A job that is about to become DEAD, with `at` as its `closed_at`. */
+/** A job that is about to become DEAD. The `at` field holds the time that will be stored in `closed_at`. */
 export interface PendingDeath {
   readonly job: JobDoc;
   readonly at: Date;

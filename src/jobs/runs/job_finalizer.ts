@@ -1,14 +1,14 @@
 /**
- * Finalizes jobs (makes them DEAD or removes them) and calls their target's `on_end` hook in the same transaction.
+ * Finalizes jobs (marks them DEAD or removes them) and calls their target's `on_end` hook in the same transaction.
  *
- * For each job, the hook gets at most `MAX_HOOK_CALLS` calls and `HOOK_TIMEOUT_MS` in total. After that the job is
- * finalized without the hook. Otherwise a hanging hook would block the job and its ordering key forever, and a hook
- * that always aborts the transaction would be retried for two minutes. Database failures do not count toward these
+ * For each job, the hook gets at most `MAX_HOOK_CALLS` calls and `HOOK_TIMEOUT_MS` in total. After that, the job is
+ * finalized without the hook. Without these limits, a hanging hook would block the job and its ordering key forever. A
+ * hook that always aborts the transaction would be retried for two minutes. Database failures do not count toward the
  * limits: the hook is called again later.
  *
- * A hook can also crash the process. If that happens after a normal run, the next pod detects the crash from the job's
- * in-flight marker or claim. Crash recovery counts each call of the hook on the job before making it, and skips the
- * hook after `MAX_ON_END_TRIES` calls. Otherwise one job could crash every pod in turn.
+ * A hook can also crash the process. Another pod then recovers the job, as after any crash during a run. Before that
+ * pod calls the hook, it increments the job's `on_end_tries` field. When the field reaches `MAX_ON_END_TRIES`, recovery
+ * skips the hook. Otherwise one job could crash every pod in turn.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
@@ -37,11 +37,11 @@ import { toJob } from './job_runner.js';
 export interface RecoveredJob {
   readonly job: JobDoc;
   readonly verdict: TakeoverVerdict | ReclaimVerdict;
-  /** Builds the update that applies the recovery's decision (`verdict`), from the job's current state. */
+  /** Takes the job's current state and builds the update that applies `verdict`. */
   operation(job: JobDoc): UpdateOne;
 }
 
-/** A job of a crashed pod that is about to become DEAD or be removed. */
+/** A job whose pod crashed. The job is about to become DEAD or be removed. */
 interface AbandonedJob {
   readonly job: JobDoc;
   /** The crash count to store before calling `on_end`, in case the hook crashes this process. */
@@ -64,8 +64,9 @@ export interface OnEndCaller {
 @Injectable()
 export class JobFinalizer {
   /**
-   * Ids of jobs whose `on_end_tries` this pod has incremented. That field counts the pods that crashed in the hook.
-   * This pod is still alive, so its own try must not be treated as a crash.
+   * Ids of the jobs whose `on_end_tries` field this pod has incremented. A pod increments the field before it calls
+   * `on_end`, so other pods read each increment as a crash in the hook. This pod has not crashed, so it must not read
+   * its own increment that way.
    */
   private readonly tried = new Set<string>();
 
@@ -98,8 +99,8 @@ export class JobFinalizer {
   }
 
   /**
-   * Makes a job of a crashed pod DEAD or removes it, and calls its `on_end` hook. Returns false if another writer
-   * changed the job first.
+   * Finalizes a job whose pod crashed: marks it DEAD or removes it, and calls its `on_end` hook. Returns false if
+   * another writer changed the job first.
    */
   async finalizeAbandoned({ job, crashes, operation, ended }: AbandonedJob): Promise<boolean> {
     if (!this.hasOnEndHook(job)) return (await writeOutcomes(this.collections, [operation(job)])) === 1;
@@ -110,7 +111,7 @@ export class JobFinalizer {
       this.events.emit({ type: 'on_end_failed', row: toJobRef(job), error });
       return (await writeOutcomes(this.collections, [operation(job)])) === 1;
     }
-    const counted = this.tried.has(id); // if true, `on_end_tries` already includes this pod's attempt
+    const counted = this.tried.has(id); // each pod increments the job's `on_end_tries` field only once
     const written = writeOneOutcome(
       this.collections,
       onEndTryOperation(job, {
@@ -134,8 +135,8 @@ export class JobFinalizer {
       this.tried.delete(id);
       return isEnded;
     } catch (error) {
-      // The database failed and this pod did not crash, so undo the increment of `on_end_tries`. Otherwise database
-      // failures on several pods would look like a hook that crashes those pods.
+      // The `on_end_tries` field should count only crashes in the hook. This error is a database failure, so undo the
+      // increment. Otherwise database failures on several pods would make recovery skip the hook.
       const undone = await writeOutcomes(this.collections, [undoOnEndTryOperation(found, tries)]).catch(() => 0);
       if (undone === 1 && !counted) this.tried.delete(id);
       throw error;

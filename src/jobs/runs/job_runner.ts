@@ -54,8 +54,9 @@ export class JobRunner {
   }
 
   /**
-   * Runs one long-lane job. A timeout results in `timed_out` and does not pause the target. With `max_running`, the run
-   * lasts until the handler returns, even after the timeout, so that a retry cannot overlap with it.
+   * Runs one long-lane job. A timeout gives the result `timed_out` and does not pause the target. If the target has
+   * `max_running`, this method waits for the handler even after the timeout. Otherwise a retry could start while the
+   * handler still runs, and exceed that limit.
    */
   runLong(target: RegisteredTarget, doc: JobDoc, run: RunControls): Promise<RunResult> {
     if (this.isLate(doc)) return Promise.resolve({ kind: 'too_late' });
@@ -129,8 +130,8 @@ export class JobRunner {
     docs.forEach((doc, index) => {
       const error = errors[index];
       if (batchResult.kind === 'answered') results.set(doc, { ...batchResult, speaks_for_many: docs.length > 1 });
-      // It is unknown which job the handler rejected. Record a failure of the whole batch, so each job is retried
-      // alone.
+      // The handler threw a non-retryable error, but we do not know which job caused it. Record a failure of the whole
+      // batch. Each job is then retried in a batch of its own.
       else if (batchResult.kind === 'rejected' && docs.length > 1)
         results.set(doc, { kind: 'answered', error: batchResult.error, speaks_for_many: true });
       else if (batchResult.kind === 'success' && error) {
@@ -194,7 +195,8 @@ export class JobRunner {
         crashPoint('after_answer');
         hasEnded = true;
         if (completed) resolve({ kind: 'completed' });
-        // The handler was waiting for the database in `ctx.complete`, so treat the run as aborted, not as failed.
+        // The run ended while `ctx.complete` was waiting for the database. That is not the handler's fault, so treat
+        // the run as aborted, not as failed.
         else if (isAwaitingDatabase)
           resolve(resultAfterAbort({ kind: 'answered', error: completionTimeoutError() }, target.delivery_mode));
         else resolve(adjustForAbort(abort.reason, result, target.delivery_mode));
@@ -231,9 +233,11 @@ type Traced<T> = T & { traceparent: string | undefined };
 interface Attempt {
   call(jobs: readonly Job[], context: JobContext): Promise<unknown>;
   onValue(value: unknown): RunResult;
-  /** Builds the result for a timeout. Default: an unknown outcome, which pauses the target. */
+  /** Builds the result for a timeout. By default, the result is `unknown`, which pauses the target. */
   timedOut?(error: unknown): RunResult;
-  /** If true, the job counts toward `max_running`, so the run waits for the handler even after the timeout. */
+  /**
+   * If true, wait for the handler even after the timeout, because a running handler must count toward `max_running`.
+   */
   holdsSlot?: boolean;
   abort?: LazyAbort;
   progress?(percent: number, note?: string): void;
@@ -245,8 +249,8 @@ const withTraceparent = (job: Job, traceparent: string | undefined): Job =>
   traceparent === undefined ? job : { ...job, traceparent };
 
 /**
- * Adjusts the result if the engine aborted the handler, so that the abort counts neither as a failed attempt nor as an
- * outage of the target. After an admin's cancel only the second matters, because the job is removed anyway.
+ * Adjusts the result if the engine aborted the handler. An abort must not count as an outage of the target or as a
+ * failed attempt. If an admin cancelled the job, the attempt count does not matter, because the job is removed anyway.
  */
 function adjustForAbort(reason: unknown, result: RunResult, mode: DeliveryMode): RunResult {
   if (!(reason instanceof RunCalledOff)) return result;

@@ -81,8 +81,8 @@ async function tracedEnqueue<T>(
 }
 
 /**
- * Wraps a handler call in a consumer span and passes its `traceparent` to `work`. For a single job, the span is a child
- * of the enqueue span. For a batch, it starts a new trace that links to each job's trace.
+ * Wraps a handler call in a consumer span, and passes the span's `traceparent` to the `work` callback. For a single
+ * job, the span is a child of the enqueue span. For a batch, the span starts a new trace and links to each job's trace.
  */
 export function inRunSpan<T extends { readonly kind: string }>(
   target: string,

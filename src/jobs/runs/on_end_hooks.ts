@@ -13,7 +13,7 @@ import { toJob } from './job_runner.js';
 
 /**
  * Maximum number of `on_end` calls for one job, across retries of the transaction. The driver backs off between
- * retries, so this many are enough to get past write conflicts with other hooks.
+ * retries, so write conflicts with other hooks normally end before this limit is reached.
  */
 const MAX_HOOK_CALLS = 20;
 const HOOK_TIMEOUT_MS = 10_000;
@@ -75,8 +75,8 @@ export class EndHooks {
       const call: HookCall = this.callsByJob.get(id) ?? { job, calls: 0, ms: 0 };
       this.callsByJob.set(id, call);
       if (call.failed) continue;
-      // Stop early if the hooks together take too long, because MongoDB aborts a transaction after a minute. This error
-      // makes a bulk admin action retry with fewer jobs.
+      // Stop early if the hooks together take too long, because MongoDB aborts a transaction after a minute. When a
+      // bulk admin action gets a `RowLockedError`, it retries with fewer jobs.
       if (this.called.length > 0 && this.clock.monotonic() - began > HOOK_TIMEOUT_MS)
         throw new RowLockedError('too many hooks');
       await this.call(call, ended, tx);
@@ -103,27 +103,29 @@ export class EndHooks {
       call.ms += this.clock.monotonic() - began;
     }
     if (!finished) throw new OnEndFailed(call, new Error(`on_end did not finish within ${this.timeout_ms} ms`));
-    // If the hook caught an error that aborted the transaction, the hook counts as failed. The exception is a write
-    // conflict: `inTransaction` then throws the conflict instead, and the driver retries.
+    // The hook may have caught an error that aborted the transaction. Treat that as a failure of the hook. If the error
+    // was a write conflict, `inTransaction` replaces this error with the conflict, and the driver retries.
     if (tx.failure) throw new OnEndFailed(call, tx.failure.error);
   }
 
   /**
-   * Returns true if an `on_end` hook caused the error, so the transaction should be retried. After a connection error,
-   * the retry calls the hook again, within the hook's call and time limits. Otherwise the retry skips the failed hook.
+   * Returns true if an `on_end` hook caused the error. The caller should then retry the transaction, and the retry
+   * skips the failed hook. After a connection error, the retry calls the hook again instead, unless the hook has
+   * reached its maximum number of calls or its timeout.
    */
   shouldRetry(error: unknown): boolean {
     if (isDatabaseFailure(error)) return false;
     if (error instanceof OnEndFailed) {
       const { call, cause } = error;
-      // A connection error may come from our database or from a service that the hook calls. A retry shows which: if
-      // our database is down, the job's own write fails before the hook is called, and the hook is not blamed.
+      // A connection error may come from our database or from a service that the hook calls. Retry to find out. If our
+      // database is down, the retry fails when it writes the job. That happens before the hook is called, so the hook
+      // is not blamed.
       const canRetry = isCausedByUnavailableDatabase(cause) && call.calls < MAX_HOOK_CALLS && call.ms < this.timeout_ms;
       if (!canRetry) call.failed = { error: cause };
       return true;
     }
-    // Do not blame the hooks for transient errors, such as an expired transaction. Hooks have a timeout, so a
-    // transaction expires only if the process stalled.
+    // Do not blame the hooks for transient errors. One example is a transaction that exceeded MongoDB's time limit. The
+    // hooks have a shorter timeout, so that happens only if the process stalled.
     const transient = [error, fieldOf(error, 'cause')].some(isTransient);
     if (this.called.length === 0 || transient || error instanceof RowLockedError) return false;
     for (const call of this.called) call.failed = { error };

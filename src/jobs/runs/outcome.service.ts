@@ -2,8 +2,8 @@
  * Stores the outcomes of runs for both lanes. policy/job_outcome.ts decides what happens to a job,
  * store/outcome_update.ts builds the write, and this service sends it.
  *
- * - If the pod crashes before the write, the partition's next owner recovers fast-lane jobs from their in-flight
- *   markers. Long-lane jobs are reclaimed when their claim expires.
+ * - If the pod crashes before the write, another pod recovers the jobs. In the fast lane, the partition's next owner
+ *   reads which jobs were being sent. In the long lane, the jobs are reclaimed when their claims expire.
  * - If the response is lost, the write is retried. Every write is conditional, so none is applied twice.
  * - If the pod stalls and writes too late, the write matches nothing and `outcome_lost` or `claim_lost` is emitted.
  */
@@ -57,29 +57,30 @@ export interface PreparedOutcome {
   readonly scope: OutcomeScope;
   completed: JobDoc[];
   /**
-   * Jobs that succeeded. If another pod's crash recovery has made one DEAD in the meantime, it is completed after all.
-   * Excludes targets with `on_end`, because the hook may already have reported the job as DEAD.
+   * Jobs that succeeded. Another pod may have assumed a crash and marked such a job DEAD. This pod then corrects that
+   * and completes the job. Jobs with an `on_end` hook are not listed, because the hook may already have reported the
+   * job as DEAD.
    */
   delivered: Delivered[];
   operations: Operation[];
-  /** The jobs that `operations` update. */
+  /** The jobs that the writes in `operations` apply to. */
   jobs: JobDoc[];
-  /** The jobs that `operations` make DEAD. Their `dead` events are emitted only after that change is confirmed. */
+  /** Jobs that become DEAD through a write in `operations`. Their `dead` events wait until that write is confirmed. */
   deaths: PendingDeath[];
-  /** Jobs that become DEAD in a separate transaction, together with their target's `on_end` hook. */
+  /** Jobs that become DEAD and have an `on_end` hook. Each is updated in its own transaction, which calls the hook. */
   dead: (PendingDeath & { operation: UpdateOne })[];
   /** Jobs that were cancelled or missed their `start_before`. Each is deleted and reported separately. */
   removed: Removal[];
   release: KeyRef[];
   events: JobsEvent[];
   /**
-   * True if an earlier try to write this outcome may have succeeded. If the next write does not match a job, that is
-   * then expected, and is not reported as a lost outcome.
+   * True if this outcome may already have been written. The next write may then fail to match some jobs, and this is
+   * not reported as a lost outcome.
    */
   repeated: boolean;
 }
 
-/** A successful job, with the token of the in-flight marker or claim under which it ran. */
+/** A successful job. `token` identifies its run: it comes from the fast-lane batch or from the long-lane claim. */
 interface Delivered {
   readonly job: JobDoc;
   readonly token: string;
@@ -112,9 +113,10 @@ const MAX_BATCHES_PER_DELETE = 16;
 const DELETE_MAX_WAIT_MS = 50;
 
 /**
- * The result of deleting the successful jobs of one or more batches with one command. `lost` counts the jobs that were
- * not deleted because another writer had already ended them. If several batches `shared` the command, those jobs may
- * belong to any batch, so only the `first` batch reports them.
+ * The result of one command that deletes the successful jobs of one or more batches.
+ * - `lost`: the number of jobs that were not deleted, because another writer had already ended them.
+ * - `shared`: true if the command covered several batches. The lost jobs may then belong to any of them.
+ * - `first`: true for the first batch. Only that batch reports the lost jobs.
  */
 interface DeleteResult {
   readonly lost: number;
@@ -139,7 +141,8 @@ export class JobOutcome {
 
   /**
    * Turns run results into writes and events, without sending them.
-   * - `token`: the token of the fast-lane jobs' in-flight marker. A long-lane job carries its own claim token.
+   * - `token`: fast lane only. The token that the pod stored with the list of jobs before it sent them (the in-flight
+   *   marker). A long-lane job carries its own claim token.
    * - `began`: true if the handler of a long-lane job was called. The result alone does not show that.
    * - `now`: pass the original time when preparing the same outcome again.
    */
@@ -168,8 +171,8 @@ export class JobOutcome {
       try {
         decide(job, result, this.random);
       } catch (error) {
-        // Reading the application's error object or calling the random source may throw. The job still needs an
-        // outcome, so decide again without using either.
+        // A getter of the handler's error object may throw, and so may the random number generator. The job still needs
+        // an outcome, so decide again with the new error and without jitter.
         decide(job, 'error' in result ? { ...result, error } : result, () => 0);
       }
     }
@@ -188,15 +191,16 @@ export class JobOutcome {
   }
 
   /**
-   * Sends one delete for successful jobs and one bulk write for the rest. Safe to call again after an error. If another
-   * transaction locks a job for longer than `wait`, it throws an error that `isLocked` recognizes.
+   * Sends one delete for the successful jobs and one bulk write for the rest. Safe to call again after an error. The
+   * `wait` argument selects the lock timeout. If a job stays locked for longer, this method throws an error that
+   * `isLocked` recognizes.
    */
   async write(prepared: PreparedOutcome, wait?: LockWait): Promise<void> {
     try {
       await this.writeParts(prepared, wait);
     } catch (error) {
-      // Retry an unacknowledged write here and not in the store, so that the next write is known to be a retry. It may
-      // match fewer jobs, and those must not be reported as lost outcomes.
+      // Retry an unacknowledged write here, not in the store, because this class must know that it is a retry. A retry
+      // does not match the jobs that the first write changed, and these jobs must not be reported as lost outcomes.
       if (!(error instanceof UnacknowledgedWriteError)) throw error;
       await this.writeParts(prepared, wait);
     }
@@ -219,7 +223,7 @@ export class JobOutcome {
       prepared.operations = [];
     }
     if (!allMatched) await this.correctFalseDeaths(prepared, lockWait);
-    crashPoint('after_outcome'); // postponed later jobs of the same ordering keys have not been made due yet
+    crashPoint('after_outcome'); // the jobs that waited behind the finished jobs are still postponed
     while (prepared.dead.length > 0) {
       const death = prepared.dead[0]!;
       const matched = (await this.ended.finalize(death.job, death.operation)) ? 1 : 0;
@@ -240,8 +244,9 @@ export class JobOutcome {
   }
 
   /**
-   * Checks which jobs an outcome write changed, and prepares their `dead` events. A job that did not match was either
-   * cancelled and is queued for removal, or another writer ended it and its outcome is reported as lost.
+   * Checks the result of a write, and prepares the `dead` events of the jobs that became DEAD. The write can miss a job
+   * for two reasons. If the job was cancelled, this method queues it for removal. If another writer ended the job, this
+   * method reports its outcome as lost.
    */
   private async checkWriteResult(
     prepared: PreparedOutcome,
@@ -263,13 +268,16 @@ export class JobOutcome {
     return claimed.filter((job) => requests.has(claimId(job)));
   }
 
-  /** Completes successful jobs that another pod's crash recovery marked DEAD because it did not know their outcome. */
+  /**
+   * Completes jobs that succeeded but are DEAD. Another pod marks a job DEAD if it assumes that this pod has crashed.
+   */
   private async correctFalseDeaths({ delivered, release }: PreparedOutcome, wait: LockWait): Promise<void> {
     if (delivered.length === 0) return;
     const ends = await readFinalStates(this.collections, delivered.map(({ job }) => job)); // prettier-ignore
     for (const { job, token, keep_done_ms } of delivered) {
       if (ends.get(job._id.toHexString())?.status !== JobStatus.dead) continue;
-      // Write one job at a time. An admin may retry a job concurrently, and only corrected jobs may emit the event.
+      // Write one job at a time, to learn whether each write matched. It does not match if an admin has just retried
+      // the job, and then no event may be emitted.
       const keep = keep_done_ms === undefined ? undefined : { now: this.clock.now(), keep_done_ms };
       const corrected = await writeOutcomes(this.collections, [correctionOperation(job, token, keep)], wait);
       if (corrected === 0) continue;
@@ -338,8 +346,9 @@ export class JobOutcome {
     wait: LockWait,
   ): Promise<boolean> {
     const { target, partition } = scope;
-    // Do not combine a retried delete with the deletes of other batches. The first try may have deleted some jobs, and
-    // a combined command would report those as lost outcomes. Long-lane deletes (no `partition`) are already combined.
+    // In two cases, do not combine this delete with the deletes of other batches:
+    // - It is a retry. The first attempt may have deleted some jobs, and a combined delete would report them as lost.
+    // - It comes from the long lane (no `partition`), which has already combined its deletes.
     if (isRetry || partition === undefined) {
       const deleted = await deleteFinished(this.collections, completed, wait);
       if (!isRetry) this.countLost(scope, completed, deleted);
@@ -354,7 +363,8 @@ export class JobOutcome {
   }
 
   /**
-   * Combines the deletes of several batches into one command. If it fails, each batch gets the error and retries alone.
+   * Combines the deletes of several batches into one command. If the command fails, each batch gets the error and
+   * retries its own delete.
    */
   private createDeleteGroup(): GroupCommit<readonly JobDoc[], DeleteResult> {
     return new GroupCommit({
