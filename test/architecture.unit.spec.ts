@@ -51,8 +51,8 @@ const BELOW_ADMIN_SERVICES = [
   'admin/store',
 ];
 /**
- * What each folder may import, in addition to its own files and `common`. An import in a subfolder must also be allowed
- * for the parent folder.
+ * What each folder may import, in addition to its own files and `common`. A file in a subfolder must satisfy both the
+ * subfolder's list and the parent folder's list.
  */
 const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   common: [],

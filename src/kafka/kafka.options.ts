@@ -14,12 +14,17 @@ export interface KafkaTopicOptions {
   default_topic: string;
   /** Publishes this event to a topic other than `default_topic`. `KafkaSettings.topic_names` takes precedence. */
   topic_name?: string;
-  /** The delivery guarantee. Default: `at_most_once`. `KAFKA_TARGET_TOPICS` can switch it to `at_least_once`. */
+  /**
+   * The delivery guarantee. Default: `at_most_once`. An entry `<topic>:at_least_once` in the environment variable
+   * `KAFKA_TARGET_TOPICS` overrides this option.
+   */
   delivery_mode?: DeliveryMode;
   /**
-   * How many jobs of one Sidelane partition are sent at once. If a pod crashes, that many at-most-once jobs can become
-   * DEAD in each partition. Default: 1 for `at_most_once`, the whole batch for `at_least_once`. With a value above 1,
-   * at-most-once jobs are sent in concurrent requests, one request per Kafka partition.
+   * How many jobs are sent at once from one Sidelane partition (a group of ordering keys, not a Kafka partition).
+   * Default: 1 for `at_most_once`, the whole batch for `at_least_once`.
+   *
+   * In at-most-once mode, a pod crash can make this many jobs DEAD in each Sidelane partition. If the value is above 1,
+   * these jobs are sent in concurrent requests, one per Kafka partition.
    */
   max_in_flight?: number;
   /** How long to keep delivered jobs, in ms. Default: they are deleted immediately. */
@@ -28,14 +33,14 @@ export interface KafkaTopicOptions {
   keep_dead_ms?: number;
 }
 
-/** Options that apply to the whole target, so all events of a topic must agree on them. */
+/** Options that apply to a whole topic. All `topics` entries for that topic must set the same values. */
 type TopicRules = Pick<KafkaTopicOptions, 'max_in_flight' | 'keep_done_ms' | 'keep_dead_ms'>;
 
 /** Settings that can change at runtime. Each field that is set overrides the module option. */
 export interface KafkaSettings extends Partial<KafkaAccess> {
   /** If false, nothing is sent and jobs wait without using attempts. */
   enabled?: boolean;
-  /** Topic overrides, by event name. */
+  /** Maps an event name to the topic that replaces its `default_topic`. */
   topic_names?: Readonly<Record<string, string>>;
 }
 
@@ -62,8 +67,8 @@ export interface KafkaModuleOptions extends Partial<KafkaAccess> {
    */
   target_topics?: string;
   /**
-   * Returns settings that override these options at runtime. It is called before every send and times out after 1 s, so
-   * keep it fast.
+   * Returns settings that override these options at runtime. Keep this callback fast: it runs before every send and
+   * times out after 1 s.
    */
   settings?(): KafkaSettings | Promise<KafkaSettings>;
 }
@@ -80,7 +85,7 @@ export interface KafkaConfig extends KafkaAccess {
   readonly request_timeout_ms: number;
   /** One target per topic. */
   readonly targets: readonly KafkaTopic[];
-  /** Topic overrides, by event name. */
+  /** Maps an event name to the topic that replaces its `default_topic`. */
   readonly topic_names: Readonly<Record<string, string>>;
   readonly events: ReadonlySet<string>;
   readonly settings?: () => KafkaSettings | Promise<KafkaSettings>;
@@ -157,7 +162,8 @@ function resolveTargets(declared: readonly KafkaTopicOptions[], fromEnv: KafkaTo
     }
     const target: KafkaTopic = { topic, delivery_mode, ...rules };
     const existing = targets.get(topic);
-    // Reject conflicting options for one topic. Otherwise the last event would silently win.
+    // Reject entries that set different options for the same topic. Otherwise the last entry would silently override
+    // the others.
     for (const field of ['delivery_mode', ...RULES] as const) {
       if (!existing || existing[field] === target[field]) continue;
       errors.push(

@@ -1,10 +1,12 @@
 /**
  * The pod's Kafka producer. It keeps one kafkajs client per topic. A shared client would request metadata for all its
- * topics at once, so one missing or unauthorized topic would fail the sends to all other topics.
+ * topics at once, so one missing or unauthorized topic would make the sends to all other topics fail.
  *
- * A client connects on the first send, and is replaced after a failure that may have broken it. The producer
- * disconnects after all `onModuleDestroy` hooks, when the lanes have stopped. A send after that point fails as "not
- * sent", so it never makes a job DEAD.
+ * Each client connects on its first send. The producer replaces a client after a failure that may have broken the
+ * connection.
+ *
+ * At shutdown, the producer disconnects after all `onModuleDestroy` hooks, so the job workers have already stopped. A
+ * later send fails as "not sent" and never makes a job DEAD.
  */
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import type { RecordMetadata } from './kafkajs.js';
@@ -17,11 +19,13 @@ import type { KafkaRecord } from './kafka.message.js';
 import { KAFKA_CONFIG, type KafkaConfig } from './kafka.options.js';
 import { groupBy, type KafkaParcel, type KafkaSent } from './record_batches.js';
 
-/** Timeout for disconnecting. The lanes have already stopped, and an unresponsive broker must not delay the exit. */
+/** Timeout for disconnecting at shutdown, so that an unresponsive broker cannot delay the exit. */
 const SHUTDOWN_MS = 1_000;
 /**
- * Delays before the first and second retry of a send that is known to have written nothing. The second retry is needed
- * because a broker that was just elected partition leader may learn of the election slightly later than this client.
+ * Delays before the first and second retry of a send. A send is retried only if it certainly wrote nothing.
+ *
+ * The second retry helps after a partition leader election: this client may know the new leader slightly before that
+ * broker knows its new role.
  */
 const RETRY_DELAYS_MS = [0, 250];
 
@@ -41,7 +45,8 @@ export class KafkaProducer implements OnApplicationShutdown {
   }
 
   /**
-   * Sets the brokers, TLS and SASL for later sends. If they changed, open connections close after their current sends.
+   * Sets the brokers, TLS and SASL for later sends. If these settings have changed, each open connection closes when
+   * its current sends have finished.
    */
   reachBy(access: KafkaAccess): void {
     const same = isSameAccess(access, this.access);
@@ -89,7 +94,7 @@ export class KafkaProducer implements OnApplicationShutdown {
       const failed = batches.find(({ failure }) => failure);
       if (failed) throw failed.failure;
       const send = (batch: KafkaParcel): Promise<RecordMetadata[]> =>
-        // Reuse the connection that loaded the partition metadata: there may be no time left to open another.
+        // Send on the same connection that loaded the metadata. There may be no time left to open a new one.
         this.runWithRetries(topic, deadline, (open, left_ms) => open.send(batch, left_ms), connection);
       return Promise.all(batches.map((batch) => outcomeOf(batch, send(batch))));
     };
@@ -103,17 +108,17 @@ export class KafkaProducer implements OnApplicationShutdown {
   }
 
   /**
-   * Returns the monotonic time by which a send must be connected. All retries of the send share this deadline, because
-   * the job's timeout only leaves time for one connect timeout and one request timeout.
+   * Returns the deadline for connecting to a broker, in monotonic time. A send and all its retries share this deadline,
+   * because the job's timeout has room for only one connect timeout and one request timeout.
    */
   private connectDeadline(): number {
     return machineTimers.monotonic() + this.config.connect_timeout_ms;
   }
 
   /**
-   * Runs `work` on the topic's connection. If `work` fails and is known to have written nothing, it is retried on a new
-   * connection, which discovers the current partition leaders. Other failures are not retried, because that could write
-   * a record twice. Throws `KafkaSendFailure`.
+   * Calls `work` with the topic's connection. If the call fails and certainly wrote nothing, retries it on a new
+   * connection. The new connection discovers the current partition leaders. Other failures are not retried, because a
+   * retry could write a record twice. Throws `KafkaSendFailure`.
    */
   private async runWithRetries<T>(
     topic: string,
@@ -161,8 +166,11 @@ async function outcomeOf(batch: KafkaParcel, sent: Promise<unknown>): Promise<Ka
 }
 
 /**
- * Whether the connection may be broken or have stale metadata after this failure, and should be replaced. False if a
- * broker permanently rejected the records or reported its own timeout, or if kafkajs found a record invalid.
+ * True if the connection should be replaced after this failure, because it may be broken or have stale metadata. The
+ * connection is kept in these cases:
+ * - A broker permanently rejected the records.
+ * - A broker responded with a timeout error.
+ * - kafkajs found an invalid record.
  */
 function mayBeBroken(error: KafkaSendFailure): boolean {
   const failure = classifyKafkaFailure(error);

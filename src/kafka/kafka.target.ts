@@ -1,7 +1,9 @@
 /**
- * Registers the `kafka:<topic>` targets. An at-least-once batch is sent in one kafkajs call per destination topic. An
- * at-most-once batch is sent in one call per Kafka partition. An error then applies to exactly the jobs in that call,
- * so a record that may have been sent is never reported as "not sent".
+ * Registers the `kafka:<topic>` targets.
+ *
+ * An at-least-once batch uses one kafkajs call per destination topic. An at-most-once batch uses one call per Kafka
+ * partition, so that an error is true for every record in the call. Otherwise a record that may have been sent could be
+ * reported as "not sent".
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
@@ -32,14 +34,14 @@ import { KafkaProducer } from './kafka.producer.js';
 import { groupBy } from './record_batches.js';
 
 /**
- * Size limit for a batch of jobs. It leaves room for keys, headers and framing, which count toward the broker's default
- * limit of 1 MiB (`message.max.bytes`).
+ * Size limit for a batch of jobs. A broker accepts 1 MiB by default (`message.max.bytes`). This limit is lower, because
+ * the broker also counts keys, headers and protocol overhead.
  */
 const BATCH_BYTES = 900 * 1024;
 /** Timeout for the application's `settings` callback. It uses up part of the job's timeout. */
 const SETTINGS_TIMEOUT_MS = 1_000;
 
-/** Returns the target name to enqueue to for a topic: `kafka:<topic>`. */
+/** Returns the name of a topic's target: `kafka:<topic>`. */
 export const kafkaTargetName = (topic: string): string => `kafka:${topic}`;
 
 @Injectable()
@@ -75,8 +77,8 @@ export class KafkaTargets implements OnModuleInit {
   }
 
   /**
-   * Throws if the Kafka timeouts add up to more than the job's timeout. They must fire first, because a job timeout
-   * records an unknown outcome even if nothing was sent.
+   * Throws if the Kafka timeouts add up to more than the job's timeout. If the job's timeout expired first, the engine
+   * would record the outcome as unknown, even if nothing was sent.
    */
   private assertTimeoutsFit(name: string): void {
     const { connect_timeout_ms, request_timeout_ms } = this.config;
@@ -111,9 +113,10 @@ export class KafkaTargets implements OnModuleInit {
   }
 
   private async sendByPartition(topic: string, jobs: readonly Job[]): Promise<BatchAnswer> {
-    // Send a single job directly. kafkajs then loads the metadata itself and has the request timeout for that, while a
-    // batch has only the connect timeout. So a circuit-breaker probe, which is one job, succeeds even if metadata
-    // requests are slow.
+    // Send a single job without looking up its Kafka partition first. That lookup must finish within the connect
+    // timeout. Without it, kafkajs loads the metadata during the send, and the request timeout applies.
+    // This matters when a circuit breaker tests the target with one job: the job succeeds even if metadata is slow to
+    // load.
     if (jobs.length === 1) return this.sendOne(topic, jobs[0]!);
     const { jobIndexes, results } = prepareRecords(jobs, await this.loadTopicResolver(topic), DeliveryMode.atMostOnce);
     for (const { records, failure } of await this.producer.sendByPartition([...jobIndexes.keys()])) {
@@ -183,11 +186,12 @@ export class KafkaTargets implements OnModuleInit {
 }
 
 /**
- * Returns the records to send, each mapped to the index of its job, and an error for each job that is left out.
+ * Converts jobs to Kafka records. `jobIndexes` maps each record to the index of its job. `results` has an error for
+ * each job that is left out.
  *
- * Within a batch, all jobs with the same ordering key must go to one topic. Sends to different topics are concurrent,
- * so a later job could otherwise arrive without the earlier one. In at-most-once mode, an invalid job also blocks the
- * later jobs with the same key.
+ * A job is left out if an earlier job with the same ordering key goes to another topic. Sends to different topics run
+ * concurrently, so the later job could arrive without the earlier job. In at-most-once mode, a job is also left out if
+ * an earlier job with the same key is invalid.
  */
 function prepareRecords(
   jobs: readonly Job[],
@@ -215,7 +219,7 @@ function prepareRecords(
       return undefined;
     } catch (error) {
       if (key !== undefined && mode === DeliveryMode.atMostOnce) sentTo.set(key, undefined);
-      return error as Error; // leave the job out, or kafkajs would reject the whole batch
+      return error as Error; // one invalid record would make kafkajs reject the whole batch
     }
   });
   return { jobIndexes, results };
@@ -237,8 +241,8 @@ function toTargetError(failure: KafkaSendFailure, records: number, mode: Deliver
       return new TargetUnreachable(message, { cause });
     case 'unknown':
     case 'timed_out':
-      // An at-least-once job is simply sent again. The job is not at fault for an unresponsive broker, so the failure
-      // must not count as an attempt, even if other brokers are responding.
+      // An at-least-once job is sent again. The job did not cause the broker's silence, so this failure must not count
+      // as an attempt, even if other brokers respond.
       if (mode === DeliveryMode.atLeastOnce) return new TargetUnreachable(message, { cause });
       return new TargetOutcomeUnknown(message, { cause, target_up: failureClass === 'timed_out' });
     case 'invalid':

@@ -3,7 +3,7 @@
  * code and type declarations must load even if kafkajs is not installed.
  */
 import { loadPackage } from '../common/setup/optional_dependencies.js';
-/** @ts-ignore Without the package these types become `any`. Only a doc comment is kept in the declaration file. */
+/** @ts-ignore Without kafkajs, the types become `any`. This must be a doc comment to stay in the `.d.ts` file. */
 import type * as KafkaJS from 'kafkajs';
 
 export type ClientConfig = KafkaJS.KafkaConfig;

@@ -1,20 +1,22 @@
 /**
- * Chooses the Kafka partition of a record. It must be a partition that the kafkajs client knows, because kafkajs
- * silently skips records for unknown partitions. kafkajs shows its partition list only to the partitioner. To read that
- * list, we send a dummy message: the partitioner saves the list and throws before anything is written.
+ * Chooses the Kafka partition of a record. The kafkajs client must already know the chosen partition, because it
+ * silently skips records for unknown partitions.
+ *
+ * kafkajs passes its partition list only to the partitioner. To read that list, we send a dummy message. Our
+ * partitioner saves the list and throws before anything is written.
  */
 import { kafkajs, type ICustomPartitioner, type PartitionMetadata } from './kafkajs.js';
 import type { KafkaRecord } from './kafka.message.js';
 
-/** A dummy message. Sending it always fails, and stores the topic's partition metadata in `partitions`. */
+/** A dummy message. The partitioner stores the topic's partition list in `partitions`, and then aborts the send. */
 export class MetadataProbe {
   readonly value = '';
   partitions: readonly PartitionMetadata[] | undefined;
 }
 
 /**
- * Uses the default partitioner of kafkajs for real records. Never change that: later records with the same key would go
- * to another Kafka partition and could overtake earlier ones.
+ * Passes every message except `MetadataProbe` to the default partitioner of kafkajs. Never switch to another algorithm:
+ * a key would move to another Kafka partition, and its new records could overtake its older records.
  */
 export const createPartitioner: ICustomPartitioner = () => {
   const defaultPartitioner = kafkajs().Partitioners.DefaultPartitioner();

@@ -1,10 +1,12 @@
 /**
- * Observes the kafkajs sockets to track which produce requests were written and how the broker responded.
+ * Watches the kafkajs sockets to learn whether a produce request was written and how the broker responded. The errors
+ * of kafkajs can hide both facts:
+ * - If the connection is lost, kafkajs reports the failed reconnect, as if nothing had been sent.
+ * - If a broker returns an error, kafkajs refreshes its metadata. If that refresh fails, kafkajs reports the refresh
+ *   error instead of the broker's error.
  *
- * kafkajs errors do not show this. After a lost connection kafkajs reports the failed reconnect, as if nothing had been
- * sent. After a broker error it refreshes the metadata, and if the refresh fails, reports that failure instead. If in
- * doubt, the tracker counts a send as written. An at-most-once job may then get an unnecessary unknown outcome, but is
- * never sent twice.
+ * If in doubt, the tracker assumes that the request was written. An at-most-once job may then get the outcome "unknown"
+ * although it was not sent, but it is never sent twice.
  */
 import type { ISocketFactory } from './kafkajs.js';
 import { connect, isIP, type Socket } from 'node:net';
@@ -22,12 +24,14 @@ const KEEP_ALIVE_MS = 60_000;
 export interface TrackedSend {
   phase: KafkaPhase;
   /**
-   * The event id and value of the send's first record. The tracker recognises the send's request by finding these bytes
-   * in the socket data. This works because records are not compressed.
+   * The event id and the value of the first record. The tracker searches each outgoing request for these bytes to find
+   * the request of this send. The search works because records are not compressed.
    */
   readonly fingerprints: readonly Buffer[];
   readonly pendingRequests: Set<string>;
-  /** The error codes that brokers returned. `undefined` represents a response that covers several partitions. */
+  /**
+   * The error code of each response. The code is `undefined` if a response is unreadable or covers several partitions.
+   */
   readonly codes: Set<number | undefined>;
   /** True if a response indicates that the records may have been appended. */
   appended: boolean;
@@ -65,7 +69,8 @@ export class ProduceTracker {
 
   /** Returns the broker's error code, or `undefined` if no response clearly belongs to this send. */
   codeOf({ phase, codes }: TrackedSend): number | undefined {
-    // Different codes mean that another send has an identical record, so the responses cannot be matched to the sends.
+    // If two sends contain an identical record, each send collects the responses of both. If their codes differ, we
+    // cannot tell which code belongs to this send.
     return phase === 'answered' && codes.size === 1 ? [...codes][0] : undefined;
   }
 

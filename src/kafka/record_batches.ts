@@ -9,7 +9,7 @@ export interface KafkaParcel {
   readonly partition?: number;
 }
 
-/** The outcome of sending a batch. `failure` applies to exactly these records. */
+/** A batch and the outcome of its send. If `failure` is set, it applies to every record in this batch. */
 export interface KafkaSent extends KafkaParcel {
   readonly failure?: KafkaSendFailure;
 }

@@ -40,9 +40,11 @@ export function readErrorCode(frame: Buffer): number | undefined {
 }
 
 /**
- * Whether the broker may have appended the records to its log. False only if the response has no offset. The error code
- * is no proof: a broker also responds NOT_LEADER if it appended the records and lost leadership before they were fully
- * replicated. That response has an offset, and the new leader may have the records.
+ * True if the broker may have appended the records to its log. False only if the response has no offset.
+ *
+ * An error code does not prove that nothing was appended. A broker may append the records and then lose leadership
+ * before they are fully replicated. It then responds NOT_LEADER with an offset, and the new leader may have the
+ * records.
  */
 export function mayBeAppended(frame: Buffer): boolean {
   return (

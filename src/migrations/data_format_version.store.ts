@@ -42,8 +42,8 @@ export async function recordProgress(
 }
 
 /**
- * Returns the data format of each pod with a heartbeat after `since`. Pods that use format 1 or 2 do not store the
- * format number. They are told apart by the `long_targets` field, which format 1 lacks.
+ * Returns the data format of each pod whose last heartbeat is newer than `since`. Pods that use format 1 or 2 do not
+ * store a format number, but only the pods that use format 2 store `long_targets`.
  */
 export async function readPodFormats({ workers }: MigrationDatabase, since: Date): Promise<PodFormat[]> {
   const pods = await workers.find({ heartbeat_at: { $gt: since } }).toArray();

@@ -9,8 +9,8 @@ export function reconstructDeath(job: DeadJob): Death {
 }
 
 /**
- * Takes the cause from the history entry of the job's final run. With `history_size: 0` there is no such entry. The
- * cause is then `unknown`, so that a bulk retry does not resend a job that may have been delivered.
+ * Reads the cause from the history entry of the job's final run. If that entry is missing (for example, because
+ * `history_size` is 0), returns `unknown`. A bulk retry then treats the job as possibly delivered.
  */
 function deathClassOf({ history, closed_at }: DeadJob): DeathClass {
   const last = history?.at(-1);

@@ -3,7 +3,7 @@ import type { mongo } from 'mongoose';
 import type { JobsCollections } from '../jobs/store/collections.js';
 
 export interface MigrationDatabase extends JobsCollections {
-  /** If the application does not import `SchedulesModule`, this collection may belong to the application. */
+  /** An application that does not import `SchedulesModule` may keep its own data in a collection with this name. */
   readonly schedules: mongo.Collection;
 }
 
@@ -24,9 +24,10 @@ export interface MigrationStep extends StepAction {
   readonly format: number;
   /**
    * When the step runs, and how it affects pods of older releases:
-   * - `online`: older pods keep working. Runs at boot, and must not depend on a `manual` step.
-   * - `manual`: removes something that older pods need. Runs through `npx sidelane migrate` after they have stopped.
-   * - `offline`: old and new pods cannot share the database. Runs at boot after the older pods have stopped.
+   * - `online`: The step runs at boot, and older pods keep working. It must not depend on a `manual` step.
+   * - `manual`: The step removes something that older pods need. An operator runs it with `npx sidelane migrate` after
+   *   those pods have stopped.
+   * - `offline`: Old and new pods cannot share the database. The step runs at boot after the older pods have stopped.
    */
   readonly mode: 'online' | 'manual' | 'offline';
   /** Printed by the CLI. */

@@ -53,7 +53,7 @@ export function updateInBatches<Doc = object>(change: DocumentUpdate<Doc>): Step
   };
 }
 
-/** Counts matching documents, up to `MAX_COUNT`. Uses no index hint, because it runs before any index is created. */
+/** Counts matching documents, up to `MAX_COUNT`. The query has no index hint, because the indexes may not exist yet. */
 async function countMatching(collection: mongo.Collection, filter: mongo.Document): Promise<number> {
   try {
     return await collection.countDocuments(filter, { limit: MAX_COUNT });
@@ -64,8 +64,8 @@ async function countMatching(collection: mongo.Collection, filter: mongo.Documen
 }
 
 /**
- * Returns a migration action that drops an index. If the index has this name but a different key, the application
- * created it, so it is kept.
+ * Returns a migration action that drops an index. An index with the same name but a different key belongs to the
+ * application and is kept.
  */
 export function dropIndex(collection: CollectionName, name: string, key: Record<string, 1 | -1>): StepAction {
   const count = async (database: MigrationDatabase): Promise<number> => {

@@ -1,9 +1,9 @@
 /**
  * Detects the data format of a database and runs its pending migration steps.
  *
- * The format number in the database is the minimum that a pod must support to use that database. If a new format has
- * both `online` and `manual` steps, the number is not raised by the `online` steps alone. So older pods can still
- * restart during a rolling deploy.
+ * The database stores a format number. A pod can use the database only if it supports that format. A migration may have
+ * `online` steps (run at boot) and `manual` steps (run from the CLI). In that case the number does not increase until
+ * the `manual` steps run, so older pods can still restart during a rolling deploy.
  */
 import { BootError } from '../common/errors.js';
 import { MIGRATIONS } from './catalog.js';
@@ -21,7 +21,7 @@ export interface MigrationStatus {
 export interface MigrateOptions extends OlderPodsWait {
   /** Whether to also run the steps with mode `manual`, which pods do not run at boot. */
   readonly manual: boolean;
-  /** Creates the engine's indexes and its document in `job_meta`, which the steps rely on. */
+  /** Creates what the steps need: the engine's indexes and the document in `job_meta`. */
   prepare(): Promise<void>;
   /** Called before each step. */
   onStep?(step: MigrationStep): void;
@@ -34,8 +34,8 @@ export class Migrator {
   ) {}
 
   /**
-   * Throws `format_too_new` if the database has a newer data format than this release supports. Call it before any
-   * other check, which could mistake documents in a newer format for the application's own data.
+   * Throws `format_too_new` if the database has a newer data format than this release supports. Call this method before
+   * other checks. They could mistake documents in a newer format for the application's own data.
    */
   async refuseNewerFormat(): Promise<void> {
     const { format = 0 } = (await readMeta(this.database)) ?? {};
@@ -69,7 +69,8 @@ export class Migrator {
     if (required !== undefined) await waitForOlderPods(database, required, options);
     await options.prepare();
 
-    // Raise the format before the first step, so that no older pod boots on a half-migrated database.
+    // If a step would break older pods, store its format number before any step runs. An older pod then cannot boot on
+    // a half-migrated database.
     const complete = catalog.steps.filter((step) => !pending.includes(step)).map(({ id }) => id);
     await recordProgress(database, required ?? format, complete);
     // An older pod may have booted while the indexes were being built.
@@ -85,8 +86,8 @@ export class Migrator {
   }
 
   /**
-   * Detects the data format of a database that stores no format number. Checks the documents as well as the indexes,
-   * because a restore or an operator may have removed the indexes that identify format 1.
+   * Detects the data format of a database that stores no format number. The indexes of format 1 may be missing, because
+   * an operator dropped them or restored a backup without them. So this method also checks the documents.
    */
   private async detectUnrecordedFormat(): Promise<1 | 2> {
     for (const step of FORMAT_2_STEPS) if ((await step.count(this.database)) > 0) return 1;

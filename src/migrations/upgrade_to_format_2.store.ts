@@ -40,8 +40,8 @@ const dropDueIndex = dropIndex('schedules', 'due', { next_run_at: 1 });
 const dropGlobalDedupeIndex = dropIndex('jobs', 'dedupe_given', { dedupe_key: 1 });
 
 /**
- * Whether the `dedupe_given` index exists, which means that the migration to format 2 is still needed. Every pod that
- * uses data format 1 creates this index at boot, even on a migrated database. The last migration step drops it.
+ * True if the index `dedupe_given` exists. In that case the database still needs the migration to format 2. The last
+ * migration step drops this index. A pod that uses format 1 creates it at every boot, even on a migrated database.
  */
 export async function hasFormat1Index(database: MigrationDatabase): Promise<boolean> {
   return (await dropGlobalDedupeIndex.count(database)) > 0;

@@ -20,8 +20,8 @@ export interface SlotJob {
 }
 
 /**
- * Builds the job for the scheduled time `at`. For a manual run, pass a unique id as `run_now`. The dedupe key then
- * contains that id instead of the scheduled time.
+ * Builds the job for one scheduled time. For a manual run, pass a unique id as `run_now`. The dedupe key then contains
+ * that id instead of the scheduled time.
  */
 export function buildSlotJob(
   { code, target, name, payload, key }: SlotSource,

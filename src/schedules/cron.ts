@@ -1,13 +1,14 @@
 /**
- * Computes the slots (scheduled times) of a cron expression. The result depends only on the expression, the time zone
+ * Computes the scheduled times (slots) of a cron expression. The result depends only on the expression, the time zone
  * and the given instant, so all pods agree.
  *
- * The croner library is used only to find local (wall-clock) times. This file converts them to instants, because
- * croner's own conversion loses a slot of `0 0,12 * * *` on a day when the clocks skip midnight. At daylight saving
- * time (DST) changes:
- * - If the clocks skip an hour, all slots in that hour result in one run, right after the change.
- * - If the clocks repeat an hour, a slot in that hour runs only the first time.
- * - But an expression that matches every hour runs both times, so that the schedule has no one-hour gap.
+ * The croner library only finds the local (wall-clock) times. This file converts them to instants, because croner's
+ * conversion has a bug: for `0 0,12 * * *`, it omits a run on a day when the clocks skip midnight.
+ *
+ * These rules apply when daylight saving time (DST) starts or ends:
+ * - If the clocks skip an hour, all scheduled times in that hour become one run, right after the change.
+ * - If the clocks repeat an hour, the schedule runs only during the first of the two hours.
+ * - An expression that matches every hour is an exception. It runs during both hours, so that it has no one-hour gap.
  */
 import { Cron, CronPattern } from 'croner';
 import { InvalidInputError } from '../common/errors.js';
@@ -16,25 +17,28 @@ import { findOffsetChange, firstInstantOf, timeZone, type TimeZone } from './tim
 const MODE = '5-or-6-parts';
 const MAX_CHARS = 200;
 const DAY = 24 * 3_600_000;
-/** The year from which expressions are sampled. It is a leap year, so that a schedule for 29 February fires in it. */
+/**
+ * The fixed start year for validating an expression and measuring its interval. It is a leap year, so it contains 29
+ * February.
+ */
 const YEAR = 2024;
 const REFERENCE = Date.UTC(YEAR, 0, 1);
 /** The calendar repeats after this many years: every date falls on the same weekday again. */
 const CALENDAR_YEARS = 28;
 const FIVE_YEARS = 5 * 366 * DAY;
-/** How many intervals between scheduled times are sampled to compute their median, `interval_ms`. */
+/** `interval_ms` is the median of this many consecutive intervals between scheduled times. */
 const SAMPLE_SIZE = 21;
 
 export interface CronSlots {
-  /** Returns the first scheduled time (slot) after `after`. */
+  /** Returns the first scheduled time (slot) that is later than the given time. */
   next(after: Date): Date;
   /** Returns the last scheduled time in `(after, until]`. Uses binary search instead of visiting every one. */
   latest(after: Date, until: Date): Date | undefined;
   /** The median interval between scheduled times. */
   readonly interval_ms: number;
   /**
-   * True if the expression restricts both the day of the month and the weekday, and matches either. `0 0 13 * 5` runs
-   * on every 13th and on every Friday.
+   * True if the expression sets both a day of the month and a weekday, and only one of the two has to match. For
+   * example, `0 0 13 * 5` runs on every 13th and on every Friday.
    */
   readonly either_day: boolean;
 }
@@ -75,7 +79,7 @@ export function parseCron(
   };
 }
 
-/** The expression evaluated in wall-clock time, ignoring time zones and DST. */
+/** A parsed cron expression that works on local (wall-clock) times. It ignores time zones and daylight saving time. */
 interface WallClock {
   readonly everyHour: boolean;
   readonly eitherDay: boolean;
@@ -107,9 +111,11 @@ function parseWallClock(expression: unknown, field: string): WallClock {
 }
 
 /**
- * Finds a period of five years in which the expression never fires, and returns its first year. For example, a fifth
- * Thursday in February occurs only every 28 years. The result must not depend on today's date. Otherwise a schedule
- * that has worked for years could suddenly make the startup fail.
+ * Finds a period of five years in which the expression never fires, and returns the first year of that period. For
+ * example, February has a fifth Thursday only every 28 years.
+ *
+ * Such an expression is rejected at startup. The search starts in a fixed year instead of today. Otherwise a schedule
+ * could be accepted for years and then suddenly be rejected.
  */
 function findFiveYearGap(cron: Cron, pattern: CronPattern): number | undefined {
   // If the expression matches every month, it fires every year, so checking one year is enough.
@@ -131,8 +137,9 @@ function parseWithCroner(text: string, fail: (error: unknown) => InvalidInputErr
 }
 
 /**
- * Returns the first scheduled time after `after`. A local time that occurs twice (when the clocks go back) counts only
- * the first time. A later local time is then never an earlier instant, so the loop can stop at its first match.
+ * Returns the first scheduled time that is later than the given instant. When the clocks go back, some local times
+ * occur twice. This function uses only their first occurrence. Local times and instants then have the same order, so
+ * the loop can stop at its first match.
  */
 function nextFirstOccurrence(wall: WallClock, zone: TimeZone, after: number): number {
   let wallTime = after + zone.offsetAt(after);
@@ -144,9 +151,11 @@ function nextFirstOccurrence(wall: WallClock, zone: TimeZone, after: number): nu
 }
 
 /**
- * Returns the next scheduled time of an expression that matches every hour, or `undefined` if the UTC offset changes
- * before that time. This is a fast path: when the clocks go back, `nextFirstOccurrence` would step through every
- * scheduled time of the repeated hour and block the event loop.
+ * A fast path for an expression that matches every hour. Returns the next scheduled time, or `undefined` if the UTC
+ * offset changes before that time.
+ *
+ * `nextFirstOccurrence` is too slow during the repeated hour after the clocks go back. It would step through every
+ * remaining scheduled time of that hour and block the event loop.
  */
 function nextAtSameOffset(wall: WallClock, zone: TimeZone, after: number): number | undefined {
   const offset = zone.offsetAt(after);
@@ -155,8 +164,8 @@ function nextAtSameOffset(wall: WallClock, zone: TimeZone, after: number): numbe
 }
 
 /**
- * When the clocks go back, one hour occurs twice. Returns the first scheduled time after `after` in the second
- * occurrence of that hour, or `fallback` if `fallback` is earlier.
+ * When the clocks go back, one hour occurs twice. Returns the next scheduled time in the second occurrence of that
+ * hour, or `fallback`, whichever is earlier.
  */
 function nextSecondOccurrence(wall: WallClock, zone: TimeZone, after: number, fallback: number): number {
   const until = Math.min(fallback, after + DAY);

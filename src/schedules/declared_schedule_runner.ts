@@ -1,7 +1,9 @@
 /**
- * Runs the job of a declared schedule. Calls the handler, unless the job is late and `missed_slot_policy` requires
- * skipping it. A skipped job is deleted but does not count as a success, so alerts on missing successes still fire.
- * Runs and skips are recorded in the schedule's history. A failed history write does not change the job's outcome.
+ * Runs the job of a declared schedule by calling its handler. If the job is late, `missed_slot_policy` may skip it
+ * instead. A skipped job is deleted but does not count as a success. So an alert such as "no recent successful run"
+ * still fires.
+ *
+ * The schedule's history records each run and each skip. If that write fails, the job's outcome stays the same.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { fieldOf } from '../common/errors.js';
@@ -24,15 +26,16 @@ const hasStarted = ({ attempts, interrupted_at, retried_at }: Job): boolean =>
   attempts > 0 || interrupted_at !== undefined || retried_at !== undefined;
 
 /**
- * True if the run counts as a failed attempt. A postponed or interrupted run does not, because its job runs again
- * later. If the history showed it as a failure, an operator might start a manual run, and the work would be done twice.
+ * True if the run counts as a failed attempt. Returns false for a postponed or interrupted run, because the job runs
+ * again later. If the history showed such a run as failed, an operator might start a manual run, and the work would be
+ * done twice.
  */
 function hasFailed(error: unknown, { aborted, reason }: AbortSignal): boolean {
   const { kind } = classifyError(error, DeliveryMode.atLeastOnce);
   if (kind === 'rejected') return true;
   const why = fieldOf(reason, 'why');
   if (why === 'shutdown' || why === 'claim_lost') return false;
-  // `aborted` here means a timeout or a cancellation by an admin, regardless of what the handler threw.
+  // Any other abort is a timeout or a cancellation by an admin. Both count as failures, whatever the handler threw.
   return aborted || kind === 'answered';
 }
 
@@ -79,8 +82,8 @@ export class SlotRunner {
       const schedule = await findSchedule(this.collections, code);
       return skipLateSlot({ slot, now, policy, newerWaits, lastRun: schedule?.last_run });
     } catch (error) {
-      // A database read failed, not the handler, so postpone the job without using an attempt. On the next try the job
-      // counts as already started, so it runs even though it is late.
+      // The database read failed before the handler was called, so postpone the job without counting an attempt. A
+      // postponed job is not checked for lateness again, so it runs on the next try.
       this.reportFailure(code, error);
       throw new JobPostponed({ delay_ms: RETRY_DELAY_MS });
     }

@@ -2,8 +2,8 @@
  * Dynamic schedules are schedules that the application creates at runtime, such as "every Monday at 8 for customer 17".
  * They use the same collection and the same polling loop as schedules that are declared in code.
  *
- * Setting or removing a schedule locks only that schedule's document, because the caller's transaction may hold the
- * lock for a minute.
+ * `set()` and `remove()` join the caller's transaction, and that transaction may hold its locks for a minute. So these
+ * methods write only the schedule's own document, and no document that other schedules share.
  */
 import { jobIdGenerator } from '../common/ports/ids.js';
 import { Inject, Injectable } from '@nestjs/common';
@@ -54,7 +54,10 @@ const DECLARED_PREFIX = targetOf('');
 
 @Injectable()
 export class DynamicSchedules {
-  /** Sends a schedule's next run time after `set` commits. The polling loop may have to wake up earlier for it. */
+  /**
+   * Notifies the polling loop of a schedule's next run time after `set()` commits, so that the loop can wake up in
+   * time.
+   */
   readonly changed: Signal<Date>;
 
   constructor(
@@ -152,8 +155,8 @@ export class DynamicSchedules {
 const nameOf = (target: string | JobTargetRef): string => (typeof target === 'object' ? target?.name : target);
 
 /**
- * Returns the unique `code` of a dynamic schedule: `<target>/<name>`. It cannot collide with the `code` of a
- * `@Schedule` declaration, because that never contains "/".
+ * Returns the unique `code` of a dynamic schedule: `<target>/<name>`. The `code` of a declared schedule never contains
+ * "/", so the two kinds cannot collide.
  */
 function codeOf(target: string, name: unknown): string {
   const hasValidLength = typeof name === 'string' && name.length > 0 && name.length <= MAX_NAME_CHARS;

@@ -1,8 +1,8 @@
 /**
- * Enqueues a job for each due slot (scheduled occurrence). All pods compete: the first pod to advance the schedule's
- * `next_run_at` inserts the job in the same transaction. So each slot gets one job, however many pods poll, stall or
- * crash (invariant 8). A dedupe key alone would not be enough, because it prevents duplicates only while the job
- * exists.
+ * Enqueues a job for each due slot (scheduled occurrence). All pods compete for this work. The first pod that advances
+ * the schedule's `next_run_at` inserts the job in the same transaction. So a slot never gets a second job, even if pods
+ * stall or crash (invariant 8). A dedupe key alone would not be enough, because it prevents duplicates only while the
+ * job exists.
  *
  * The due slots of one target are enqueued as a batch. If the batch fails, each schedule is retried alone, so that an
  * invalid or locked schedule does not block the others.
@@ -40,7 +40,10 @@ const DEPLOYMENT_GRACE_MS = 5 * 60_000;
 
 export interface DueSlotsResult {
   readonly next: Date[];
-  /** A batch was rolled back because another writer changed one of its schedules. The caller must read them again. */
+  /**
+   * True if a batch was rolled back because another writer changed one of its schedules. The caller must read the due
+   * schedules again.
+   */
   readonly lostRace: boolean;
 }
 
@@ -50,7 +53,7 @@ interface Step {
   readonly job: SlotJob | undefined;
 }
 
-/** A payload schema that throws counts as a validation error too, because it would throw again on the next try. */
+/** True if the job is invalid, or if the target's payload schema threw an error. A retry would fail in the same way. */
 const isValidationError = (error: unknown): boolean =>
   error instanceof InvalidInputError || fieldOf(error, 'code') === 'schema_failed';
 
@@ -64,9 +67,7 @@ export class DueSlots {
    * this map ensures that it is reported only once.
    */
   private readonly reportedExpressions = new Map<string, string>();
-  /**
-   * Names (`code`) of the schedules that failed in the previous call. Each is processed alone instead of in a batch.
-   */
+  /** The names of the schedules that failed in the previous poll. Each is processed alone instead of in a batch. */
   private isolated = new Set<string>();
 
   constructor(
@@ -132,16 +133,17 @@ export class DueSlots {
   }
 
   /**
-   * Enqueues the due job of one schedule. If its payload fails validation on this pod, the run is skipped. With
-   * `canDefer`, the schedule first stays due for `DEPLOYMENT_GRACE_MS`, so that another pod can enqueue the job.
+   * Enqueues the due job of one schedule. If the payload fails validation on this pod, skips the occurrence. If
+   * `canDefer` is true, the skip is delayed until the occurrence is overdue by `DEPLOYMENT_GRACE_MS`. This gives
+   * another pod time to enqueue the job.
    */
   private async enqueueOne(schedule: ScheduleDoc, canDefer: boolean): Promise<DueSlotsResult | 'refused'> {
     try {
       return await this.enqueueBatch([schedule]);
     } catch (error) {
       if (!isValidationError(error)) throw error;
-      // The target's payload schema may have changed since the schedule was stored, or this pod may run an outdated
-      // application version.
+      // A stored payload can become invalid for two reasons: the target's payload schema has changed, or this pod runs
+      // an outdated application version.
       if (!this.isolated.has(schedule.code))
         this.events.emit({ type: 'schedule_broken', target: schedule.target, code: schedule.code, error });
       if (canDefer && this.clock.now().getTime() < schedule.next_run_at!.getTime() + DEPLOYMENT_GRACE_MS)
@@ -152,7 +154,8 @@ export class DueSlots {
   }
 
   /**
-   * In one transaction, advances `next_run_at` of these schedules and enqueues their jobs. All have the same target.
+   * Advances `next_run_at` of these schedules and enqueues their jobs, in one transaction. The schedules must have the
+   * same target.
    */
   private async enqueueBatch(schedules: readonly ScheduleDoc[], refused?: SkipReason): Promise<DueSlotsResult> {
     const now = this.clock.now();
@@ -201,9 +204,7 @@ export class DueSlots {
    */
   private plansOf(schedules: readonly ScheduleDoc[], now: Date): Map<ScheduleDoc, TickPlan> {
     const plans = new Map<ScheduleDoc, TickPlan>();
-    /**
-     * Caches the results, because thousands of schedules may share a cron expression and parsing takes milliseconds.
-     */
+    /** Caches the plans. Thousands of schedules may share a cron expression, and parsing it takes milliseconds. */
     const planCache = new Map<string, TickPlan>();
     for (const schedule of schedules) {
       const expression = JSON.stringify(expressionOf(schedule));
@@ -231,8 +232,8 @@ export class DueSlots {
   }
 
   /**
-   * Finds the schedules whose due occurrence must be skipped because the job of an earlier occurrence is still waiting.
-   * Jobs would otherwise pile up, although one run is enough when the target processes jobs again.
+   * Finds the schedules that must skip their due occurrence because the job of an earlier occurrence is still waiting.
+   * This keeps jobs from piling up while a target is not processing them. One waiting job is enough to catch up.
    */
   private async findBacklogged(schedules: readonly ScheduleDoc[]): Promise<Map<ScheduleDoc, SkipReason>> {
     const reasons = new Map<ScheduleDoc, SkipReason>();
@@ -241,8 +242,9 @@ export class DueSlots {
     for (const schedule of schedules) {
       const { name, target, last_job } = schedule;
       if (last_job !== undefined && waiting.has(last_job)) reasons.set(schedule, SkipReason.previousSlotWaiting);
-      // A schedule declared in code (it has no `name`) is skipped here only while its target is paused. Otherwise its
-      // job is enqueued, and `SlotRunner` decides at the start of the job whether it is too late.
+      // A schedule without a `name` is declared in code. It skips the occurrence here only if its target is paused and
+      // already has a waiting job. In all other cases the job is enqueued. When the job starts, `SlotRunner` checks
+      // whether it is too late to run.
       if (
         name === undefined &&
         (await isPaused(this.collections, target)) &&

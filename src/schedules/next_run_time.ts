@@ -24,15 +24,15 @@ export function slotsOf(schedule: SlotFields): CronSlots {
 }
 
 /**
- * Returns `next_run_at` for a schedule that a deployment, `SchedulesService.set()` or an admin has changed. Keeps the
- * stored `next_run_at` in two cases:
- * - The cron expression and time zone are unchanged. The polling loop needs the stored time to detect missed runs.
- * - The stored time is already due. That occurrence would otherwise be neither run nor reported as skipped.
+ * Returns the `next_run_at` of a schedule after a change by a deployment, an admin or `SchedulesService.set()`. Keeps
+ * the stored time in two cases:
+ * 1. The cron expression and time zone are unchanged. The polling loop needs the stored time to detect missed runs.
+ * 2. The stored time is already due. Replacing it would drop that occurrence without reporting a skip.
  *
- * The second case does not apply if `missed_slot_policy` changes from `skip` to `run_once`. Otherwise a schedule that
- * changes from every minute to nightly could start its nightly work at noon.
+ * Case 2 does not apply if `missed_slot_policy` changes from `skip` to `run_once`. For example, a schedule changes at
+ * noon from every minute to nightly. Its overdue occurrence must not start the nightly work at noon.
  *
- * Throws `invalid_cron` or `invalid_timezone`, also for a `cron_override` that is no longer valid.
+ * Throws `invalid_cron` or `invalid_timezone`, even if the invalid value is a stored `cron_override`.
  */
 export function nextAfterChange(
   schedule: ScheduleDoc,
@@ -48,8 +48,8 @@ export function nextAfterChange(
 }
 
 /**
- * Returns the first scheduled time after both `now` and `last_slot_at` (the last occurrence that was enqueued or
- * skipped), so that a pod whose clock is behind does not repeat an occurrence.
+ * Returns the first scheduled time that is later than both `now` and `last_slot_at`. `last_slot_at` is the last
+ * occurrence that was enqueued or skipped. Without that check, a pod whose clock is behind could repeat an occurrence.
  */
 export function nextSlot(schedule: SlotFields, now: Date): Date {
   const { last_slot_at } = schedule;

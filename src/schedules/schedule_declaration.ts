@@ -35,14 +35,20 @@ export interface ScheduleOptions {
    * minutes or less, otherwise `run_once`.
    */
   missed_slot_policy?: MissedSlotPolicy;
-  /** Total attempts per scheduled occurrence, including the first, before its job becomes DEAD. Default: 3. */
+  /**
+   * The maximum number of attempts per scheduled occurrence, including the first attempt. If all fail, the job becomes
+   * DEAD. Default: 3.
+   */
   retry_count?: number;
   /**
    * Timeout for one run, in ms, up to 30 days. `ctx.signal` aborts when the timeout expires. Neither a retry nor the
    * next scheduled run starts until the handler has returned. Default: `long_lane.timeout_ms` (1 h).
    */
   timeout_ms?: number;
-  /** How long to keep dead jobs, in ms, up to 10 years. Default: no time limit, but only the newest ten are kept. */
+  /**
+   * How long to keep dead jobs, in ms, up to 10 years. Default: no time limit. Regardless of this option, a schedule
+   * keeps only its ten newest dead jobs.
+   */
   keep_dead_ms?: number;
 }
 

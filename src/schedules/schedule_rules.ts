@@ -1,8 +1,9 @@
 /**
- * Decides which due slots a tick enqueues or skips, and whether a slot that starts late still runs. A slot is one
- * scheduled occurrence. A tick is one iteration of the loop that polls for due slots.
+ * Rules for scheduled occurrences (slots). They decide which due occurrences are enqueued or skipped, and whether a job
+ * that starts late still runs. "Tick" in a name means one poll for due schedules.
  *
- * These pure functions use only the stored slot and the time, so every pod gets the same result, even after a restart.
+ * These pure functions use only the stored schedule and the time, so every pod gets the same result, even after a
+ * restart.
  */
 import type { CronSlots } from './cron.js';
 
@@ -42,8 +43,8 @@ export const TICK_MS = 15_000;
 export const DEFAULT_RETRY_COUNT = 3;
 const SKIP_UP_TO_MS = 5 * 60_000;
 /**
- * A schedule that is overdue by more than this gets no catch-up run. A week is long enough that a shutdown over a
- * holiday weekend still gets one.
+ * A schedule that is overdue by more than this gets no catch-up run. The limit is a week, so that schedules still catch
+ * up after the application was stopped for a holiday weekend.
  */
 const ABANDONED_MS = 7 * 24 * 3_600_000;
 
@@ -76,9 +77,10 @@ export interface TickInput {
 }
 
 /**
- * Decides which due occurrences of a schedule to enqueue or skip. At most the newest is enqueued. If the schedule is
- * more than a week overdue, all are skipped. So a schedule that was removed from the application and is later added
- * back starts with its next occurrence, like a re-enabled schedule.
+ * Decides which due occurrences of a schedule to enqueue or skip. Only the newest occurrence can be enqueued.
+ *
+ * If the schedule is more than a week overdue, all due occurrences are skipped. This happens when a schedule is removed
+ * from the application and later added back. It then starts with its next occurrence, like a re-enabled schedule.
  */
 export function planTick({ stored, now, policy, slots }: TickInput): TickPlan {
   const newest = slots.latest(stored, now) ?? stored;
@@ -119,8 +121,8 @@ export interface LateSlot {
 }
 
 /**
- * Returns the reason to skip a late occurrence, or `undefined` if it may run. Called only before the first run of its
- * job, never for retries.
+ * Returns the reason to skip a late occurrence, or `undefined` if the occurrence may run. This check happens only
+ * before a job's first run, never before a retry.
  */
 export function skipLateSlot({ slot, now, policy, newerWaits, lastRun }: LateSlot): SkipReason | undefined {
   if (policy === MissedSlotPolicy.runOnce && !newerWaits) return undefined;

@@ -43,8 +43,8 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
   .build();
 
 /**
- * How long shutdown waits for a running poll of the schedules. This time is part of the 4 s that `endOnSignals` allows
- * after `shutdown_grace_ms`.
+ * How long a shutdown waits for the current poll to finish. `endOnSignals` gives the process 4 s to exit after
+ * `shutdown_grace_ms`, and this wait uses part of that time.
  */
 const STOP_TIMEOUT_MS = 500;
 /** The maximum number of schedule targets that a health check reads. */
@@ -74,9 +74,10 @@ async function prepareDatabase(
 }
 
 /**
- * Starts and stops the loop that polls for due schedules. The shutdown order does not matter: the loop needs only the
- * database connection, which closes after all `onModuleDestroy` hooks. If the loop enqueues jobs while this pod shuts
- * down, other pods run them.
+ * Starts and stops the loop that polls for due schedules.
+ *
+ * The loop may stop before or after the other modules. It needs only the database connection, and that connection
+ * closes after all `onModuleDestroy` hooks. If the loop enqueues jobs while this pod shuts down, other pods run them.
  */
 @Injectable()
 export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy {
@@ -100,8 +101,8 @@ export class SchedulesWorkers implements OnApplicationBootstrap, OnModuleDestroy
   }
 
   /**
-   * Stops the polling loop, but waits only briefly, so that an unavailable database does not delay the exit. An
-   * unfinished poll is safe to abandon, just as in a crash.
+   * Stops the polling loop. Waits only briefly, so that an unavailable database does not delay the exit. Abandoning a
+   * poll is safe, because polls are designed to survive a crash at any point.
    */
   async onModuleDestroy(): Promise<void> {
     await settlesWithin(this.clock, STOP_TIMEOUT_MS, this.tick.stop());

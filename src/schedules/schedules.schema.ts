@@ -43,8 +43,8 @@ export interface ScheduleDoc {
   payload?: JsonValue;
   key?: string;
   /**
-   * Revision number, incremented when `SchedulesService.set()` changes the schedule. It stops a pod that read the
-   * schedule before the change from enqueuing the old payload.
+   * Revision number. `SchedulesService.set()` increments it on every change. A pod enqueues a job only if the number is
+   * unchanged since its read, so it cannot enqueue an outdated payload.
    */
   rev?: number;
   /** The `dedupe_key` of the job that was last enqueued for this schedule. */
@@ -52,7 +52,9 @@ export interface ScheduleDoc {
   /** `enabled` and `cron_override` are set by admins. */
   enabled: boolean;
   cron_override?: string;
-  /** The time zone when `cron_override` was set, so that a later change of `timezone` does not shift the override. */
+  /**
+   * A copy of `timezone`, made when `cron_override` was set. A later change of `timezone` does not affect the override.
+   */
   override_timezone?: string;
   /** The next scheduled time. */
   next_run_at?: Date;

@@ -2,9 +2,9 @@
  * Holds this pod's declared schedules and syncs them to the database. The sync never deletes a schedule, because
  * another version of the application may declare it.
  *
- * If pods declare different options for a schedule, the most recently started live pod wins. Each pod writes its
- * declarations at startup, so an old pod that restarts during a deployment restores the old options. After that pod has
- * stopped, a remaining pod writes the new options again (see `correct`).
+ * Each pod writes its declarations at startup. So if pods declare different options for a schedule, the live pod that
+ * started last wins. This can be an old pod that restarts during a deployment and writes the old options. After that
+ * pod has stopped, a remaining pod writes the new options again (see `correct()`).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError, SidelaneError, isLocked } from '../common/errors.js';
@@ -29,8 +29,8 @@ import { buildSlotJob, type SlotSource } from './build_scheduled_job.js';
 import { SlotRunner } from './declared_schedule_runner.js';
 
 /**
- * Maximum number of tries to store one schedule. Pods that start concurrently may update the same schedule, and only
- * one pod succeeds per try.
+ * The maximum number of attempts to store one schedule. If several starting pods update the same schedule at once, only
+ * one update succeeds, and the other pods try again.
  */
 const SYNC_ROUNDS = 10;
 
@@ -45,10 +45,10 @@ export interface ExtraRun {
 @Injectable()
 export class SchedulesService {
   private readonly declared = new Map<string, DeclaredFields>();
-  /** Names (`code`) of the schedules whose stored options differed from this pod's declaration when last compared. */
+  /** The names of the schedules whose stored options differed from this pod's declaration at the last comparison. */
   private mismatched = new Set<string>();
   private synced = false;
-  /** Names (`code`) of the schedules that use the default time zone because neither they nor the module set a zone. */
+  /** The names of the schedules that have no time zone, neither in their own options nor in the module's options. */
   private readonly defaultZoneCodes: string[] = [];
 
   constructor(
@@ -97,9 +97,7 @@ export class SchedulesService {
     if (declaration.timezone === undefined && this.config.usesDefaultZone) this.defaultZoneCodes.push(code);
   }
 
-  /**
-   * Returns the names (`code`) of the schedules that this pod declares. It ignores those that only other pods declare.
-   */
+  /** Returns the names (`code`) of the schedules that this pod declares. */
   codes(): string[] {
     return [...this.declared.keys()];
   }
@@ -110,16 +108,19 @@ export class SchedulesService {
   }
 
   /**
-   * Creates or updates the dynamic schedule with this target and name, and returns its next run time. Each time the
-   * schedule fires, it enqueues a job with the given payload. Joins the caller's transaction, like `enqueue`. Writes
-   * nothing if the schedule is unchanged. Throws `invalid_schedule`, `invalid_cron`, `invalid_timezone`, or any
-   * validation error of `enqueue`.
+   * Creates or updates the dynamic schedule with this target and name, and returns its next run time. At each scheduled
+   * time, the target receives a job with the given payload.
+   *
+   * Like `enqueue`, this method joins the caller's transaction. It writes nothing if the schedule is unchanged. It
+   * throws `invalid_schedule`, `invalid_cron`, `invalid_timezone`, or any validation error of `enqueue`.
    */
   set<Payload = unknown>(schedule: DataSchedule<Payload>, tx?: TxArgument): Promise<{ next: Date }> {
     return this.dynamic.set(schedule, tx);
   }
 
-  /** Removes a dynamic schedule. Returns false if the schedule does not exist. Its enqueued jobs still run. */
+  /**
+   * Removes a dynamic schedule. Jobs that are already enqueued still run. Returns false if the schedule does not exist.
+   */
   remove(schedule: Pick<DataSchedule, 'target' | 'name'>, tx?: TxArgument): Promise<boolean> {
     return this.dynamic.remove(schedule, tx);
   }
@@ -145,8 +146,10 @@ export class SchedulesService {
   }
 
   /**
-   * Enqueues one extra run. Unlike `runNow`, it also accepts a schedule that only another live pod declares, or a
-   * dynamic schedule whose target this pod has registered.
+   * Enqueues one extra run. Unlike `runNow`, this method also accepts two kinds of schedule that this pod does not
+   * declare:
+   * - a schedule that another live pod declares;
+   * - a dynamic schedule, if its target is registered on this pod.
    */
   async runBeside(schedule: SlotSource, slot: Date, tx?: TxArgument): Promise<ExtraRun> {
     const { code, target } = schedule;
@@ -159,7 +162,8 @@ export class SchedulesService {
   /** Writes the declared schedules to the database. The module calls it after all modules are initialised. */
   async sync(): Promise<void> {
     const { timezone } = this.config;
-    // The sync is retried if the database is unavailable, but the time zone warning is emitted only once.
+    // Warn about the default time zone only on the first call. This method is called again if the database is
+    // unavailable.
     if (!this.synced && this.defaultZoneCodes.length > 0)
       this.events.emit({ type: 'zone_assumed', timezone, codes: this.defaultZoneCodes });
     this.synced = true;
@@ -167,9 +171,11 @@ export class SchedulesService {
   }
 
   /**
-   * Rewrites stored schedules that differ from this pod's declarations, unless a more recently started live pod
-   * declares them too. A schedule is rewritten only if it differs in two consecutive calls. This is because a new pod
-   * stores its declarations before its first heartbeat makes it visible to other pods.
+   * Overwrites stored schedules that differ from this pod's declarations. Leaves a schedule unchanged if another live
+   * pod declares it and started later than this pod.
+   *
+   * A starting pod stores its declarations before its first heartbeat, so for a moment other pods cannot see that pod.
+   * To avoid undoing its write, this method overwrites a schedule only if the previous call also found a difference.
    */
   async correct(rows: readonly ScheduleDoc[]): Promise<void> {
     const mismatched = rows
@@ -184,8 +190,8 @@ export class SchedulesService {
   }
 
   /**
-   * Stores a declared schedule. If another transaction has locked its document, skips it so that the other schedules
-   * are not delayed. A later call of `correct` tries again.
+   * Stores a declared schedule. If another transaction has locked the document, returns without storing it, so that the
+   * other schedules are not delayed. A later call of `correct()` tries again.
    */
   private async syncUnlessLocked(declared: DeclaredFields): Promise<void> {
     try {

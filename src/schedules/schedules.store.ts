@@ -43,7 +43,7 @@ interface TargetState {
 interface PodDoc {
   pod_id: string;
   heartbeat_at: Date;
-  /** Absent if the pod has too many targets to store. */
+  /** The pod's registered targets. Absent if the list is too long for the heartbeat document. */
   targets?: string[];
 }
 
@@ -85,8 +85,8 @@ export async function schedulesCollections(
 }
 
 /**
- * Describes the schedules collection for the startup check for name conflicts. Every schedule document has the listed
- * fields, so documents without them belong to an application collection with the same name.
+ * Describes the schedules collection, so that a startup check can detect an application collection with the same name.
+ * Every schedule has the listed fields. A document without them belongs to the application.
  */
 export function ownCollection(schedules: unknown): OwnCollection {
   return {
@@ -96,13 +96,11 @@ export function ownCollection(schedules: unknown): OwnCollection {
 }
 
 /**
- * Returns the compare-and-set filter for writes to `next_run_at`. It matches only if the fields that the new value was
- * computed from are unchanged. It also compares:
- * - `last_slot_at`, because an admin or a starting pod could otherwise overwrite the `next_run_at` that the polling
- *   loop has just advanced. The same occurrence would then run again.
- * - `_id`, because a dynamic schedule may have been removed and created again with the same name and another payload.
- *
- * A `cron_override` that is stored as `null` is matched as `null`.
+ * Returns the compare-and-set filter for writes to `next_run_at`. The filter compares:
+ * - The fields from which the new `next_run_at` was computed. This includes a `cron_override` stored as `null`.
+ * - `last_slot_at`. Otherwise an admin or a starting pod could overwrite a `next_run_at` that the polling loop has just
+ *   advanced, and the same occurrence would run again.
+ * - `_id`. A dynamic schedule may have been removed and then created again with the same name but another payload.
  */
 function unchanged(schedule: ScheduleDoc): mongo.Filter<ScheduleDoc> {
   const { _id, cron, timezone, enabled } = schedule;
@@ -119,8 +117,8 @@ function unchanged(schedule: ScheduleDoc): mongo.Filter<ScheduleDoc> {
 }
 
 /**
- * The index range of the `schedule:*` targets, which belong to schedules declared in code. A query on this range avoids
- * scanning the dynamic schedules, of which there may be a million.
+ * Matches the `schedule:*` targets, that is, the schedules declared in code. This index range lets a query skip the
+ * dynamic schedules. There may be a million of those.
  */
 const DECLARED_TARGETS = { $gte: targetOf(''), $lt: 'schedule;' } as const;
 
@@ -145,8 +143,8 @@ export function listDynamicSchedules(
 }
 
 /**
- * Lists the targets that have enabled schedules, including targets that are not registered on this pod. Stops once it
- * has `limit` names. Each query reads up to `limit` schedules, and another query follows only after a full page.
+ * Lists the targets that have enabled schedules, including targets that are not registered on this pod. Reads the
+ * schedules in pages of `limit` documents. Stops after the last page, or when at least `limit` targets are found.
  */
 export async function scheduledTargets({ schedules }: SchedulesCollections, limit: number): Promise<string[]> {
   const names = new Set<string>();
@@ -181,8 +179,8 @@ const dueBy = (targets: readonly string[], until: Date): mongo.Filter<ScheduleDo
 });
 
 /**
- * Finds the schedules of these targets that are due by `until`, sorted by target and then by due time. If the result
- * reaches `limit`, later targets were not scanned.
+ * Finds the enabled schedules of these targets with `next_run_at <= until`, sorted by target and then by due time. If
+ * the result has `limit` documents, targets that sort later may be missing.
  */
 export function findSchedulesDueBy(
   { schedules }: SchedulesCollections,
@@ -197,8 +195,9 @@ export function findSchedulesDueBy(
 }
 
 /**
- * Reads two sets of schedules in one unsorted query: those named in `codes`, and up to about `limit` schedules that are
- * due by `until`.
+ * Reads two sets of schedules in one unsorted query:
+ * - the schedules named in `codes`;
+ * - up to about `limit` enabled schedules of these targets with `next_run_at <= until`.
  */
 export function findDeclaredAndDueSchedules(
   { schedules }: SchedulesCollections,
@@ -211,8 +210,9 @@ export function findDeclaredAndDueSchedules(
 }
 
 /**
- * Inserts a schedule. Returns false if the schedule already exists, so the call is safe to repeat. Inside a
- * transaction, a duplicate throws a transient error instead, so that the transaction is retried.
+ * Inserts a schedule. If the schedule already exists, the result depends on `session`:
+ * - Without a transaction, returns false. So the call is safe to repeat.
+ * - In a transaction, throws a transient error, so that the transaction is retried.
  */
 export async function insertSchedule(
   { schedules }: SchedulesCollections,
@@ -288,9 +288,11 @@ export interface Advance {
  * Moves each schedule's `next_run_at` to its next occurrence, in the transaction that inserts the jobs. Returns the
  * number of matched schedules.
  *
- * The filter includes the old `next_run_at`, so if several pods saw the same due occurrence, only one pod's update
- * matches. The update of a pod that stalled before this write does not match, even if the occurrence's job has already
- * run and been deleted. If a pod crashes before the commit, nothing changes and the next poll tries again.
+ * The filter includes the old `next_run_at`. This covers three cases:
+ * - Several pods see the same due occurrence. Only one pod's update matches.
+ * - A pod stalls before this write, and another pod enqueues the job. The late update does not match, even if that job
+ *   has already run and been deleted.
+ * - A pod crashes before the commit. Nothing changes, and the next poll tries again.
  */
 export async function advance(
   { schedules }: SchedulesCollections,
@@ -338,8 +340,8 @@ export async function isPaused({ targets }: SchedulesCollections, target: string
 }
 
 /**
- * Returns the pods that have registered this target and sent a heartbeat after `since`. A pod with too many targets to
- * list in its heartbeat is assumed to have the target.
+ * Returns the pods that have registered this target and whose last heartbeat is newer than `since`. A pod with very
+ * many targets does not list them in its heartbeat. Such a pod is assumed to have this target.
  */
 export async function findPodsWithTarget(
   { pods }: SchedulesCollections,
@@ -352,8 +354,8 @@ export async function findPodsWithTarget(
 }
 
 /**
- * True if the job of a scheduled occurrence is waiting in this target. With `after`, only occurrences scheduled after
- * that time count. Manual runs ("Run now") never count.
+ * True if the target has a waiting job for a scheduled occurrence. If the argument `after` is given, the occurrence
+ * must be later than that time. Manual runs ("Run now") never count.
  */
 export async function hasWaitingSlot({ jobs }: SchedulesCollections, target: string, after?: Date): Promise<boolean> {
   const slot = after ? { $gt: after.toISOString() } : { $exists: true };
@@ -395,12 +397,12 @@ export interface FinishedSlotRun {
 }
 
 /**
- * Records a finished run in the schedule's document. Writes can arrive out of order, so the run that started last
- * always wins:
- * - In `last_run`, which is used to determine why a later occurrence is late. A write that timed out may be applied
- *   after the next run's write.
- * - In the history (`runs`), which has one entry per occurrence. A stalled pod may report a failure long after another
- *   pod has completed the same occurrence.
+ * Records a finished run in the schedule's document. Writes can arrive out of order, so two fields keep the run that
+ * started last:
+ * - `last_run` is used to explain why a later occurrence is late. A write that timed out may still be applied after the
+ *   write of the next run.
+ * - `runs`, the history, has one entry per occurrence. A stalled pod may report a failure long after another pod has
+ *   completed the same occurrence.
  */
 export async function recordRun(
   { schedules }: SchedulesCollections,

@@ -1,7 +1,8 @@
 /**
- * The loop that polls for due schedules. Each iteration (tick) makes one query, plus one more for each target whose due
- * schedules fill a whole result page. Every worker pod polls, but each scheduled occurrence still gets only one job
- * (see enqueue_due_schedules.ts).
+ * The loop that polls for due schedules. One poll (a tick) normally makes one query. If the result fills a whole page,
+ * the poll queries again for the remaining targets.
+ *
+ * Every worker pod runs this loop. enqueue_due_schedules.ts ensures that each scheduled occurrence gets only one job.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
@@ -53,7 +54,9 @@ export class SchedulesTick {
     return this.loop.stop();
   }
 
-  /** Triggers a poll now. Called after a schedule changes, because it may now be due before the next planned poll. */
+  /**
+   * Starts a poll now. Call it after changing a schedule: that schedule may now be due before the next planned poll.
+   */
   wake(): void {
     this.loop.wake();
   }
@@ -82,21 +85,23 @@ export class SchedulesTick {
       upcoming.push(...docs.flatMap(({ next_run_at }) => (next_run_at! > now ? [next_run_at!] : [])));
       const result = await this.slots.enqueueDue(due, errors);
       upcoming.push(...result.next);
-      // Poll again immediately after losing a race to another writer, or if a full page may have left out due
-      // schedules. Those belong to the page's last target, or to any target if the query was unsorted
-      // (`shouldCompare`).
+      // Poll again immediately in two cases:
+      // - Another writer changed one of the schedules first.
+      // - The page is full, so more schedules may be due. The sorted query can have cut off its last target. The
+      //   unsorted query (`shouldCompare`) can have cut off any target.
       if (result.lostRace || (docs.length >= PAGE_SIZE && due.includes(shouldCompare ? due[0]! : docs.at(-1)!)))
         hasMore = true;
       const seen = new Set(docs.map(({ target }) => target));
       targets = shouldCompare || docs.length < PAGE_SIZE ? [] : targets.filter((target) => !seen.has(target));
     }
-    if (errors.length > 0) throw errors[0]; // thrown last, so that one failure does not block other schedules
+    // Throw only at the end, so that one failure does not block the other schedules.
+    if (errors.length > 0) throw errors[0];
     return hasMore ? 0 : tickDelayMs(this.clock.now(), upcoming);
   }
 
   /**
    * Reads the due schedules and this pod's declared schedules in one query. Corrects stored schedules that differ from
-   * their declarations, and returns the schedules that are due by `until`.
+   * their declarations. Returns the enabled schedules with `next_run_at <= until`.
    */
   private async readAndCompare(targets: readonly string[], until: Date, errors: unknown[]): Promise<ScheduleDoc[]> {
     const codes = this.schedules.codes();

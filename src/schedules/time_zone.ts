@@ -17,8 +17,8 @@ export interface TimeZone {
 }
 
 /**
- * Parses an IANA time zone name (`Asia/Bangkok`) or a fixed offset (`+07:00`). For any other value, throws
- * `invalid_timezone` with `field` as the option name.
+ * Parses an IANA time zone name (`Asia/Bangkok`) or a fixed offset (`+07:00`). Throws `invalid_timezone` for any other
+ * value. `field` is the option name to show in that error.
  */
 export function timeZone(name: unknown, field = 'timezone'): TimeZone {
   if (typeof name !== 'string' || name === '') throw invalid(field, name);
@@ -33,8 +33,8 @@ export function timeZone(name: unknown, field = 'timezone'): TimeZone {
 }
 
 /**
- * Returns the first instant whose local time is `wall`. If the clocks jump forward over that local time, returns the
- * instant of the jump.
+ * Converts a local time (`wall`) to an instant. If that local time occurs twice, returns the first instant. If the
+ * clocks skip that local time, returns the instant of the clock change.
  */
 export function firstInstantOf(zone: TimeZone, wall: number): number {
   // Try the UTC offsets of one day earlier and one day later. That covers any clock change near this local time.

@@ -29,7 +29,7 @@ export class FailureTracker {
     });
   }
 
-  /** Makes the next `times` calls of the target's handler throw `error` instead of running. */
+  /** Makes the target's handler throw `error` instead of running. `times` is the number of calls that fail. */
   inject(target: RegisteredTarget, error: Error, times: number): void {
     this.injectedErrors.add(error);
     const injections = this.injections.get(target.name);
@@ -52,8 +52,8 @@ export class FailureTracker {
   }
 
   /**
-   * Rethrows the first error recorded since `clearRecorded`. With `allowHandlerErrors`, it ignores errors from handlers
-   * and `on_end` hooks, but still throws the engine's own errors.
+   * Rethrows the first error that was recorded since `clearRecorded()`. If `allowHandlerErrors` is true, ignores errors
+   * from handlers and `on_end` hooks, but still throws the engine's own errors.
    */
   throwFirst(allowHandlerErrors: boolean): void {
     const first = this.recorded.find(({ fromHandler }) => !fromHandler || !allowHandlerErrors);

@@ -1,6 +1,7 @@
 /**
- * Runs the engine's background work on demand, because its loops are off in tests (`workers: 'manual'`). Time-based
- * work comes first (pauses, expired claims, retention, schedules). Then both lanes run until no job is due.
+ * Runs the engine's background work on demand, because the background loops are off in tests (`workers: 'manual'`). The
+ * runner first refreshes target pauses, recovers expired claims, deletes expired jobs and enqueues the jobs of due
+ * schedules. Then it runs both lanes until no job is due.
  */
 import type { INestApplicationContext } from '@nestjs/common';
 import { SidelaneError } from '../common/errors.js';
@@ -16,8 +17,8 @@ import type { TestClock } from './test_clock.js';
 import { dueTargets, resetPods, findNextDueTimes } from './test_queries.store.js';
 
 /**
- * The lanes count as idle after this many consecutive passes that run no job. One pass is not enough, because a lane
- * may check only some of its targets per pass.
+ * Both lanes are polled until this many consecutive rounds of polling run no job. One empty round is not enough,
+ * because a lane may check only some of its targets in each poll.
  */
 const EMPTY_ROUNDS_UNTIL_IDLE = 2;
 
@@ -66,7 +67,7 @@ export class ManualRunner {
     this.retention = app.get(RetentionWorker);
   }
 
-  /** Acquires all partitions, because this is the only pod, and resets the schedules to the test clock. */
+  /** Acquires all partitions for the test's only pod. Then recomputes each schedule's next run from the test clock. */
   async begin(): Promise<void> {
     await resetPods(this.collections);
     await this.leases.heartbeat();
@@ -106,8 +107,8 @@ export class ManualRunner {
   }
 
   /**
-   * Returns the next time at which a job, claim expiry, schedule, timer or circuit-breaker probe is due, but no later
-   * than `end`.
+   * Returns the next time at which work becomes due, or `end` if that is earlier. The work can be a job, a schedule, a
+   * timer, the expiry of a claim, or a circuit breaker's trial run.
    */
   private async nextEventTime(end: Date): Promise<Date> {
     const now = this.clock.now();

@@ -53,9 +53,7 @@ export interface DrainOptions {
   rounds?: number;
 }
 
-/**
- * The partition lease duration in tests. The test's single pod must keep its partitions, even after a big clock jump.
- */
+/** How long a partition lease lasts in tests. The lease must not expire, even if a test moves the clock far ahead. */
 const CENTURY_MS = 100 * 365 * 24 * 3_600_000;
 
 /**
@@ -134,8 +132,8 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
   }
 
   /**
-   * Returns the stored jobs of a target, or of all targets, in enqueue order. Jobs that have succeeded are missing,
-   * because they are deleted unless the target sets `keep_done_ms`.
+   * Returns the stored jobs of a target, or of all targets, in enqueue order. A successful job is deleted, so it
+   * appears here only if its target sets `keep_done_ms`.
    */
   async enqueued<Payload = JsonValue>(target?: string | JobTargetRef<Payload>): Promise<EnqueuedJob<Payload>[]> {
     const registered = target === undefined ? undefined : this.requireTarget(target);
@@ -153,16 +151,17 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
   }
 
   /**
-   * Runs due jobs, including those that handlers enqueue, until no job is due. Rethrows the first handler error, unless
-   * it was injected with `fail`.
+   * Runs due jobs until no job is due. This includes jobs that the handlers enqueue. Rethrows the first handler error,
+   * but ignores errors that the test injected with `fail()`.
    */
   drain(options: DrainOptions = {}): Promise<void> {
     return this.withFailureCheck(options, (drain) => this.runner.drain(drain));
   }
 
   /**
-   * Advances the clock. Retries, delayed jobs, schedules, and expiring pauses and claims are processed in order, each
-   * at its due time. Rethrows errors like `drain`; the clock then stays at the time of the failure.
+   * Advances the clock, and processes each of these events at its due time: a retry, a delayed job, a scheduled run,
+   * the end of a pause, and the expiry of a claim. Rethrows errors like `drain()`. After an error, the clock stays at
+   * the time of the failure.
    */
   advance(duration: Duration, options: DrainOptions = {}): Promise<void> {
     const ms = parseDuration(duration);
@@ -179,8 +178,8 @@ export class TestJobs<App extends INestApplicationContext = INestApplicationCont
   }
 
   /**
-   * Makes the target's next `times` runs (default: 1) fail with `error` without calling the handler. `drain` and
-   * `advance` do not rethrow this error.
+   * Makes the target's next run fail with `error`, without calling the handler. Set `times` to fail several runs.
+   * `drain()` and `advance()` do not rethrow this error.
    */
   fail(target: string | JobTargetRef, error: Error, { times = 1 }: { times?: number } = {}): void {
     if (!isNativeError(error)) throw usageError('invalid_error', 'fail: expected an Error to throw', 'error');

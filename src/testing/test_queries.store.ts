@@ -10,7 +10,7 @@ export function findJobs({ jobs }: JobsCollections, target?: string): Promise<Jo
   return jobs.find(target === undefined ? {} : { target }, { sort: { _id: 1 } }).toArray();
 }
 
-/** Returns the earliest due time of a waiting job and the earliest claim expiry, both after `now`. */
+/** Returns two future times: when the next waiting job becomes due, and when the next running job's claim expires. */
 export async function findNextDueTimes({ jobs }: JobsCollections, now: Date): Promise<(Date | undefined)[]> {
   const later = { $gt: now };
   const [waiting, running] = await Promise.all([

@@ -337,7 +337,8 @@ describe('bulk actions', () => {
     async (action) => {
       const dead = action === 'cancel' ? {} : { status: 'DEAD' as const, closed_at: at(-1) };
       await admin.insertMany(Array.from({ length: 350 }, () => dead));
-      // Make each batch of 100 jobs take 6 s. Cancel emits one event per job; retry and skip emit one per batch.
+      // Make each batch of 100 jobs take 6 s. There is one `cancelled` event per job, but only one `retried` or
+      // `skipped` event per batch.
       const slow = admin.app.get(JobsEvents).on(({ type }) => {
         if (type === 'cancelled') admin.clock.advance(60);
         if (type === 'retried' || type === 'skipped') admin.clock.advance(6_000);

@@ -33,8 +33,8 @@ const TARGETS = [
 ];
 
 /**
- * Returns the revision counter (`rev`) of each partition. Tests never reset these counters, because each pod caches the
- * last value that it read.
+ * Returns the revision counter (`rev`) of each partition. Tests compare the values before and after an action. They
+ * must not reset the counters, because the pod caches the last value that it read.
  */
 const revs = async (): Promise<number[]> =>
   (await admin.pod.collections.partitions.find({}, { sort: { partition: 1 } }).toArray()).map(({ rev }) => rev);
@@ -597,7 +597,7 @@ describe('POST /jobs/:id/cancel', () => {
 
   it('deletes a job that moved to the fast lane between the read and the write', async () => {
     const job = await admin.insert({ lane: 'long' });
-    // `host` has the collections on the application's connection, which the admin API uses.
+    // The admin API uses the collections in `host`. They are opened on the application's connection.
     const { jobs } = admin.pod.host;
     const findOne = jobs.findOne.bind(jobs) as typeof jobs.findOne;
     jobs.findOne = (async (...args: Parameters<typeof findOne>) => {

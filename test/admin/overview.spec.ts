@@ -73,8 +73,10 @@ describe('GET /jobs/stats', () => {
     ]);
     let body: { statuses: object; targets: { name: string; counts: object }[] } | undefined;
     const names = await admin.pod.commandsOf(async () => ({ body } = await admin.get('/jobs/stats').expect(200)));
-    // One aggregate counts the newest jobs of each status. Two find the target names of waiting jobs and of dead jobs.
-    // The last one counts the jobs of each target.
+    // The four `aggregate` commands:
+    // - One command counts the newest jobs of each status.
+    // - Two commands find the target names, one for waiting jobs and one for dead jobs.
+    // - One command counts the jobs of each target.
     expect(names.filter((name) => name === 'aggregate')).toHaveLength(4);
     const capped = { count: 20, at_least: true };
     expect(body!.statuses).toEqual({ PENDING: capped, RUNNING: none, DEAD: capped, DONE: capped });

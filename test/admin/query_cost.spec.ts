@@ -174,7 +174,10 @@ it('counts per target only if a status exceeds the limit', async () => {
   };
   // With this high limit, each of the four statuses gets its own command. A combined command could scan too many jobs.
   expect(await count(100_000)).toBe(4);
-  // With the low limit, one command covers all statuses. Two find the target names of waiting and of dead jobs. Two
-  // more continue those searches after they found an unexpected target. The last one counts the jobs of each target.
+  // The low limit needs six commands:
+  // - One command counts the jobs of all statuses.
+  // - Two commands search for target names, one for waiting jobs and one for dead jobs.
+  // - Two commands continue those searches, because each search found an unexpected target.
+  // - One command counts the jobs of each target.
   expect(await count(LIMIT)).toBe(1 + 2 + 2 + 1);
 });

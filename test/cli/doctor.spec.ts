@@ -12,7 +12,7 @@ import { createLegacyDatabase } from '../support/legacy_database.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const TARGET = { name: 'orders:announce', lane: 'fast', handler: async () => undefined } as const;
-/** All tests share this database and its pod. Tests that need a database without Sidelane use the name in `other`. */
+/** All tests share this database and its pod. `other` is the name of a second database, which has no Sidelane data. */
 const db = new TestDatabase();
 const other = `${db.name}_2`;
 let connection: Connection;

@@ -1,6 +1,6 @@
 /**
- * If a handler or hook fails because of an error from the engine's own database, the engine never counts that as a
- * failure of the handler or hook. This holds for every error type and error code.
+ * A handler or hook may throw because the engine's own database returned an error. The engine must never count such a
+ * run as a failed attempt, whatever the error's type or code.
  */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';

@@ -54,7 +54,7 @@ it('commands that wait for a frozen primary end soon after the election, and tra
   const [, , enqueue] = await pending;
   const waited = performance.now() - elected;
   primary.thaw();
-  // The driver alone would wait 30 to 40 s for the frozen primary. The engine abandons those commands sooner.
+  // The driver would wait 30 to 40 s for replies from the frozen primary. The engine stops waiting sooner.
   expect(waited).toBeLessThan(10_000);
   expect(enqueue.status).toBe('fulfilled');
   expect(await pod.jobs.countDocuments({ payload: 'later' })).toBe(1);

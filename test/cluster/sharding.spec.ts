@@ -32,7 +32,7 @@ async function boot(...args: Parameters<TestDatabase['pod']>): Promise<TestPod> 
   return pods.at(-1)!;
 }
 
-/** Shards the jobs collection. Targets whose name sorts at or after `first` go to the second shard. */
+/** Shards the jobs collection by target name. The second shard gets the names that are `>= first`. */
 async function shardAt(first: string): Promise<void> {
   expect(await cli(uri, 'shard')).toMatchObject({ code: 0 });
   await cluster.router.command({ moveRange: `${db.name}.jobs`, min: { target: first }, toShard: 'shard1' });

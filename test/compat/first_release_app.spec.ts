@@ -16,8 +16,8 @@ const observed = { '3b865df': new Set<string>(), current: new Set<string>() };
 const cleanUps: (() => Promise<unknown>)[] = [];
 
 /**
- * Response fields that the test does not compare. Three are internal fields that release 3b865df exposed without
- * documenting them. The in-flight markers (`inflight`) are ignored because they depend on timing.
+ * Response fields that the test does not compare. The first three are internal fields that release 3b865df exposed but
+ * did not document. `inflight` lists the jobs that are being sent, so its content depends on timing.
  */
 const IGNORED = /claim_token|outcome_token|running_code|\.inflight\[\]/;
 

@@ -36,7 +36,10 @@ async function stop(pod: Child) {
   });
 }
 
-/** Waits until, for every target, the pod `run_by` has run a job that the pod `enqueued_by` enqueued. */
+/**
+ * Waits until one pod (`run_by`) has run jobs that another pod (`enqueued_by`) enqueued: at least one job of each
+ * target.
+ */
 function ranJobsOf(run_by: string, enqueued_by: string) {
   const filter = { runs: { $elemMatch: { run_by, enqueued_by } } };
   return waitFor(

@@ -84,7 +84,10 @@ async function open(hash: string, title: RegExp | string): Promise<void> {
 
 const DOCS = readFileSync('docs/console.md', 'utf8');
 
-/** Checks accessibility and layout. With SCREENSHOTS set, also saves a screenshot if docs/console.md uses it. */
+/**
+ * Checks accessibility and layout. Also saves a screenshot, if the environment variable SCREENSHOTS is set and
+ * docs/console.md uses that image.
+ */
 async function checkAndCapture(name: string): Promise<void> {
   expect(await findAccessibilityIssues(page)).toEqual([]);
   const folder = process.env['SCREENSHOTS'];

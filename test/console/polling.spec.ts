@@ -94,7 +94,7 @@ describe("a response from the server's cache", () => {
     await waitFor('the overview refetch', () => reads('overview') > before);
     await page.evaluate("location.hash = '#/targets'");
     await waitFor('the first request', () => reads('targets') === 1);
-    await waitFor('the refetch', () => reads('targets') === 2, 9_500); // a regular poll would take 10 s
+    await waitFor('the refetch', () => reads('targets') === 2, 9_500); // the next regular poll is 10 s away
   });
 
   it('does not replace newer data from another pod', async () => {
@@ -123,7 +123,7 @@ it('repeats a request that was in progress during a user action', async () => {
   await dialog(page).waitFor({ state: 'detached' });
   const before = reads('targets');
   release();
-  // a regular poll would take 10 s
+  // the next regular poll is 10 s away
   await waitFor('both requests', () => reads('targets') === before + 2, 5_000);
 });
 

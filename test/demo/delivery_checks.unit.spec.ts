@@ -5,9 +5,10 @@ import { countEvents, violations, type DemoJob } from '../../scripts/demo/delive
 import type { DeathClass } from '../../src/jobs/policy/dead_job_causes.js';
 
 /**
- * Runs the demo's delivery checks on one order with committed versions 1 to 3, and returns the violations. `arrived`
- * lists the versions that were received. All three jobs are DONE, unless `second` changes or removes the job of version
- * 2.
+ * Runs the demo's delivery checks and returns the violations. The test data is one customer order with the committed
+ * versions 1, 2 and 3. Each version has a job with status DONE. Parameters:
+ * - `arrived`: the versions that were received.
+ * - `second`: changes to the job of version 2, or `'missing'` to remove that job.
  */
 function findViolations(arrived: number[], second: Partial<DemoJob> | 'missing' = {}, topic = AT_MOST_ONCE_TOPIC) {
   const job = (event_id: string): DemoJob => ({ target: `kafka:${topic}`, status: 'DONE', headers: { event_id } });

@@ -11,7 +11,10 @@ import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
 const captures = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map((match) => match[1]!);
 
-/** Returns the inline code of a Markdown text. A name that appears only in a code block is not documented. */
+/**
+ * Returns the inline code of a Markdown text. Ignores code blocks, because a name in an example does not count as
+ * documented.
+ */
 const inlineCode = (markdown: string): string[] => captures(markdown.replace(/^```.*?^```/gms, ''), /`([^`]+)`/g);
 
 /** Returns the identifier that each piece of inline code starts with: `JobTarget` for `@JobTarget(target)`. */

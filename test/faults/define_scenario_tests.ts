@@ -1,6 +1,6 @@
 /**
- * Defines Jest tests that run each single-server scenario, and two cluster scenarios, once with few faults. For longer
- * runs, use `npm run faults` (docs/faults.md).
+ * Defines a Jest test for each single-server scenario and for two cluster scenarios. Each test runs its scenario once,
+ * with only a few faults. For longer runs, use `npm run faults` (docs/faults.md).
  */
 import { expect, it } from '@jest/globals';
 import { runRound } from './harness/run_scenario.js';

@@ -57,7 +57,8 @@ describe('FakeKafkaCluster', () => {
   ];
 
   /**
-   * Sends records until it finds a key whose Kafka partition this broker leads. These records appear in the event log.
+   * Finds a key whose records go to this broker, by sending records with different keys. These records appear in the
+   * event log.
    */
   async function findKeyFor(broker: Broker): Promise<string> {
     for (let nth = 0; ; nth++) {
@@ -101,7 +102,8 @@ describe('FakeKafkaCluster', () => {
     const [before, connections] = [readLog().length, kafka.connections(silent)];
     kafka.become(silent, 'hole');
     await replaceProducer();
-    // The outcome is unknown because the client sends without a handshake to a broker that it learned from metadata.
+    // The client learns of this broker from the metadata and writes the record without a handshake. So it does not
+    // notice that the broker is silent until after the write, and the outcome is unknown.
     expect(await send('a', affectedKey)).toBe('unknown');
     expect(kafka.connections(silent)).toBeGreaterThan(connections);
     expect(await send('b', otherKey)).toBe('sent'); // The reconnect starts with the other bootstrap broker.
@@ -158,7 +160,7 @@ describe('FakeKafkaCluster', () => {
     expect(kafka.connections(0)).toBeGreaterThan(before);
   });
 
-  /** Replaces the producer, so that the next send cannot use a connection whose reset has not been noticed yet. */
+  /** Creates a new producer. The old producer may not have noticed yet that its connections were reset. */
   async function replaceProducer(): Promise<void> {
     await producer.onApplicationShutdown();
     producer = createProducer(kafka.brokers);

@@ -169,7 +169,7 @@ describe('npm run faults', () => {
   const poison: Scenario = { name: 'poison', about: 'poison', run: () => Promise.resolve() };
   const broken = [{ invariant: 'lost' as const, text: 'a' }];
 
-  /** Runs the command with fake dependencies. Returns the exit code, the rounds that ran and the output. */
+  /** Runs the command with fake dependencies. Returns the exit code, the output and a list of the scenario runs. */
   async function runCommand(
     args: string,
     change: { violations?: RoundReport['violations']; fails?: boolean; code?: string } = {},

@@ -138,7 +138,8 @@ describe('RunLoop', () => {
     clock.advance(1);
     (await steps.next()).end(10_000);
     await settle();
-    clock.advance(9_999); // each iteration clears the wake-up times that `wakeIn()` requested before it
+    // The second iteration cleared the earlier `wakeIn()` requests, so they do not start a third iteration.
+    clock.advance(9_999);
     await settle();
     expect(steps.started).toBe(2);
   });

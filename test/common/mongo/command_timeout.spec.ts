@@ -11,7 +11,7 @@ import { LostCommands } from '../../support/lost_mongo_commands.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 const T = 'test:work';
-/** The command timeout, in real time. Only a lost command reaches it. */
+/** The command timeout, in real time. It is long enough that only a command that never gets a reply times out. */
 const TIMEOUT_MS = 3_000;
 
 describe('a command that gets no reply', () => {

@@ -11,8 +11,8 @@ const topology = (address?: string) => ({
 });
 
 /**
- * Simulates a series of primary changes, and starts one command after each change. No command gets a reply. Returns the
- * positions in `primaries` of the commands that are abandoned within `after_ms`.
+ * Makes each entry of `primaries` the primary in turn, and starts one command after each change. No command gets a
+ * reply. Then advances the clock by `after_ms`, and returns the indexes of the commands that were abandoned.
  */
 function abandoned(primaries: readonly (string | undefined)[], after_ms: number): number[] {
   const client = new EventEmitter();

@@ -1,5 +1,6 @@
 /**
- * Tests on a real database that a transaction's writes and hooks take effect if and only if it commits (invariant 1).
+ * A transaction's writes and hooks take effect if and only if it commits (invariant 1). These tests use a real
+ * database.
  */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
@@ -170,7 +171,7 @@ describe('a transaction that exceeds a MongoDB limit', () => {
     inTransaction(connection, async ({ session }) => {
       await insert('a', session);
       extraAgeMs += seconds * 1_000;
-      // Simulate a driver that has retried the commit for two minutes, gives up, and throws the last error.
+      // Simulate a driver that gives up after retrying the commit for two minutes. It then throws the last error.
       session.commitTransaction = async () => {
         await session.abortTransaction();
         throw Object.assign(failure, { hasErrorLabel: () => false });

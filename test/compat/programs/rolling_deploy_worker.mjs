@@ -16,7 +16,7 @@ const TARGETS = ['fast', 'long'].flatMap((lane) =>
 );
 
 class Host {}
-// The short heartbeat interval only makes the pods rebalance partitions sooner. Leases keep their default length.
+// Use a short heartbeat interval, so that the pods rebalance partitions sooner. Leases keep their default length.
 const jobsModule = JobsModule.forRoot({ signals: 'off', lease: { heartbeat_ms: 1_000 } });
 Module({ imports: [MongooseModule.forRoot(MONGO_URI), jobsModule, SchedulesModule.forRoot()] })(Host);
 const app = await NestFactory.create(Host, { logger: ['error'] });

@@ -17,9 +17,9 @@ export interface Dump {
 const parse = (text: string) => mongoose.mongo.BSON.EJSON.parse(text) as Dump;
 
 /**
- * Restores a dump as if its pod had been killed one to two hours ago. It shifts all timestamps, including those inside
- * strings and ObjectIds. The shift is a whole number of hours, so that schedule slots still match their cron
- * expressions.
+ * Restores a dump as if the pod that wrote it had been killed one to two hours ago. All timestamps are shifted,
+ * including those inside strings and ObjectIds. The shift is a whole number of hours, so that scheduled times still
+ * match their cron expressions.
  */
 export async function restoreDump(db: mongo.Db, format: number, prefix = ''): Promise<Dump> {
   const text = readFileSync(new URL(`../fixtures/${DUMPS[format]}`, import.meta.url), 'utf8');

@@ -15,7 +15,7 @@ export type Release = '3b865df' | '1025ff6' | 'current';
 const CACHE = join(CHECKOUT, 'node_modules/.cache/sidelane-releases');
 const created: string[] = [];
 
-/** Runs a program and returns its stdout. If it fails, the error includes its output. */
+/** Runs a program and returns its stdout. If the program fails, throws an error that contains the program's output. */
 export async function run(cwd: string, program: string, ...args: string[]): Promise<string> {
   try {
     return (await promisify(execFile)(program, args, { cwd, maxBuffer: 2 ** 24 })).stdout;
@@ -43,7 +43,7 @@ export async function build(release: Release): Promise<string> {
       const sources = ['src', 'package.json', 'tsconfig.json', 'scripts/tsconfig.build.json'];
       await run(CHECKOUT, 'git', 'archive', '--output', join(draft, 'sources.tar'), release, ...sources);
       await run(draft, 'tar', 'xf', 'sources.tar');
-      // Under node_modules, tsc takes the module format from the nearest package.json, as Node does.
+      // This build folder is inside node_modules. There, tsc reads the module format from the nearest package.json.
       const manifest = JSON.stringify({ type: release === '3b865df' ? 'module' : 'commonjs' });
       writeFileSync(join(draft, 'src/package.json'), manifest);
       await tsc(draft, '-p', 'scripts/tsconfig.build.json', '--noCheck');

@@ -18,9 +18,12 @@ export interface RecordedAction {
 }
 
 interface ChangeBody {
-  /** For retry and skip: the job's `closed_at` as the user saw it. If it has changed since, the API returns 409. */
+  /**
+   * A retry or skip request sends the job's `closed_at` that the user saw. If the value has changed, the API returns
+   * 409.
+   */
   closed_at?: string;
-  /** For resume: the start time of the pause as the user saw it. If it has changed since, the API returns 409. */
+  /** A resume request sends the pause's start time that the user saw. If the value has changed, the API returns 409. */
   since?: string;
   filter?: Api.BulkFilter;
   limit?: number;

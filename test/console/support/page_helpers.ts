@@ -55,8 +55,9 @@ async function violations(page: Page, rules?: readonly string[]): Promise<string
 }
 
 /**
- * Finds two kinds of layout problem. One is an element that extends past the right edge of the screen or of its dialog,
- * unless it can be scrolled. The other is text in a column so narrow that it wraps after a few letters.
+ * Finds two kinds of layout problem:
+ * - an element that extends past the right edge of the screen or dialog and cannot be scrolled into view;
+ * - text that wraps after a few letters because its column is too narrow.
  */
 async function layoutProblems(page: Page): Promise<string[]> {
   return page.evaluate<string[]>(`(() => {

@@ -25,8 +25,8 @@ export const environmentFor = (
     WEBHOOK_SECRET: 'secret of webhooks',
     DEMO: 'on',
     MAX_ATTEMPTS: '4',
-    // A long retention keeps MongoDB from deleting test data: its TTL index uses real time, but the test clock may be
-    // in the past.
+    // Keep the data for a long time, so that MongoDB does not delete it during the test. TTL indexes use real time, but
+    // the test clock may be in the past.
     KEEP_DAYS: '3650',
     ...overrides,
   };

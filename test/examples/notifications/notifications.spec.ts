@@ -321,7 +321,7 @@ describe('an operator', () => {
       http().post(`/sidelane/jobs/${(await jobOf(ids[7]!))!._id.toHexString()}/skip`),
       TOKENS.admin,
     ).expect(200);
-    // Make five concurrent bulk retry requests read the same 50 notifications before any request writes.
+    // Force a race between five bulk retries: all of them read the same 50 notifications before the first one writes.
     const store = jobs.app.get(NotificationsStore);
     const oldest = store.oldest.bind(store);
     let reading = 5;

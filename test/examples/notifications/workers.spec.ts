@@ -155,7 +155,7 @@ it(
 it(
   'ignores the writes of a stalled worker after another worker has taken over',
   async () => {
-    // With a short lease, the worker notices the lost claim soon after it resumes.
+    // This worker will be suspended and lose its job. A short lease makes it notice the loss soon after it resumes.
     const first = await startWorker({ LEASE_SECONDS: '3' });
     const id = await create({ recipient: 'hang-1@a.example' });
     await waitFor('the provider was called', async () => (await deliveries([id])).length === 1, WAIT_TIMEOUT_MS);

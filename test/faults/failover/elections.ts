@@ -11,13 +11,14 @@ import { quiesce, startTraffic } from './traffic.js';
 
 const MAJORITY_DELAY_MS = 2_500;
 /**
- * How long to wait before killing the primary. This exceeds the engine's lock timeout of 1 s, so the pod's write has
- * already returned a write concern error by then.
+ * How long to wait before killing the primary. The engine waits only 1 s for a write (its lock timeout). So a pod's
+ * unreplicated write has already returned a write concern error when the primary dies.
  */
 const KILL_AFTER_MS = 1_600;
 /**
- * How long replication is stopped around an election. A new primary serves stale majority reads until its first write
- * has replicated. Without this stop, the pods would often find the new primary too late to see a stale read.
+ * How long replication stays stopped after an election. A new primary serves stale majority reads until its first write
+ * has replicated. Stopping replication extends that period. Otherwise it would often end before the pods find the new
+ * primary.
  */
 const STALE_READS_MS = 800;
 
@@ -44,7 +45,8 @@ export const kill: Fault = {
 };
 
 /**
- * Forces a replica set rollback: the pod's writes after the crash point reach only the primary, which is then killed.
+ * Forces a replica set rollback. Delays replication, so that the pod's next writes reach only the primary. Then kills
+ * the primary.
  */
 export const rollback: Fault = {
   name: 'rollback',

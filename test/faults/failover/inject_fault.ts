@@ -1,4 +1,4 @@
-/** Injects one replica set fault while a pod is paused at a crash point. */
+/** Pauses a pod at a chosen place in the engine's code (a crash point), and injects one replica set fault. */
 import type { ReplicaSet } from '../../support/cluster/replica_set.js';
 import type { Server } from '../../support/cluster/mongo_process.js';
 import { Breakpoint } from '../harness/pause_at_crash_point.js';
@@ -31,8 +31,8 @@ export interface Fault {
 const MAX_ATTEMPTS = 3;
 
 /**
- * Injects the fault while a job of the chosen target is at the chosen crash point. If a job of another target reached
- * the crash point first, tries again. The fault is recorded only if it hit the right target and took effect.
+ * Injects the fault while a job of `injection.target` is paused at `injection.point`. If a job of another target got
+ * there first, tries again. Records the fault only if the right job was paused and the fault had an effect.
  */
 export async function injectAt(world: World, fault: Fault, injection: InjectionPoint): Promise<void> {
   const text = `${fault.name} on ${setFor(world, injection).name} at ${injection.point} of ${injection.target}`;
@@ -42,8 +42,8 @@ export async function injectAt(world: World, fault: Fault, injection: InjectionP
 }
 
 /**
- * Pauses a pod at the crash point and injects the fault once. Returns the targets of the jobs that started after the
- * breakpoint was set and before the pod paused.
+ * Pauses a pod at `injection.point` and injects the fault once. Returns the targets of the jobs that started between
+ * setting the breakpoint and pausing the pod.
  */
 async function inject(world: World, fault: Fault, injection: InjectionPoint): Promise<string[]> {
   await quiesce(world);
@@ -73,7 +73,10 @@ async function inject(world: World, fault: Fault, injection: InjectionPoint): Pr
   );
 }
 
-/** Returns the replica set that stores the document written at this crash point: the partition or the job. */
+/**
+ * Returns the replica set that the pod writes to in this step. `mark` and `release` write a partition document, and the
+ * other steps write the job.
+ */
 function setFor({ cluster }: World, { point, target }: InjectionPoint): ReplicaSet {
   const { sets, chunks } = cluster!;
   return sets[chunks && !['mark', 'release'].includes(stepOf(point)) ? chunks.shardOf(target) : 0]!;

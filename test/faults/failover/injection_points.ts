@@ -1,4 +1,7 @@
-/** Plans when failovers are injected. An injection point is a crash point plus the target whose job must reach it. */
+/**
+ * Plans when failovers are injected. A crash point is a named place in the engine's code where a test can pause or kill
+ * a pod. An injection point is a crash point plus the target whose job must reach that place.
+ */
 import { CRASH_POINTS, type CrashPoint } from '../../../src/common/ports/crash_points.js';
 import { kindOf, KINDS } from '../harness/check_all_job_kinds_ran.js';
 import { FAST_TARGETS, LONG_TARGETS } from '../harness/pod_settings.js';
@@ -7,29 +10,33 @@ import type { SeededRandom } from '../harness/seeded_random.js';
 export interface InjectionPoint {
   readonly point: CrashPoint;
   readonly target: string;
-  /** How many jobs are enqueued to reach the point. Default 4. */
+  /** How many jobs the test enqueues to make a pod reach `point`. Default: 4. */
   readonly jobs?: number;
 }
 
 /**
- * The moment when the delete of a finished job is acknowledged, but the secondaries do not know yet that it is
- * majority-committed. A new primary can then serve a stale read of the job. Only one job is enqueued, because a write
- * for a second job could make the pod wait until reads are no longer stale.
+ * The moment right after a pod has deleted a finished job. The secondaries do not know yet that the delete is
+ * majority-committed. If one of them becomes primary now, a majority read can still return the job.
+ *
+ * Only one job is enqueued. A write for a second job could delay the pod until such stale reads have ended.
  */
 export const AFTER_DELETE: InjectionPoint = { point: 'after_outcome', target: 'fast:at_most_once', jobs: 1 };
 /** The moment when the job has been sent, and the pod's next write would delete it. */
 export const BEFORE_DELETE: InjectionPoint = { point: 'before_outcome', target: 'fast:at_most_once' };
 
-/** Strips the `before_` or `after_` prefix from the name of a crash point. */
+/** Returns the name of an engine step: `send` for both `before_send` and `after_send`. */
 export const stepOf = (point: CrashPoint): string => point.replace(/^(before|after)_/, '');
 
-/** Maps each engine step that exists on only one lane to that lane. `judge` is the recovery after a takeover. */
+/**
+ * The engine steps that exist in only one lane. In `judge`, a partition's new owner recovers the jobs that were in
+ * flight.
+ */
 const LANES: Record<string, string> = { claim: 'long', mark: 'fast', release: 'fast', judge: 'fast' };
 const RUN_STEPS = ['claim', 'mark', 'send', 'answer', 'outcome'];
 
 /**
- * Whether the job that reached the crash point belongs to the intended target. `started` lists the targets of all jobs
- * that started after the breakpoint was set and before the pod paused.
+ * True if the pod paused on a job of the intended target. `started` lists the targets of all jobs that started between
+ * setting the breakpoint and pausing the pod.
  */
 export function isHit({ point, target }: InjectionPoint, started: readonly string[]): boolean {
   const followsSend = point === 'after_send' || ['answer', 'outcome', 'judge'].includes(stepOf(point));
@@ -49,8 +56,8 @@ export function allInjectionPoints(random: SeededRandom): InjectionPoint[] {
 }
 
 /**
- * Returns `count` injection points. The list starts with those in `first`. The rest are chosen at random from the steps
- * of a job's run, from the claim to the outcome write.
+ * Returns `count` injection points: the given ones (`first`), followed by random ones. The random points lie in the
+ * steps of a job's run, from claiming the job to storing its outcome.
  */
 export function planInjectionPoints(
   random: SeededRandom,

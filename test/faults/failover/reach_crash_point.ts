@@ -1,4 +1,4 @@
-/** Makes a pod reach a crash point while only jobs of one target are due. */
+/** Makes a pod reach a chosen place in the engine's code (a crash point) while only the jobs of one target are due. */
 import type { Breakpoint } from '../harness/pause_at_crash_point.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { LEASE_MS, PARTITIONS } from '../harness/pod_settings.js';
@@ -11,8 +11,8 @@ const TIMEOUT_MS = 30_000;
 const BURST_INTERVAL_MS = 500;
 
 /**
- * Resolves when a pod is paused at the crash point. Returns a cleanup function that awaits the enqueues and stops any
- * extra pod.
+ * Enqueues jobs or starts an extra pod, so that some pod reaches `injection.point`. Resolves when a pod is paused
+ * there. The returned cleanup function waits for the pending enqueue calls and stops the extra pod.
  */
 export async function reachPoint(
   world: World,
@@ -21,7 +21,7 @@ export async function reachPoint(
 ): Promise<() => Promise<unknown>> {
   const step = stepOf(injection.point);
   const pending: Promise<unknown>[] = [];
-  // An enqueue may fail in the failover. The invariants only cover transactions that committed.
+  // The failover may make this enqueue fail. That is harmless, because the invariant checks cover only committed jobs.
   const burst = (): void =>
     void pending.push(world.alive[0]!.call({ do: 'enqueue', items: jobsOf(injection.target, injection.jobs ?? 4) }));
   let extra: PodProcess | undefined;
@@ -41,8 +41,8 @@ export async function reachPoint(
 }
 
 /**
- * Makes the pods recover an in-flight job after a takeover. To do so, starts an extra pod that has a short lease and
- * crashes right after it sends a job.
+ * Starts an extra pod that crashes right after it sends a job. That pod has short leases, so the other pods soon take
+ * over its partitions and recover the job.
  */
 async function leaveJobInFlight(world: World, target: string): Promise<void> {
   const leases = { ...world.defaults.leases!, partition_ms: LEASE_MS };

@@ -1,6 +1,6 @@
 /**
- * Controls the load in failover scenarios. Any job can trigger a crash point, so the pods must be otherwise idle when a
- * fault is meant for one target.
+ * Controls the load in failover scenarios. A breakpoint in the engine's code pauses the first job that reaches it. So
+ * if a fault is meant for one target, no jobs of other targets may be running.
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,8 +12,8 @@ import type { World } from '../harness/scenario_environment.js';
 const TRANSACTIONS_PER_S = 2;
 const DRAIN_MS = 45_000;
 /**
- * Extra wait after the last job has finished. The test can see the job's outcome write in the database before the pod
- * gets the reply and passes the `after_outcome` crash point.
+ * Extra wait after the last job has finished. The test may see a job's outcome in the database before the pod gets the
+ * reply to that write. The pod would then still run into a new `after_outcome` breakpoint.
  */
 const LAST_REPLY_MS = 250;
 const COMMITTED = { readConcern: { level: 'majority' } } as const;

@@ -11,14 +11,14 @@ import { LEASE_MS } from './pod_settings.js';
 const LIFETIME_MS = 2 * LEASE_MS;
 const POLL_MS = 200;
 /**
- * If a transaction stays open for this long, the tests assume that its locks may have blocked the engine. The value is
- * shorter than the engine's lock timeout.
+ * If a transaction stays open for this long, the tests assume that its locks may have blocked the engine. To be safe,
+ * the value is shorter than the time that the engine waits for a lock.
  */
 const LOCK_THRESHOLD_MS = 500;
 
 /**
- * `met` becomes true once a transaction has stayed open long enough that it may have locked jobs. The checks need to
- * know this, because the engine can keep the in-flight marker of a locked job for longer than usual.
+ * Records whether any transaction has stayed open long enough to block the engine's writes to a job. If so, the checks
+ * allow a partition to list a job as in flight for longer than usual.
  */
 export interface Locks {
   met: boolean;

@@ -11,7 +11,10 @@ export class CircuitBreakerWatcher {
     private readonly targets: readonly string[],
   ) {}
 
-  /** Creates a watcher that ignores existing pauses. It counts only new pauses and failed circuit-breaker probes. */
+  /**
+   * Creates a watcher that counts how often a target's circuit breaker opens or its trial run fails. Earlier failures
+   * are not counted.
+   */
   static async of(world: Pick<World, 'connection'>, targets: readonly string[]): Promise<CircuitBreakerWatcher> {
     const breakers = new CircuitBreakerWatcher(world, targets);
     await breakers.pollNewPauses();
@@ -19,8 +22,8 @@ export class CircuitBreakerWatcher {
   }
 
   /**
-   * Waits until pods have found each target unreachable `times` times since the last call. Resolves with false after
-   * `ms`.
+   * Waits until pods have found each target unreachable the given number of times. Counts only failures since the last
+   * call. Resolves with false if the timeout (`ms`) expires first.
    */
   async waitForPauses(times: number, ms: number): Promise<boolean> {
     const counts = new Map(this.targets.map((target) => [target, 0]));

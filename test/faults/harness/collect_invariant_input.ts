@@ -84,8 +84,8 @@ export interface EndedPod {
 }
 
 /**
- * Decides whether a pod's exit was expected. SIGKILL is expected if it came from the test, a poison job or a crash
- * point. A clean exit is expected after SIGTERM, unless the pod should have died at a crash point.
+ * Decides whether a pod's exit was expected. SIGKILL is expected if the test killed the pod, configured it to crash, or
+ * gave it a job that kills its pod. A clean exit is expected after SIGTERM, unless the pod was configured to crash.
  */
 export function classifyExit(pod: EndedPod, lines: readonly LogLine[]): PodExit {
   const { end, name } = pod;

@@ -1,8 +1,10 @@
 /**
- * Reads the engine's collections ten times per second, bypassing the fault-injecting proxies, and reports invalid
- * states. The collections are read one after another, so no check compares documents of different collections. The
- * sampler also keeps a history of values that the engine overwrites: partition lease tokens and the times of scheduled
- * runs (slots).
+ * A sampler that reads the engine's collections ten times per second and reports invalid states. It connects directly,
+ * not through the proxies that inject faults. It reads one collection after another, so no check may compare documents
+ * of different collections.
+ *
+ * The sampler also keeps a history of two values that the engine overwrites: the lease token of each partition, and the
+ * last scheduled time of each schedule.
  */
 import type { Locks } from './abandoned_transactions.js';
 import type { Connection } from 'mongoose';
@@ -14,12 +16,12 @@ import { isNew } from './pod_settings.js';
 
 const INTERVAL_MS = 100;
 /**
- * After a slow read of the database, the sampler waits about this many times the duration of that read. Otherwise
- * sampling a large backlog would add significant load.
+ * After a slow read, the sampler waits for about the read's duration multiplied by this factor. Otherwise sampling a
+ * large backlog would add significant load.
  */
 const BACKOFF_FACTOR = 3;
 const MAX_JOBS = 5_000;
-/** Use majority reads, so that the sampler never records a lease or schedule slot that is rolled back later. */
+/** Use majority reads, so that the sampler never records a lease or a scheduled run that MongoDB later rolls back. */
 const COMMITTED = { readConcern: { level: 'majority' } } as const;
 
 type SampledJob = Omit<JobDoc, 'payload'>;
@@ -48,9 +50,11 @@ export function validateJob(job: SampledJob): string | undefined {
 }
 
 /**
- * Returns what is invalid about a partition document, if anything. Normally a partition has at most one in-flight
- * marker per target. But a job that another transaction has locked keeps a marker of its own, so extra single-job
- * markers are allowed once the test has seen such a transaction (`locks.met`).
+ * Returns what is invalid about a partition document, if anything.
+ *
+ * Each marker in `inflight` lists jobs that are being sent. Normally there is at most one marker per target. But if a
+ * transaction locks a job, that job keeps a separate marker. So extra markers with a single job are allowed once the
+ * test has seen a long transaction (`locks.met`).
  */
 export function validatePartition(
   { owner, lease_token, lease_until, inflight }: PartitionDoc,
@@ -67,14 +71,15 @@ export function validatePartition(
     if (targets.has(marker.target)) return 'two in-flight markers for one target';
     targets.add(marker.target);
   }
-  // A released partition may keep in-flight markers of targets that its last owner, an older application version, did
-  // not know. They stay until a pod that knows those targets takes over.
+  // A partition without an owner normally lists no jobs as in flight. The exception is a new target: an older
+  // application version does not know that target, so it releases the partition and leaves those entries for a newer
+  // pod.
   const known = inflight.filter(({ target }) => !isNew(target));
   if (owner === null && known.length > 0) return 'in-flight markers without an owner';
   return undefined;
 }
 
-/** Finds RUNNING jobs that occupy the same concurrency slot. The jobs must come from one snapshot. */
+/** Finds RUNNING jobs with the same `running_code`, which must be unique. The jobs must come from one snapshot. */
 export function findSharedConcurrencySlots(jobs: readonly SampledJob[]): string[] {
   const seen = new Set<string>();
   return jobs.flatMap(({ status, running_code }) => {
@@ -161,8 +166,8 @@ export class Sampler {
         .finally(() => {
           this.busy = false;
           const ms = monotonicMs() - startedAt;
-          // Base the wait on the faster of the last two samples, so that one sample slowed by an outage causes no
-          // backoff. A large backlog slows every sample.
+          // Use the shorter of the last two read durations. A large backlog slows every read, so the sampler backs off.
+          // An outage slows only one read, so the sampler does not back off.
           this.nextSampleAt = monotonicMs() + BACKOFF_FACTOR * (Math.min(ms, this.lastMs) - INTERVAL_MS);
           this.lastMs = ms;
         });

@@ -20,7 +20,10 @@ export interface DrainSample {
   at: number;
   /** The number of PENDING and RUNNING jobs, excluding scheduled runs. */
   waiting: number;
-  /** Total size of the pods' event logs, excluding scheduled runs. Growth counts as progress. */
+  /**
+   * Total size of the pods' event logs, without the lines of scheduled runs. If this size grows, the queue is making
+   * progress.
+   */
   bytes: number;
   /**
    * True if the engine has delayed all remaining jobs because it suspects that they crash their pod (poison jobs). The
@@ -86,7 +89,7 @@ export const WAITING = { status: { $in: ['PENDING', 'RUNNING'] }, target: { $not
  */
 export async function drain(world: World, length: number): Promise<Drained> {
   const startedAt = monotonicMs();
-  // After the engine finds a job locked, it skips that job for `LOCKED_MS`. If that may have happened, wait longer.
+  // The engine skips a locked job for `LOCKED_MS`. So allow a longer stall if a transaction may have locked a job.
   const maxStallMs = world.locks.met ? STALL_MS + LOCKED_MS : STALL_MS;
   const watch = new DrainWatch(startedAt, DRAIN_MS * length, maxStallMs);
   const clock = await databaseClock(world);
@@ -151,8 +154,8 @@ async function expiredClaims(world: World, now: Date): Promise<string[]> {
 }
 
 /**
- * Whether a new run of the `tick` schedule, which every pod declares, has succeeded. A run is new if its first attempt
- * started after `since`.
+ * True if a new run of the `tick` schedule has succeeded. Every pod declares this schedule. A run is new if its first
+ * attempt started later than `since`.
  */
 export function newSlotRan(lines: readonly LogLine[], since: number): boolean {
   const tickStarts = lines.filter((line) => line.what === 'start' && line.target === 'schedule:tick');
@@ -164,8 +167,8 @@ export function newSlotRan(lines: readonly LogLine[], since: number): boolean {
 }
 
 /**
- * Waits until live pods own every partition. A killed pod stays the owner until its leases expire. If the other pods
- * shut down before that, its partitions would never be released.
+ * Waits until live pods own every partition. Call it before stopping the pods. They can take over a killed pod's
+ * partitions only after its leases expire. If they stopped earlier, nobody would release those partitions.
  */
 export async function waitForPartitionOwners(world: World): Promise<void> {
   const partitions = world.connection.collection('job_partitions');

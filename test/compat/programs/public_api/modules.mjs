@@ -83,7 +83,7 @@ export function collectDefaults() {
   );
 }
 
-/** Checks that each option still exists, by passing it once. An unknown option would cause an error at startup. */
+/** Sets every option, to check that it still exists. An unknown option would cause an error at startup. */
 export function collectOptions() {
   const registry = new Registry();
   const given = (owner, options) => {

@@ -68,8 +68,10 @@ describe('the retry dialog', () => {
     const kept = { max_in_flight: 1, max_attempts: 6, retry_delays_ms: [], timeout_ms: 1, keep_done_ms: DAY };
     const keeps = { ...unseen, target: { ...healthy, settings: kept } };
     expect(texts(keeps)).toHaveLength(2);
-    // The console cannot rule out that a newer version of a job was sent in three cases: the finished jobs may already
-    // be deleted (`keep_done_ms`), it checked only some of the selected jobs, or the search result was truncated.
+    // In three cases, the console cannot tell whether a newer version of a job was sent:
+    // - The finished jobs may already be deleted (`keep_done_ms`).
+    // - Only some of the selected jobs were checked.
+    // - The search result was truncated.
     for (const gap of [{ died_at: NOW - 2 * DAY }, { checked: 20 }, { more: true }]) {
       expect(texts({ ...keeps, newer: { ...unseen.newer, ...gap } })[1]).toContain('may have been sent');
     }
