@@ -1,4 +1,6 @@
-/** Emits the deprecated event names of release 3b865df in addition to the current names. */
+/**
+ * Backward compatibility: if a target uses `on_dead`, each `on_end_failed` event is also emitted as `on_dead_failed`.
+ */
 import { Inject, Injectable } from '@nestjs/common';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';

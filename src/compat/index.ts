@@ -1,6 +1,7 @@
 /**
- * Deprecated exports of the package root, kept for code written against release 3b865df. Importing these files loads no
- * optional peer dependency. Moved classes are re-exported, so the old and the new import give the same injection token.
+ * Deprecated exports of the package root, kept for code that was written for the older release 3b865df. Importing them
+ * loads no optional peer dependency. If a class has moved to another entry point, this file re-exports the same class,
+ * so both imports give the same injection token.
  */
 export type { JobTargetProvider } from './job_target_class_decorator.js';
 export { JobsAdminModule } from './jobs_admin.module.js';

@@ -1,4 +1,4 @@
-/** Backward compatibility with release 3b865df: supports `@JobTarget` as a class decorator. */
+/** Backward compatibility: supports `@JobTarget` as a class decorator. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { BootError } from '../common/errors.js';

@@ -1,6 +1,6 @@
 /**
- * The deprecated `JobsAdminModule` of the package root. Importing the admin code requires optional peer dependencies,
- * so it is loaded lazily, when Nest reads this module's metadata.
+ * The deprecated `JobsAdminModule` that the package root exports. The admin code needs optional peer dependencies, so
+ * this file loads that code only when Nest reads the module's metadata.
  */
 import { Module, type DynamicModule } from '@nestjs/common';
 import { createRequire } from 'node:module';
@@ -9,8 +9,8 @@ import type { JobsAdminModuleOptions } from '../admin/jobs_admin.options.js';
 import type * as LegacyAdmin from './admin/legacy_routes.js';
 
 /**
- * Loads a module at runtime, hidden from bundlers. With a plain `require`, a bundler would include the admin code and
- * fail if its optional peer dependencies are not installed. The paths resolve only in the built package.
+ * Loads a module in a way that bundlers cannot detect. With a plain `require`, a bundler would include the admin code,
+ * and would fail if an optional peer dependency is missing. The relative paths work only in the built package.
  */
 const load = (path: string): unknown => createRequire(__filename)(path);
 
@@ -29,12 +29,13 @@ function lazyList<Item>(items: () => Item[]): Item[] {
 }
 
 /**
- * Imported without `forRoot()`, it serves the admin routes of release 3b865df, without a path prefix.
+ * If you import this module without `forRoot()`, it serves the admin routes of the older release 3b865df, with no path
+ * prefix.
  *
  * @deprecated Use `JobsAdminModule.forRoot({ guards })` from `sidelane/admin`.
  */
-// Declare the controllers on this class, not on an imported module. Applications pass this class to `RouterModule` and
-// to Swagger's `include` option to select its routes.
+// Declare the controllers on this class, not on an imported module. Applications select the admin routes by passing
+// this class to `RouterModule` or to Swagger's `include` option.
 @Module({
   controllers: lazyList(() => loadLegacyAdmin().CONTROLLERS),
   providers: lazyList(() => loadLegacyAdmin().PROVIDERS),

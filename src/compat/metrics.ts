@@ -1,9 +1,10 @@
-/** Keeps the deprecated metric names of release 3b865df, so that existing alerts still work. */
+/** Backward compatibility: keeps the deprecated metric names, so that existing alerts still work. */
 import type { JobsEvents } from '../jobs/jobs.events.js';
 import { promClient, type Registry } from '../jobs/observability/prom_client.js';
 
 /**
- * Registers the deprecated metrics. `labelsOf` returns the `target` label for a target name, with bounded cardinality.
+ * Registers the deprecated metrics. `labelsOf` converts a target's name to its metric label, and limits the number of
+ * distinct label values.
  */
 export function registerDeprecatedMetrics(
   registry: Registry,

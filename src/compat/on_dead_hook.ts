@@ -1,9 +1,9 @@
-/** Backward compatibility with release 3b865df: supports the deprecated target option `on_dead`. */
+/** Backward compatibility: supports the deprecated target option `on_dead`. */
 import type { JobTargetOptions } from '../jobs/targets/target_options.js';
 
 /**
- * Returns the target options with an `on_end` hook that calls the deprecated `on_dead` hook when a job becomes DEAD. If
- * the target also has its own `on_end`, both hooks run in the same transaction.
+ * Implements the deprecated `on_dead` hook through `on_end`. The returned options have an `on_end` hook that calls
+ * `on_dead` when a job becomes DEAD. If the target defines both hooks, they run in the same transaction.
  */
 export function withOnDead(options: JobTargetOptions): JobTargetOptions {
   if (!options.on_dead) return options;

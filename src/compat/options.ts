@@ -1,6 +1,4 @@
-/**
- * Backward compatibility with release 3b865df: supports the deprecated options `long_lane.slots` and `admin.guards`.
- */
+/** Backward compatibility: supports the deprecated options `long_lane.slots` and `admin.guards`. */
 import type { CanActivate, Type } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
 
@@ -25,8 +23,9 @@ interface Options {
 }
 
 /**
- * Adds the defaults of the deprecated options as non-enumerable properties. Otherwise
- * `{ ...JOBS_DEFAULTS.long_lane, concurrency: 3 }` would also copy `slots`, the old name of `concurrency`.
+ * Adds the defaults of the deprecated options as non-enumerable properties, so that the spread syntax does not copy
+ * them. Otherwise `{ ...JOBS_DEFAULTS.long_lane, concurrency: 3 }` would contain both `concurrency` and its old name
+ * `slots`, with conflicting values.
  */
 export function withDeprecatedDefaults<Config extends Required<Options>>(
   defaults: Config,
@@ -37,8 +36,8 @@ export function withDeprecatedDefaults<Config extends Required<Options>>(
 }
 
 /**
- * Renames `long_lane.slots` to `long_lane.concurrency` and removes `admin.guards`, which the admin module reads and
- * validates itself. The caller validates the remaining values.
+ * Renames `long_lane.slots` to `long_lane.concurrency`. Removes `admin.guards`, because the admin module reads and
+ * validates that option itself. The caller validates the remaining options.
  */
 export function withoutDeprecatedOptions(raw: Options | null, defaults: DeprecatedDefaults): unknown {
   let options = raw;
@@ -48,8 +47,8 @@ export function withoutDeprecatedOptions(raw: Options | null, defaults: Deprecat
   }
   if (has(options?.long_lane, 'slots')) {
     const { slots, concurrency, ...rest } = options!.long_lane!;
-    // Reject different values for `slots` and `concurrency`, unless `concurrency` has its default value. The user may
-    // have copied that default with `{ ...JOBS_DEFAULTS.long_lane, slots: 3 }`.
+    // `slots` is the old name of `concurrency`, so the two values must not conflict. The default value of `concurrency`
+    // is no conflict, because it may come from `{ ...JOBS_DEFAULTS.long_lane, slots: 3 }`.
     if (slots !== undefined && ![undefined, slots, defaults.long_lane.slots].includes(concurrency)) {
       const message = `jobs.long_lane.slots: is ${slots}, but its replacement long_lane.concurrency is ${concurrency}. Remove long_lane.slots`;
       throw new BootError('invalid_options', message, 'jobs.long_lane.slots');

@@ -9,7 +9,7 @@ export interface ConsoleConfig {
   readonly environment: string;
   /** Time zone for all displayed times, such as `+07:00` or `Asia/Bangkok`. Default: the browser's time zone. */
   readonly zone: string;
-  /** Display names for jobs, by target: `{ 'http:invoices': 'invoice' }`. Default: the target's name. */
+  /** What the console calls each target's jobs: `{ 'http:invoices': 'invoice' }`. Default: the target's name. */
   readonly names: Readonly<Record<string, string>>;
   /**
    * URLs of your own runbook pages, by target, schedule or issue kind (such as `dead_jobs`). Issues without an entry

@@ -19,8 +19,8 @@ export interface AdminAddress {
 type Request = IncomingMessage & { originalUrl?: string };
 
 /**
- * Forbids resources from other origins, inline scripts and styles, and embedding the page in a frame. Markup that is
- * injected through a job payload therefore cannot run code.
+ * This policy blocks inline scripts, inline styles and resources from other origins. So HTML that is injected through a
+ * job payload cannot run code. The policy also forbids embedding the page in a frame.
  */
 const CONTENT_SECURITY_POLICY = [
   "default-src 'none'",

@@ -11,17 +11,19 @@ export interface OwnCollection {
   readonly collection: Pick<mongo.Collection, 'collectionName' | 'find'>;
   /** Fields that every engine document in this collection has, in every state. */
   readonly fields: readonly string[];
-  /** The names that some of `fields` had in an older format. A document may have either name. */
+  /** Maps each renamed field to its name in an older data format. A document may have either name. */
   readonly former_names?: Readonly<Record<string, string>>;
   /**
-   * Fields that Sidelane documents have and legacy engine documents lack. Both engines use the same collection names.
+   * Fields that only Sidelane writes. They distinguish its documents from those of its predecessor, the legacy engine,
+   * which uses the same collection names.
    */
   readonly non_legacy_fields?: readonly string[];
 }
 
 /**
- * Describes documents in an engine collection that Sidelane did not write. They belong to the application (`host`) or
- * to the legacy engine (`earlier_system`). `missing` is a Sidelane field that they lack.
+ * Describes documents that are in a Sidelane collection but were not written by Sidelane. The field `of` names their
+ * owner: the application (`host`) or Sidelane's predecessor (`earlier_system`). The field `missing` names a required
+ * field that the documents lack.
  */
 export interface ForeignDocuments {
   readonly collection: string;
@@ -30,24 +32,29 @@ export interface ForeignDocuments {
 }
 
 /**
- * The check reads this many of a collection's oldest documents, and this many of its newest. Documents that Sidelane
- * did not write can be among either.
+ * To find documents that Sidelane did not write, the check reads this many documents from each end of a collection.
+ * Such documents can be older or newer than Sidelane's own.
  */
 const SAMPLE_SIZE = 10;
 
 /**
- * Throws `collection_taken` if the application uses one of these collections, or `not_adopted` for legacy engine data.
+ * Throws `collection_taken` if the application uses one of the engine's collections. Throws `not_adopted` if a
+ * collection holds data that must first be migrated with `sidelane adopt`.
  */
 export async function assertNoCollectionConflicts(
   connection: Connection,
   own: readonly OwnCollection[],
 ): Promise<void> {
   await Promise.all(own.map(assertNoForeignDocuments));
-  // Check the Mongoose models last, because Nest registers the `forFeature` models while the queries above run.
+  // Check the Mongoose models last. While the queries above run, Nest may still be registering the application's models
+  // (`MongooseModule.forFeature`).
   assertNoModelConflicts(connection, own);
 }
 
-/** Throws if a Mongoose model on any connection to this database uses an engine collection, even an empty one. */
+/**
+ * Throws if a Mongoose model uses one of the engine's collections, even if that collection is empty. Checks all
+ * connections to this database.
+ */
 export function assertNoModelConflicts(connection: Connection, own: readonly OwnCollection[]): void {
   const connections = connection.base.connections.filter(
     ({ name, host, port }) => name === connection.name && host === connection.host && port === connection.port,

@@ -1,10 +1,10 @@
 /**
- * Waits for the reply to one database command. Abandons the command after a timeout, or when a new primary is elected.
- * Without this, the driver can leave a command pending forever (docs/decisions/database-failures.md). The calling loop
- * would then hang while the pod keeps renewing its lease.
+ * Waits for the reply to one database command, and gives up after a timeout or when a new primary is elected. The
+ * driver can leave a command pending forever (docs/decisions/database-failures.md). Without a timeout, the caller would
+ * hang while the pod keeps renewing its lease, so no other pod would take over the work.
  *
- * The server may still execute an abandoned command, like a command whose reply was lost. So every write that can
- * arrive late is fenced: its filter checks the state that the writer expects.
+ * The server may still execute a command after the runner has given up. So every write that can arrive late has a
+ * filter that checks the expected state of the document.
  */
 import mongoose, { type ClientSession } from 'mongoose';
 import { markDatabaseFailure } from '../mark_database_errors.js';
@@ -25,8 +25,8 @@ export interface Command {
   /** The caller's session, if the caller passed one. */
   readonly session?: ClientSession | undefined;
   /**
-   * If true, keep waiting for the reply when a new primary is elected. Set it for commands that only the driver can
-   * retry safely.
+   * If true, the runner keeps waiting for the reply when a new primary is elected. Set it for a command that is not
+   * idempotent, such as an insert. Only the driver can retry such a command safely.
    */
   readonly leaveToDriver?: boolean;
 }
@@ -37,7 +37,10 @@ export class CommandRunner {
     private readonly primary: PrimaryWatch,
   ) {}
 
-  /** Settles like `reply`, or throws `NoAnswerError` after the timeout. Every error is marked as a database failure. */
+  /**
+   * Waits for `reply`, and throws `NoAnswerError` if it does not arrive in time. Every error is recorded with
+   * `markDatabaseFailure`, so that it does not count as a failure of a job's handler.
+   */
   wait<T>(command: Command, reply: Promise<T>): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       const cleanUp = (): void => {
@@ -65,8 +68,9 @@ export class CommandRunner {
 }
 
 /**
- * Creates the error for a command that was pending during a failover. A transaction cannot survive a failover, so the
- * error then gets the `TransientTransactionError` label. The driver retries the transaction on the new primary.
+ * Creates the error for a command that was pending during a failover. If the command is part of a transaction, the
+ * error gets the `TransientTransactionError` label, because a transaction cannot survive a failover. This label makes
+ * the driver retry the transaction on the new primary.
  */
 function primaryReplacedError({ name, session }: Command): Error {
   const error = new mongoose.mongo.MongoNetworkError(`${name}: the primary did not reply, and a new one was elected`);

@@ -1,6 +1,6 @@
 /**
- * Recognizes errors that mean the database is unavailable, and retries until it is back. Errors are matched by name and
- * code instead of by class, because the application may use another copy of the driver.
+ * Detects that the database is unavailable, and retries an operation until the database is back. Errors are matched by
+ * name and code instead of by class, because the application may use another copy of the driver.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fieldOf } from '../errors.js';
@@ -25,8 +25,8 @@ const UNAVAILABLE_NAMES = new Set([
 const UNAVAILABLE_CODES = new Set([6, 7, 89, 91, 133, 189, 9001, 10107, 11600, 11602, 13435, 13436]);
 
 /**
- * If a connection breaks while the driver writes a command, the driver throws the raw socket error. Sockets to other
- * services throw the same errors, so an error from user code can match even though the database is available.
+ * If a connection breaks while the driver sends a command, the driver throws the raw socket error. Sockets to other
+ * services throw the same errors, so a socket error from user code can be mistaken for a database outage.
  */
 const SOCKET_SYSCALLS = new Set(['read', 'write']);
 const SOCKET_ERROR_CODES = new Set([
@@ -83,7 +83,8 @@ export interface UnavailableRetryOptions {
 
 /**
  * Retries `work` while the database is unavailable. `work` must be idempotent, because a failed attempt may have been
- * applied. Throws the last error after `timeoutMs`, and any other kind of error immediately.
+ * applied. If the database is still unavailable after `timeoutMs`, the last error is thrown. Other kinds of errors are
+ * thrown immediately.
  */
 export async function retryWhileUnavailable<T>(
   work: () => Promise<T>,
@@ -97,8 +98,7 @@ export async function retryWhileUnavailable<T>(
       const remainingMs = deadline - clock.monotonic() - intervalMs;
       if (!isDatabaseUnavailable(error) || remainingMs < 0) throw error;
       onUnavailable(error, remainingMs);
-      // Use a plain timer to keep the process alive. `Clock` timers do not do that, so the process would exit during
-      // startup.
+      // Use a plain timer, which keeps the process alive. With a `Clock` timer, the process would exit during startup.
       await sleep(intervalMs);
     }
   }

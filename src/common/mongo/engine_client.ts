@@ -1,6 +1,7 @@
 /**
- * The engine's own MongoDB client, with a separate connection pool. Application updates that wait for a lock can occupy
- * the application's whole pool for a minute. Lease renewals and outcome writes must not queue behind them.
+ * The engine's own MongoDB client, with a separate connection pool. If the application's updates wait for a lock, they
+ * can occupy the application's whole pool for a minute. The engine must still be able to renew leases and store job
+ * results during that time.
  */
 import type { Connection, mongo } from 'mongoose';
 

@@ -12,7 +12,7 @@ export interface CommandContext {
   readonly client: mongo.MongoClient;
   readonly runner: CommandRunner;
   readonly clock: CausalClock;
-  /** Whether reads use short timeouts with retries (read_retry.ts). If so, cursors support only `toArray`. */
+  /** Whether each read is retried after a short timeout (read_retry.ts). If so, cursors support only `toArray`. */
   retriesReads?(): boolean;
 }
 
@@ -70,8 +70,9 @@ function readWithRetry(
   method: PropertyKey,
   send: (session: ClientSession, extraOptions?: object) => unknown,
 ): unknown {
-  // Each attempt waits until a majority has replicated up to the clock's time, so all attempts use one copy of the
-  // clock. If the time advanced between attempts, lagging members might never reach it.
+  // Copy the causal clock, so that its time stays the same for all attempts of this read. Each attempt waits until a
+  // majority has replicated all writes up to that time. If the time kept advancing, lagging members might never catch
+  // up.
   const frozenContext = { ...context, clock: context.clock.copy() };
   const read = (): Promise<unknown> =>
     retryRead(async (timeout) => {
@@ -89,16 +90,16 @@ function inCausalSession(
   const session = client.startSession({ causalConsistency: true });
   if (isRead) clock.beforeRead(session);
   else clock.beforeWrite(session);
-  // Only acknowledged writes advance the causal clock. If reads advanced it too, the next read would have to wait until
-  // every other shard had reached that time with a no-op write.
+  // Advance the causal clock only after an acknowledged write, and never after a read. Later reads wait until their
+  // shard has reached the clock's time, and an idle shard needs a no-op write to reach it.
   const end = (acknowledged: boolean): void => {
     if (acknowledged) clock.observe(session);
     void session.endSession().catch(() => undefined);
   };
   const result = send(session);
   if (isCursor(result)) return result.once('close', () => end(false));
-  // A duplicate key error counts as acknowledged too: the server reports it only after a majority has replicated the
-  // existing document.
+  // Treat a duplicate key error like an acknowledged write. The server reports this error only after a majority has
+  // replicated the existing document.
   void (result as Promise<unknown>).then(
     () => end(!isRead),
     (error: unknown) => end(isDuplicateKey(error)),

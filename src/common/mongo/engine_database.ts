@@ -1,9 +1,11 @@
 /**
  * The engine's access to the application's database.
  *
- * Every collection uses majority read and write concerns (invariant 14), because a failover could otherwise roll back a
- * claim or an outcome. Reads go to the primary regardless of the connection string, because they decide which pod owns
- * a job. Inside a transaction, the transaction's concerns apply.
+ * Every collection uses majority read and write concerns (invariant 14 in docs/how-it-works.md). Otherwise a failover
+ * could roll back a pod's claim on a job, or a job's result. Inside a transaction, the transaction's concerns apply.
+ *
+ * The connection string's read preference is ignored. The engine always reads from the primary, because its reads
+ * decide which pod owns a job.
  */
 import type { Connection, mongo } from 'mongoose';
 import { CausalClock } from './causal_clock.js';
@@ -51,8 +53,8 @@ export interface EngineDatabase {
 }
 
 /**
- * State that the application's MongoDB client and the engine's client share. They need the same causal clock, because
- * one client can delete a job that the other client then reads.
+ * State that is shared by the application's MongoDB client and the engine's client. Both use the same `CausalClock`, so
+ * that each client sees the other's writes. For example, if one client deletes a job, the other must not find it.
  */
 const deployments = new WeakMap<mongo.MongoClient, { readonly clock: CausalClock; behindRouter: boolean }>();
 
@@ -74,8 +76,8 @@ export async function engineDatabase(
   const client = engineClient ?? appClient;
   const db = engineClient?.db(appDb.databaseName) ?? appDb;
   const runner = new CommandRunner(timeout_ms, PrimaryWatch.of(client));
-  // Behind `mongos`, reads get short timeouts and retries, but only on the engine's own client, where all reads are
-  // fast. The application's client also runs admin queries, which may be slow.
+  // Behind `mongos`, retry each read after a short timeout. Do this only on the engine's own client, where all queries
+  // are fast. The application's client also runs admin queries, which may be slow.
   const retriesReads = (): boolean => engineClient !== undefined && deployment.behindRouter;
   const context = { client, runner, clock: deployment.clock, retriesReads };
   const collection = <Doc extends mongo.Document>(name: string): mongo.Collection<Doc> =>

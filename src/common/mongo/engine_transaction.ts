@@ -9,10 +9,11 @@ import { inTransaction, type Tx } from '../transactions/transaction.js';
 
 /**
  * Like `inTransaction`, but throws `RowLockedError` if another transaction locks a document for longer than
- * `conflicts_ms`. The driver alone would retry for two minutes.
+ * `conflicts_ms`. Without this limit, the driver would retry for two minutes.
  *
- * If the client lost its primary during the transaction, any error of `work` counts as a database failure. The reason
- * is that the application's own queries in `work` then fail with errors that the engine cannot recognize.
+ * If the client loses its primary during the transaction, any error from `work` is reported as a database failure, not
+ * as an application error. `work` can contain the application's own queries, and the engine cannot recognize the errors
+ * that they throw during a failover.
  */
 export type EngineTransaction = <T>(
   work: (tx: Tx) => Promise<T>,

@@ -51,7 +51,7 @@ export async function findIndexProblems(
   return present.length === 0 ? [] : compareIndexes(specs, present);
 }
 
-/** Returns an empty list only if the collection does not exist, because every collection has the `_id_` index. */
+/** Lists the indexes. An empty list means that the collection does not exist: every collection has an `_id_` index. */
 export async function readIndexes(
   collection: Pick<IndexedCollection, 'listIndexes'>,
 ): Promise<Record<string, unknown>[]> {
@@ -64,8 +64,8 @@ export async function readIndexes(
 }
 
 /**
- * Describes each conflicting index or, if there is none, each missing index. One conflict makes MongoDB create none of
- * the requested indexes, so listing the missing ones too would hide the cause.
+ * Describes the conflicting indexes. Describes the missing indexes only if there is no conflict. A single conflict
+ * makes MongoDB reject all requested indexes, so a list of the missing ones would hide the real cause.
  */
 function compareIndexes(specs: readonly IndexSpec[], present: readonly Record<string, unknown>[]): string[] {
   const findByName = (spec: IndexSpec) => present.find((index) => index['name'] === spec.name);

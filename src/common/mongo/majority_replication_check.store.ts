@@ -22,8 +22,8 @@ export class MajorityCheck {
   ) {}
 
   /**
-   * Waits until a majority has replicated the writes that the primary has applied so far. Later reads then see every
-   * earlier write that was not rolled back, even if it was never acknowledged.
+   * Waits until a majority has replicated all writes that the primary has applied so far. Afterwards, each of these
+   * writes is either visible to reads or rolled back. This includes writes that were never acknowledged.
    */
   async wait(): Promise<void> {
     await this.afterLatest(async (collection, session) => {

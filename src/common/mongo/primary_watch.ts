@@ -1,13 +1,13 @@
 /**
- * Detects when a MongoDB client's primary changes. Correctness never depends on this detection, because a client that
- * is connected to `mongos` cannot see elections.
+ * Detects when a MongoDB client's primary changes. A client that is connected to `mongos` cannot see elections, so the
+ * engine's correctness must never depend on this detection.
  */
 import type { mongo } from 'mongoose';
 import { replyTimers } from '../ports/clock.js';
 
 /** A primary that steps down gracefully replies to its pending commands within this time. */
 const STEP_DOWN_MS = 500;
-/** If the driver noticed the loss of the primary, it retries commands on the new one within this time. */
+/** If the driver detects that the primary is down, it retries pending commands within this time after the election. */
 const DRIVER_RETRY_MS = 3_000;
 
 const watches = new WeakMap<mongo.MongoClient, PrimaryWatch>();
@@ -16,9 +16,9 @@ export class PrimaryWatch {
   /** The number of times that the client has lost a primary or a `mongos` router. */
   interruptions = 0;
   /**
-   * One callback for each command that awaits its reply. The callback is called if there is still no reply shortly
-   * after a new primary was elected. The driver alone waits 30 to 40 seconds for an unresponsive primary, and can leave
-   * a command pending forever after the primary crashes.
+   * Each command that waits for a reply registers a callback here. Shortly after a new primary is elected, the callback
+   * is called if the reply is still missing. The command can then fail early. Otherwise the driver would wait 30 to 40
+   * seconds for an unresponsive primary, and possibly forever for a crashed one.
    */
   readonly onReplaced = new Set<() => void>();
   private lost: { readonly address: string; readonly pending: readonly (() => void)[] } | undefined;

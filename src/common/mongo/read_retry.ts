@@ -1,14 +1,14 @@
 /**
- * Retries reads with a short timeout, so that they do not hang on a shard's unresponsive primary. `mongos` does not
- * tell the client about an election and does not resend a pending read. With retries, the first attempt after the
- * election reaches the new primary.
+ * Runs a read with a short timeout, and retries it after each timeout. Without this, the read would hang if a shard's
+ * primary stopped responding: `mongos` does not report an election to the client, and does not resend a pending read.
+ * The first retry after the election reaches the new primary.
  */
 import { fieldOf } from '../errors.js';
 
 const READ_ATTEMPT = { maxTimeMS: 2_000 } as const;
 /**
- * The number of read attempts with the short timeout. Together they last longer than an election. If all of them time
- * out, the read may simply be slow, so one last attempt runs without the short timeout.
+ * How many attempts use the short timeout in `READ_ATTEMPT`. Together they last longer than an election. If all of them
+ * time out, the query may simply be slow, so one last attempt runs without that timeout.
  */
 const SHORT_ATTEMPTS = 12;
 const MAX_TIME_EXPIRED = 50;

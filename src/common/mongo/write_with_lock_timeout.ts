@@ -1,11 +1,11 @@
 /**
- * Sends writes with a lock timeout. A transaction whose client was killed can keep a document locked for a minute, and
- * that must not block the rest of a batch, a lane or a heartbeat.
+ * Limits how long a write waits for a locked document. If a client is killed during a transaction, the transaction can
+ * keep a document locked for a minute. That lock must not delay other jobs or the pod's heartbeat.
  *
- * The lock timeout is `maxTimeMS`, which also limits the wait for a majority to acknowledge the write. A write that
- * times out during that wait has been applied, but a failover can still roll it back, so it never counts as a success.
- * The writer then measures the replication lag, extends the timeout of the following writes to allow for that lag, and
- * sends the write again. The writer returns only acknowledged results.
+ * The lock timeout is sent as `maxTimeMS`. That option also limits the wait for a majority to acknowledge the write. If
+ * this second wait times out, the write has been applied, but a failover can still roll it back. The writer never
+ * reports such a write as a success. It measures the replication lag, increases its timeouts to cover the lag, and
+ * sends the write again.
  */
 import type { mongo } from 'mongoose';
 import { fieldOf, RowLockedError, UnacknowledgedWriteError } from '../errors.js';
@@ -14,13 +14,13 @@ import { mapLimit, WRITE_CONCURRENCY } from '../async/map_limit.js';
 import { writeErrorsOf } from './driver_errors.js';
 
 const LOCK_TIMEOUT_MS = {
-  /** Lock timeout for a write that the caller can retry later, to a document that is probably locked. */
+  /** Lock timeout to use if the document is probably locked and the caller can retry later. */
   fail_fast: 200,
-  /** Lock timeout for a write that other work waits for. It leaves a busy server enough time to write a batch. */
+  /** Lock timeout to use if other work waits for the write. It is long enough for a busy server to write a batch. */
   normal: 1_000,
   /**
-   * Lock timeout for writing one document alone, after its batch timed out. It is longer because writing a large
-   * document can be slow even without a lock.
+   * Lock timeout for writing documents one by one after their batch has timed out. It is longer than `normal`, because
+   * writing a large document can be slow even without a lock.
    */
   single: 2_000,
   /** Lock timeout for a background retry that blocks no other work. */
@@ -38,15 +38,16 @@ export interface WritePolicy {
   /** Which lock timeout to use. Default: `normal`. */
   readonly wait?: LockWait | undefined;
   /**
-   * If true, the write is never resent after a timeout. Set it if the write is not idempotent, or if the result of a
-   * second attempt would mislead the caller.
+   * If true, the write is never resent after a timeout. Set it if the write is not idempotent. Also set it if a second
+   * attempt could return a misleading result, such as "no match" because the first attempt was applied.
    */
   readonly once?: boolean;
 }
 
 /**
- * The result of a batch write: the number of matched documents, and the items whose documents were locked. `matched`
- * can be too low after a retry, because documents that the first attempt changed may no longer match.
+ * The result of a batch write: the number of matched documents, and the items whose documents were locked. After a
+ * retry, `matched` can be too low: if the first attempt changed a document, that document may no longer match the
+ * filter.
  */
 export interface BatchResult<Item> {
   readonly matched: number;
@@ -64,12 +65,11 @@ export interface Replication {
 const MAX_TIME_EXPIRED = 50;
 /** In a healthy replica set, a majority replicates a write within this time. */
 const NORMAL_LAG_MS = 100;
-/**
- * If the replication lag exceeds this limit, a write is not retried, because the times that it would store are out of
- * date.
- */
+/** A write is not retried if the replication lag exceeds this limit. The timestamps in the write would be too old. */
 const MAX_LAG_MS = 15_000;
-/** Write timeouts that were extended for replication lag return to normal this long after the last slow write. */
+/**
+ * Replication lag makes the writer increase its timeouts. They return to normal after this time without a slow write.
+ */
 const LAG_MEMORY_MS = 30_000;
 
 export class StoreWriter {
@@ -81,9 +81,12 @@ export class StoreWriter {
   ) {}
 
   /**
-   * Runs `send` with a lock timeout. Throws `RowLockedError` if a document stays locked; the write may still have
-   * changed other documents. Throws `UnacknowledgedWriteError` if the outcome is unknown. Callers treat that error like
-   * a lost reply.
+   * Runs `send` with a lock timeout.
+   *
+   * Throws `RowLockedError` if a document stays locked. The write may still have changed other documents.
+   *
+   * Throws `UnacknowledgedWriteError` if a majority did not acknowledge the write. The caller must then assume that the
+   * write may or may not take effect.
    */
   async write<T>(send: (options: WriteOptions) => Promise<T>, policy: WritePolicy = {}): Promise<T> {
     const started = this.now();
@@ -143,11 +146,12 @@ export class StoreWriter {
   }
 
   /**
-   * Returns true if a lock caused the write's timeout, and false if replication lag did. Before it returns false, it
-   * waits for a majority to catch up.
+   * Finds out why a write timed out. Returns true if the cause was a lock. If the cause was replication lag, waits for
+   * a majority to catch up and returns false.
    *
-   * The error from a replica set shows the cause, but the error from `mongos` often does not. So behind `mongos`, this
-   * method measures the lag. It assumes a lock unless the lag is more than the timeout already allowed for.
+   * An error from a replica set shows the cause, but an error from `mongos` often does not. So behind `mongos`, this
+   * method measures the lag. The write's timeout already included `extra_ms` for lag. If the measured lag is at most
+   * `extra_ms` plus the normal lag, the method assumes a lock.
    */
   private async wasLocked(error: unknown, extra_ms: number): Promise<boolean> {
     const unacknowledged = isWriteConcernTimeout(error);
@@ -159,8 +163,8 @@ export class StoreWriter {
 }
 
 /**
- * Whether the write was applied and only the wait for a majority timed out. If the error also reports a failed
- * operation, the write was waiting for a lock instead.
+ * True if the server applied the write and then timed out while it waited for a majority. False if the error also
+ * reports a failed operation, because that operation timed out while it waited for a lock.
  */
 function isWriteConcernTimeout(error: unknown): boolean {
   const name = fieldOf(error, 'name');

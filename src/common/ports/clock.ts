@@ -1,7 +1,8 @@
 /**
- * Due times, leases and schedules follow the database's clock (invariant 13), so a wrong wall clock on a pod does no
- * harm. `now()` is the pod's monotonic clock plus an offset that `sync()` measures. A pod uses only `monotonic()` to
- * decide whether its lease is still valid.
+ * Due times, leases and schedules use the database's clock, so a wrong wall clock on a pod does no harm (invariant 13
+ * in docs/how-it-works.md). `sync()` measures the offset between the pod's monotonic clock and the database's clock.
+ * `now()` adds that offset to the monotonic time. A pod uses only `monotonic()` to decide whether its lease is still
+ * valid.
  *
  * Code outside this folder must not call `Date.now()`, `new Date()` or `performance.now()`. The architecture test
  * enforces this.
@@ -26,8 +27,8 @@ export interface Timer {
 export const CLOCK = Symbol('sidelane.clock');
 
 /**
- * A query for the database's time is discarded if it takes longer than this. The clock offset that is computed from the
- * reply can be wrong by half of the round-trip time.
+ * Maximum duration of a query for the database's time. A slower reply is discarded, because the error of the measured
+ * clock offset can be up to half of the query's duration.
  */
 const MAX_ROUND_TRIP_MS = 2_000;
 const MAX_SYNC_ATTEMPTS = 3;
@@ -69,9 +70,11 @@ export class DatabaseClock implements Clock {
   }
 
   /**
-   * Measures the offset to the database's clock. A slow reply is discarded and the query is repeated, because the pod
-   * may have stalled before it read the reply. The pod's clock would then be behind by half of the stall, and its
-   * leases would expire earlier than it expects. Throws `DatabaseTooSlow` if all replies are slow.
+   * Measures the offset to the database's clock. Repeats the query if the reply is slow, and throws `DatabaseTooSlow`
+   * if all replies are slow.
+   *
+   * A slow reply can mean that the pod stalled before it read the reply. With such a reply, `now()` would be behind the
+   * database's clock by half of the stall's duration. The pod's leases would then expire earlier than the pod expects.
    */
   async sync(): Promise<void> {
     let fastestMs = Infinity;
@@ -81,8 +84,8 @@ export class DatabaseClock implements Clock {
       const after = this.source.monotonic();
       fastestMs = Math.min(fastestMs, after - before);
       if (after - before > this.maxRoundTripMs) continue;
-      // The database read its clock between `before` and `after`, so the midpoint is off by at most half the round
-      // trip.
+      // Assume that the database read its clock in the middle of the round trip. The error is then at most half of the
+      // round-trip time.
       this.offset = databaseTime.getTime() - (before + after) / 2;
       return;
     }
@@ -117,11 +120,11 @@ export const machineTimers: Pick<Clock, 'after' | 'monotonic'> = {
 
 /**
  * Timers for database timeouts. They fire one event loop iteration later than normal timers. After a process stall,
- * Node runs due timers before it reads from sockets, so a normal timer would time out a command whose reply has already
- * arrived.
+ * Node runs expired timers before it reads from sockets. A normal timer would therefore report a timeout even if the
+ * reply has already arrived.
  *
- * Do not use these timers to abort work that sends to another service. In the extra iteration, that work could resume
- * and send after its timeout.
+ * Do not use these timers to abort a request to another service. During the extra iteration, the code could resume and
+ * send the request after its timeout.
  */
 export const replyTimers: Pick<Clock, 'after'> = {
   after(ms, callback) {

@@ -1,8 +1,9 @@
 /**
- * Points at which a fault-injection test can kill the process. Each point lies between two steps whose order matters
- * for a guarantee. `crashPoint(name)` kills the process only if the environment variable `SIDELANE_CRASH_POINT` names
- * that point. For example, the value `after_mark` kills it on the first call for that point, and `after_mark:3` on the
- * third call.
+ * A crash point is a place in the code where a fault-injection test can kill the process. Each crash point lies between
+ * two steps whose order matters for one of the engine's guarantees.
+ *
+ * The environment variable `SIDELANE_CRASH_POINT` selects the crash point. For example, `after_mark` kills the process
+ * at the first call of `crashPoint('after_mark')`, and `after_mark:3` kills it at the third call.
  */
 export const CRASH_POINTS = [
   'before_insert',
@@ -35,7 +36,7 @@ const [armed, nth = '1'] = (process.env['SIDELANE_CRASH_POINT'] ?? '').split(':'
 let remainingCalls = Number(nth);
 let observer: ((name: CrashPoint) => void) | undefined;
 
-/** Lets a fault-injection test pause the process at a crash point instead of killing it. */
+/** Registers a listener for every `crashPoint()` call. Tests use it to pause the process instead of killing it. */
 export function observeCrashPoints(listener: (name: CrashPoint) => void): void {
   observer = listener;
 }

@@ -18,8 +18,8 @@ export class EventLoopWatch {
   }
 
   /**
-   * Returns the longest time that the event loop was blocked, in ms. Covers the current and the previous measurement
-   * window, so that `startWindow` does not hide a recent delay.
+   * Returns the longest time that the event loop was blocked, in ms. Each `startWindow` call starts a new measurement.
+   * The result also covers the previous measurement, so that a recent delay is not lost.
    */
   longestMs(): number {
     return Math.max(this.previousMaxMs, this.currentMaxMs());
@@ -31,8 +31,8 @@ export class EventLoopWatch {
   }
 
   private currentMaxMs(): number {
-    // Subtract the sampling interval, which each sample includes. Before the first sample, `max` is 0, so the
-    // difference can be negative.
+    // Each sample includes the sampling interval, so subtract it. `Math.max` is needed because `histogram.max` is 0
+    // before the first sample.
     return this.histogram ? Math.max(0, this.histogram.max / 1e6 - RESOLUTION_MS) : 0;
   }
 }

@@ -5,7 +5,10 @@ import mongoose, { type Types } from 'mongoose';
 export interface IdSource {
   /** Returns a unique, unguessable token for a lease or a claim. */
   token(): string;
-  /** Returns an id that sorts by time, so that inserts append to the index. Within a process, ids always increase. */
+  /**
+   * Returns an id that sorts by time, so that MongoDB adds new ids at the end of an index. Within a process, the ids
+   * always increase.
+   */
   sortable(): string;
   /** Returns the `_id` for a job that is enqueued at the time `at`. */
   jobId(at: Date): Types.ObjectId;
@@ -46,8 +49,9 @@ const SECOND = 1_000;
 const LAST_COUNT = 2 ** 24 - 1;
 
 /**
- * Generates ObjectIds that sort by the millisecond of `at`, across all processes whose clocks agree. The driver's
- * ObjectIds only have second precision, so jobs that two pods enqueue in the same second would sort randomly.
+ * Generates ObjectIds that sort by creation time with millisecond precision, across all processes whose clocks agree.
+ * The driver's ObjectIds are precise only to the second. With those, jobs that two pods enqueue in the same second
+ * would sort randomly.
  *
  * Layout: seconds (32 bits), milliseconds (10), random generator id (30), counter with a random start (24).
  */

@@ -84,8 +84,9 @@ export class RedisConnection {
 }
 
 /**
- * Works around an ioredis bug: the socket timeout timer is not cleared when a connection breaks. The stale timer would
- * close the next connection even if it is healthy, and until then that connection would have no timeout of its own.
+ * Works around an ioredis bug: ioredis does not clear its socket timeout timer when a connection breaks. The old timer
+ * would close the next connection, even a healthy one. It would also prevent that connection from starting its own
+ * timer.
  */
 export function clearSocketTimeoutOnClose(client: Redis): void {
   const timed = client as unknown as { socketTimeoutTimer: NodeJS.Timeout | undefined };

@@ -19,7 +19,7 @@ interface DeclareOptions<T, Handler extends Method> {
   readonly key: symbol;
   /** The decorator's name for error messages, such as `@Schedule`. */
   readonly decorator: string;
-  /** The error code to use for errors that are not a `SidelaneError`. */
+  /** The error code to report if `declare` throws an error that is not a `SidelaneError`. */
   readonly code: string;
   /**
    * Registers one decorated method. `call` invokes the method on its provider instance. If `declare` throws, the error
@@ -83,9 +83,8 @@ function ownerOf(prototype: object, method: string): object {
 }
 
 /**
- * Returns the prototype that holds a provider's methods. Takes it from the instance if there is one, because factory
- * and value providers have no class. Otherwise takes it from the class, because request-scoped providers have no
- * instance yet.
+ * Returns the prototype that holds a provider's methods. Factory and value providers have no class, so the instance is
+ * tried first. Request-scoped providers have no instance yet, so the class is the fallback.
  */
 function prototypeOf({ instance, metatype, inject }: Provider): object | undefined {
   if (instance !== null && typeof instance === 'object') return Object.getPrototypeOf(instance) as object | undefined;

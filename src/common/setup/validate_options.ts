@@ -8,15 +8,15 @@ export interface Rule {
   readonly ints?: readonly [min: number, max: number];
   readonly oneOf?: readonly string[];
   readonly boolean?: true;
-  /** A string that matches `pattern`. `description` is used in the error message. */
+  /** A string that matches `pattern`. The error message uses `description` to say what is expected. */
   readonly text?: readonly [pattern: RegExp, description: string];
-  /** An array of strings that match `pattern`. `description` is used in the error message. */
+  /** An array of strings. Each string is validated as for the rule `text`. */
   readonly texts?: readonly [pattern: RegExp, description: string];
   /** An object whose values are strings. */
   readonly textsByName?: true;
-  /** An object whose values are URLs with one of these protocols. */
+  /** An object whose values are URLs. The array lists the allowed protocols. */
   readonly urlsByName?: readonly string[];
-  /** An object with these methods. */
+  /** An object. The array lists the methods that the object must have. */
   readonly object?: readonly string[];
   /** A function or `undefined`. */
   readonly function?: true;

@@ -1,8 +1,8 @@
 /**
- * Tracks the transactions that the application runs with `connection.transaction()` or `session.withTransaction()`.
- * Each attempt of a transaction is stored in the async context, so that calls such as `enqueue` join it even without a
- * `tx` argument. Otherwise a caller that forgets to pass the session would create a job that survives an abort
- * (invariant 1).
+ * Tracks the transactions that the application runs with `connection.transaction()` or `session.withTransaction()`. The
+ * current transaction attempt is stored in the async context, so calls such as `enqueue` join the transaction even
+ * without a `tx` argument. Otherwise, if a caller forgot to pass the session, the job would exist even after an abort.
+ * That would break invariant 1 in docs/how-it-works.md.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ClientSession, mongo } from 'mongoose';
@@ -12,8 +12,8 @@ import { systemTime } from '../ports/clock.js';
 import { abandon, transactionContext, drainSessionQueue, Tx, type ForeignTx } from './transaction.js';
 
 /**
- * Async code that started in an aborted transaction attempt may still be running. Its calls, such as `enqueue`, are
- * rejected until this long after the transaction's last attempt has ended.
+ * After a transaction attempt aborts, async code from that attempt may still run and call methods such as `enqueue`.
+ * These calls are rejected. The rejection stops when this much time has passed since the whole transaction ended.
  */
 const REJECT_LEFTOVERS_MS = 2 * 60_000;
 
@@ -28,8 +28,8 @@ class ApplicationAttempt implements ForeignTx {
   ) {}
 
   /**
-   * Runs `work`, then waits for engine writes (such as an enqueue) that `work` did not await, so that the commit
-   * includes them. If `work` fails, the writes that are still queued are rejected.
+   * Runs `work`, then waits for any Sidelane operation (such as an enqueue) that `work` did not await. The commit
+   * therefore includes these operations. If `work` fails, the operations that are still queued are rejected.
    */
   async run<T>(work: () => Promise<T>): Promise<T> {
     try {
@@ -46,7 +46,10 @@ class ApplicationAttempt implements ForeignTx {
     }
   }
 
-  /** Rejects further writes from this attempt, because the driver may run the next attempt on the same session. */
+  /**
+   * Ends this transaction attempt, so that its later writes are rejected. The driver reuses the session for a retry, so
+   * these writes could otherwise become part of the next attempt.
+   */
   private end(): void {
     this.state = 'ended';
     for (const tx of this.nested) tx.end();
@@ -61,12 +64,14 @@ class ApplicationAttempt implements ForeignTx {
   }
 
   /**
-   * Returns the transaction to join, for a call that is made in this attempt's async context:
-   * - While the attempt is open, returns the attempt.
-   * - After an abort, throws, because a retry of the transaction repeats the work.
-   * - After a commit, or `REJECT_LEFTOVERS_MS` after the last attempt, returns `undefined` (no transaction). A socket
-   *   that was opened in the transaction keeps this context forever, and calls from its callbacks must not keep
-   *   failing.
+   * Returns the transaction that a call such as `enqueue` joins in this attempt's async context:
+   * - If the attempt is open, the call joins it.
+   * - If the attempt was aborted, this method throws, because a retry of the transaction repeats the work.
+   * - If the attempt has committed, the result is `undefined` (no transaction).
+   *
+   * For an aborted attempt, the result also becomes `undefined` once the whole transaction has been over for
+   * `REJECT_LEFTOVERS_MS`. This is needed because a socket that was opened during the attempt keeps the async context
+   * forever. Calls from the socket's callbacks must not fail forever.
    */
   joined(): ForeignTx | undefined {
     const mayBeLeftover = systemTime.monotonic() - (this.finished.at ?? Infinity) < REJECT_LEFTOVERS_MS;
@@ -83,9 +88,9 @@ export function resolveImplicitTransaction(): Tx | ForeignTx | undefined {
 }
 
 /**
- * Returns the transaction for a call with an explicit `tx`. If the transaction attempt in the async context uses the
- * same session, that attempt is returned instead of `tx`. Retries reuse the session, so the session alone cannot show
- * that the caller's attempt has ended and a retry has started.
+ * Returns the transaction for a call with an explicit `tx`. If the async context holds a transaction attempt with the
+ * same session, that attempt is returned instead of `tx`. The driver reuses the session for retries, so only the
+ * attempt object shows whether the caller belongs to an attempt that has already ended.
  */
 export function resolveExplicitTransaction(tx: Tx | ForeignTx): Tx | ForeignTx {
   const current = transactionContext.getStore();
@@ -95,7 +100,10 @@ export function resolveExplicitTransaction(tx: Tx | ForeignTx): Tx | ForeignTx {
 
 const watched = new WeakSet<mongo.MongoClient>();
 
-/** Patches the client, so that calls without a `tx` join the transactions that the application runs on it. */
+/**
+ * Patches the client to track the application's transactions, so that calls such as `enqueue` join them without a `tx`
+ * argument.
+ */
 export function watchTransactions(client: mongo.MongoClient): void {
   if (watched.has(client)) return;
   watched.add(client);
@@ -118,7 +126,8 @@ function watchSession(session: ClientSession): void {
   session.withTransaction = async (work, options) => {
     const finished: { at?: number } = {};
     let attempt: ApplicationAttempt | undefined;
-    let endedManually = false; // the driver also reports success if `work` ends the transaction itself
+    // If `work` commits or aborts the transaction itself, the driver reports success in both cases.
+    let endedManually = false;
     running = true;
     try {
       const result = await run(async (attemptSession) => {
@@ -138,8 +147,8 @@ function watchSession(session: ClientSession): void {
 
 /**
  * The session on which the calling code has called `startTransaction()`. Such a transaction has no callback, so the
- * engine cannot tell which code belongs to it. Calls without a `tx` therefore do not join it, and the engine logs a
- * warning for the first such call.
+ * engine cannot tell which code belongs to the transaction. An `enqueue` without a `tx` argument therefore runs outside
+ * of the transaction. The engine logs a warning the first time that this happens.
  */
 const manualSession = new AsyncLocalStorage<ClientSession>();
 const OUTSIDE_TRANSACTION_WARNING =

@@ -1,10 +1,11 @@
 /**
- * Waits for the driver to commit or abort after the transaction's callback has settled. Works around two driver bugs:
- * - A command never settles if its connection is destroyed just before it is written. So this wait has a timeout.
- * - If the connection breaks while the commit is being written, the driver throws an internal `TypeError`. Callers get
- *   a `CommitUnknownError` instead.
+ * Waits for the driver to commit or abort after the transaction's callback has finished. Works around two driver bugs:
+ * - If a connection is destroyed just before a command is sent, the driver waits forever. This file adds a timeout.
+ * - If the connection breaks while the commit is being sent, the driver throws an internal `TypeError`. This file
+ *   throws a `CommitUnknownError` instead.
  *
- * `withTimeout` cannot be used, because this timeout excludes the callback's run time and restarts with each attempt.
+ * The `withTimeout` helper does not fit here: this timeout must exclude the callback's run time, and must restart each
+ * time that the driver retries the transaction.
  */
 import { markDatabaseFailure } from '../mark_database_errors.js';
 import { CommitUnknownError, TransactionEndedError } from '../errors.js';
@@ -28,8 +29,8 @@ export class CommitTimeout {
   constructor(private readonly timeoutMs: number) {}
 
   /**
-   * Records that a transaction attempt starts. Throws if the commit or abort has already timed out, because the driver
-   * must not retry the transaction after the caller has received an error.
+   * Records the start of a transaction attempt. Throws if the previous attempt's commit or abort has timed out. The
+   * caller has then already received an error, so the driver must not retry the transaction.
    */
   begin(): void {
     if (this.isSettled) throw new TransactionEndedError();
@@ -48,9 +49,9 @@ export class CommitTimeout {
   }
 
   /**
-   * Waits for `call`, the driver's promise for the whole transaction. If the commit times out, rejects with
-   * `CommitUnknownError`. If the abort times out, rejects with the error of the transaction's callback. After a
-   * timeout, the result of `call` is ignored.
+   * Waits for the driver's promise for the whole transaction. If the commit times out, throws `CommitUnknownError`. If
+   * the abort times out, throws the error of the transaction's callback. After a timeout, the driver's result is
+   * ignored.
    */
   async wait<T>(call: Promise<T>): Promise<T> {
     try {
@@ -85,8 +86,9 @@ export class CommitTimeout {
 }
 
 /**
- * Only an error reply from the server proves that the commit failed. "No server found" does not, because the driver
- * also throws it when it cannot retry a commit whose reply was lost.
+ * True unless the error proves that the commit failed. Only an error reply from the server is such a proof. A "no
+ * server found" error is not: the driver may have sent the commit, lost the reply, and then found no server for the
+ * retry.
  */
 function mayHaveCommitted(error: unknown): boolean {
   return !isDriverError(error) || isDatabaseUnavailable(error) || isCommitUnknown(error);

@@ -24,8 +24,8 @@ export function resolveTransaction(tx: TxArgument): Tx | ForeignTx | undefined {
 }
 
 /**
- * Runs `operation` in the transaction. If the operation fails and `inTransaction` started the transaction, the
- * transaction aborts even if the caller catches the error.
+ * Runs `operation` in the transaction. If `tx` comes from `inTransaction`, a failed operation aborts the transaction,
+ * even if the caller catches the error.
  */
 export async function inSession<T>(tx: Tx | ForeignTx, operation: () => Promise<T>): Promise<T> {
   try {

@@ -1,9 +1,10 @@
 /**
  * All transactions that Sidelane starts, retries or commits go through this file.
  *
- * A write made through a `Tx` exists if and only if the transaction committed (invariant 1). The driver may run the
- * transaction's callback several times, so each attempt has its own `Tx`. The hooks and queued operations of an aborted
- * attempt are discarded. A `Tx` that has ended rejects further work, because that work could not be part of the commit.
+ * A write that uses a `Tx` is stored if and only if the transaction commits (invariant 1 in docs/how-it-works.md). The
+ * driver may run the transaction's callback several times. Each run is called an attempt and has its own `Tx`. When an
+ * attempt aborts, its hooks and queued operations are discarded. A `Tx` that has ended rejects new operations, because
+ * they could not be part of the commit.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import mongoose, { type ClientSession, type Connection, type mongo } from 'mongoose';
@@ -28,8 +29,8 @@ export interface ForeignTx {
  */
 export interface InTransactionOptions extends mongo.TransactionOptions {
   /**
-   * Timeout for the commit or abort after `work` has settled, in ms. Default: 150 s, which is about as long as the
-   * driver retries a commit. Ignored if the call joins an outer transaction.
+   * Timeout in ms for the commit or abort. It starts when the transaction's callback has finished. Default: 150 s,
+   * which is about as long as the driver retries a commit. Ignored if the call joins an outer transaction.
    */
   readonly endsWithinMs?: number;
 }
@@ -49,9 +50,11 @@ export class Tx implements ForeignTx {
   endedManually = false;
   private readonly startedAt = systemTime.monotonic();
   /**
-   * Whether an enqueue must check for existing dedupe keys before it inserts, because a duplicate key error would abort
-   * the transaction. True on every attempt after the first. Also true if the application started the transaction,
-   * because the engine cannot retry such a transaction.
+   * If true, an enqueue checks for existing dedupe keys before it inserts a job. The check avoids a duplicate key
+   * error, which would abort the transaction.
+   *
+   * True on every retry of the transaction. Also true if the application started the transaction, because the engine
+   * cannot retry such a transaction.
    */
   readonly careful: boolean;
   /** @deprecated Inject the connection instead. */
@@ -111,15 +114,15 @@ export class Tx implements ForeignTx {
   }
 
   /**
-   * @internal Returns the error to pass to the driver after the callback threw `error`. If `failWith` recorded a
-   * transient error, such as a write conflict, returns that error instead. The callback may have wrapped it, and the
-   * driver does not retry after a wrapped error.
+   * @internal Chooses the error to pass to the driver after the callback has failed. This is normally `error`. But if
+   * `failWith` recorded a transient error, such as a write conflict, the recorded error is returned. The callback may
+   * have wrapped the transient error in its own error, and the driver would then not retry the transaction.
    */
   causeOf(error: unknown): unknown {
     return this.firstFailure && isTransient(this.firstFailure.error) ? this.firstFailure.error : error;
   }
 
-  /** @internal Waits for operations the caller forgot to await, then closes the attempt to further work. */
+  /** @internal Waits for operations that the callback did not await. Afterwards, this `Tx` rejects new operations. */
   async finish(): Promise<void> {
     await drainSessionQueue(this.session, () => (this.ended = true));
     if (this.firstFailure) throw this.firstFailure.error;
@@ -132,8 +135,9 @@ export class Tx implements ForeignTx {
   }
 
   /**
-   * @internal Rejects the queued operations and awaits the running one. Called after the callback fails and before the
-   * driver aborts. A command sent after the abort would run outside of the transaction, or in the next attempt.
+   * @internal Rejects the queued operations and waits for the running one. Call it after the callback fails and before
+   * the driver aborts. Otherwise an operation could be sent after the abort. It would then run outside of the
+   * transaction, or as part of the next attempt.
    */
   async abandon(): Promise<void> {
     this.ended = true;
@@ -157,14 +161,15 @@ interface ApplicationTx extends ForeignTx {
  * Runs `work` in a transaction, then runs the after-commit hooks. `work` is retried after transient errors, so it must
  * not change state outside of the transaction.
  *
- * Inside another `inTransaction` or `connection.transaction()` on the same client, it joins the outer transaction. An
- * error of `work` then fails the outer transaction too, even if you catch the error.
+ * A call inside another `inTransaction` or `connection.transaction()` on the same client joins that outer transaction.
+ * If `work` then throws, the outer transaction fails too, even if you catch the error.
  *
  * Throws `TransactionEndedError` if the calling code belongs to a transaction that has already ended.
  *
- * Throws `CommitUnknownError` if the commit loses its connection or exceeds `endsWithinMs`. The transaction may have
- * committed, but no hook runs. Before you retry, look up its data by a unique key. If an abort exceeds the same
- * timeout, the error of `work` is thrown.
+ * Throws `CommitUnknownError` if the commit loses its connection or takes longer than `endsWithinMs`. The transaction
+ * may have committed, but no hook runs. Before you retry, query by a unique key to check whether your data was stored.
+ *
+ * If `work` throws and the abort takes longer than `endsWithinMs`, the call stops waiting and rethrows the error.
  */
 export async function inTransaction<T>(
   connection: Connection,
@@ -176,7 +181,8 @@ export async function inTransaction<T>(
   // its client.
   if (current && clientOf(current) === connection.getClient()) {
     if (current instanceof Tx) {
-      // Code that is still running from an aborted attempt must not commit, because the retry repeats its work.
+      // The caller may be leftover async code from an aborted attempt of the outer transaction. Such code must not
+      // write anything, because the next attempt repeats its work.
       current.assertOpen();
       return join(current, work);
     }
@@ -192,7 +198,8 @@ export async function inTransaction<T>(
       connection.transaction(
         async (session) => {
           end.begin();
-          attempt?.end(); // code that is still running from the aborted attempt must not write into this attempt
+          // End the previous attempt, so that its leftover async code cannot write as part of the new attempt.
+          attempt?.end();
           const tx = (attempt = new Tx(session, attempt !== undefined, connection));
           return runAttempt(tx, work, end);
         },
@@ -206,7 +213,8 @@ export async function inTransaction<T>(
     attempt?.end();
   }
   crashPoint('after_commit');
-  // The driver reports success even if the callback aborted the transaction itself, so do not run the hooks.
+  // If the callback ended the transaction itself, the driver reports success, even after an abort. The outcome is then
+  // unknown, so the after-commit hooks must not run.
   if (attempt?.endedManually)
     throw new TransactionEndedError(
       'The callback committed or aborted its transaction itself: leave that to inTransaction().',
@@ -221,7 +229,8 @@ async function runAttempt<T>(tx: Tx, work: (tx: Tx) => Promise<T>, end: CommitTi
   try {
     value = await transactionContext.run(tx, () => work(tx));
   } catch (error) {
-    // Start the abort timeout first, because `tx.abandon()` waits for the running command, which may never get a reply.
+    // `workFailed` starts the timeout for aborting the transaction. Call it first, because `tx.abandon()` waits for the
+    // running command, and that command may never get a reply.
     end.workFailed(tx.causeOf(error));
     await tx.abandon();
     throw tx.causeOf(error);
@@ -256,8 +265,9 @@ async function join<T>(outer: Tx, work: (tx: Tx) => Promise<T>): Promise<T> {
 }
 
 /**
- * Runs `work` inside a transaction that is already open. If `work` fails, a Sidelane transaction fails too. If the
- * application owns the transaction, the caller must let the error propagate so that the transaction aborts.
+ * Runs `work` inside a transaction that is already open. If `inTransaction` started that transaction, an error from
+ * `work` always aborts it. If the application started the transaction, the caller must let the error propagate to cause
+ * the abort.
  */
 export async function joinTransaction<T>(
   connection: Connection,
@@ -279,16 +289,16 @@ export async function joinTransaction<T>(
 
 const clientOf = ({ session }: ForeignTx): unknown => (session as { client?: mongo.MongoClient }).client;
 
-/** Returns the `Tx` that the calling code runs in, even if it has already ended. */
+/** Returns the `Tx` that the calling code runs in, even if that `Tx` has already ended. */
 export function ambientTx(): Tx | undefined {
   const current = transactionContext.getStore();
   return current instanceof Tx ? current : undefined;
 }
 
 /**
- * Runs `work` outside of the current transaction, so that calls in it do not join that transaction. Use it to open
- * timers, sockets and clients that outlive the transaction, because they keep the async context in which they were
- * opened.
+ * Runs `work` outside of the current transaction, so that calls such as `enqueue` do not join the transaction. Use it
+ * to create timers, sockets and clients that outlive the transaction. Such objects keep the async context in which they
+ * were created.
  */
 export function outsideTransaction<T>(work: () => T): T {
   // Mongoose has its own async context if its `transactionAsyncLocalStorage` option is on.
@@ -335,7 +345,7 @@ async function runHooks(hooks: CommitHook[]): Promise<void> {
 const queues = new WeakMap<ClientSession, Promise<unknown>>();
 
 /**
- * Transaction attempts that the driver is about to abort because their callback failed. Holds only attempts of
+ * Transaction attempts whose callback has failed, and which the driver is about to abort. This set is used only for
  * transactions that the application started.
  */
 const abandoned = new WeakSet<object>();
@@ -347,8 +357,8 @@ export async function abandon(session: ClientSession): Promise<void> {
 }
 
 /**
- * Waits until the session's queue is empty, then calls `close` in the same tick. An operation queued between these two
- * steps would race with the commit.
+ * Waits until all operations queued on the session have finished, then calls `close` to reject new ones. There must be
+ * no `await` between these two steps: an operation that was queued in that gap would race with the commit.
  */
 export async function drainSessionQueue(session: ClientSession, close: () => void): Promise<void> {
   let last: Promise<unknown> | undefined;

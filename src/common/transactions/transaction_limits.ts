@@ -1,7 +1,9 @@
 /**
- * Translates MongoDB's errors about transaction size and lifetime into `TransactionLimitError`. The server reports an
- * expired transaction as a transient error, so the driver retries the transaction for up to two minutes and then throws
- * the last error. These retries help if the transaction expired only because the process stalled.
+ * Translates MongoDB's errors about transaction size and lifetime into `TransactionLimitError`.
+ *
+ * The server reports an expired transaction as a transient error. So the driver retries the transaction for up to two
+ * minutes, and only the last error is translated. The retries are useful: if the transaction expired only because the
+ * process stalled, a retry can succeed.
  */
 import { fieldOf, TransactionLimitError } from '../errors.js';
 

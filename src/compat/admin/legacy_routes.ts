@@ -1,6 +1,6 @@
 /**
- * The 22 admin routes of release 3b865df, served by the current controllers. Newer routes are left out: without a path
- * prefix, `/me` or `/search` would hide the application's own routes.
+ * Serves the 22 admin routes of the older release 3b865df with the current controllers. Newer routes are left out. The
+ * legacy API has no path prefix, so a route such as `/me` or `/search` could hide one of the application's routes.
  */
 import { Inject, Injectable, type Provider, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
@@ -54,8 +54,8 @@ export const CONTROLLERS: Type[] = [
 ];
 
 /**
- * Removes the legacy `/schedules` routes if the application does not import `SchedulesModule`. The older release did
- * not serve them in that case, so the application may use this path for its own routes.
+ * Removes the legacy `/schedules` routes if the application does not import `SchedulesModule`. These routes have always
+ * required that module, so an application without it may use `/schedules` for its own routes.
  */
 @Injectable()
 class OptionalScheduleRoutes {

@@ -1,4 +1,4 @@
-/** OpenAPI schemas of the legacy admin responses: the current fields, plus the old field names of release 3b865df. */
+/** OpenAPI schemas of the legacy admin responses. They contain the current fields and the deprecated ones. */
 import { ApiProperty, ApiPropertyOptional, OmitType } from '@nestjs/swagger';
 import { PodDto } from '../../admin/dto/engine_state.dto.js';
 import { CancelRequestDto, JobDetailDto, JobPageDto } from '../../admin/dto/jobs.dto.js';

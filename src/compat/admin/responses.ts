@@ -1,4 +1,4 @@
-/** Adds the fields of release 3b865df to the current admin responses. */
+/** Backward compatibility: adds the deprecated fields to the current admin responses. */
 import type { ModuleRef } from '@nestjs/core';
 import type { Types } from 'mongoose';
 import type * as Api from '../../admin/contract/index.js';
@@ -16,7 +16,8 @@ export const WORKER: ResponseAdapter<Api.PodState<Date>> = {
 
 export const TARGET: ResponseAdapter<Api.Target<Date>> = {
   type: dto.LegacyTargetDto,
-  // The legacy field `by` names who last paused or resumed the target. `paused_by` is set only during a pause.
+  // The legacy API reports who last paused or resumed the target. The current field `paused_by` is not enough for that,
+  // because it is set only during a pause.
   convert: (target) => ({
     ...target,
     ...(target.since && { by: target.paused_by ?? (target.actor === undefined ? 'engine' : 'admin') }),
@@ -51,8 +52,8 @@ function withCancelledBy({ cancel_requested: request, ...job }: Api.Job<Date, Ty
 }
 
 /**
- * Adds the stored headers to the jobs, because only the legacy job lists include them. Sensitive headers are masked as
- * in `GET /jobs/:id`.
+ * Reads each job's headers and adds them to the job. The legacy job lists include headers, but the current lists do
+ * not. Sensitive headers are masked as in `GET /jobs/:id`.
  */
 async function withHeaders(
   jobs: readonly Api.Job<Date, Types.ObjectId>[],

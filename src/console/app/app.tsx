@@ -41,8 +41,8 @@ function viewOf([name, id]: readonly string[]): ReactNode {
 export function App(): ReactNode {
   const session = useSession();
   const disconnected = useConnectionError() !== undefined;
-  // Defer the session state so that React does not show the Suspense fallback. Once shown, the fallback would stay
-  // visible for at least 300 ms.
+  // Defer the session state, so that React does not show the Suspense fallback while the first view loads. React keeps
+  // a fallback visible for at least 300 ms, even if the data arrives sooner.
   const state = useDeferredValue(session.state, 'unknown');
   const route = useRouteTransition();
   const leaving = useRequestedRoute() !== route;

@@ -6,7 +6,7 @@ export interface Settings {
   headers: Record<string, string>;
   environment: string;
   zone: string;
-  /** Display names for jobs, by target. */
+  /** What the console calls each target's jobs, such as `invoice`. */
   names: Record<string, string>;
   /** Runbook URLs by target, schedule or issue kind. */
   runbook: Record<string, string>;

@@ -1,6 +1,6 @@
 /**
- * Builds the event for a change to a delivery order. The `dedupe_key` is derived from the change, so replaying the
- * change creates no second event while the first event's job is stored. After that job is deleted, consumers can
+ * Builds the event for a change to a delivery order. The same change always gets the same `dedupe_key`, so a repeated
+ * change creates no second event. This works only until the first event's job is deleted. After that, consumers can
  * deduplicate by `event_id`.
  */
 import { DeliveryMode, type EnqueueItem } from '../../index.js';

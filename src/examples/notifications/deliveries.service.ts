@@ -43,8 +43,8 @@ export const DELIVERY_TARGETS = CHANNELS.map(targetOf);
 const log = new Logger('notifications');
 const DAY_MS = 86_400_000;
 /**
- * Added to the rate-limit window, because the engine may count a job against the limit up to a second before the job
- * starts.
+ * The engine may count a job against the rate limit up to a second before the job starts. This margin is added to the
+ * rate-limit window, so that the limit also holds for the actual start times.
  */
 const TICKET_LEAD_MS = 1_000;
 
@@ -107,8 +107,8 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Retries the dead job of a failed notification. Enqueues a new job if the old one no longer exists, because the
-   * notification expired or an admin skipped (deleted) the job.
+   * Retries the dead job of a failed notification. If that job no longer exists, enqueues a new one. The job is missing
+   * if the notification expired or if an admin skipped (deleted) the job.
    */
   async retry(id: string, channel: Channel, tx: ForeignTx): Promise<void> {
     // If the job still exists, `onJobEnd` updates the notification.
@@ -125,13 +125,13 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
     if (notification?.status !== 'PENDING') return;
     ctx.signal.throwIfAborted(); // After a slow read, another worker may already own the job.
     await this.send(notification, ctx);
-    // If the worker crashes here, the job runs again and the provider deduplicates by the delivery key.
+    // If the worker crashes here, the job runs again. The provider then detects the duplicate by its `delivery_key`.
     await ctx.complete((tx) => this.changeStatus(id, 'SENT', { attempts: ctx.attempt + crashes }, tx));
   }
 
   private async send({ _id: delivery_key, channel, recipient, payload }: Notification, ctx: JobContext): Promise<void> {
     const provider = this.providers[channel];
-    // This channel had a provider when the job was enqueued, so let the job wait until one is configured again.
+    // The channel's provider was removed from the configuration after the enqueue. Let the job wait until it is back.
     if (!provider) throw new TargetUnreachable('no_provider');
     const timeout = AbortSignal.timeout(this.settings.PROVIDER_TIMEOUT_MS);
     const signal = AbortSignal.any([ctx.signal, timeout]);
@@ -145,8 +145,8 @@ export class DeliveriesService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Updates the notification's status when its job ends without success, or when an operator retries the dead job. This
-   * also covers actions in the admin console.
+   * Updates the notification's status when its job ends without success, or when an operator retries the dead job. The
+   * engine also calls this hook if an operator changes the job in the admin console.
    */
   private async onJobEnd(id: string, { why, error, attempts, crashes }: JobEnd, tx: Tx): Promise<void> {
     const status = STATUS_AFTER[why];

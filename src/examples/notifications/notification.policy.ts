@@ -23,8 +23,8 @@ export const REACHED_FROM: Readonly<Record<StoredStatus, readonly StoredStatus[]
 };
 
 /**
- * The new status of a notification, for each reason (`why`) that its job's `on_end` hook can receive. Other reasons
- * leave the status unchanged.
+ * Maps the reason that a job's `on_end` hook receives (`why`) to the notification's new status. A reason that is not
+ * listed leaves the status unchanged.
  */
 export const STATUS_AFTER: Readonly<Partial<Record<WhyEnded, StoredStatus>>> = {
   rejected: 'FAILED', // The provider rejected the message.

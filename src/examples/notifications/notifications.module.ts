@@ -20,7 +20,7 @@ import { SETTINGS_TOKEN, type Settings } from './settings.js';
 import { SmtpProvider } from './smtp.provider.js';
 import { WebhooksService } from './webhooks.service.js';
 
-/** Display names of the targets in the console. */
+/** What the console calls each target's jobs. */
 const DISPLAY_NAMES = { 'notify:email': 'e-mail', 'notify:sms': 'text message', 'notify:push': 'push message' };
 
 @Module({})

@@ -24,13 +24,16 @@ export interface Notification {
   due_at: Date;
   /** No delivery attempt starts at or after this time. */
   expires_at?: Date;
-  /** Delivery attempts since creation or the last manual retry. Written when the notification finishes. */
+  /**
+   * The number of delivery attempts. A manual retry restarts the count. Updated when the notification gets a final
+   * status.
+   */
   attempts: number;
   last_error?: string;
   ended_at?: Date;
   /** When the TTL index deletes the notification. */
   delete_at?: Date;
-  /** The number of manual retries. Part of the webhook event id, so that each retry gets its own webhook. */
+  /** The number of manual retries. The webhook's event id includes it, so each retry gets its own webhook. */
   redrives: number;
   webhook?: 'PENDING' | 'DELIVERED' | 'GIVEN_UP';
   timeline: TimelineEntry[];

@@ -29,8 +29,9 @@ export class NotificationsService {
     try {
       return { notification: toDto(await this.create(request, fingerprint)), replayed: false };
     } catch (error) {
-      // The unique index on the idempotency key rejects repeated requests, including concurrent ones. Search for the
-      // first request after any kind of error, because a repeated request also fails if its `expiresAt` has passed.
+      // Check whether this request repeats an earlier one. The unique index on the idempotency key rejects a repeated
+      // request, even a concurrent one. But a repeated request can also fail because its `expiresAt` has passed, so
+      // check after any kind of error.
       const first = await this.notifications.findByKey(request.idempotencyKey);
       if (!first) throw error;
       if (first.fingerprint === fingerprint) return { notification: await this.loadDto(first), replayed: true };
@@ -108,14 +109,14 @@ export class NotificationsService {
       if (expires_at && expires_at <= now) throw new ConflictException('this notification has expired');
       await this.notifications.appendToTimeline(id, { at: now, event: 'REDRIVE', by, reason }, tx);
       await this.deliveries.retry(id, channel, tx);
-      // If the notification would expire during the delay, it is not rescheduled and is sent immediately.
+      // If the notification would expire during the delay, `reschedule` does nothing and the job runs immediately.
       if (delay_ms > 0) await this.control.reschedule(targetOf(channel), id, { delay_ms }, tx);
       return toDto(orNotFound(await this.notifications.find(id, tx)));
     });
   }
 
   /**
-   * Retries the oldest matching notifications, with delays so that `perSecond` of them become due each second.
+   * Retries the oldest matching notifications. The retries are spread over time, at the rate given in `perSecond`.
    * Concurrent calls never retry the same notification twice.
    */
   async redriveMany({ status, recipient, limit, perSecond, reason }: BulkRedriveDto, by: string) {
@@ -159,7 +160,7 @@ function orNotFound(notification: Notification | null): Notification {
   return notification;
 }
 
-/** Ignores the errors that mean a concurrent request changed the notification first. */
+/** Ignores a 404 or 409 error, which occurs if a concurrent request changed the notification first. */
 function ignoreLostRace(error: unknown): undefined {
   if (!(error instanceof ConflictException || error instanceof NotFoundException)) throw error;
 }

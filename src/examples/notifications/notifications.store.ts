@@ -19,7 +19,7 @@ export interface ListFilter {
 /** The last notification of a page. */
 export type PagePosition = Pick<Notification, 'created_at' | '_id'>;
 
-/** Caps each count, so that a metrics scrape never scans the whole collection. */
+/** Counting stops at this limit, so that a metrics request never scans the whole collection. */
 const MAX_COUNT = 10_000;
 const DAY_MS = 86_400_000;
 /** Older timeline entries are dropped, so that repeated retries cannot grow a document without limit. */
@@ -96,7 +96,7 @@ export class NotificationsStore implements OnModuleInit {
     );
   }
 
-  /** Lists notifications newest first, continuing from the cursor position `after`. */
+  /** Lists notifications, newest first. For a later page, pass the last notification of the previous page. */
   list(filter: ListFilter, limit: number, after?: PagePosition): Promise<Notification[]> {
     const afterCursor = after && {
       created_at: { $lte: after.created_at }, // Bounds the index scan.

@@ -10,7 +10,7 @@ export interface Message {
 }
 
 export interface Provider {
-  /** Resolves when the provider accepts the message. An error other than `ProviderError` counts as `failed`. */
+  /** Resolves when the provider accepts the message. Any error other than a `ProviderError` is treated as retryable. */
   send(message: Message, signal: AbortSignal): Promise<void>;
   /** Checks the configuration at startup. Throws only for permanent problems, such as a wrong password. */
   verify(): Promise<void>;
@@ -22,9 +22,12 @@ export type Providers = Readonly<Partial<Record<Channel, Provider>>>;
 export const PROVIDERS = Symbol('notifications.providers');
 
 /**
- * `kind` is `refused` for a permanent rejection, `failed` for a retryable failure, and `away` if the provider is
- * unavailable for all messages. `code` appears in logs and API responses, so use an identifier such as
- * `unknown_recipient` and never the provider's own text.
+ * A provider's failure. `kind` is one of:
+ * - `refused`: the provider rejected this message permanently.
+ * - `failed`: this attempt failed, but a retry may succeed.
+ * - `away`: the provider is unavailable for all messages.
+ *
+ * `code` appears in logs and API responses. Use an identifier such as `unknown_recipient`, never the provider's text.
  */
 export class ProviderError extends Error {
   constructor(

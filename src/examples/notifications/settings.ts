@@ -1,6 +1,6 @@
 /**
- * Environment variables of the service. Invalid values fail the startup with one error that lists them all.
- * `ADMIN_TOKENS`, which the operator routes require, is read by the guard in ../admin_auth.
+ * Environment variables of the service. If any values are invalid, the startup fails with one error that lists them.
+ * The operator routes also need `ADMIN_TOKENS`. The guard in ../admin_auth reads that variable.
  */
 import { z } from 'zod';
 
@@ -38,8 +38,8 @@ const SETTINGS = z.object({
   /** Finished notifications are deleted after this many days. */
   KEEP_DAYS: integer(1, 3_650).default(90),
   /**
-   * If `on`, channels without a provider use the mock provider, and `/webhooks/mock` accepts webhooks. Never enable it
-   * for untrusted clients: a recipient's address can make the mock fail or kill its worker.
+   * If `on`, channels without a provider use the mock provider, and `/webhooks/mock` accepts webhooks. Never enable
+   * this for untrusted clients: special recipient addresses make the mock fail or kill the worker process.
    */
   DEMO: z.enum(['on', 'off']).default('off'),
 });

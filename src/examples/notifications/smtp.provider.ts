@@ -1,6 +1,8 @@
 /**
- * Sends e-mail over SMTP. The payload has `subject`, and `text` or `html`. SMTP has no idempotency keys: if the
- * server's response is lost to a timeout or a worker crash, the e-mail is sent twice with the same Message-ID.
+ * Sends e-mail over SMTP. The payload has a `subject`, and a body in `text` or `html`.
+ *
+ * SMTP has no idempotency keys. If a timeout or a worker crash occurs before the server's response arrives, the e-mail
+ * may be sent twice. Both copies have the same Message-ID.
  */
 import { createTransport } from 'nodemailer';
 import { ProviderError, type Message, type Provider } from './providers.js';
@@ -39,7 +41,8 @@ export class SmtpProvider implements Provider {
       .verify()
       .catch(asProviderError)
       .catch((error: ProviderError) => {
-        if (error.code === 'smtp_login_refused') throw error; // A temporary outage must not fail the startup.
+        // Only a rejected login fails the startup. Other errors may be a temporary outage.
+        if (error.code === 'smtp_login_refused') throw error;
       });
   }
 

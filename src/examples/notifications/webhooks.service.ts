@@ -13,7 +13,10 @@ interface Webhook {
   status: Notification['status'];
   attemptCount: number;
   timestamp: string;
-  /** The notification's number of manual retries when the webhook was created. Not sent to the receiver. */
+  /**
+   * How often the notification had been retried manually before this webhook was created. The receiver does not get
+   * this field.
+   */
   round: number;
 }
 
@@ -51,7 +54,8 @@ export class WebhooksService implements OnModuleInit {
   }
 
   /**
-   * Enqueues the webhook in the transaction that finishes the notification, so each result has exactly one webhook job.
+   * Enqueues the webhook. Call it in the transaction that stores the notification's final status, so that each result
+   * gets exactly one webhook job.
    */
   async announce({ _id, status, attempts, redrives, ended_at }: Notification, tx: ForeignTx): Promise<void> {
     if (this.settings.WEBHOOK_URL === '' || !ANNOUNCED.has(status) || !ended_at) return;

@@ -1,8 +1,11 @@
 /**
- * Retries, skips or cancels the selected jobs. A bulk route changes a limited number of jobs per request, so it is
- * called until no job remains. The loop ends because the filter has a fixed cutoff time, which excludes newer jobs.
- * Dead jobs that were selected one by one use the single-job routes, so the user can retry them without the `admin`
- * role.
+ * Retries, skips or cancels the selected jobs.
+ *
+ * A bulk route changes a limited number of jobs per request, so this code repeats the request until no job remains. The
+ * filter excludes jobs that are newer than the displayed list, so the loop always ends.
+ *
+ * The bulk routes require the `admin` role. Dead jobs that were selected one by one use the single-job routes instead,
+ * so that a user without that role can retry them.
  */
 import { ApiError, sendAction, withQuery, getJson } from './client.js';
 import type { BulkResult, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
@@ -12,7 +15,7 @@ import { msOf, SECOND } from '../messages/times.js';
 
 export interface BulkActionResult {
   count: number;
-  /** Audit ids of the bulk actions, used to query their outcome. */
+  /** The audit log ids of the bulk requests. The console uses them to query what happened to the jobs. */
   actions: string[];
   /** Ids of the jobs that were changed through the single-job routes. */
   ids: string[];
@@ -21,13 +24,13 @@ export interface BulkActionResult {
    * again after the list was loaded.
    */
   missed: number;
-  /** Selected jobs that stay DEAD because their start deadline has passed. */
+  /** Selected jobs that stay DEAD because their deadline for starting (`start_before`) has passed. */
   late: Count;
-  /** Selected jobs that stay DEAD because they would miss their start deadline at the requested retry rate. */
+  /** Selected jobs that stay DEAD because the throttled retry would start them after their `start_before` deadline. */
   slow: Count;
   /**
-   * For a throttled retry: the earliest due time for the next batch of jobs. It carries over from one selected group to
-   * the next, so that the rate applies to the whole selection.
+   * For a throttled retry: the earliest time at which the jobs of the next request may run. All requests of the action
+   * share this value, so that the rate applies to the whole selection.
    */
   next_at?: string;
   /** The error that interrupted the action after some jobs were changed. */
@@ -45,10 +48,12 @@ export interface BulkOptions {
   progress?(count: number): boolean;
 }
 
-/** True if matching jobs may remain. This includes the case that the server stopped counting before it found any. */
+/** True if the server found more jobs that match the filter, or if it stopped searching before the end. */
 const mayRemain = ({ remaining, remaining_at_least }: BulkResult): boolean => remaining > 0 || remaining_at_least;
 
-/** True if jobs may remain and the last request, which started at `cursor`, made progress. */
+/**
+ * True if another request is worthwhile: more jobs may match, and the last request changed jobs or moved the cursor.
+ */
 const madeProgress = (response: BulkResult, cursor: string | undefined): boolean =>
   mayRemain(response) && (response.changed > 0 || response.next_cursor !== cursor);
 
@@ -65,7 +70,10 @@ export async function fetchNewestJobs(item: SelectionItem, limit: number, status
     .data;
 }
 
-/** Builds the bulk filter for waiting jobs: a target with a cutoff time, or a list of ids. */
+/**
+ * Builds the bulk filter for waiting jobs. After "Select all", this is the list's filter, limited to the jobs that
+ * existed when the list was loaded. Otherwise it is a list of job ids.
+ */
 function waitingFilter(selection: readonly SelectionItem[]): BulkFilter {
   const group = selection.find(({ filter }) => filter);
   return group ? filterWithCutoff(group) : { ids: selection.map(({ id }) => id) };
@@ -86,9 +94,9 @@ const MAX_IDS = 1_000;
 
 export interface BulkCancelResult {
   count: number;
-  /** Ids of jobs that were in flight and therefore not cancelled. */
+  /** Ids of the jobs that could not be cancelled because a pod was already sending them. */
   in_flight_ids: string[];
-  /** Matching jobs that are still waiting, because the user stopped the action or the scan did not reach them. */
+  /** Selected jobs that are still waiting, because the user or the server stopped the action before it reached them. */
   remaining: Count;
 }
 
@@ -126,7 +134,8 @@ export async function changeSelected(action: 'retry' | 'skip', options: BulkOpti
       else {
         const conflict = await changeOne(action, item, reason);
         lastConflict = conflict ?? lastConflict;
-        if (conflict?.code === 'died_again') unselect(item.id); // the user must review the new failure first
+        // The job was retried and failed again after the list was loaded. The user must review that failure first.
+        if (conflict?.code === 'died_again') unselect(item.id);
         changed[conflict ? 'missed' : 'count']++;
         if (!conflict) changed.ids.push(item.id);
       }
@@ -158,8 +167,8 @@ async function changeOne(
 }
 
 /**
- * Retries or skips a selected group of dead jobs, and adds the results to `changed`. Returns an error if some jobs are
- * past their start deadline.
+ * Retries or skips a selected group of dead jobs, and adds the results to `changed`. Returns an error if the
+ * `start_before` deadline of some jobs has passed.
  */
 async function changeGroup(
   action: string,

@@ -1,6 +1,6 @@
 /**
- * Client for the change feed (server-sent events). Each visible tab keeps one stream open. It uses `fetch` because
- * `EventSource` cannot send a bearer token.
+ * Receives change notifications from the server as server-sent events. Each visible tab keeps one stream open. The
+ * stream is read with `fetch`, because `EventSource` cannot send a bearer token.
  */
 import { ageOf, browserTime } from '../state/clock.js';
 import { isLive, onLive } from '../state/preferences.js';

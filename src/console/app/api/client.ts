@@ -73,8 +73,8 @@ const isRedirect = ({ type }: Response): boolean => type === 'opaqueredirect';
 const isPage = ({ headers }: Response): boolean => /html/.test(headers.get('content-type') ?? '');
 
 /**
- * Checks whether a redirect still leads to the API, by following it with a read-only request. A redirect can be
- * harmless (it may only add a slash), or it can lead to a sign-in page.
+ * Checks whether the API's redirects are harmless, by sending a read-only request that follows them. A harmless
+ * redirect ends at the API, for example after adding a slash. Other redirects may lead to a sign-in page.
  */
 async function redirectsToApi(headers: Record<string, string>): Promise<boolean> {
   // The Content Security Policy makes this fetch fail if it is redirected to another origin.

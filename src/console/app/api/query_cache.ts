@@ -1,6 +1,6 @@
 /**
- * Cache of admin API responses. A view shows the cached data immediately and refetches it while the view is visible: at
- * most every few seconds, and never in a hidden tab.
+ * Cache of admin API responses. A view shows the cached data immediately, and keeps refetching the data while the view
+ * is visible. Refetches are at least a few seconds apart, and they pause while the browser tab is hidden.
  */
 import { use, useEffect } from 'react';
 import { ageOf, databaseTime, browserTime } from '../state/clock.js';
@@ -17,15 +17,15 @@ export interface QueryResult<T> {
   error?: ApiError;
   loading: boolean;
   /**
-   * True if the data was fetched just after the user's own action. A list shows such data immediately, even while it
-   * holds back other updates to keep its rows from moving.
+   * True if the data was fetched just after the user's own action. A list shows such data immediately. Other updates
+   * may be deferred, so that rows do not move under the mouse pointer.
    */
   after_action?: boolean;
 }
 
 /**
- * The cached state of one API path. Its timestamps use the browser's clock, because the first requests start before the
- * database time is known.
+ * The cached state of one API path. The timestamps use the browser's clock, because the first requests start before the
+ * console knows the offset to the database's clock.
  */
 interface Entry {
   data?: unknown;
@@ -64,7 +64,7 @@ function entryOf(path: string): Store<Entry> {
   return entry;
 }
 
-/** Among the cache entries on screen whose last refetch failed, the entry with the oldest data. */
+/** The oldest data on screen that could not be refreshed, if there is any. */
 const stale = store<Entry | undefined>(undefined);
 export function useStale(): Entry | undefined {
   const entry = useStore(stale);
@@ -72,7 +72,8 @@ export function useStale(): Entry | undefined {
 }
 function updateStale(): void {
   const shown = [...entries].filter(([path]) => subscriberCounts.has(path)).map(([, entry]) => entry.get());
-  // The API's `not_found` is a valid result, not a failed refetch. A 404 from a proxy has a different code.
+  // The error code `not_found` means that the item no longer exists, so the refetch itself worked. A 404 from a proxy
+  // has a different code and counts as a failed refetch.
   const old = shown.filter(({ data, error }) => data !== undefined && error && error.code !== 'not_found');
   stale.set(old.sort((a, b) => a.at - b.at)[0]);
 }
@@ -94,13 +95,14 @@ async function fetchEntry(path: string): Promise<void> {
   const after_action = sinceChange() < AFTER_ACTION_MS;
   entry.set({ ...entry.get(), requested_at, loading: true });
   try {
-    // Bypass the server's cache after a user action, so that its effect is visible. Also bypass it while disconnected,
-    // because only an uncached response proves that the database is available again.
+    // Bypass the server's cache after a user action, so that the user sees the action's effect. Also bypass the cache
+    // while the console is disconnected: only an uncached response proves that the database is available again.
     const max_age_s = isDisconnected() || sinceChange() < MAX_CACHE_AGE_S * 1_000 ? 0 : MAX_CACHE_AGE_S;
     const { data, age_ms } = await requestJson(path, { max_age_s });
     const read = { data, at: requested_at - age_ms };
     const last = entry.get();
-    // Each pod has its own cache, so this response may be older than the previous one. Keep the newer data.
+    // Requests can reach different pods, and each pod has its own response cache. So this response may be older than
+    // the previous one. Keep the newer data.
     const newest = age_ms > 0 && last.data !== undefined && ageOf(last.at) < ageOf(read.at) ? last : read;
     entry.set({ data: newest.data, at: newest.at, requested_at, loading: false, after_action });
     updateStale();
@@ -123,9 +125,10 @@ export async function getOrFetch<T>(path: string): Promise<T | undefined> {
 }
 
 /**
- * Refetches the cache entries on screen, except those that were requested recently. The exception prevents an endless
- * loop if one endpoint always fails while others succeed: its failure would mark the API as disconnected, a success
- * would mark it as connected, and that would start the next refetch.
+ * Refetches the cache entries on screen, but skips those that were requested recently.
+ *
+ * Skipping them prevents an endless loop if one endpoint always fails while the others succeed. The failure marks the
+ * API as disconnected. The next success marks the API as connected, which calls this function again.
  */
 function refetchVisible(): void {
   for (const path of subscriberCounts.keys())
@@ -139,8 +142,8 @@ onReconnect(() => {
   refetchVisible();
 });
 
-// While disconnected, the session polls `GET me`. That route does not use the database, so refetch the visible data to
-// find out whether the database is available again.
+// While the console is disconnected, session.ts polls `GET me`. That route does not use the database. So after each
+// successful poll, refetch the visible data to find out whether the database is available again.
 onSession(() => {
   if (isSignedIn() && isDisconnected()) refetchVisible();
 });
@@ -151,8 +154,8 @@ onSession(() => {
  */
 const MAX_CACHE_AGE_S = 15;
 /**
- * For this long after a user action, lists update immediately. Normally, a list holds back updates that move its rows
- * while the mouse pointer is over it.
+ * For this long after a user action, lists update immediately. At other times, a list under the mouse pointer defers
+ * any update that would move rows.
  */
 const AFTER_ACTION_MS = 6_000;
 /** Time of the user's last action. Stored in localStorage so that it reaches other tabs and survives a reload. */
@@ -210,7 +213,8 @@ const FULFILLED = Object.assign(Promise.resolve(), { status: 'fulfilled', value:
 /** Like `useQuery`, but suspends until the first response. The previous view stays visible in the meantime. */
 export function useSuspenseQuery<T>(path: string, following?: RefetchOptions): QueryResult<T> {
   const { data, error } = entryOf(path).get();
-  // Always call `use`: after suspending, React expects to reach this call again before the hooks that follow.
+  // Call `use` even if the data is cached. After a component has suspended, React expects the next render to call `use`
+  // again before the other hooks.
   use(data === undefined && !error ? load(path) : FULFILLED);
   return useQuery<T>(path, following);
 }

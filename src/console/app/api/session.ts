@@ -10,7 +10,9 @@ export interface Session {
   state: 'unknown' | 'signed_in' | 'signed_out' | 'forbidden';
   me?: Me;
   message?: string;
-  /** When `signed_out`: true if the user must use a proxy's sign-in page instead of a token. */
+  /**
+   * True if the user must sign in on a proxy's page instead of entering a token. Set only in the state `signed_out`.
+   */
   page?: boolean;
 }
 
@@ -49,11 +51,12 @@ const reconnectListeners = new Set<() => void>();
 export const onReconnect = (listener: () => void): void => void reconnectListeners.add(listener);
 
 /**
- * Clears the connection error. Call it only after a response that needed the database. Responses from the routes `/me`
- * and `/events` do not prove that the database is available.
+ * Clears the connection error. Call it only after a response for which the server queried the database. The routes
+ * `/me` and `/events` also respond while the database is unavailable.
  */
 export function markConnected(): void {
-  if (!isDisconnected() || !isSignedIn()) return; // keep polling until `GET me` succeeds
+  // If the user is not signed in yet, keep the reconnect timer running until `GET me` succeeds.
+  if (!isDisconnected() || !isSignedIn()) return;
   stopTimer();
   connectionError.set(undefined);
   for (const listener of reconnectListeners) listener();
@@ -89,12 +92,14 @@ export async function signIn(): Promise<void> {
   try {
     const me = await getJson<Me>('me');
     setClock(me.at);
-    if (!isSignedIn()) for (const listener of reconnectListeners) listener(); // repeat the queries that were rejected
+    // After a sign-in, repeat the queries that failed while the user was signed out.
+    if (!isSignedIn()) for (const listener of reconnectListeners) listener();
     session.set({ state: 'signed_in', me });
     if (isDisconnected()) scheduleReconnect();
   } catch (error) {
     if (!(error instanceof ApiError) || error.status === 401) return handleQueryError(error);
-    if (error.status !== 403) return markDisconnected(error); // retry: the views cannot load without a session
+    // Treat any other error as a lost connection, which schedules a retry. No view can load until `GET me` succeeds.
+    if (error.status !== 403) return markDisconnected(error);
     session.set({ state: 'forbidden', message: error.message });
     connectionError.set(undefined);
     scheduleReconnect(FORBIDDEN_RETRY_MS); // the user may be granted a role at any moment

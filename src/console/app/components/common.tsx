@@ -84,8 +84,8 @@ export function Loading(): ReactNode {
 }
 
 /**
- * Shown instead of a view whose data has not loaded: a loading skeleton or the error. During an outage, it omits the
- * error, because the page's status banner already shows it.
+ * Shows a loading skeleton or an error in place of a view whose data has not loaded. During an outage, the error is
+ * omitted, because the page's status banner already reports the outage.
  */
 export function LoadingOrError({ error }: { error?: Error }): ReactNode {
   const disconnected = useConnectionError() !== undefined;

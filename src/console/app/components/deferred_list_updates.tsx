@@ -1,7 +1,9 @@
 /**
- * Keeps list rows from moving while the user works with them. A list is in use if it is hovered or focused, has
- * selected rows, or shows more than its first page. An update that adds, removes or reorders rows then waits until the
- * user clicks a notice. An update that keeps the rows in place appears immediately.
+ * Keeps the rows of a list from moving while the list is in use. A list is in use if it is hovered or focused, has
+ * selected rows, or shows more than one page.
+ *
+ * During that time, an update that adds, removes or reorders rows is deferred. The list shows a notice, and a click on
+ * the notice applies the update. All other updates appear immediately.
  */
 import { useRef, useState, type ReactNode, type RefObject } from 'react';
 import type { QueryResult } from '../api/query_cache.js';
@@ -24,7 +26,7 @@ export interface StableListOptions<T> {
   path: string;
   rows(data: T): readonly string[];
   total(data: T): Count;
-  /** If true, updates are deferred even if the list is neither hovered nor focused. Set while rows are selected. */
+  /** If true, updates are deferred even if the list is neither hovered nor focused. Pass true if rows are selected. */
   frozen?: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** Lists the jobs of all targets that have the same ordering key, for example all jobs for one order number. */
+/** Lists the jobs with one ordering key, such as an order number, across all targets. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/time_formatter.js';

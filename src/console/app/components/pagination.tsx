@@ -1,6 +1,6 @@
 /**
- * Cursor pagination with a "Show more" button. Later pages depend on the cursor of the first page. While they are open,
- * `useStableList` therefore defers updates to the first page.
+ * Cursor pagination with a "Show more" button. Later pages depend on the cursor of the first page. So `useStableList`
+ * defers updates to the first page while later pages are shown.
  */
 import type { ReactNode } from 'react';
 import { useQuery } from '../api/query_cache.js';

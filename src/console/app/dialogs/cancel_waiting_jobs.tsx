@@ -1,6 +1,6 @@
 /**
- * Dialog for cancelling waiting jobs. It counts the selected jobs when it opens, because some may have run since the
- * list was loaded.
+ * Dialog for cancelling waiting jobs. Some selected jobs may have run since the list was loaded, so the dialog first
+ * counts how many are still waiting.
  */
 import type { ReactNode } from 'react';
 import { useQuery } from '../api/query_cache.js';

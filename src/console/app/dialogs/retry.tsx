@@ -28,16 +28,16 @@ const THROTTLED_RATE_PER_S = 50;
 const MAX_CHECKED = 20;
 
 /**
- * The result to use if the check for newer jobs with the same ordering key fails. It makes the dialog warn that a newer
- * version may have been sent.
+ * The fallback result if `checkNewerVersions` fails. With this result, the dialog warns that a newer version of a
+ * selected job may already have been sent.
  */
 const NOT_CHECKED: NewerVersionCheck = { count: 0, checked: 0, keyed: true, more: true, died_at: 0 };
 
 const SENT = ['RUNNING', 'DONE'];
 
 /**
- * Checks the newest selected jobs. Counts those for which a job with the same ordering key and a higher `version` was
- * already sent.
+ * Counts the selected jobs that are outdated. A job is outdated if another job with the same ordering key and a higher
+ * `version` was already sent. Only the newest selected jobs are checked.
  */
 async function checkNewerVersions(selection: readonly SelectionItem[]): Promise<NewerVersionCheck> {
   const jobs = (await Promise.all(selection.slice(0, MAX_CHECKED).map((item) => fetchNewestJobs(item, MAX_CHECKED))))
@@ -59,8 +59,11 @@ async function checkNewerVersions(selection: readonly SelectionItem[]): Promise<
 }
 
 /**
- * Returns the selection that remains after a trial retry of its first `tried` jobs. Only the counts change. The filters
- * no longer match a retried job: it is either not DEAD, or it became DEAD again after the filter's cutoff time.
+ * Returns the rest of the selection after the user has retried the first few jobs as a test. `tried` is the number of
+ * those jobs.
+ *
+ * Only the counts need to change, because the filters already exclude the retried jobs. Such a job is either no longer
+ * DEAD, or it became DEAD again after the filter's cutoff time.
  */
 function withoutTrialJobs(selection: readonly SelectionItem[], tried: number): SelectionItem[] {
   let left = tried;

@@ -153,8 +153,8 @@ const SearchError = ({ message = 'no response' }: { message?: string }): ReactNo
 );
 
 /**
- * Links to the list of waiting jobs with the ordering key `of`. That list is paginated, so it can reach older jobs that
- * the search did not scan.
+ * Links to the list of waiting jobs, filtered by an ordering key. The search scans only the newest waiting jobs, but
+ * that list also reaches the older ones.
  */
 const OlderJobsLink = ({ of, children = 'Search older jobs' }: { of: string; children?: ReactNode }): ReactNode => (
   <a href={jobsLink({ key: of, status: 'PENDING' })}>{children}</a>
@@ -191,7 +191,9 @@ function Jobs({ found }: { found: SearchResult }): ReactNode {
   );
 }
 
-/** Warns that the search results may be incomplete. If all results have the same ordering key, `of` is that key. */
+/**
+ * Warns that the search results may be incomplete. The prop `of` is the ordering key that all results share, if any.
+ */
 const IncompleteNotice = ({
   found: { data, more, only_newest },
   of,

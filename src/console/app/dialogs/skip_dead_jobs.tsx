@@ -68,8 +68,8 @@ export function useCountConfirmation({ count }: Count): [confirmed: boolean, fie
 }
 
 /**
- * Before jobs are deleted, the user can download them with their payloads, to enqueue them again later. The download
- * includes at most this many of the newest jobs of each selected group.
+ * Before the jobs are deleted, the user can download them with their payloads, to enqueue them again later. For each
+ * selected group, the download contains only the newest jobs, up to this limit.
  */
 const MAX_DOWNLOADED = 100;
 

@@ -1,4 +1,4 @@
-/** Display texts for the audit log. */
+/** The texts that the audit log page shows. */
 import type { AuditEntry } from '../../../admin/contract/index.js';
 import { cronText } from './cron.js';
 import { countText, plural } from './numbers.js';

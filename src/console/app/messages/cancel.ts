@@ -4,7 +4,8 @@ import { countText, numberOf, plural, singularOrPlural } from './numbers.js';
 import type { Check, Outcome, ProgressMessage } from './retry.js';
 
 /**
- * Builds the dialog's checklist. `waiting` is the job count, the error if counting failed, or undefined while loading.
+ * Builds the checklist of the Cancel dialog. `waiting` is the number of waiting jobs. It is undefined while the jobs
+ * are being counted, and an error if counting failed.
  */
 export function cancelChecks(
   waiting: Count | Error | undefined,
@@ -48,8 +49,9 @@ const pauseSuggestion = ({ name, state }: Pick<Target, 'name' | 'state'>, them: 
 });
 
 /**
- * Describes the result of a bulk cancel. Jobs that were being sent at that moment could not be cancelled: `done` of
- * them have finished since, and `waiting` of them have not. `remaining` counts the other jobs that were not cancelled.
+ * Describes the result of a bulk cancel. A job cannot be cancelled while a pod is sending it. The first argument counts
+ * such jobs: those that have finished since (`done`) and those that have not (`waiting`). `remaining` counts the other
+ * jobs that were not cancelled.
  */
 export function cancelResultMessage({ done, waiting }: Outcome, count: number, remaining?: Count): ProgressMessage {
   const inFlight = done + waiting;

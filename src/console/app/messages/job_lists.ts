@@ -1,4 +1,4 @@
-/** Display texts for the job lists. */
+/** The texts that the job lists show. */
 import type { Count, DeadGroup, DeathClass, Job, WaitReason } from '../../../admin/contract/index.js';
 import { capitalize, countText, numberOf, plural, sumOf, singularOrPlural } from './numbers.js';
 import { withPreposition } from './issues.js';
@@ -17,8 +17,8 @@ const filterText = ({ target, key, code }: ListFilter = {}): string =>
     .join('');
 
 /**
- * Returns a note for a list's headline if the count is incomplete (`at_least`). This happens if no index covers the
- * filter, because the server then scans only the newest jobs.
+ * Returns a note for a list's headline if the job count is only a lower bound. If no index covers the list's filter,
+ * the server scans only the newest jobs, so the count can be incomplete.
  */
 const scanLimitText = ({ at_least }: Count): string => (at_least ? ' (only the newest were searched)' : '');
 
@@ -29,7 +29,8 @@ export function deadTitle(count: Count, reasons: Count | undefined, listFilter?:
 }
 
 /**
- * Phrases for the headline of the waiting list. A phrase is used if more than half of the jobs wait for that reason.
+ * One phrase per wait reason. If more than half of the waiting jobs have the same reason, the list's headline includes
+ * its phrase.
  */
 const MAIN_REASONS: Partial<Record<WaitReason, string>> = {
   retry: 'for a retry',
@@ -42,7 +43,7 @@ const MAIN_REASONS: Partial<Record<WaitReason, string>> = {
   no_owner: 'for a partition owner',
 };
 
-/** Headline phrases that replace the general wait reason phrases when the list is filtered to one target. */
+/** These phrases replace those in `MAIN_REASONS` if the list shows only one target. */
 const SINGLE_TARGET_REASONS: Partial<Record<WaitReason, string>> = {
   rate_limited: 'because of the rate limit',
   target_paused: 'because the target is paused',
@@ -79,7 +80,7 @@ export function doneTitle(count: Count, listFilter?: ListFilter): string {
 }
 
 interface FailureExplanation {
-  /** States whether the job may have been delivered. */
+  /** A sentence that says whether the job may have been delivered. */
   delivery: string;
   advice: string;
 }
@@ -139,8 +140,8 @@ interface Selected extends Count {
 }
 
 /**
- * Describes the selected jobs. If a whole group is selected, the text also states the cutoff time: jobs that joined the
- * group after that time are not affected.
+ * Describes the selected jobs. If the user selected a whole group of jobs, the text also says when the list was loaded.
+ * The action does not affect jobs that entered the group after that time.
  */
 export function selectedText(
   selection: readonly Selected[],
@@ -235,7 +236,7 @@ export const waitReasonLabels = (reasons: Partial<Record<WaitReason, Count>>, ta
       : [];
   });
 
-/** Text of the notice that a list shows while it holds back an update to keep its rows from moving. */
+/** Text of the notice about a deferred list update, such as "3 more since 02:41". */
 export function pendingUpdateText(before: Count, after: Count, since: string): string {
   const more = numberOf(after) - numberOf(before);
   return more > 0 && !after.at_least ? `${countText(more)} more since ${since}` : `Changed since ${since}`;

@@ -49,8 +49,8 @@ function runsOf({ history = [], first_failure: first }: JobDetail): Run[] {
 }
 
 /**
- * Gives each run its attempt number. Only the first and the most recent runs are stored. The first run is number 1, and
- * the others are numbered backwards from the total number of runs.
+ * Gives each run its attempt number. A job stores only its first run and its last few runs. The first run is number 1,
+ * and the others are numbered backwards from the total number of runs.
  */
 function numberRuns(runs: readonly Run[], job: JobDetail): { run: Run; number: number }[] {
   const ended = Math.max(runs.length, countRuns(job));

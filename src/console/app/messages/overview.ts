@@ -10,8 +10,9 @@ export function overviewTitle(needs: number): string {
 }
 
 /**
- * The summary below the headline. If nothing needs attention at night, it adds "You can go back to sleep", but only if
- * the data is less than a minute old. `at` is when the data was read.
+ * Returns the summary below the overview's headline. The summary includes "You can go back to sleep" if it is night,
+ * nothing needs attention, and the data is less than a minute old. The parameter `at` is the time when the data was
+ * read.
  */
 export function overviewLead(overview: Overview, times: TimeFormatter, at = times.now): string {
   const { needs, handled, last_hour } = overview;

@@ -13,17 +13,20 @@ export interface Check {
 }
 
 /**
- * Result of the check whether a retry would send outdated jobs. `checked` dead jobs were examined. For `count` of them,
- * a job with the same ordering key and a higher `version` was already sent.
+ * Tells whether a retry would send outdated jobs. A dead job is outdated if another job with the same ordering key and
+ * a higher `version` was already sent. The field `checked` counts the dead jobs that were examined, and the field
+ * `count` counts the outdated ones.
  */
 export interface NewerVersionCheck {
   count: number;
   checked: number;
-  /** True if at least one checked job has an ordering key. */
+  /** True if at least one of the examined dead jobs has an ordering key. */
   keyed: boolean;
-  /** True if a search result was truncated, so the check may have missed a newer version. */
+  /**
+   * True if a search for newer versions of a job returned incomplete results, so a newer version may have been missed.
+   */
   more: boolean;
-  /** The earliest time at which a checked job became DEAD. */
+  /** The earliest time at which one of the examined jobs became DEAD. */
   died_at: number;
 }
 
@@ -74,14 +77,14 @@ export function retryChecks({ total, maybe_delivered, newer, target, now }: Retr
 const checkedAll = ({ checked, more }: NewerVersionCheck, total: Count): boolean => checked >= numberOf(total) && !more;
 
 /**
- * How long the target keeps completed jobs. If a newer version of a dead job was sent longer ago than this, it has been
- * deleted and the console cannot warn about it.
+ * How long the target keeps completed jobs. Once a completed job is deleted, the console can no longer warn that this
+ * job was a newer version of a dead job.
  */
 const retentionMs = (target: RetryContext['target']): number => target?.settings?.keep_done_ms ?? 0;
 
 /**
- * Says that the receiver rejected the jobs. Only at-most-once delivery rules out duplicates: with at-least-once
- * delivery, an earlier attempt may have been delivered even though the last attempt failed.
+ * Says that the receiver rejected the jobs. The text promises "no duplicates" only for at-most-once delivery. With
+ * at-least-once delivery, an earlier attempt may have been delivered even though the last attempt failed.
  */
 const rejectedText = (target: Target | undefined): string =>
   target?.delivery_mode === 'at_most_once'
@@ -89,8 +92,8 @@ const rejectedText = (target: Target | undefined): string =>
     : 'The receiver rejected the last attempt.';
 
 /**
- * How long it takes until all pods know that a target is paused: their 10 s polling interval plus a margin for slow
- * queries.
+ * How long it takes until all pods know that a target is paused. Pods poll the target's state every 10 s, and the rest
+ * is a margin for slow queries.
  */
 const PAUSE_PROPAGATION_MS = 15_000;
 
@@ -119,7 +122,7 @@ function targetCheck({ name, state, since, last_hour }: Target, total: Count, no
   return { icon: 'late', warning: true, text: 'No jobs succeeded in the last hour. Check that the cause is fixed.' };
 }
 
-/** Number of jobs in a trial retry. */
+/** The user can first retry this many jobs as a test, before retrying the rest. */
 export const TRIAL_SIZE = 5;
 
 export interface Outcome {
@@ -144,16 +147,19 @@ export interface ProgressMessage {
 export interface ExcludedJobs {
   /** Jobs that another user changed first, or that became DEAD again after the list was loaded. */
   missed: number;
-  /** Jobs whose start deadline has passed. */
+  /** Jobs whose deadline for starting (`start_before`) has passed. */
   late: Count;
-  /** Jobs that would miss their start deadline at the requested retry rate. */
+  /** Jobs that the throttled retry would start after their `start_before` deadline. */
   slow: Count;
 }
 
 export const totalJobs = ({ done, waiting, running, dead, removed, gone }: Outcome): number =>
   done + waiting + running + dead + removed + gone;
 
-/** Describes the progress of `count` retried jobs. For a large retry, `outcome` covers only the first jobs. */
+/**
+ * Describes the progress of a retry. `count` is the number of retried jobs. If there are many, `outcome` covers only a
+ * part of them.
+ */
 export function retryProgressMessage(outcome: Outcome, count: number, excluded?: ExcludedJobs): ProgressMessage {
   const { done, waiting, running, dead, removed, gone } = outcome;
   const total = totalJobs(outcome);
@@ -196,7 +202,7 @@ export const skipResultMessage = (count: number, missed: number): { title: strin
   text: missed > 0 ? `${missedText(missed)}.` : '',
 });
 
-/** The outcome of a retry as a short phrase, shown after the reason in the audit log. */
+/** Describes the outcome of a retry in a short phrase, for the audit log. */
 export function outcomeText(outcome: Outcome, count: number): string {
   const { title, text, finished } = retryProgressMessage(outcome, count);
   return finished && outcome.gone === 0 && !title.startsWith('Retried')

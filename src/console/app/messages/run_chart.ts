@@ -22,8 +22,8 @@ export interface ChartAnnotation {
 const LABEL_WIDTH_MS = 25 * MINUTE;
 
 /**
- * Returns chart annotations that mark when the first job became DEAD and when a pod was last lost. If the two labels
- * would overlap, only the earlier annotation is kept.
+ * Returns up to two chart annotations: the first time that a job became DEAD, and the most recent loss of a pod. If
+ * their labels would overlap, only the earlier annotation is kept.
  */
 export function chartAnnotations(
   { needs, handled }: Pick<Overview, 'needs' | 'handled'>,

@@ -1,4 +1,4 @@
-/** Display texts for the schedule list and the schedule detail page. */
+/** The texts that the schedule list and the schedule detail page show. */
 import type { Schedule, SkipReason, SlotRun } from '../../../admin/contract/index.js';
 import { cronText } from './cron.js';
 import { withPreposition } from './issues.js';
@@ -89,9 +89,10 @@ export function schedulesLead(schedules: readonly Schedule[], times: TimeFormatt
   const names = (list: readonly Schedule[]): string =>
     list.length <= 2 ? joinWithAnd(list.map(({ code }) => code)) : numberWord(list.length);
   const parts = [
-    // Name the successful schedules only if another schedule failed. Otherwise the headline is enough.
+    // Name the successful schedules only if another schedule failed. Otherwise the page's headline says enough.
     schedules.some(lastFailed) && succeeded.length > 0 && `${names(succeeded)} succeeded`,
-    // The headline names the schedules that run again after a failure, unless it has a worse problem to report.
+    // If a schedule is running again after a failure, the page's headline normally says so. Say it here only if the
+    // headline reports a worse problem instead.
     schedules.some((schedule) => failed(schedule) || isOrphaned(schedule)) &&
       again.length > 0 &&
       `${names(again)} ${again.length === 1 ? 'is' : 'are'} running again after a failure`,

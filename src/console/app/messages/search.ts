@@ -17,8 +17,8 @@ export function commonKey(jobs: readonly Job[]): string | undefined {
 }
 
 /**
- * Builds the "no results" message. It says that no waiting job matches only if all waiting jobs were searched. A wrong
- * claim could make the user enqueue a duplicate.
+ * Builds the "no results" message. If the search covered only the newest waiting jobs, the message says so. Otherwise
+ * the user could conclude that the job does not exist, and enqueue a duplicate.
  */
 export const noResultsText = (text: string, { only_newest }: Pick<SearchResult, 'only_newest'>): string =>
   only_newest === undefined
@@ -26,15 +26,15 @@ export const noResultsText = (text: string, { only_newest }: Pick<SearchResult, 
     : `No match for “${text}” in running jobs, dead jobs or the newest ${countText(only_newest)} waiting jobs.`;
 
 /**
- * If an ordering key has many unfinished jobs, its summary sentence names only this many. The list below the sentence
- * shows all jobs.
+ * How many unfinished jobs `keySummary` names if there are many. The search results below the summary list all jobs.
  */
 const SUMMARY_JOBS = 3;
 
 /**
- * Summarizes the jobs of one ordering key: "The invoice failed, dead since 02:41; the mail is queued." The summary
- * names one job per target, normally the job with the highest `version`. An older dead job is named instead if the
- * newer jobs are still waiting or running.
+ * Summarizes the jobs of one ordering key: "The invoice failed, dead since 02:41; the mail is queued."
+ *
+ * For each target, the summary describes the job with the highest `version`. If that job is still waiting or running
+ * and an older job is dead, the summary describes the dead job instead.
  */
 export function keySummary(
   jobs: readonly Job[],
@@ -66,8 +66,8 @@ export function keySummary(
 }
 
 /**
- * True if the summary should name the first job instead of the second. A dead job needs attention, so it takes priority
- * over a waiting or running job.
+ * True if the first argument is a dead job and the second is a waiting or running job. The search summary then names
+ * the dead job, because it needs attention.
  */
 const takesPriority = (dead: Job, other: Job): boolean =>
   dead.status === 'DEAD' && !['DEAD', 'DONE'].includes(other.status);

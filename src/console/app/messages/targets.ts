@@ -1,4 +1,4 @@
-/** Display texts for the target list and the target detail page. */
+/** The texts that the target list and the target detail page show. */
 import type { BlockedKey, Target, TargetDetail } from '../../../admin/contract/index.js';
 import { capitalize, countText, joinWithAnd, numberWord, plural, singularOrPlural } from './numbers.js';
 import type { RunbookTopic } from './runbook.js';
@@ -136,7 +136,7 @@ export function rateText({ limit, window_ms }: { limit: number; window_ms: numbe
     : `${countText(limit)} per ${formatDuration(window_ms)} per key`;
 }
 
-/** Returns the text for the Resume dialog that says who paused the target and why. */
+/** Says who paused the target and why. The Resume dialog shows this text. */
 export function pauseReasonText(target: Target, times: TimeFormatter): string {
   const { paused, text, note } = targetState(target, times);
   return paused ? `${text}, ${note}.` : 'The target is no longer paused.';

@@ -13,10 +13,11 @@ export interface TrackedAction {
   /** Number of jobs that were retried or cancelled. */
   count: number;
   /**
-   * For a retry: the state of the retried jobs. For a cancel: the state of the in-flight jobs that were not cancelled.
+   * After a retry, the state of the retried jobs. After a cancel, the state of the jobs that could not be cancelled
+   * because a pod was already sending them.
    */
   outcome: Outcome;
-  /** Selected jobs that are still to be retried or cancelled, for example after a trial retry of a few jobs. */
+  /** Selected jobs that the user can still retry or cancel, for example after retrying only a few of them as a test. */
   rest?: readonly SelectionItem[];
   /** For a retry: selected jobs that could not be retried. */
   left?: ExcludedJobs;
@@ -31,8 +32,8 @@ export interface Notice {
 }
 
 /**
- * The first interval for polling an action's outcome. Later intervals are longer, because the jobs of a paused target
- * may wait for days.
+ * The first interval for polling an action's outcome. Later intervals are longer, because polling can last for days if
+ * the jobs belong to a paused target.
  */
 const INITIAL_POLL_MS = 1_500;
 const MAX_POLL_MS = 30_000;
@@ -59,7 +60,7 @@ function track(first: TrackedAction, fetchOutcome: () => Promise<Outcome>): void
     const before = tracked.get() as TrackedAction;
     // If the tab is hidden or the request fails, keep the previous outcome and poll again later.
     const outcome = document.hidden ? before.outcome : await fetchOutcome().catch(() => before.outcome);
-    if (tracked.get() !== before) return; // the user closed the bar or started another action
+    if (tracked.get() !== before) return; // the user closed the progress bar or started another action
     tracked.set({ ...first, outcome });
     scheduleNextPoll(outcome);
   };
@@ -86,8 +87,8 @@ export function trackRetry(retried: Retried, rest?: readonly SelectionItem[]): v
 }
 
 /**
- * Tracks the jobs that could not be cancelled because they were being sent. If such a job fails and waits for a retry,
- * the user can cancel it then.
+ * Tracks the jobs that could not be cancelled because a pod was already sending them. If such a job fails, the user can
+ * cancel it while it waits for its retry.
  */
 export function trackCancel({ count, in_flight_ids: left, remaining }: BulkCancelResult, target: string): void {
   const rest = left.map((id) => ({ id, ...exactly(1), name: 'the job that was in flight', target, seen_at: now() }));

@@ -1,6 +1,8 @@
 /**
- * Estimates the database time as the browser's time plus an offset. The age of loaded data is measured with the
- * browser's clock alone, because the offset is unknown at startup and changes if the browser's clock is adjusted.
+ * Estimates the database's time by adding an offset to the browser's time.
+ *
+ * The offset is unknown at startup, and it changes if the browser's clock is adjusted. So the age of loaded data is
+ * measured without the offset.
  */
 import { store } from './store.js';
 

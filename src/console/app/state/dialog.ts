@@ -7,7 +7,7 @@ export type DialogRequest =
   | {
       kind: 'retry' | 'skip';
       selection: readonly SelectionItem[];
-      /** True when retrying the jobs that remain after a trial retry. */ rest?: boolean;
+      /** True if the user has already retried a few of the selected jobs as a test. */ rest?: boolean;
     }
   | { kind: 'cancel_waiting'; selection: readonly SelectionItem[] }
   | { kind: 'cancel' | 'run_now'; job: Subset<Job, '_id' | 'key' | 'target'> }

@@ -43,7 +43,7 @@ function onKey(event: KeyboardEvent): void {
   const typing = (target as Element).matches('input:not([type=checkbox]), textarea');
   if ((key === 'k' && (metaKey || ctrlKey)) || (key === '/' && !typing)) {
     event.preventDefault();
-    if (!isDialogOpen()) openDialog({ kind: 'search' }); // do not replace an open dialog and lose its input
+    if (!isDialogOpen()) openDialog({ kind: 'search' }); // replacing an open dialog would lose the user's input
     return;
   }
   if (metaKey || ctrlKey || altKey || typing || isDialogOpen()) return;

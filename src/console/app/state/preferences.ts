@@ -20,7 +20,7 @@ export function persistedStore(storage: 'localStorage' | 'sessionStorage', name:
         if (value === '') window[storage].removeItem(key);
         else window[storage].setItem(key, value);
       } catch {
-        // The value stays in memory until the page is closed.
+        // Browser storage is disabled or full. The value stays in memory until the page is closed.
       }
     },
   };

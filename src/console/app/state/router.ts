@@ -16,8 +16,8 @@ export function parseRoute(hash: string): Route {
 }
 
 /**
- * Decodes a path segment. Invalid percent-encoding is left as it is, so that a truncated link does not cause a blank
- * page.
+ * Decodes a path segment. If the percent-encoding is invalid, as in a truncated link, the segment is returned
+ * unchanged. Throwing an error would leave the page blank.
  */
 function decode(part: string): string {
   try {
@@ -43,8 +43,8 @@ export function navigate(link: string): void {
 }
 
 /**
- * Returns the list filters to use when building links. They come from the URL and not from the visible view, because
- * that view still shows a removed filter until the next list has loaded.
+ * Returns the current list filters, for building links. They are read from the URL, because the visible view keeps its
+ * old filters until the next list has loaded.
  */
 export function useFilters(): Route['params'] {
   const [shown, requested] = [useVisibleRoute(), useRequestedRoute()];
@@ -59,7 +59,7 @@ let followedLink = false;
 /** `aria-label` of the element that had the focus before navigation, used to focus the same element afterwards. */
 let focusedLabel: string | null | undefined;
 
-history.scrollRestoration = 'manual'; // the browser would scroll before the next view is rendered
+history.scrollRestoration = 'manual'; // with 'auto', the browser would scroll before the next view is rendered
 addEventListener('click', ({ target, button, metaKey, ctrlKey, shiftKey }) => {
   const opensNewTab = button !== 0 || metaKey || ctrlKey || shiftKey;
   if (!opensNewTab && (target as Element).closest?.('a[href^="#/"]')) forward = true;

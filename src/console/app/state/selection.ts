@@ -1,6 +1,7 @@
 /**
- * The jobs and groups of jobs that the user has selected. A group is stored as a filter, not as its visible rows. The
- * filter has a cutoff time, so it does not include jobs that become DEAD after the user saw the group.
+ * The user's selection. It contains single jobs and groups, such as all dead jobs with the same error. A group is
+ * stored as a filter, not as its visible rows. An action on a group excludes jobs that started to match the filter
+ * after the list was loaded.
  */
 import type { BulkFilter, Count, DeathClass, Job } from '../../../admin/contract/index.js';
 import { exactly, sumOf } from '../messages/numbers.js';
@@ -20,7 +21,8 @@ export interface SelectionItem extends Count {
   /** Set for a group. A single job is identified by `id`. */
   filter?: BulkFilter;
   /**
-   * When the displayed data was read, in database time. An action on a group ignores jobs that joined the group later.
+   * When the displayed list was read, in database time. A bulk action ignores jobs that started to match `filter` after
+   * this time.
    */
   seen_at: number;
 }

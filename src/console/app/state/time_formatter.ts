@@ -1,6 +1,8 @@
 /**
- * Provides a time formatter that updates every few seconds, so that texts like "4 min ago" stay current. It is separate
- * from clock.ts because the first use of `Intl` takes about 100 ms, which would delay the first API requests.
+ * Provides a time formatter that updates every few seconds, so that texts like "4 min ago" stay current.
+ *
+ * Keep this code out of clock.ts, which loads before the first API requests are sent. The first use of `Intl` takes
+ * about 100 ms and would delay those requests.
  */
 import { useMemo } from 'react';
 import { settings } from '../settings.js';

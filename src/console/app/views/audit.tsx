@@ -54,8 +54,8 @@ const filteredTitle = (actor?: string, about?: string): string =>
   `Changes${actor ? ` by ${actor}` : ''}${about ? ` matching ${about}` : ''}`;
 
 /**
- * The filter bar of the audit log. If the input is the name of a user in `entries`, it filters by that user (`actor`).
- * Any other input becomes a general search (`about`).
+ * The filter bar of the audit log. If the input is the name of a user in the displayed entries, the list is filtered by
+ * that user (`actor`). Any other input becomes a general search (`about`).
  */
 function AuditFilters({
   entries,
@@ -129,7 +129,10 @@ function Days({ rows }: { rows: readonly AuditEntry[] }): ReactNode {
   ));
 }
 
-/** Only this many retry entries per page show what became of their jobs, because each entry needs one more request. */
+/**
+ * Audit entries for a retry can show what happened to the retried jobs. Each of them needs an extra request, so this
+ * limit applies per page.
+ */
 const MAX_OUTCOMES = 5;
 
 function Outcome({ of: { _id, count } }: { of: AuditEntry }): ReactNode {

@@ -1,6 +1,6 @@
 /**
- * A fake provider. Like a real one, it deduplicates by delivery key across all workers. The recipient's address selects
- * a failure to simulate:
+ * A fake provider. Like a real one, it delivers each `delivery_key` only once, even if several workers send it. The
+ * recipient's address selects a failure to simulate:
  *
  *     refused@…   is always rejected permanently
  *     broken@…    always fails with a retryable error

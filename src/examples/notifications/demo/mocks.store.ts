@@ -1,7 +1,7 @@
 /** Storage for the mock provider and the mock webhook receiver. Real ones would have their own databases. */
 import type { Connection } from 'mongoose';
 
-/** One document per delivery key. */
+/** A message that the mock provider received. `_id` is the message's idempotency key (`delivery_key`). */
 export interface MockDelivery {
   _id: string;
   recipient: string;
@@ -11,8 +11,8 @@ export interface MockDelivery {
   /** When the provider first accepted the message. */
   delivered_at?: Date;
   /**
-   * The message number, from the payload field named `no`. The demo uses it to detect a message that arrived under two
-   * delivery keys.
+   * The message number, from the payload field named `no`. The demo uses this number to detect a message that was
+   * delivered twice with different values of `delivery_key`.
    */
   no?: unknown;
 }
@@ -31,7 +31,7 @@ const deliveriesOf = (connection: Connection) => connection.collection<MockDeliv
 export const isChannelDown = async (connection: Connection, channel: string): Promise<boolean> =>
   (await connection.collection<{ _id: string }>('mock_provider_outages').findOne({ _id: channel })) !== null;
 
-/** Returns the number of calls for this delivery key, including this one. */
+/** Records a call to the mock provider. Returns the number of calls for this message, including this call. */
 export async function recordCall(
   connection: Connection,
   _id: string,

@@ -1,4 +1,4 @@
-/** A group of dead jobs with the same error, with its delivery status and the suggested action. */
+/** Shows a group of dead jobs that have the same error. Says whether they may have been delivered, and what to do. */
 import { useState, type ReactNode } from 'react';
 import { useQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
@@ -25,7 +25,8 @@ const WIDE = '(min-width: 861px)';
 
 export function Group({ group, seen_at, first }: { group: DeadGroup; seen_at: number; first: boolean }): ReactNode {
   const { target, code, class: death, error, count } = group;
-  // The error message of any job in the group works as a filter for the whole group, so use the displayed message.
+  // The server's error filter accepts the message of any job in a group, and then matches the whole group. So the
+  // displayed message can also serve as the filter.
   const errorText = group.last_error ?? error;
   const times = useTimes();
   const [members, setMembers] = useState<readonly string[]>([]);

@@ -1,5 +1,6 @@
 /**
- * A paginated job list, newest first. While the user works with the list, new rows are held back so that no row moves.
+ * A paginated job list, newest first. While the list is in use (hovered, for example), new rows are deferred so that
+ * the visible rows do not move.
  */
 import type { ReactNode } from 'react';
 import { type RefetchOptions, useSuspenseQuery } from '../../api/query_cache.js';
@@ -21,7 +22,7 @@ export const totalOf = ({ total, total_at_least }: List<unknown>): Count => ({
 interface JobListProps extends RefetchOptions {
   status: Status;
   filter: JobsFilter;
-  /** If true, updates that would move rows are held back. Set while jobs are selected. */
+  /** If true, updates that would move rows are deferred. Pass true if jobs are selected. */
   frozen?: boolean;
   /** Renders the header above the list. */
   head(total: Count, seen_at: number): ReactNode;

@@ -50,7 +50,7 @@ export function Jobs(): ReactNode {
   );
 }
 
-/** Returns the count shown on a tab: for the filtered target, or for all targets. */
+/** Returns the job count for a status tab. If the list is filtered by target, only that target's jobs are counted. */
 function countOf({ statuses, targets }: Stats, status: Status, { target }: JobsFilter): Stats['statuses'][Status] {
   if (!target) return statuses[status];
   return targets.find(({ name }) => name === target)?.counts[status] ?? { count: 0, at_least: false };

@@ -59,7 +59,10 @@ interface SelectAllProps {
   seen_at: number;
 }
 
-/** The "Select all" checkbox. It needs a target filter, because the server does not cancel across all targets. */
+/**
+ * The "Select all" checkbox. It appears only if the list is filtered by target, because the server cannot cancel the
+ * jobs of all targets at once.
+ */
 function SelectAll({ filter: { target, code, key }, total, seen_at }: SelectAllProps): ReactNode {
   const allowed = useHasRole('admin');
   if (!allowed || !target || total.count < 2) return null;

@@ -20,8 +20,8 @@ export function Overview(): ReactNode {
   const times = useTimes();
   const result = useSuspenseQuery<OverviewData>('overview', { topics: ['jobs', 'dead', 'changes'], every_ms: POLL_MS });
   const { data, error, at } = result;
-  // While the user works with the issue list, hold back updates to that list only. The headline must stay current, or
-  // the user could miss a new issue.
+  // While the issue list is hovered or focused, defer its updates so that its rows do not move. The page's headline
+  // still updates, so the user does not miss a new issue.
   const list = useStableList(result, {
     path: 'overview',
     rows: ({ needs }) => needs.map(issueId),

@@ -12,8 +12,8 @@ const POLL_MS = 20_000;
 /** The chart's scale for failures goes up to at least this count, so that a few failures do not fill the chart. */
 const MIN_FAILURE_SCALE = 20;
 /**
- * Half the width of an hour label, expressed as a time span on the time axis. A label is omitted if it is closer than
- * this to the edge of the chart.
+ * An hour label is omitted if its time is this close to the edge of the chart, because the label would not fit. On the
+ * time axis, this duration is half as wide as a label.
  */
 const LABEL_MS = 15 * MINUTE;
 

@@ -19,8 +19,8 @@ import {
 import { DAY, HOUR, msOf } from '../../messages/times.js';
 
 /**
- * The timeline shows a tick mark for each upcoming run. If a schedule has this many runs in less than a day, it shows
- * one continuous bar instead.
+ * The timeline shows a tick mark for each upcoming run. If a schedule has this many runs in less than a day, one
+ * continuous bar replaces the marks.
  */
 const MAX_TICKS = 24;
 

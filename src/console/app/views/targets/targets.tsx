@@ -22,7 +22,11 @@ import { msOf, formatDuration } from '../../messages/times.js';
 import { BlockedKeyList } from './blocked_keys.js';
 
 /**
- * Sort order: paused or unregistered targets, targets with dead jobs, other targets, and last the schedules' targets.
+ * Sorts the targets in this order:
+ * 1. Paused or unregistered targets
+ * 2. Targets with dead jobs
+ * 3. Other targets of the application
+ * 4. Targets that run schedules
  */
 const rank = (target: Target): number =>
   stateOf(target) !== 'open' ? 0 : target.counts.DEAD.count > 0 ? 1 : target.name.startsWith('schedule:') ? 3 : 2;
