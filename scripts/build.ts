@@ -1,6 +1,7 @@
 // `npm run build`: compiles the published package into dist/. The output is CommonJS, which both CommonJS and ESM
 // applications can load (docs/decisions/packaging.md). The sources are ES modules, so dist/ needs its own package.json.
-// Installs, demos and tests all run this script, so it compiles only if an input has changed.
+//
+// This script compiles only if an input has changed, because it runs often: during installation, demos and tests.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -41,7 +41,8 @@ const preload: Plugin = {
 };
 
 async function buildPage(): Promise<void> {
-  process.env['NODE_ENV'] = 'production'; // Jest sets `test`, which would bundle React's development build
+  // Under Jest, `NODE_ENV` is `test`. With that value, Vite would bundle React's development build.
+  process.env['NODE_ENV'] = 'production';
   await build({
     configFile: false,
     logLevel: 'warn',

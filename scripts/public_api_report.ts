@@ -1,9 +1,9 @@
-// `npm run compat:api`: writes the public TypeScript signatures of the built package to the API report. With `--print`
-// it prints them instead.
+// `npm run compat:api`: writes the public TypeScript signatures of the built package to the API report. With `--print`,
+// the script prints the signatures instead.
 //
-// The report includes the unexported types that signatures refer to, such as option groups, but not the services that
-// Nest injects into constructors. Microsoft's API Extractor is not used because it cannot tell these two apart. If the
-// report included the services, every internal change would alter it.
+// If a signature refers to an unexported type, such as a group of options, the report includes that type. But it omits
+// the services that Nest injects into constructors. Otherwise every internal change would alter the report. Microsoft's
+// API Extractor cannot omit only these services, so this script does not use it.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import ts from 'typescript';
@@ -32,8 +32,9 @@ function isOwnStatement({ parent }: ts.Node): boolean {
 }
 
 /**
- * Whether a class member belongs in the API report. Private members do not. Constructors count only for error classes
- * and `Tx`, because applications never call any other constructor: Nest or a factory does.
+ * Returns whether a class member belongs in the API report. The report omits private members. It also omits most
+ * constructors, because only Nest or a factory calls them. The exceptions are `Tx` and the error classes, which
+ * applications construct themselves.
  */
 function isPublicMember(member: ts.ClassElement, owner: ts.ClassDeclaration): boolean {
   if (ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Private) return false;

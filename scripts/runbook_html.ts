@@ -2,7 +2,7 @@
 // internet access and matches the running version.
 import { Marked } from 'marked';
 
-/** Builds the same heading anchor as GitHub, so that section links work in both places. */
+/** Builds a heading's anchor in the same way as GitHub, so that section links work on GitHub and in the console. */
 export const anchorOf = (heading: string): string =>
   heading
     .toLowerCase()
@@ -10,8 +10,8 @@ export const anchorOf = (heading: string): string =>
     .replaceAll(' ', '-');
 
 /**
- * Maps the anchors of earlier releases to the current sections. Applications may link to them from alerts, wikis or the
- * console's `runbook` option, so add an entry when you rename a heading.
+ * Maps the section anchors of earlier releases to the current anchors. Users may still have an old anchor in an alert,
+ * a wiki or the console's `runbook` option. Add an entry whenever you rename a heading.
  */
 export const ANCHOR_ALIASES: Readonly<Record<string, string>> = {
   'first-look': 'first-steps',

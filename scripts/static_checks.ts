@@ -3,9 +3,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 
-/**
- * The steps that have not started yet. The slowest is first, so that the two parallel runners finish close together.
- */
+/** The steps that have not started yet. Two steps run at a time, so starting the slowest one first saves time. */
 const waiting = ['types', 'lint', 'format:check'];
 
 async function runStep(script: string): Promise<void> {

@@ -78,7 +78,10 @@ const KINDS: readonly (readonly [target: string, share: number, fields: Fields])
   ['exports:write', 2, dead('exports:write', 'timed_out', 'timed out after 3600000 ms')],
   ['exports:write', 1, dead('exports:write', 'answered', 'ENOSPC: no space left on device')],
 ];
-/** One entry per job in a block of 1,000: the index of its kind, and its position among the jobs of that kind. */
+/**
+ * Describes a block of 1,000 fixture jobs, with one entry per job. `kind` is an index into `KINDS`. `offset` is the
+ * job's position among the jobs of that kind.
+ */
 const DISTRIBUTION = KINDS.flatMap(([, share], kind) =>
   Array.from({ length: share }, (_, offset) => ({ kind, offset })),
 );

@@ -1,9 +1,9 @@
 // Runs a Sidelane pod for a benchmark, as a Nest application context with the real clock.
 //
-// Throughput benchmarks boot the pod only once, so connections and JIT-compiled code stay warm. They set
-// `workers: 'manual'` and create new lane workers for each benchmark round, so the pod runs no jobs while another
-// implementation is being measured. Leases, in-flight markers, outcome writes, pauses and Kafka use the pod's normal
-// services.
+// A throughput benchmark boots the pod only once, so that connections and JIT-compiled code stay warm. The pod must run
+// no jobs while another implementation is measured. So the benchmark sets `workers: 'manual'` and creates new workers
+// for each measurement. These workers use the pod's normal services to hold leases, record sends, store outcomes, check
+// for paused targets and send to Kafka.
 import { Inject, Injectable, Module } from '@nestjs/common';
 import type { DynamicModule, INestApplication, INestApplicationContext } from '@nestjs/common';
 import { ModuleRef, NestFactory } from '@nestjs/core';
@@ -132,10 +132,10 @@ export class EnginePod implements WatchedPod {
   }
 
   /**
-   * Creates a fast-lane worker that owns every partition. The caller starts it. Requires `workers: 'manual'`.
+   * Creates a fast-lane worker that owns every partition. The caller starts the worker. Requires `workers: 'manual'`.
    *
-   * A worker must not overwrite the in-flight markers that the previous worker left. Releasing the partitions and
-   * acquiring them again clears those markers.
+   * The previous worker may have left in-flight markers (records of the jobs that it was sending). The new worker must
+   * not overwrite them. So this method first clears the markers: it releases all partitions and acquires them again.
    */
   async newFastLane(): Promise<FastLaneWorker> {
     await this.heartbeat.stop();

@@ -1,6 +1,9 @@
-// The measurement method of all benchmarks. The compared variants run in turn (A B C, A B C, …) on the same servers, so
-// background load affects them equally. Ratios are computed per round and reported as a median and a range. Absolute
-// rates are comparable only within one run.
+// The measurement method of all benchmarks. A benchmark compares several variants (implementations or configurations)
+// on the same servers. It runs in rounds, and each round measures every variant once: A B C, A B C, … Background load
+// therefore affects all variants equally.
+//
+// Each round gives one ratio between two variants. The report shows the median and the range of these ratios. Do not
+// compare absolute rates from separate executions of a benchmark.
 
 /** One measurement of one variant: the main value (a rate, time or size) and optional secondary metrics. */
 export interface Sample {
@@ -34,9 +37,9 @@ export interface Ratio {
   name: string;
   value: number;
   spread: readonly [number, number];
-  /** The threshold, such as `>= 0.7`. Empty if there is none. */
+  /** The threshold that `value` must meet, such as `>= 0.7`. Empty if this ratio has no threshold. */
   must: string;
-  /** Whether the value meets the threshold. Null if there is none. */
+  /** Whether `value` meets the threshold in `must`. Null if this ratio has no threshold. */
   reached: boolean | null;
 }
 
@@ -47,7 +50,7 @@ export interface BenchResult {
   notes: string[];
 }
 
-/** The results of one variant, with one array entry per round. */
+/** The results for one implementation or configuration. Each array has one entry per measurement. */
 export interface Measured {
   name: string;
   unit: string;

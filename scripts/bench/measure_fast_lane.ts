@@ -20,7 +20,10 @@ export interface FastLaneVariantOptions {
   jobCount: number;
 }
 
-/** Measures the complete engine, including leases, ordering, in-flight markers, the handler and outcome writes. */
+/**
+ * Measures the complete engine. It holds leases, keeps jobs in order, records each send in advance, calls the handler
+ * and stores each outcome.
+ */
 export function fastLaneVariant({ name, pod, target, partitions, jobCount }: FastLaneVariantOptions): Variant {
   const drain = async (lane: FastLaneWorker, count: number): Promise<void> => {
     const done = waitForSuccesses([pod], count);

@@ -68,7 +68,7 @@ function countClaims(pods: readonly EnginePod[]) {
       seen.claims++;
       seen.jobCount += event.rows;
       seen.lost += event.conflicts;
-      // One claim takes several jobs. Count it as one conflict, no matter how many of them another pod took first.
+      // A pod claims several jobs at once. If other pods took any of these jobs first, count a single conflict.
       if (event.conflicts > 0) seen.conflicts++;
     }),
   );

@@ -25,7 +25,10 @@ export interface Counts {
   /** Committed events that did not arrive, and whose job is DONE or missing. */
   readonly lost: number;
   readonly dead: number;
-  /** The number of unexpected DEAD jobs. Only an at-most-once send with an unknown outcome is expected to be DEAD. */
+  /**
+   * The number of jobs that should not be DEAD. A job may be DEAD only if it is an at-most-once job and the outcome of
+   * its send is unknown.
+   */
   readonly dead_unexpected: number;
   readonly waiting: number;
 }

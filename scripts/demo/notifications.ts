@@ -1,6 +1,9 @@
-// `npm run demo -- notifications`: sends `--count` notifications through three workers and prints the results. During
-// the run, one worker is killed, the provider is down for ten seconds, one recipient exceeds the rate limit, and
-// clients send duplicate requests.
+// `npm run demo -- notifications`: three workers send notifications to a mock delivery provider, and the demo prints
+// the results. `--count` sets the number of notifications. Four things go wrong during the demo:
+// - One worker is killed.
+// - The provider is down for ten seconds.
+// - One recipient exceeds the rate limit.
+// - Clients send duplicate requests.
 import { randomUUID } from 'node:crypto';
 import { setTimeout as wait } from 'node:timers/promises';
 import type { Connection } from 'mongoose';
@@ -22,7 +25,7 @@ const log = (line: string): void => void process.stdout.write(`${line}\n`);
  * fail the notification.
  */
 function recipientOf(no: number, count: number): string {
-  // Send about three times as many notifications to this recipient as the rate limit allows, whatever the total is.
+  // This recipient must exceed the rate limit, so about `3 * LIMIT` notifications go to this address.
   if (no % Math.floor(count / (3 * LIMIT)) === 0) return 'often@example.com';
   const behavior = no % 50 === 1 ? 'refused' : no % 50 === 2 ? 'flaky-2' : no % 100 === 3 ? 'broken' : 'user';
   return behavior === 'user' ? `user${no}@example.com` : `${behavior}@${no}.example.com`;

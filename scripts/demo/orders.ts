@@ -1,5 +1,6 @@
-// The main demo. Two pods change delivery orders in MongoDB transactions while one pod is killed and the receiver
-// freezes. Every event must arrive in order, none may be lost, and no at-most-once event may arrive twice.
+// The main demo. Two pods change delivery orders in MongoDB transactions, and send an event for each change to a
+// receiver (Kafka or an HTTP server). Meanwhile, the demo kills one pod and freezes the receiver. All events must still
+// arrive, in the right order. An at-most-once event must not arrive twice.
 import type { Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -26,7 +27,7 @@ const ABOUT_DEAD_JOBS =
 export class OrdersDemo {
   private readonly pods: Pod[] = [];
   private readonly arrivals: Arrival[] = [];
-  /** The prefix of this demo run's order numbers. It separates them from other events on a shared Kafka broker. */
+  /** A random prefix for order numbers. It identifies this demo's events if the Kafka broker is shared. */
   private readonly prefix = `DO-${randomUUID().slice(0, 8)}`;
   private readonly customers = new Customers(() => this.pods, this.prefix);
 
@@ -111,8 +112,8 @@ export class OrdersDemo {
   private async freeze(receiver: Receiver): Promise<void> {
     if (!receiver.freeze)
       return this.log('Skipping the broker freeze, because KAFKA_BROKERS points to an external broker.');
-    // Wait until events arrive again. If the killed pod owned every partition, nothing is sent before the takeover, and
-    // the freeze would have no effect.
+    // The demo has just killed a pod. If that pod owned every partition, no events are sent until another pod takes
+    // over. Freezing the receiver would then have no effect, so first wait until events arrive again.
     const before = this.arrivals.length;
     const deadline = performance.now() + TAKEOVER_MS;
     while (this.arrivals.length === before && performance.now() < deadline) await sleep(5);

@@ -7,7 +7,7 @@ const STEPS = ['picked', 'shipped', 'delivered'] as const;
 export interface Tally {
   orders: number;
   changes: number;
-  /** Status changes that the sample application rejected, which rolled back their transaction. */
+  /** How many times the sample application refused to change an order's status and rolled back the transaction. */
   rolled_back: number;
 }
 

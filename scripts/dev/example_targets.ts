@@ -27,7 +27,7 @@ const writeReport: JobHandler = async (_, { progress, signal }) => {
 
 export const EXAMPLE_TARGETS: readonly JobTargetOptions[] = [
   { name: 'reminders:send', lane: 'fast', handler: succeeds },
-  /** An example of an admin pause. seed.ts pauses this target at startup. */
+  /** An example of a target that an admin has paused. seed.ts pauses it at startup. */
   { name: 'mails:send', lane: 'fast', handler: succeeds },
   {
     name: 'carrier:book',
@@ -68,7 +68,10 @@ export const EXAMPLE_TARGETS: readonly JobTargetOptions[] = [
   { name: 'archive:store', lane: 'long', keep_done_ms: 24 * HOUR, handler: succeeds },
 ];
 
-/** Orders whose invoice job is rejected. With this many DEAD jobs, the console offers to retry a few as a trial. */
+/**
+ * The invoice jobs of these orders are rejected and become DEAD. There are enough of them that the console offers to
+ * retry only a few first.
+ */
 const REJECTED_ORDERS = Array.from({ length: 12 }, (_, i) => `DO-${1001 + i}`);
 
 function job(target: string, delivery_no: string, options: EnqueueOptions = {}): EnqueueItem {

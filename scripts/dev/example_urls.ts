@@ -28,7 +28,7 @@ const EXAMPLES: readonly Example[] = [
     'Dead jobs (rejected, out of attempts, or outcome unknown)',
     '/jobs?status=DEAD',
     3,
-    // each target shows a different cause of failure, so count each target once
+    // Count only one dead job per target, because each example target demonstrates one cause of failure.
     ({ target }, index, all) => index === all.findIndex((other) => other.target === target),
   ),
   list('Delayed jobs', '/jobs?target=reminders:send', 2),

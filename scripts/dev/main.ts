@@ -22,7 +22,10 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 const log = (text: string): void => void process.stdout.write(`${text}\n`);
 
-/** Buffers pod output during startup, when example jobs fail on purpose. Printed only if startup fails. */
+/**
+ * Holds back the output of the pods during startup, because some example jobs fail on purpose at that time. The output
+ * is printed only if startup fails.
+ */
 let startupOutput: string[] | undefined = [];
 const forwardOutput = (text: string): void =>
   void (startupOutput ? startupOutput.push(text) : process.stdout.write(text));

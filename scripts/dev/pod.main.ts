@@ -9,7 +9,7 @@ import { setUpHttp } from '../../src/examples/delivery_order/http.setup.js';
 import { endOnSignals } from '../../src/index.js';
 import { ADMIN_TOKEN, devEnvironment } from './environment.js';
 
-/** Log lines to hide: Nest's startup messages, partition rebalancing, and runs of the ten-second schedule. */
+/** The logger hides messages about Nest's startup, partition rebalancing and the frequent `stock_check` schedule. */
 const HIDDEN_LOGS = [
   /^(InstanceLoader|RoutesResolver|RouterExplorer|NestFactory|NestApplication)$/,
   /"msg":"partitions (taken|released)"/,
@@ -23,7 +23,8 @@ class PodLogger extends ConsoleLogger {
   }
 }
 
-// Without an IPC channel, a debugger started this pod instead of `npm run dev`, so set the environment variables here.
+// `npm run dev` gives each pod its environment variables and an IPC channel (`process.send`). If the channel is
+// missing, a debugger started this pod, so set the variables here.
 if (!process.send) Object.assign(process.env, await devEnvironment(console.error));
 // Import the module only now, because the sample application reads environment variables at import time.
 const { DevModule } = await import('./dev.module.js');

@@ -1,10 +1,13 @@
-// Watches the source files for changes. It watches folders instead of files, because some editors save by replacing the
-// file, which breaks a file watcher. The usual tools do not fit: `node --watch` detects only the first save of that
-// kind, and on a second save `tsx watch` kills a pod that is still releasing its leases.
+// Detects changes to the source files. Some editors save a file by replacing it, which breaks a watcher on that file.
+// So this module watches the folders instead.
+//
+// The usual tools do not work here:
+// - `node --watch` detects only the first time that a file is replaced.
+// - If you save twice, `tsx watch` kills a pod that is still releasing its leases.
 import { readdirSync, watch } from 'node:fs';
 import { join } from 'node:path';
 
-/** A Git checkout or a formatter writes many files in quick succession, which should cause only one restart. */
+/** Git or a formatter can change many files in quick succession. This delay combines the changes into one restart. */
 const DEBOUNCE_MS = 150;
 
 const foldersIn = (root: string): string[] => [

@@ -1,5 +1,5 @@
-// Uses V8 coverage to find store functions that were never called, and whose queries were therefore not checked. Arrow
-// functions are ignored, because stores use them only to build values.
+// Uses V8 coverage to find the functions in `*.store.ts` files that were never called. The query plan check has missed
+// the queries of those functions. Arrow functions are ignored, because in these files they only build values.
 import { readdirSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
 import { join } from 'node:path';

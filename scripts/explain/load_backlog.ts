@@ -1,5 +1,5 @@
-// Fills the engine's collections with more documents than any query may examine, so that an inefficient query fails the
-// query plan check. Includes jobs in every state, for both registered and unknown targets.
+// Fills the engine's collections with many documents. An inefficient query then examines more documents than the query
+// plan check allows. The data includes jobs in every state, for both registered and unknown targets.
 import type { Connection } from 'mongoose';
 
 const DOCS_PER_KIND = 3_000;

@@ -145,7 +145,7 @@ const SERVED_BY: Readonly<Record<string, readonly string[]>> = {
  * examined, so for this query the check limits only the number of examined documents.
  */
 const KEY_SKIPPING_QUERY = 'find jobs code lane next_run_at priority status target';
-/** MongoDB may choose either index for a lookup by `_id`. Both are efficient. */
+/** The two indexes that MongoDB may choose for a lookup by `_id`. Both are efficient. */
 const BY_ID = ['_id_', 'admin'];
 
 /** Returns one message per problem in the query plan, such as a wrong index or too many examined documents. */
@@ -167,7 +167,7 @@ export function findPlanProblems(command: Command, plan: Plan): string[] {
   ];
 }
 
-/** Whether the command writes to `jobs` without filtering on exactly one `target`, which is the shard key. */
+/** Returns true for a write to `jobs` whose filter does not name exactly one `target` (the shard key). */
 function lacksShardKey(command: Command): boolean {
   const writesJobs = ['update', 'delete', 'findAndModify'].some((name) => command[name] === 'jobs');
   return writesJobs && subqueriesOf(command).some(({ filter }) => typeof filter['target'] !== 'string');

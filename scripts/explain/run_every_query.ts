@@ -29,7 +29,7 @@ import { recordCommands, type Command } from '../bench/query_plans.js';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
-/** The batch size and count limit. It is small so that a few jobs are enough to trigger pagination. */
+/** Used as `batch_size` and as `count_limit`. The value is small, so a few jobs are enough to need a second page. */
 const SMALL_LIMIT = 2;
 const OPTIONS = {
   partitions: 4,
@@ -106,10 +106,11 @@ export async function runApplication(database: TestDatabase, external: Connectio
   await schedules.remove({ target: 'reports:build', name: 'b' });
   const day = 24 * HOUR;
   await advanceTime(admin, day + HOUR - (admin.clock.now().getTime() % day));
-  await admin.app.get(SchedulesTick).tickOnce(); // both schedules are due
-  await admin.app.get(SchedulesTick).tickOnce(); // the first tick read all schedules; this one reads only upcoming ones
+  await admin.app.get(SchedulesTick).tickOnce(); // the scheduler finds both schedules due
+  // The first `tickOnce()` call read all schedules. The second call reads only the schedules that are due soon.
+  await admin.app.get(SchedulesTick).tickOnce();
   await advanceTime(admin, day);
-  // checks whether the job of the previous scheduled run is still waiting
+  // This time, the scheduler checks whether the job that it enqueued a day ago is still waiting.
   await admin.app.get(SchedulesTick).tickOnce();
   await advanceTime(admin, 2 * MINUTE);
   await admin.pod.drain();
@@ -120,7 +121,10 @@ export async function runApplication(database: TestDatabase, external: Connectio
   await admin.close();
 }
 
-/** Advances the clock and drops the pod's leases. One heartbeat then reacquires them, and a second renews them. */
+/**
+ * Advances the clock and drops the pod's leases. Then sends two heartbeats: the first acquires the leases again, and
+ * the second renews them.
+ */
 async function advanceTime({ pod, clock }: AdminApp, ms: number): Promise<void> {
   clock.advance(ms);
   for (const owned of pod.leases.readable()) pod.leases.lose(owned);
@@ -210,14 +214,15 @@ async function exercisePauses(admin: AdminApp): Promise<void> {
   await lane.runOnce();
   await admin.post(`/jobs/${_id.toHexString()}/cancel`, {}).expect(200);
   admin.clock.advance(OPTIONS.pause.probe_ms);
-  await lane.runOnce(); // the circuit-breaker probe finds no job to send
+  await lane.runOnce(); // the circuit breaker allows a trial run, but the target has no job to send
   await admin.insertMany([down, { key: 'C' }]);
   for (let round = 0; round < 4; round++) {
     await advanceTime(admin, MINUTE);
     await lane.runOnce();
     await pause.refresh();
   }
-  // An admin pauses the target while its circuit breaker is open. The pod finds out when it tries to start a probe.
+  // An admin pauses the target while its circuit breaker is open. The pod notices the admin's pause when it tries to
+  // start the circuit breaker's trial run.
   pause.reportDown('orders:ship', 'a job', new Error('down'));
   await pause.flush();
   await admin.post('/targets/orders:ship/pause', { reason: 'rest' }).expect(200);

@@ -17,7 +17,8 @@ export class ReportFile {
     if (path === undefined || !existsSync(path)) return;
     const text = readFileSync(path, 'utf8');
     const completeLines = text.slice(0, text.lastIndexOf('\n') + 1);
-    // Remove a truncated last line, so that the next report is not appended to it. Its scenario run is repeated.
+    // If the last line is incomplete, remove it, so that the next report starts on a new line. The scenario whose
+    // report was incomplete runs again.
     if (completeLines.length < text.length) writeFileSync(path, completeLines);
     const all = completeLines
       .split('\n')

@@ -69,8 +69,8 @@ function planRounds({ names, seed, rounds, length, topology }: FaultsOptions, { 
 }
 
 /**
- * Runs the rounds (scenario runs) that have no saved report yet, and returns how many could not run. No report is saved
- * for those, so the next invocation tries them again.
+ * Runs each round (one scenario with one seed) that has no saved report yet. Returns the number of rounds that threw an
+ * error. Such a round saves no report, so it runs again the next time that you start this command.
  */
 async function runAll(
   rounds: readonly Round[],

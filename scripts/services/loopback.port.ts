@@ -22,8 +22,9 @@ const MIN_PORT = 20_000;
 const MAX_PORT = 32_000;
 const MAX_TRIES = 100;
 /**
- * The ports that this process has already handed out. They are never picked at random again, because the caller may not
- * have bound them yet. To avoid collisions between processes, one Jest worker uses odd ports and the other even ports.
+ * The ports that `freePort` has returned in this process. Its random search skips them, because a caller may not have
+ * bound its port yet. Two Jest worker processes must not pick the same port either, so one worker uses odd ports and
+ * the other uses even ports.
  */
 const reserved = new Set<number>();
 const PORT_PARITY = Number(process.env['JEST_WORKER_ID'] ?? 0) % 2;

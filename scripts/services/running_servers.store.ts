@@ -1,5 +1,6 @@
-// Stores which services are running in a per-user folder, so that all checkouts share them. Records are replaced
-// atomically. An unreadable record counts as missing, so that a corrupt file never blocks a start.
+// Keeps a record of each running service. The records are files in a per-user folder, so all Git checkouts share them.
+// A record is replaced atomically. An unreadable record is treated as missing, so a corrupt file never prevents a
+// service from starting.
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';

@@ -14,7 +14,8 @@ export class ServiceMissingError extends Error {
 export async function findRunningService(service: Service, folder: string): Promise<ServiceRecord | undefined> {
   const record = readRecord(folder, service.name);
   if (record === undefined || !record.processes.every(isAlive)) return undefined;
-  // Another checkout may have started the service with a provider that this version does not have.
+  // Another Git checkout may have started the service in a way (`provider`) that this version of the code does not
+  // know.
   if (!service.providers.some(({ name }) => name === record.provider)) return undefined;
   // A test that was killed may have left the service frozen.
   for (const process of record.processes) signal(process, 'SIGCONT');
@@ -74,7 +75,7 @@ export async function stop(service: Service, folder: string): Promise<boolean> {
   return wasRunning;
 }
 
-/** Stops the processes in list order. A process is listed before the processes that it depends on. */
+/** Stops the processes one after another. If process A depends on process B, the list must have A before B. */
 async function stopAll(processes: ProcessRecord[]): Promise<void> {
   for (const process of processes) await terminateProcess(process, 'SIGINT');
 }

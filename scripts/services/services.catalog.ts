@@ -1,4 +1,4 @@
-// The development services. Each lists its providers (ways to start it) in order of preference.
+// The services that development needs. Each service has a list of providers (ways to start it), in order of preference.
 import { apacheKafka, kafkaMock } from './kafka/start_shared_broker.js';
 import { mongod } from './mongo/mongo.provider.js';
 import { redisServer } from './redis/redis.provider.js';

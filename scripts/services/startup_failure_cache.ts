@@ -1,6 +1,6 @@
-// Remembers for ten minutes that a provider (one way to start a service) failed, so that the next start goes straight
-// to the next provider. Nothing is cached if all providers failed, because the user will probably fix the cause and
-// retry.
+// A service has several providers (ways to start it). If a provider fails, this cache remembers the failure for ten
+// minutes, and later starts skip that provider. If all providers fail, nothing is cached, because the user will
+// probably fix the cause and try again.
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { readJson, writeJson } from './running_servers.store.js';

@@ -16,7 +16,7 @@ interface JestReport {
   readonly numFailedTests?: number;
 }
 
-// `--forceExit`: a handle that a failed test left open must not hang the run.
+// A failed test can leave a socket or timer open. `--forceExit` makes Jest exit anyway.
 const JEST = [
   '--experimental-vm-modules',
   '--no-warnings',

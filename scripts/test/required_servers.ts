@@ -20,7 +20,8 @@ export const REQUIREMENTS = {
   'a local Kafka': (): Promise<string> => prepareKafka(console.log),
   kcat: (): Promise<string> => ensureProgram('kcat', ['kcat'], console.log),
   async Redis(): Promise<void> {
-    await ensureProgram('redis-server', ['redis-server'], console.log); // the suites start servers of their own
+    // The program is needed even if Redis is already running, because some suites start their own Redis server.
+    await ensureProgram('redis-server', ['redis-server'], console.log);
     await startService('redis');
   },
   'a browser': (): Promise<string> => findBrowser(console.log),

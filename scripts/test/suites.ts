@@ -4,7 +4,7 @@
 import { readdirSync } from 'node:fs';
 import type { Requirement } from './required_servers.js';
 
-/** `npm test` runs these and all unit tests: at least one suite of every kind. */
+/** `npm test` runs these suites and all unit tests. The list has at least one suite of every kind. */
 export const QUICK = [
   // Engine
   'common/transactions/transaction',
@@ -16,7 +16,7 @@ export const QUICK = [
   'jobs/admission/target_pause',
   'jobs/runs/transactional_completion',
   'jobs/runs/on_end_hook',
-  // Model, query plans, races between processes, fault injection, signals
+  // Model-based tests, query plans, races between processes, fault injection and OS signals
   'jobs/model_based',
   'jobs/store/explain',
   'jobs/long_lane/exclusive_jobs',
@@ -34,7 +34,7 @@ export const QUICK = [
   'kafka/kafka_module',
   'jobs/lossy/lossy',
   'console/navigation',
-  // The package, the demo, upgrades
+  // Installing the package, running the demo and upgrading from earlier releases
   'host_apps/tarball_install',
   'demo/demo',
   'compat/api_report',

@@ -33,7 +33,7 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collection
 import { AdminAudit } from './services/audit.service.js';
 import { SCHEDULES_ADMIN_PROVIDER } from './services/schedules_admin.provider.js';
 
-/** The providers that the admin controllers need, except the HTTP settings (`ADMIN_HTTP`), which `forRoot()` adds. */
+/** The providers that the admin controllers need. `forRoot()` adds one more: the HTTP settings (`ADMIN_HTTP`). */
 export const ADMIN_SERVICES: Provider[] = [
   UnroutedErrorHandler,
   AdminAudit,
@@ -67,7 +67,7 @@ export const ADMIN_SERVICES: Provider[] = [
 
 /** Serves the admin HTTP API for jobs and schedules. Also works in an API-only process that runs no jobs. */
 @Module({
-  // Routes match in this order, so fixed paths must come before `/jobs/:id`.
+  // Nest matches routes in the order of this list. A path such as `/jobs/stats` must come before `/jobs/:id`.
   controllers: [
     JobsBulkController,
     JobsOverviewController,

@@ -1,6 +1,6 @@
 /** Sidelane's error classes, and helpers that turn any thrown value into a string that is safe to log. */
 
-/** Base class of the errors that Sidelane throws. Check `code` in programs, because messages can change. */
+/** Base class of the errors that Sidelane throws. Identify an error by its `code`, because messages can change. */
 export class SidelaneError extends Error {
   constructor(
     /** Stable, machine-readable identifier, such as `unknown_target` or `invalid_payload`. */
@@ -66,7 +66,7 @@ export class UnacknowledgedWriteError extends SidelaneError {
   }
 }
 
-/** A transaction failed, and the client lost its connection to the primary during it. Nothing was committed. */
+/** The client lost its connection to the primary during a transaction, which then failed. Nothing was committed. */
 export class TransactionInterruptedError extends SidelaneError {
   constructor(options: ErrorOptions) {
     super('transaction_interrupted', 'the primary became unavailable during the transaction', undefined, options);
@@ -101,8 +101,10 @@ const MAX_CAUSES = 5;
 const NO_TEXT = 'an error that has no text';
 
 /**
- * Formats any thrown value together with its causes, because a message such as "fetch failed" is useless alone. Masks
- * credentials in URLs. Never throws, even if `message` is not a string, because the caller may still have to store the
+ * Formats any thrown value as text, and masks credentials in URLs. The text includes the error's causes, because a
+ * message such as "fetch failed" is useless alone.
+ *
+ * Never throws, even if the error's `message` is not a string. An exception here could stop the caller from storing the
  * outcome of a failed job.
  */
 export function errorText(error: unknown): string {
@@ -160,8 +162,8 @@ const MAX_FIELDS = 20;
 const SECRET = /pass|secret|token|auth|cookie|credential|api.?key/i;
 
 /**
- * Serializes at most `MAX_FIELDS` fields of a thrown object, because it may be as large as a whole HTTP response. Masks
- * secrets.
+ * Serializes the first `MAX_FIELDS` fields of a thrown object, and masks secrets. The limit is needed because the
+ * object may be as large as a whole HTTP response.
  */
 function serializeFirstFields(value: unknown): string {
   const seen = new Set<unknown>();
@@ -176,9 +178,11 @@ function serializeFirstFields(value: unknown): string {
 }
 
 /**
- * Masks the user and password in URLs. Masks up to the last "@" of a URL, because a password can contain "@" and "/".
- * Scans more text than an error message shows (`MAX_CHARS`), because that limit can cut a URL between its password and
- * its "@".
+ * Masks the user name and password in each URL. A password can contain "@" and "/", so the mask extends to the URL's
+ * last "@".
+ *
+ * Error messages are later truncated to `MAX_CHARS`. This function reads past that limit. Otherwise a URL could be cut
+ * off before its "@", and its password would stay visible.
  */
 function maskCredentials(text: string): string {
   return text.slice(0, 2 * MAX_CHARS).replace(/\S+/g, (word) => {

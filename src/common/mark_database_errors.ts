@@ -2,8 +2,8 @@
  * Records which errors were thrown by the engine's own database calls. If such an error propagates through a handler or
  * hook, it must not count as a failure of that handler or hook.
  *
- * The error's name and code are not enough to decide this. They differ between drivers, Mongoose and hosted clusters,
- * and socket errors look the same for MongoDB and for any other service.
+ * An error's name and code do not show where the error came from. Names and codes differ between drivers, Mongoose and
+ * hosted clusters. Also, a socket error from MongoDB looks the same as a socket error from any other service.
  */
 import { fieldOf, InvalidInputError } from './errors.js';
 

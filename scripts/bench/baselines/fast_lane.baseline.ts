@@ -1,8 +1,8 @@
-// Baselines for the fast lane: two minimal outbox implementations with no leases, ordering, retries or fencing. Both
-// run one loop per partition and read 100 jobs at a time.
-// - `batched` writes one in-flight marker, sends once and deletes once per batch. This is close to the highest possible
-//   throughput.
-// - `unbatched` does those three steps for each job, like the legacy engine.
+// Baselines for the fast lane: two minimal outbox implementations with no leases, ordering, retries or fencing tokens.
+// Both run one loop per partition and read 100 jobs at a time. Then they take three steps: record the jobs as being
+// sent, send them to Kafka, and delete them.
+// - `batched` takes each step once for all 100 jobs. This is close to the highest possible throughput.
+// - `unbatched` takes each step once per job, like the legacy engine that Sidelane replaces.
 import type { Connection, mongo } from 'mongoose';
 import type { BenchTopic } from '../kafka_topic.js';
 import { inChunks, workItem } from '../workload.js';
@@ -33,7 +33,7 @@ export class FastLaneBaseline {
     this.partitions = connection.db!.collection('partitions');
   }
 
-  /** Recreates the collections, warms up both loops, then inserts `jobCount` jobs across the partitions. */
+  /** Recreates the collections and warms up both send modes. Then spreads `jobCount` new jobs over the partitions. */
   async fill(jobCount: number): Promise<void> {
     await this.jobs.drop().catch(() => false);
     await this.partitions.drop().catch(() => false);

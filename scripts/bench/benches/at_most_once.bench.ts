@@ -1,6 +1,7 @@
-// The `fast-lane-once` benchmark: throughput of at-most-once jobs to Kafka, compared with a minimal loop that sends one
-// job at a time. With `max_in_flight: 1`, the engine writes an in-flight marker before every job. With
-// `max_in_flight: 20`, it sends jobs in batches, with one producer call per Kafka partition.
+// The `fast-lane-once` benchmark measures how fast at-most-once jobs are sent to Kafka. The baseline is a minimal loop
+// that sends one job at a time. The engine runs with two settings:
+// - `max_in_flight: 1`: before it sends each job, the engine records in MongoDB that the job is being sent.
+// - `max_in_flight: 20`: the engine sends jobs in batches, with one producer call per Kafka partition.
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';

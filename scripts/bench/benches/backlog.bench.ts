@@ -1,6 +1,7 @@
-// The `backlog` benchmark: the cost of one poll as the jobs collection grows. One collection holds all backlogs
-// together (due, paused, dead and blocked jobs). A second collection, with only 1,000 due jobs per lane, is the
-// baseline. The number of examined documents comes from `explain`; times and command counts come from real polls.
+// The `backlog` benchmark measures the cost of polling for due jobs as the jobs collection grows. One collection holds
+// large backlogs of due, paused, dead and blocked jobs. The baseline is a second collection with only 1,000 due jobs
+// per lane. The benchmark takes the number of examined documents from `explain`. It measures durations and counts
+// database commands during real polls.
 import { JOBS_DEFAULTS } from '../../../src/jobs/jobs.options.js';
 import { JobLane } from '../../../src/jobs/jobs.types.js';
 import { findCellsWithWork, findDueKeys, readOrdered } from '../../../src/jobs/store/fast_lane.store.js';
@@ -97,14 +98,14 @@ function defineBacklogs({ size, quick }: BenchContext, only?: readonly string[])
   const spread = (i: number) => ({ partition: i % PARTITIONS, order_key: `k${i % 50_000}`, version: i });
   const fastDue = (i: number) => ({ ...due, ...spread(i) });
   const longDue = (i: number) => ({ ...due, lane: JobLane.long, code: `c${i % 50}` });
-  // Each key has 100 jobs. The first waits for a retry, and the other 99 are deferred until that retry.
+  // Each ordering key has 100 jobs. The first job waits for a retry, and the other 99 wait for the first job.
   const blocked = (i: number) => ({
     run_at: past,
     next_run_at: later,
     ...spread(i),
     order_key: `h${Math.floor(i / 100)}`,
   });
-  // The size of the smallest backlog. `--scale` does not apply, because each partition needs a full batch of jobs.
+  // The size of the smallest backlog. It ignores `--scale`, so that each partition always has a full batch to read.
   const few = quick ? 400 : 1_000;
   const middle = size(100_000, 1_000);
   const many = size(1_000_000, 4_000);

@@ -1,5 +1,6 @@
-// The `bullmq` benchmark: compares the fast lane and `enqueueMany` with BullMQ, using no-op handlers. The comparison
-// deliberately favours BullMQ: its Redis runs in memory, while Sidelane persists, orders and fences its jobs.
+// The `bullmq` benchmark compares the fast lane and `enqueueMany` with BullMQ. All handlers do nothing. The comparison
+// deliberately favours BullMQ, whose Redis keeps jobs only in memory. Sidelane does more work: it stores jobs on disk,
+// runs them in order and protects its writes with fencing tokens.
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Bench } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../database.js';

@@ -1,6 +1,6 @@
-// The `enqueue` benchmark: the overhead of enqueueing in a business transaction. The baseline runs the same transaction
-// with a plain insert into the same indexed collection. Covers 1 and 16 callers, 1 and 20 jobs per transaction, with
-// and without a `dedupe_key`.
+// The `enqueue` benchmark measures how much time enqueueing adds to an application's transaction. The baseline runs the
+// same transaction with a plain insert into the same indexed collection. The benchmark varies the number of concurrent
+// callers (1 or 16), the number of jobs per transaction (1 or 20), and whether the jobs have a `dedupe_key`.
 import { mongo, type Connection } from 'mongoose';
 import { inTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import type { Bench, BenchContext } from '../bench.types.js';

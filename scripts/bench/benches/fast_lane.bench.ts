@@ -1,6 +1,6 @@
-// The `fast-lane` benchmark: throughput of keyed at-least-once jobs to Kafka with 1, 8 and 64 partitions. It is
-// compared with two minimal outbox loops: one sends batches, the other sends one job at a time. `fast-lane-network`
-// adds simulated network latency.
+// The `fast-lane` benchmark measures how fast jobs are sent to Kafka with 1, 8 and 64 partitions. The jobs have
+// ordering keys and are delivered at least once. The baselines are two minimal outbox loops: one sends batches, and the
+// other sends one job at a time. The `fast-lane-network` benchmark adds simulated network latency.
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';

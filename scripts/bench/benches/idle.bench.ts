@@ -21,8 +21,8 @@ export const idle: Bench = {
     const sets = await Promise.all([1, 4].map((count) => bootPods(context, count)));
     try {
       await wait(context.quick ? 1_000 : SETTLE_MS);
-      // No warm-up round is needed after the wait. Idle pods do not affect each other, so all are measured
-      // concurrently.
+      // The wait above also serves as the warm-up. The two groups of pods are measured concurrently, because idle pods
+      // do not affect each other.
       const window = context.quick ? 2_000 : 30_000;
       const variants = sets.map(({ pods }) => idleVariant(pods, window));
       const measured = await measureConcurrently(variants, context);

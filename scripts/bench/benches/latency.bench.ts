@@ -73,7 +73,10 @@ interface Engine {
   name: string;
   enqueuer: EnginePod;
   pods: readonly EnginePod[];
-  /** `on` receives the index of a measured job when its handler starts. `load` counts the background jobs that ran. */
+  /**
+   * The job handlers report to this object. When a measured job starts, its handler calls `on()` with the job's index.
+   * The `load` field counts the background jobs that have run.
+   */
   started: { on: (i: number) => void; load: number };
   close(): Promise<void>;
 }
@@ -134,7 +137,7 @@ function enqueueLoad({ sideEffect }: EnginePod): Promise<unknown> {
   return sideEffect.enqueueMany(Array.from({ length: LOAD_JOBS }, item));
 }
 
-/** Measures Sidelane's latency while `load` background jobs per second are also enqueued. */
+/** Measures Sidelane's latency. The `load` parameter is the number of background jobs to enqueue per second. */
 function engineVariant({ name, enqueuer, started }: Engine, jobs: number, load: number): Variant {
   return latencyVariant(load > 0 ? `${name}, half load` : name, jobs, async (measure) => {
     started.on = measure.started;

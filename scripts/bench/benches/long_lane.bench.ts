@@ -1,5 +1,6 @@
-// The `long-lane` benchmark: throughput of no-op jobs with 1 and 4 pods, each with 10 or 100 concurrency slots. The
-// baselines are minimal claim loops that delete finished jobs in batches or one at a time.
+// The `long-lane` benchmark measures the throughput of no-op jobs with 1 and 4 pods. Each pod runs up to 10 or up to
+// 100 jobs concurrently. The baselines are minimal loops that claim, run and delete jobs. One baseline deletes the jobs
+// in batches, and the other deletes them one at a time.
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
 import { EnginePod } from '../benchmark_app.js';

@@ -1,5 +1,5 @@
-// The `memory` benchmark: resident memory (RSS) of a pod while it drains many small jobs or a few large ones. RSS
-// should not grow over time or with the size of the backlog.
+// The `memory` benchmark measures a pod's resident memory (RSS) while the pod runs a backlog of many small jobs or of a
+// few large jobs. RSS should not grow over time or with the size of the backlog.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -64,7 +64,7 @@ async function compare(
   };
 }
 
-/** Drains a backlog in a child process and returns its memory samples. */
+/** Enqueues a backlog of jobs and runs them in a child process. Returns samples of that process's memory usage. */
 async function sampleMemory(context: BenchContext, bytes: number, jobCount: number): Promise<Sample[]> {
   const database = databaseName('memory');
   const { mongoUri } = context;

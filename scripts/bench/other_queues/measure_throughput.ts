@@ -1,4 +1,4 @@
-// Measures the drain and enqueue throughput of another queue library.
+// Measures how many jobs per second another queue library can enqueue, and how many it can run.
 import type { CommandCount } from '../mongo_command_count.js';
 import type { Variant } from '../measure.js';
 import { inChunks, runConcurrently, seconds } from '../workload.js';

@@ -6,7 +6,7 @@ export interface KafkaHandle {
   readonly pid: number;
   /** Stops the process but keeps its topics and records for `restart`. */
   stop(): Promise<void>;
-  /** Starts again on the same port with the same data. The mock broker keeps no data, and throws. */
+  /** Restarts the broker with the same port and data. Throws for the mock broker, which cannot keep its data. */
   restart(): Promise<void>;
   /** Suspends the process. Connections stay open but get no responses. */
   freeze(): void;

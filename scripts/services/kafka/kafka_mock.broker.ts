@@ -1,5 +1,5 @@
 // Runs librdkafka's in-memory mock broker in a kcat process. The mock chooses its own port and creates topics on
-// demand, so tests can use it to check delivery but not broker errors.
+// demand. Tests can use it to check that records arrive. To test broker errors, use a real broker.
 import { LOOPBACK } from '../loopback.port.js';
 import { launch } from '../process.launch.js';
 

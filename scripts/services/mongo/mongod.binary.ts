@@ -17,7 +17,7 @@ const DOWNLOAD_HOST = 'https://fastdl.mongodb.org';
 const PROBE_MS = 2_000;
 const INSTALL_MS = 300_000;
 
-/** Requires MongoDB 5 or later, for the log format that `mongod.server.ts` uses to detect readiness. */
+/** Accepts MongoDB 5 or later. `mongod.server.ts` relies on the log format of these versions to detect readiness. */
 const SUPPORTED_VERSION = /^db version v(?:[5-9]|\d\d)\./m;
 
 const condaFolder = (): string => join(cacheFolder(), `mongodb-${SERIES}`);
@@ -74,7 +74,7 @@ async function isDownloadable(): Promise<boolean> {
   return cached !== undefined || isReachable(process.env.MONGOMS_DOWNLOAD_MIRROR ?? DOWNLOAD_HOST);
 }
 
-/** Any HTTP response counts as reachable, even an error status. */
+/** Returns true if the server sends any HTTP response, even one with an error status. */
 async function isReachable(url: string): Promise<boolean> {
   try {
     const response = await fetch(url, { method: 'HEAD', redirect: 'manual', signal: AbortSignal.timeout(PROBE_MS) });

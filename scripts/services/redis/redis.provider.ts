@@ -17,7 +17,7 @@ export const redisServer: Provider = {
     const baseArgs = ['--port', String(port), '--bind', LOOPBACK, '--dir', folder];
     const { pid } = await launch({
       command,
-      // Bull requires `noeviction`, so that Redis never drops queue keys.
+      // The Bull queue library requires the `noeviction` policy, so that Redis never deletes queued jobs.
       args: [...baseArgs, '--save', '', '--appendonly', 'no', '--maxmemory-policy', 'noeviction'],
       logFile: join(folder, 'redis.log'),
       ready: /Ready to accept connections/,

@@ -65,7 +65,7 @@ export interface BulkCancelResult extends BulkResultBase {
   in_flight_ids?: string[];
 }
 
-/** The result of any bulk action, for clients that handle retry, skip and cancel with the same code. */
+/** The result of any bulk action. With this type, a client can handle retry, skip and cancel in one function. */
 export type BulkResult = DeadJobsBulkResult & Partial<BulkCancelResult>;
 
 export interface AuditedJob<Time = string, Id = string> extends Pick<
@@ -94,11 +94,11 @@ export interface ActionOutcome {
   done: number;
   /** Jobs that an admin or the application cancelled or skipped. */
   removed: number;
-  /** Jobs that were deleted for an unknown reason. They may have succeeded. */
+  /** Jobs that no longer exist and whose outcome cannot be determined. They may have succeeded. */
   gone: number;
   /**
-   * True if the counts are lower bounds. They cover only the jobs that the audit entry lists, and the action affected
-   * more jobs.
+   * True if the counts are lower bounds. Only the jobs that are listed in the action's audit entry are counted, and a
+   * large action does not list all of its jobs.
    */
   at_least: boolean;
 }

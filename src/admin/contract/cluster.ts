@@ -28,7 +28,7 @@ export interface PodState<Time = string> {
   targets?: string[];
   long_targets?: string[];
   live: boolean;
-  /** Set while an admin drains the pod. */
+  /** Set if an admin has told the pod to drain: to finish its running jobs and take no new ones. */
   quiet?: Attribution<Time>;
 }
 

@@ -22,7 +22,7 @@ export interface ErrorBody {
   message: string[];
 }
 
-/** When an admin made a change, who it was, and why. */
+/** The time of a change, the admin who made it, and the admin's reason. */
 export interface Attribution<Time = string> {
   at: Time;
   actor: string;

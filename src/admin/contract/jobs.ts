@@ -119,7 +119,10 @@ export interface FoundJob<Time = string, Id = string> extends Job<Time, Id> {
 export interface SearchResult<Time = string, Id = string> {
   data: FoundJob<Time, Id>[];
   more: boolean;
-  /** Set if the search scanned only this many of the newest running or waiting jobs. */
+  /**
+   * Present if the search stopped early. The value is the number of running or waiting jobs at which a scan stops.
+   * Older jobs were not scanned.
+   */
   only_newest?: number;
 }
 
@@ -127,7 +130,7 @@ export interface SearchResult<Time = string, Id = string> {
 export interface DeadGroup<Time = string> extends Death {
   target: string;
   code: string;
-  /** The original error message of the most recent dead job. */
+  /** The error message of the group's most recent dead job. Unlike `error`, it still contains its numbers and ids. */
   last_error?: string;
   count: Count;
   first: Time;

@@ -47,7 +47,7 @@ export interface PodSummary<Time = string> {
   heartbeat_at: Time;
   partitions: number;
   running: number;
-  /** True while the pod is draining. */
+  /** True while the pod is draining: it finishes its running jobs and takes no new ones. */
   quiet: boolean;
 }
 

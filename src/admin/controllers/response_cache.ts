@@ -2,8 +2,9 @@
  * Caches the responses of expensive GET routes for a few seconds. Ten admins who watch the same incident then cause the
  * same database load as one admin.
  *
- * A client opts in with `Cache-Control: max-age=15`. The console omits that header for 15 s after each admin action, so
- * no pod shows the admin a response from before the action.
+ * A client gets cached responses only if it asks for them, with the header `Cache-Control: max-age=15`. After an admin
+ * action, the console omits that header for 15 s. The admin therefore never sees a response that was cached before the
+ * action, on any pod.
  */
 import {
   applyDecorators,
@@ -24,8 +25,8 @@ import { ChangeFeed } from '../services/status/change_feed.service.js';
 interface CachePolicy {
   readonly fresh_ms: number;
   /**
-   * A cache lifetime that is longer than `fresh_ms`. It applies only if no job has become DEAD, no admin has acted and
-   * no target was paused or resumed since the response was cached.
+   * A longer cache lifetime for quiet periods. After `fresh_ms`, a response stays valid up to this age, until a job
+   * becomes DEAD, an admin makes a change, or a target is paused or resumed.
    */
   readonly idle_ms?: number;
 }
@@ -44,8 +45,8 @@ const POLICY_METADATA = 'sidelane:shared';
 interface CacheEntry {
   readonly response: Promise<unknown>;
   /**
-   * The change tokens, read just before the response was computed. If the current tokens differ, the data has changed
-   * since then.
+   * Opaque values that change when the data changes (see `ChangeTokens`). They were read just before the response was
+   * computed. If the current values differ, the response is out of date.
    */
   readonly tokens: Promise<string> | undefined;
   readonly at: number;

@@ -1,4 +1,4 @@
-/** Request bodies with the `reason` that every admin action accepts and stores in the audit log. */
+/** Schemas for the `reason` field of a request body. Every admin action accepts a reason for the audit log. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
 import { IsPlainText } from './field_validators.js';

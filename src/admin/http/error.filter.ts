@@ -63,8 +63,8 @@ export class AdminErrorFilter implements ExceptionFilter {
 export function adminErrorBody(error: unknown): AdminErrorBody {
   if (error instanceof AdminError) return bodyOf(error.getStatus(), error.code, error.messages);
   if (error instanceof InvalidInputError) return bodyOf(400, error.code, [error.message]);
-  // The commit may have been applied. Do not report a plain failure: the admin would repeat the action, and a repeated
-  // "run now" would run the job twice.
+  // Tell the admin that the commit may have succeeded. After a plain error, the admin would repeat the action, and
+  // repeating "run now" would run the job twice.
   if (error instanceof CommitUnknownError) return bodyOf(503, error.code, [COMMIT_UNKNOWN_MESSAGE]);
   if (error instanceof RowLockedError) return bodyOf(409, error.code, [error.message]);
   if (isDatabaseUnavailable(error)) return bodyOf(503, 'unavailable', [UNAVAILABLE_MESSAGE]);

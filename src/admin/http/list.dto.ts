@@ -6,7 +6,7 @@ import type * as Api from '../contract/index.js';
 /** Returns a short list as a single page. */
 export const singlePage = <T>(data: T[]): Api.List<T> => ({ data, total: data.length, total_at_least: false });
 
-/** Returns one page of a list whose total is not counted. `total` is the length of the page. */
+/** Returns one page of a list without counting the whole list. `total` is only the number of items on this page. */
 export const pageOf = <T>(data: T[], next_cursor: string | undefined): Api.List<T> => ({
   data,
   total: data.length,

@@ -5,8 +5,8 @@ import { adminError } from './error.js';
 import { IsPlainText, IsWholeNumber, MAX_TEXT_CHARS } from './field_validators.js';
 
 /**
- * The maximum length of a pagination cursor. The longest cursor holds a target name and an ordering key. Each of their
- * characters takes up to 6 bytes in JSON, which become 8 characters in base64.
+ * The maximum length of a pagination cursor. The longest cursor holds two strings: a target name and an ordering key.
+ * One character takes up to 6 bytes in JSON, and 6 bytes take 8 characters in base64.
  */
 export const MAX_CURSOR_CHARS = 2 * MAX_TEXT_CHARS * 8 + 100;
 

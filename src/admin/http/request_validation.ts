@@ -33,7 +33,8 @@ const Query = createParamDecorator((dto: Type<object>, context: ExecutionContext
 
 const Body = createParamDecorator((dto: Type<object>, context: ExecutionContext): object => {
   const { originalUrl, url, body } = requestOf(context);
-  // Reject query parameters: silently ignoring `?dry_run=true` would turn a dry run into a real change.
+  // This route reads only the body, so reject all query parameters. If `?dry_run=true` were silently ignored, the
+  // request would make a real change.
   const names = Object.keys(readQuery(originalUrl ?? url ?? ''));
   if (names.length > 0) throw invalidInput(names.map((name) => `${name}: expected in the body, not in the query`));
   return validateInput(dto, readBody(body));
@@ -41,8 +42,8 @@ const Body = createParamDecorator((dto: Type<object>, context: ExecutionContext)
 
 export interface AdminParamRule {
   /**
-   * If the path parameter does not match, the request fails with 404. Default: any string that MongoDB can store
-   * unchanged is accepted, unless it is empty.
+   * The request fails with 404 if the path parameter does not match this pattern. Without a pattern, the parameter can
+   * be any non-empty string that MongoDB can store unchanged.
    */
   readonly pattern?: RegExp;
   /** Maximum length in characters. Default: 500. */

@@ -7,9 +7,9 @@ import { ApiExtension } from '@nestjs/swagger';
 
 export const ADMIN_ROLES = ['view', 'operate', 'admin'] as const;
 /**
- * An admin's permission level. Each role includes the previous ones.
+ * An admin's permission level. Each role also has the permissions of the roles listed before it.
  * - `view`: read everything.
- * - `operate`: retry a job, run now, pause and resume targets, enable and disable schedules, drain pods.
+ * - `operate`: retry a job, use "run now", pause and resume targets, enable and disable schedules, drain pods.
  * - `admin`: skip and cancel jobs, run bulk actions, override cron expressions.
  */
 export type AdminRole = (typeof ADMIN_ROLES)[number];

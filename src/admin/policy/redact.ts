@@ -1,9 +1,11 @@
 /**
- * Returns copies of payloads and headers with their secret values masked.
+ * Returns copies of payloads and headers in which the secret values are masked.
  *
- * The secrets of a payload are given as dotted paths, such as `user.password`. In a path, `*` matches any one property
- * name. A trailing `*` also matches if there is no object: `user.*` masks `user` if it is a string or a number. Array
- * indexes are optional: `items.secret` masks `secret` in every item. Paths also match property names that contain dots.
+ * Dotted paths, such as `user.password`, select the secrets of a payload:
+ * - `*` matches any one property name.
+ * - `user.*` also masks `user` itself if `user` is not an object, but a string or a number.
+ * - Array indexes are optional: `items.secret` masks `secret` in every item.
+ * - A path also matches a single property whose name contains dots, such as `'user.password'`.
  */
 import type { JsonValue } from '../../jobs/jobs.types.js';
 
@@ -32,7 +34,8 @@ function mask(value: JsonValue, path: readonly string[]): JsonValue {
   if (name === undefined) return REDACTED;
   if (typeof value !== 'object' || value === null) return path.every((segment) => segment === '*') ? REDACTED : value;
   if (Array.isArray(value)) {
-    // An index or `*` consumes one path segment. Otherwise the whole path applies to each item.
+    // If the first path segment is `*` or the item's index, apply the rest of the path to the item. Otherwise apply the
+    // whole path, because indexes are optional.
     return value.map((item, index) => mask(item, name === '*' || name === String(index) ? rest : path));
   }
   return Object.fromEntries(
@@ -44,8 +47,9 @@ function mask(value: JsonValue, path: readonly string[]): JsonValue {
 }
 
 /**
- * Returns how many segments at the start of `path` the property `name` can match. A name with dots can have two
- * results: `a.b` matches one segment of the path `*.b` (the `*`), or both segments.
+ * Matches a property name against the start of `path`. For each possible match, returns the number of path segments
+ * that it uses. A name with dots can match in two ways. For the name `a.b` and the path `*.b`, the result is `[1, 2]`:
+ * the name matches `*` alone, and it also matches `*.b`.
  */
 function matchLengths(name: string, path: readonly string[]): number[] {
   const parts = name.split('.');

@@ -23,7 +23,7 @@ export interface WaitContext {
   readonly full: boolean;
 }
 
-/** Returns the wait reason that applies regardless of a job's own state: no pod serves the target, or it is paused. */
+/** Returns the wait reason that does not depend on the job itself: no pod runs the target, or the target is paused. */
 export function sharedWaitReason({
   served,
   paused,
@@ -40,7 +40,9 @@ export function waitReason(job: RetryState, { now, served, paused, behind, full 
   return full ? 'max_running' : 'due';
 }
 
-/** Returns the wait reason of a job that is not due yet, and that no earlier job with the same ordering key blocks. */
+/**
+ * Returns why a job is not due yet. Assumes that the job is not waiting for an earlier job with the same ordering key.
+ */
 export function delayReason({
   attempts,
   crashes,
@@ -49,11 +51,13 @@ export function delayReason({
   retried_at,
   last_error,
 }: RetryState): Api.WaitReason {
-  // Exclude jobs that an admin retried (`retried_at`), because a throttled bulk retry also sets a future `run_at`.
+  // A future `run_at` normally means that the job was enqueued with a delay. But a throttled bulk retry also sets
+  // `run_at`, so a job that an admin retried (`retried_at`) is never reported as `scheduled`.
   if (next_run_at <= run_at && !retried_at) return 'scheduled';
   // If the target was unreachable, the job has a `last_error` although no attempt was counted.
   const failed = attempts > 0 || last_error !== undefined;
-  // Two other delays also count as `retry`. A job that was running during several pod crashes is delayed, so that such
-  // jobs run one at a time. A job that an admin retried is delayed if the bulk retry was throttled.
+  // The reason is also `retry` in two cases where the job has no recorded failure:
+  // - The job was running during several pod crashes. The engine delays such jobs, so that they run one at a time.
+  // - An admin retried the job, and the bulk retry was throttled.
   return failed || crashes >= SUSPECT_CRASHES || retried_at ? 'retry' : 'rate_limited';
 }

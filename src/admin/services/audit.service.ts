@@ -47,7 +47,8 @@ export class AdminAudit {
   }
 
   /**
-   * Adds the `count` and `jobs` of one batch to the audit entry `id`. All batches of a bulk action share that entry.
+   * Adds one batch of a bulk action to the audit entry with the given id. All batches of the action share one entry,
+   * which accumulates their `count` and `jobs` fields.
    */
   async add(tx: Tx, id: mongoose.Types.ObjectId, change: AdminChange): Promise<void> {
     await queueOnSession(tx.session, () => addToAudit(tx.session, this.collections, this.toDocument(id, change)));

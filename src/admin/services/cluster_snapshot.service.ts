@@ -1,6 +1,6 @@
 /**
- * Reads a snapshot of target pauses, pods and partitions. The services that handle one request can share the snapshot
- * instead of each reading the same data.
+ * Reads a snapshot of the cluster: its pods, its partitions and the pause state of its targets. The services that
+ * handle one request can share a snapshot, so the data is read only once.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';

@@ -12,8 +12,8 @@ import { parseLanePosition, formatLanePosition } from '../../jobs/store/list_cur
 import type { ScanPosition } from '../store/bounded_scan.store.js';
 
 /**
- * The length of a cursor that contains only an `_id`. The length tells it apart from a cursor of `encodeJobCursor`,
- * which is always longer.
+ * The length of a cursor that contains only an `_id`. The cursors from `encodeJobCursor` are always longer, so the
+ * length shows which kind of cursor a client sent.
  */
 export const ID_CURSOR_CHARS = 16;
 
@@ -59,7 +59,7 @@ export function decodeKeyCursor(cursor: string | undefined, expectedTarget?: str
   if (cursor === undefined) return undefined;
   const [target, partition, order_key] = decodeParts(cursor);
   if (!isPlainText(target, MAX_TEXT_CHARS) || !isPlainText(order_key, MAX_TEXT_CHARS)) throw invalidCursor();
-  // A list that is filtered by one target must not continue with the keys of another.
+  // If the list is filtered by target, reject a cursor that belongs to another target.
   if (expectedTarget !== undefined && target !== expectedTarget) throw invalidCursor();
   if (!Number.isSafeInteger(partition) || (partition as number) < 0) throw invalidCursor();
   return { target, partition: partition as number, order_key };

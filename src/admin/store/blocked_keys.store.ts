@@ -81,9 +81,11 @@ export interface KeyPosition {
 }
 
 /**
- * Reads the waiting jobs of the ordering keys that follow `after`, in index order. `only` restricts the scan to one
- * target. It needs up to three queries: the rest of the partition, the target's later partitions, and the later
- * targets.
+ * Reads waiting jobs in index order, which is by target, partition and ordering key. The `after` parameter is the last
+ * key that was already read. The `only` parameter restricts the scan to one target.
+ *
+ * The function sends up to three queries: for the rest of the current partition, for the later partitions of the
+ * current target, and for the later targets.
  */
 export async function readKeysAfter(
   { jobs }: JobsCollections,

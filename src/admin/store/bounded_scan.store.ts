@@ -1,7 +1,7 @@
 /**
- * Finds jobs by unindexed conditions without scanning a whole backlog. A call examines at most `scan_limit` jobs of an
- * index range, even if few of them match. It returns the position where it stopped, so the next call can continue
- * there.
+ * Finds jobs by conditions that no index supports, without scanning a whole backlog. Each function examines at most
+ * `scan_limit` jobs in an index range, even if few of those jobs match. The result includes the position where the scan
+ * stopped, so that the next call can continue there.
  */
 import type { mongo, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
@@ -12,7 +12,7 @@ import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 export type ScanPosition = Pick<JobDoc, '_id' | 'closed_at'>;
 
 export interface BoundedScan {
-  /** The conditions that the index named by `hint` covers. */
+  /** The index range to scan. This filter may use only the fields of the index that `hint` names. */
   readonly range: mongo.Filter<JobDoc>;
   readonly hint: string;
   /** The sort field. Default: `_id`. */
@@ -57,9 +57,7 @@ export async function scanJobs<T extends ScanPosition>(
   return hasUnindexedConditions ? { docs, ...(await findScanEnd(jobs, scan)) } : { docs };
 }
 
-/**
- * Counts the matches among the next `scan_limit` jobs. The same aggregation finds the position where the scan stopped.
- */
+/** Examines up to `scan_limit` jobs and counts those that match. Also returns the position where the scan stopped. */
 export async function countInScan(
   { jobs }: JobsCollections,
   scan: BoundedScan,
@@ -112,8 +110,8 @@ const sortOf = ({ by, order }: BoundedScan): Record<string, 1 | -1> => ({ ...(by
 const positionOf = ({ _id, closed_at }: ScanPosition): ScanPosition => ({ _id, ...(closed_at && { closed_at }) });
 
 /**
- * Returns the more restrictive of two `_id` bounds. One bound comes from the filter and the other from the cursor,
- * which may have been created for a list with a wider range.
+ * Returns the more restrictive of two `_id` bounds. One bound comes from the filter, and the other from the pagination
+ * cursor. The cursor can be outside the filter's range if it came from a request with a wider filter.
  */
 function tighterBound(
   order: 1 | -1,
@@ -139,8 +137,8 @@ function rangeOf({ range, by, order, after }: BoundedScan): mongo.Filter<JobDoc>
 }
 
 /**
- * Returns the position where a scan reaches `scan_limit`, or nothing if the range has fewer jobs than that. The index
- * covers this query.
+ * Returns the position of the last job that the scan may examine. Returns no position if the range has fewer than
+ * `scan_limit` jobs. This query reads only the index, not the documents.
  */
 async function findScanEnd(jobs: JobsCollections['jobs'], scan: BoundedScan): Promise<{ scanned_to?: ScanPosition }> {
   const { by, hint } = scan;

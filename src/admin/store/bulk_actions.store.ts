@@ -1,7 +1,8 @@
 /**
- * Queries for bulk actions. They work in batches, so that transactions stay small. A batch of dead jobs is read before
- * its transaction starts. The transaction then changes only the jobs that are still DEAD with the same `closed_at`.
- * Jobs that another admin changed in between are neither changed nor counted.
+ * The database operations of bulk actions. A bulk action works in batches, so that its transactions stay small.
+ *
+ * A batch of dead jobs is read before its transaction starts, so another admin may change a job in between. The
+ * transaction therefore changes and counts only the jobs that are still DEAD and still have the same `closed_at`.
  */
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
@@ -38,12 +39,13 @@ const BATCH_FIELDS = {
   start_before: 1,
 } as const;
 export type BulkJob = Pick<JobDoc, keyof typeof BATCH_FIELDS>;
-/** Identifies a dead job. A job can become DEAD more than once, so `closed_at` identifies the failure that was read. */
+/** Identifies one failure of a job. A job can become DEAD more than once, and `closed_at` differs each time. */
 type DeadJobRef = Pick<JobDoc, '_id' | 'target' | 'closed_at'>;
 
 /**
- * Reads the next batch of dead jobs, oldest failure first. Unindexed conditions are checked on at most `scan_limit`
- * jobs. More matches may therefore follow even a short or empty batch: continue from `scanned_to` if it is set.
+ * Reads the next batch of dead jobs, oldest failure first. If the filter has conditions that no index supports, at most
+ * `scan_limit` jobs are examined. A batch can therefore be short or empty although more jobs match. If the result has
+ * `scanned_to`, continue from that position.
  */
 export async function readDeadBatch(
   collections: JobsCollections,
@@ -82,7 +84,7 @@ export async function countDead(
   return countInScan(collections, { ...range, order: 1, after, scan_limit }, others);
 }
 
-/** Makes dead jobs PENDING and returns their previous state. `dueAt` gives the due time for each index in `batch`. */
+/** Makes dead jobs PENDING and returns their previous state. `dueAt(i)` is the new due time of `batch[i]`. */
 export async function retryDeadBatch(
   session: ClientSession,
   collections: HostCollections,
@@ -162,8 +164,9 @@ const sameFailureFilter = (batch: readonly DeadJobRef[]) =>
   }) as const;
 
 /**
- * Reads the jobs of the batch that are still DEAD. These are exactly the jobs that the transaction's next write
- * changes: a concurrent change to one of them causes a write conflict, and the transaction is retried.
+ * Reads the jobs of the batch that are still DEAD. The caller can then change exactly these jobs in the same
+ * transaction. If another writer changes one of them first, MongoDB reports a write conflict and the transaction is
+ * retried.
  */
 function findStillDead(
   session: ClientSession,

@@ -4,8 +4,8 @@ import type * as Api from '../contract/index.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 
 /**
- * Reads all change tokens in one aggregation: the newest job, the most recent dead job, the newest audit entry, and the
- * last time that a target was paused or resumed.
+ * Reads the values that show whether data has changed (change tokens). One aggregation reads all four: the newest job,
+ * the most recent dead job, the newest audit entry, and the last time that a target was paused or resumed.
  */
 export async function readChangeTokens({ jobs, audit, targets }: JobsCollections): Promise<Api.ChangeTokens> {
   const pipeline = [

@@ -1,8 +1,9 @@
 /**
  * Counts jobs for the admin API. Every count stops at `maxCount`.
  *
- * First, the newest jobs of each status are grouped by target. If that covers all jobs of the status, the counts are
- * exact. Otherwise PENDING and DEAD jobs are counted separately for each target.
+ * For each status, the first query reads a sample of the newest jobs and counts them by target. If the sample contains
+ * all jobs of that status, the counts are exact. If the PENDING or DEAD sample is incomplete, further queries count
+ * those jobs separately for each target.
  */
 import type * as Api from '../contract/index.js';
 import type { JobLane, JobStatus } from '../../jobs/jobs.types.js';
@@ -30,12 +31,15 @@ interface TargetCount {
 
 const LANES: readonly JobLane[] = ['fast', 'long'];
 const STATUSES: readonly JobStatus[] = ['PENDING', 'RUNNING', 'DEAD', 'DONE'];
-/** The maximum number of unexpected target names to look up in the stored jobs. Each name costs one index seek. */
+/**
+ * Stored jobs can belong to targets that the caller does not expect. The search for such targets stops after this many,
+ * because each one costs an index seek.
+ */
 const MAX_TARGET_NAMES = 100;
 
 /**
- * Finds the targets that have waiting jobs. `likely` lists the targets that the caller expects. If no other target has
- * waiting jobs, one database command is enough.
+ * Finds the targets that have waiting jobs. The caller passes the targets that it expects in the `likely` parameter. If
+ * no other target has waiting jobs, one database command is enough.
  */
 export async function findTargetsWithWaitingJobs(
   collections: JobsCollections,
@@ -43,8 +47,8 @@ export async function findTargetsWithWaitingJobs(
 ): Promise<StoredTargetNames> {
   const found = await findWaitingTargetNames(collections, { maxUnexpected: MAX_TARGET_NAMES, likely });
   if (found.complete) return found;
-  // The lookup stopped at its limit and may have missed targets. Assume that every target in `likely` has waiting jobs
-  // too.
+  // The search stopped at `MAX_TARGET_NAMES` and may have missed some targets. Assume that all targets that the caller
+  // expects have waiting jobs too.
   const withLikely = (lane: JobLane): string[] => {
     const others = likely.filter((target) => (target.lane ?? lane) === lane).map(({ name }) => name);
     return [...new Set([...found[lane], ...others])];
@@ -112,8 +116,8 @@ async function findTargetsWithDeadJobs(
 }
 
 /**
- * Returns the count for one status and target. RUNNING and DONE jobs are counted only in a sample of the newest jobs.
- * If the sample did not cover all jobs, a target that is missing from it gets the count "at least 0".
+ * Returns the number of jobs with this status and target. RUNNING and DONE jobs are counted only in a sample of the
+ * newest jobs. If that sample is incomplete and has no job of the target, the result is "at least 0".
  */
 export function countOf({ statuses, targets }: JobCounts, status: JobStatus, target: string): Api.Count {
   const uncounted = !isCountedPerTarget(status) && (statuses.get(status)?.at_least ?? false);

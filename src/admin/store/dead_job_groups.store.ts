@@ -15,15 +15,16 @@ export type GroupedDeadJob = Pick<JobDoc, '_id' | 'target' | 'code' | 'last_erro
 };
 
 /**
- * Reads dead jobs in order of group id, and newest first within a group. Only groups whose id starts with `prefix` and
- * is greater than `after` are read.
+ * Reads dead jobs, sorted by group id and then newest first. Reads only the groups whose id starts with `prefix`. The
+ * `after` parameter is the id of the last group that was already read, or an empty string for the first call.
  */
 export async function readGroups(
   { jobs }: JobsCollections,
   { after, prefix }: { after: string; prefix: string },
   limit: number,
 ): Promise<GroupedDeadJob[]> {
-  // Use `$gte` with the next possible id. With `$gt`, the server may scan every job of the previous group.
+  // Use `$gte` with the next possible group id. With `$gt`, MongoDB may scan every job of the group that was already
+  // read.
   const from = after === '' ? prefix : `${after}\u0001`;
   const group = { $gte: from, $lt: `${prefix}\uffff` };
   const sort = { status: 1, 'death.group': 1, closed_at: -1, _id: -1 } as const;

@@ -11,8 +11,8 @@ import { INTERNAL, LISTED, type ListedJob } from '../../jobs/store/projections.j
 export interface JobFilter extends JobConditions {
   readonly status?: JobStatus | undefined;
   /**
-   * `from` and `to` limit the time range of the field that the list is sorted by. For `created_at`, they are rounded
-   * down to whole seconds.
+   * The fields `from` and `to` define a time range. The range applies to the field that the list is sorted by. If that
+   * field is `created_at`, both times are rounded down to whole seconds.
    */
   readonly from?: Date | undefined;
   readonly to?: Date | undefined;
@@ -30,9 +30,10 @@ export const sortedBy = ({ status, sort }: Pick<JobFilter, 'status' | 'sort'>): 
 const WAITING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 
 /**
- * Lists jobs newest first, starting from the position `before`. Unindexed conditions are checked on at most
- * `scan_limit` jobs. More matches may therefore follow even a short or empty page: continue from `scanned_to` if it is
- * set.
+ * Lists jobs, newest first. `page.before` is the position where the previous page ended.
+ *
+ * If the filter has conditions that no index supports, at most `scan_limit` jobs are examined. A page can therefore be
+ * short or empty although more jobs match. If the result has `scanned_to`, continue from that position.
  */
 export async function listJobs(
   collections: JobsCollections,
@@ -46,8 +47,8 @@ export async function listJobs(
 }
 
 /**
- * Counts the jobs that match the filter. It examines only the newest `maxCount` jobs that have the filter's status. For
- * dead jobs sorted by `closed_at`, it examines only jobs of the filter's target.
+ * Counts the jobs that match the filter. Examines only about `maxCount` jobs: the newest ones with the requested status
+ * and time range. If dead jobs are sorted by `closed_at`, the index also restricts these jobs to the requested target.
  */
 export async function countJobs(collections: JobsCollections, filter: JobFilter, maxCount: number): Promise<Api.Count> {
   const { others, ...lookup } = planScan(filter);

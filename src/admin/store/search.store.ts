@@ -33,7 +33,10 @@ export async function findFinished(
   return jobs.find<ListedJob>({ [by]: { $eq: value }, status, closed_at: { $gte: new Date(0) } }, options).toArray();
 }
 
-/** Scans the newest `scan_limit` jobs of a status for those in which one of `fields` equals `text`. */
+/**
+ * Searches the newest jobs that have this status, and examines at most `scan_limit` of them. A job matches if any of
+ * the given fields equals the search text.
+ */
 export async function scanForText(
   collections: JobsCollections,
   status: JobStatus,

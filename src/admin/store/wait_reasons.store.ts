@@ -41,7 +41,10 @@ export async function findDeadHeads<Field extends keyof JobDoc = never>(
     .toArray();
 }
 
-/** Checks the concurrency slots in `slots`, and returns those that a running job occupies. */
+/**
+ * Returns the given concurrency slots that are in use. Each running job of a target with `max_running` occupies one
+ * slot, and stores the slot's name in `running_code`.
+ */
 export async function findOccupiedSlots({ jobs }: JobsCollections, slots: readonly string[]): Promise<string[]> {
   if (slots.length === 0) return [];
   const running = { status: 'RUNNING', running_code: { $in: [...slots] } } as const;

@@ -1,10 +1,12 @@
 /**
- * `npx sidelane adopt`: converts a database of the legacy engine to Sidelane's format. Without `write` it is a dry run.
+ * `npx sidelane adopt`: converts a database of the legacy engine (the job queue that Sidelane replaces) to Sidelane's
+ * format. Without `--write`, the command is a dry run.
  *
- * Partitions are converted last, because Sidelane refuses to boot while any partition has the legacy format. So if the
- * command is interrupted, no pod runs on a half-converted database, and running the command again finishes the work. A
- * legacy pod that was not stopped may enqueue more jobs afterwards. Running the command again converts those jobs, even
- * while Sidelane is running.
+ * The command converts partitions last, because Sidelane refuses to boot while any partition has the legacy format. So
+ * if the command is interrupted, no pod runs on a half-converted database. Run the command again to finish the work.
+ *
+ * If a legacy pod was not stopped, it may enqueue more jobs after the conversion. Run the command again to convert
+ * those jobs. This is safe even while Sidelane is running.
  */
 import type { Connection } from 'mongoose';
 import { SidelaneError } from '../../common/errors.js';
@@ -97,8 +99,8 @@ class Adoption {
   }
 
   /**
-   * Throws if any job lacks a required field. Such jobs are older than the legacy engine, which never ran them. An
-   * operator must decide whether to keep them.
+   * Throws if any job lacks a required field. Such jobs were written before the legacy engine was introduced, and that
+   * engine never ran them. An operator must decide whether to keep them.
    */
   private async refuseIncompleteJobs(): Promise<void> {
     const incomplete = await store.findMissingField(this.collections, REQUIRED_FIELDS, MAX_INCOMPLETE_COUNT);

@@ -22,7 +22,7 @@ export async function readPartitionCount({ meta }: JobsCollections): Promise<num
   return (await meta.findOne({ _id: 'engine' }))?.partitions;
 }
 
-/** Batches are limited by bytes as well as by count, because some payloads are large. */
+/** Reads the matching documents in batches. A batch also has a size limit in bytes, because payloads can be large. */
 export async function* readBatches<T extends { _id: unknown }>(
   collection: Documents,
   filter: mongo.Filter<mongo.Document> = {},
@@ -45,8 +45,10 @@ export async function* readBatches<T extends { _id: unknown }>(
 }
 
 /**
- * Applies each change to its document and returns the number of matched documents. The writes run in order, so an
- * interruption leaves the newest documents unconverted. The startup check for legacy data then finds those documents.
+ * Applies each change to its document and returns the number of matched documents.
+ *
+ * The writes run in order, so an interrupted command leaves the newest documents unconverted. This matters for
+ * partitions: at startup, Sidelane checks only the oldest and newest partition documents for the legacy format.
  */
 export async function applyChanges(
   collection: Documents,
@@ -71,7 +73,7 @@ export const unownedLegacyPartitions = (now: Date): mongo.Filter<mongo.Document>
   lease_until: { $not: { $gt: now } },
 });
 
-/** Legacy pods are recognised by the missing `lanes` field, which every Sidelane pod writes. */
+/** Returns the ids of the running legacy pods. Their documents lack the `lanes` field that Sidelane pods write. */
 export async function findLiveLegacyPods({ workers, partitions }: HostCollections, now: Date): Promise<string[]> {
   const since = new Date(now.getTime() - HEARTBEAT_TTL_MS);
   const liveWorkers = await workers.find({ heartbeat_at: { $gt: since }, lanes: { $exists: false } }).toArray();
@@ -99,8 +101,8 @@ export async function readPartitions({ partitions }: HostCollections): Promise<L
 }
 
 /**
- * Reads the jobs that a partition's in-flight marker lists and that are still PENDING. Listed jobs with another status
- * already have an outcome.
+ * Reads the jobs that a legacy pod was sending in this partition. The partition's `inflight` field holds their ids.
+ * Returns only PENDING jobs, because the other jobs already have an outcome.
  */
 export async function readInflightJobs(
   { jobs }: HostCollections,
@@ -143,8 +145,9 @@ export async function findIndexes(collection: Documents, names: readonly string[
 }
 
 /**
- * Replaces the `old` indexes with `specs`. The new indexes are created first, so that a unique index protects dedupe
- * keys at all times. A new index that conflicts with an old one is created after the old indexes are dropped.
+ * Replaces the legacy indexes (`old`) with Sidelane's indexes (`specs`). The new indexes are created first, so that
+ * dedupe keys always have a unique index. If a new index conflicts with a legacy index, it is created after the legacy
+ * indexes are dropped.
  */
 export async function replaceIndexes(
   collection: Documents,

@@ -27,7 +27,7 @@ export const LEGACY_INDEXES = {
 export type LegacyDoc<Doc> = { [Field in keyof Doc]?: Doc[Field] | null } & { _id: mongo.ObjectId };
 export type LegacyJob = LegacyDoc<JobDoc>;
 export type LegacyPartition = Omit<LegacyDoc<PartitionDoc>, 'inflight'> & {
-  /** Ids of the jobs that were being sent. The next owner of the partition recovers them. */
+  /** The ids of the jobs that the partition's last owner was sending. The next owner recovers these jobs. */
   inflight?: (string | InflightMarker)[] | null;
   inflight_token?: string | null;
 };
@@ -38,8 +38,8 @@ export interface Change {
 }
 
 /**
- * Computes the update that adds the fields that Sidelane's queries need to find and order a legacy job. The new values
- * derive from fields that never change, so the update is safe to repeat, even while a pod works on the job.
+ * Computes the update that converts a legacy job. The update adds the fields by which Sidelane finds and orders jobs.
+ * Their values come from fields that never change. So the update is safe to repeat, even while a pod works on the job.
  *
  * A RUNNING job keeps its status. When its claim expires, Sidelane restarts the job, as the legacy engine would.
  */
@@ -75,8 +75,9 @@ export function convertJob(doc: LegacyJob, bytes: number, now: Date): Change | u
 }
 
 /**
- * Infers why a legacy job became DEAD. The legacy engine allows six attempts. A job with fewer attempts may have been
- * delivered, so its cause is `unknown`, which keeps it out of bulk retries.
+ * Infers why a legacy job became DEAD. The legacy engine allows six attempts, so a job with six attempts has definitely
+ * failed (`answered`). A job that became DEAD earlier may have been delivered. Its failure class is `unknown`, which
+ * bulk retries leave out by default.
  */
 const deathClassOf = ({ attempts }: LegacyJob): DeathClass => ((attempts ?? 0) >= 6 ? 'answered' : 'unknown');
 
@@ -99,13 +100,14 @@ export function convertSchedule(doc: LegacyDoc<ScheduleDoc>, now: Date): Change 
 export type LegacyInflightJob = Pick<JobDoc, '_id' | 'target' | 'outcome_token'>;
 
 /**
- * Computes the update that releases a legacy partition and converts its in-flight marker. The partition's next owner
- * recovers the in-flight jobs, because that pod knows the delivery mode of each target.
+ * Computes the update that releases a legacy partition. The update also converts the partition's list of the jobs that
+ * were being sent (`inflight`). The partition's next owner recovers those jobs. This command cannot recover them,
+ * because it does not know the delivery mode of each target.
  */
 export function convertPartition(doc: LegacyPartition, inflightJobs: readonly LegacyInflightJob[], now: Date): Change {
   const token = doc.inflight_token ?? 'adopted';
-  // If a job's `outcome_token` is the token of the in-flight marker, the job's outcome was already written. The pod
-  // only failed to remove the marker.
+  // Omit each job whose `outcome_token` equals the partition's `inflight_token`. The legacy pod has already stored the
+  // outcome of that job, and only failed to remove the job from `inflight`.
   const unsettled = inflightJobs.filter(({ outcome_token }) => outcome_token !== token);
   const inflight: InflightMarker[] = [...new Set(unsettled.map(({ target }) => target))].map((target) => ({
     target,
@@ -122,7 +124,7 @@ function pickMissing(doc: object, defaults: Record<string, unknown>): Record<str
   return Object.fromEntries(Object.entries(defaults).filter(([name]) => isMissing((doc as typeof defaults)[name])));
 }
 
-/** Handlers expect JSON payloads, but legacy payloads may contain dates and ObjectIds. */
+/** Converts a legacy payload to JSON, which handlers expect. A legacy payload may contain dates and ObjectIds. */
 function convertPayload({ payload }: LegacyJob): { payload?: unknown } {
   if (isPlain(payload)) return {};
   try {
@@ -140,8 +142,8 @@ function isPlain(value: unknown): boolean {
 }
 
 /**
- * Builds the update, which also removes the document's `null` fields. Sidelane omits optional fields instead of storing
- * `null`, because `null` values would be indexed.
+ * Builds an update from the fields to set and to unset. The update also removes the document's `null` fields. Sidelane
+ * omits an optional field instead of storing `null`, because a `null` value would be indexed.
  */
 function buildChange(doc: object, set: Record<string, unknown>, unset: readonly string[]): Change {
   const nullFields = Object.entries(doc).filter(

@@ -70,11 +70,14 @@ export interface JobFacts {
   /** Targets that have waiting jobs. Absent if there are too many targets to list. */
   readonly waiting_targets?: ReadonlySet<string>;
   /**
-   * For each target, the time at which its oldest due job became due. A job counts only if a live pod runs its target
-   * in the job's lane.
+   * For each target, the due time of its most overdue job. A job is ignored if no live pod runs its target in the job's
+   * lane.
    */
   readonly oldest: ReadonlyMap<string, Date>;
-  /** Targets that no live pod declares, but that have waiting jobs or running jobs with an expired claim. */
+  /**
+   * Targets that have jobs to run, but that no live pod has registered. The jobs are either waiting, or RUNNING with an
+   * expired claim.
+   */
   readonly unknown: readonly string[];
   /** Targets that have enabled schedules but are not declared by any live pod. */
   readonly orphaned: readonly string[];

@@ -1,4 +1,4 @@
-/** Queries that only `npx sidelane doctor` needs. For everything else it uses the engine's queries. */
+/** The queries that only `npx sidelane doctor` needs. The command also reuses queries of the engine. */
 import type { Connection, mongo } from 'mongoose';
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
@@ -40,8 +40,9 @@ const SAMPLED_FIELDS = {
 } as const satisfies Partial<Record<keyof SampledJob, 1>>;
 
 /**
- * Samples the oldest and newest PENDING and RUNNING jobs, `limit` of each. Also samples the newest jobs of any status,
- * because another program may write statuses that the engine does not know.
+ * Reads a sample of jobs: the oldest and the newest PENDING jobs, and the oldest and the newest RUNNING jobs. Also
+ * reads the newest jobs of any status, because another program may write a status that the engine does not know. Each
+ * of these five queries returns at most `limit` jobs.
  */
 export async function sampleJobs({ jobs }: JobsCollections, limit: number): Promise<SampledJob[]> {
   const read = (filter: object, sort: mongo.Sort, hint: string): Promise<SampledJob[]> =>

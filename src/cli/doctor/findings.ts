@@ -198,7 +198,8 @@ function jobFindings(
       ),
     );
   }
-  // Skip this finding if no pod runs: no target is declared then, and the `no_pods` finding already explains why.
+  // If no pod is running, every target looks unknown. Skip this finding then, because `no_pods` already reports the
+  // cause.
   if (pods.length > 0 && unknown.length > 0) {
     findings.push(
       problem(

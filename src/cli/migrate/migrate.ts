@@ -14,7 +14,10 @@ export interface MigrationResult {
   readonly dry_run: boolean;
   readonly from_format: number;
   readonly to_format: number;
-  /** The steps that were pending. `count` is how many documents or indexes a step changes, capped at `MAX_COUNT`. */
+  /**
+   * The migration steps that were pending. Each `count` is the number of documents or indexes that the step affects, up
+   * to `MAX_COUNT`.
+   */
   readonly steps: readonly { readonly id: string; readonly description: string; readonly count: number }[];
 }
 

@@ -17,8 +17,8 @@ export interface GroupCommitOptions<Item, Result> {
   /** Maximum number of items in one write. Default: unlimited. */
   readonly maxItems?: number;
   /**
-   * How long the next write waits for the write in progress. After `ms`, the next write starts anyway, so a write that
-   * hangs delays only its own items. Default: the next write waits without a time limit.
+   * Normally, a batch is written only after the previous batch has finished. This option limits that wait to `ms`
+   * milliseconds, so that a batch that hangs does not block later batches. Default: no limit.
    */
   readonly maxWait?: { readonly clock: Clock; readonly ms: number };
 }

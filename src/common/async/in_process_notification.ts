@@ -1,7 +1,7 @@
 /**
  * A synchronous notification between parts of the engine, such as "poll now" or "stop". If a receiver throws, the error
- * goes to `onError` and never to the sender. The sender must not be interrupted, because it may still have to write the
- * outcome of a job.
+ * goes to `onError` and never to the sender. An exception would interrupt the sender's remaining work, such as storing
+ * the outcome of a job.
  */
 export class Signal<T = void> {
   private readonly receivers = new Set<(value: T) => void>();

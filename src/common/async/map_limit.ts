@@ -1,4 +1,4 @@
-/** Like `Promise.all`, with limited concurrency, so that database connections stay free for jobs and lease renewals. */
+/** The default concurrency of `mapLimit`. It is low, to leave database connections free for jobs and lease renewals. */
 const READ_CONCURRENCY = 4;
 /** Maximum number of concurrent writes. It is higher than the limit for reads, because a write may wait for a lock. */
 export const WRITE_CONCURRENCY = 16;

@@ -24,18 +24,20 @@ interface Activation {
 
 export class RunLoop {
   private activation: Activation | undefined;
-  /** Settles when the loop has exited. A restart waits for this promise, so two rounds never overlap. */
+  /** Settles when the loop has exited. A restart waits for this promise, so two calls of `step` never overlap. */
   private running: Promise<void> | undefined;
   private timer: Timer | undefined;
   private resume: (() => void) | undefined;
   private wakeRequested = false;
   /** The next round of the loop must start no later than this monotonic time. */
   private nextAt = Infinity;
-  /** Monotonic time at which the loop's last round ended. Undefined until the first round has ended. */
+  /**
+   * The monotonic time at which the last round (one iteration of the loop) ended. Undefined until a round has ended.
+   */
   lastRoundAt: number | undefined;
   /**
-   * Monotonic time at which the next round is due. Only a successful round moves this time forward, so a loop that
-   * keeps failing counts as late.
+   * The monotonic time at which the next call of `step` is due. Only a successful call moves this time forward, so
+   * `lateMs()` reports a loop that keeps failing as late.
    */
   private dueAt = 0;
 
@@ -50,8 +52,8 @@ export class RunLoop {
   }
 
   /**
-   * Returns how far the loop is behind schedule, in ms. The value keeps growing while rounds hang or fail. Returns 0
-   * while the loop is stopped.
+   * Returns how far the loop is behind schedule, in ms. The value keeps growing while the `step` function hangs or
+   * keeps failing. Returns 0 while the loop is stopped.
    */
   lateMs(): number {
     return this.started ? Math.max(0, this.options.clock.monotonic() - this.dueAt) : 0;
@@ -70,13 +72,13 @@ export class RunLoop {
     this.running = run;
   }
 
-  /** Starts the next round now, or right after the one that is running. */
+  /** Starts the loop's next iteration now. If an iteration is in progress, the next one starts right after it. */
   wake(): void {
     this.wakeRequested = true;
     this.resume?.();
   }
 
-  /** Starts the next round within `ms` milliseconds. */
+  /** Makes the loop's next iteration start within `ms` milliseconds. */
   wakeIn(ms: number): void {
     const at = this.options.clock.monotonic() + ms;
     if (at >= this.nextAt) return;
@@ -84,7 +86,7 @@ export class RunLoop {
     if (this.resume) this.setTimer(ms, this.resume);
   }
 
-  /** Resolves when the current round has ended. Safe to call at any time. */
+  /** Stops the loop. Resolves when the current iteration has ended. Safe to call at any time. */
   async stop(): Promise<void> {
     if (this.activation) this.activation.stopping = true;
     this.resume?.();

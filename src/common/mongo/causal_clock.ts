@@ -1,17 +1,19 @@
 /**
- * Causal consistency for a pod: every read sees all writes that MongoDB has acknowledged to this pod, and all earlier
- * writes.
+ * Gives a pod causal consistency. After MongoDB has acknowledged a write to this pod, every read of the pod sees that
+ * write. The read also sees all writes that MongoDB ordered before it.
  *
- * A majority read alone does not guarantee this. After an election, the new primary serves majority reads from an old
- * snapshot until its own first write has reached a majority. So it can return a job whose deletion was already
- * acknowledged. Behind `mongos`, a shard can also reply before it has applied a transaction that committed on several
- * shards.
+ * A majority read alone does not guarantee this, for two reasons:
+ * - After an election, the new primary serves majority reads from an old snapshot until its own first write has reached
+ *   a majority. So it can return a job whose deletion was already acknowledged.
+ * - In a sharded cluster, a transaction can commit on several shards. One of those shards can reply to a read before it
+ *   has applied the transaction.
  *
- * A pod also sees the writes of the previous owner of a partition or job. Before it acts, the pod writes the lease, the
- * claim or the in-flight marker, and MongoDB orders that write after the previous owner's writes.
+ * A pod that takes over a partition or job also sees everything that the previous owner wrote. This works because the
+ * pod always writes before it acts: it takes the lease, claims the job, or records the jobs that it will send. MongoDB
+ * orders that write after the writes of the previous owner.
  *
- * One session cannot serve concurrent commands or two clients. So each command gets its own session, and this clock
- * passes the cluster time between the sessions.
+ * One MongoDB session cannot serve concurrent commands or two clients. So each command gets its own session, and this
+ * clock passes the cluster time between the sessions.
  */
 import type { ClientSession, mongo } from 'mongoose';
 
@@ -24,8 +26,8 @@ export class CausalClock {
   }
 
   /**
-   * Makes MongoDB order the session's writes and snapshots after every write that this clock has observed, even if the
-   * session uses another shard or `mongos` router.
+   * Ensures that the session's writes and snapshots come after every write that this clock has observed. This holds
+   * even if the session uses another shard or another `mongos` router.
    */
   beforeWrite(session: ClientSession): void {
     if (this.clusterTime) session.advanceClusterTime(this.clusterTime);

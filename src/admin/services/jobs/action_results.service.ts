@@ -1,6 +1,8 @@
 /**
- * Reports the current state of the jobs that an admin action affected. A job is usually deleted when it succeeds, but
- * it can also be deleted for other reasons. A missing job therefore counts as done only if no other reason is possible.
+ * Reports the current state of the jobs that an admin action affected.
+ *
+ * The engine usually deletes a job when the job succeeds. But a missing job may also have been cancelled or skipped, or
+ * it may have expired. So a missing job is reported as done only if these other causes can be ruled out.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
@@ -48,7 +50,7 @@ export class ActionResults {
     };
   }
 
-  /** Counts the deleted jobs that are known to have succeeded, and those that were cancelled or skipped. */
+  /** Returns two counts for the deleted jobs: how many certainly succeeded, and how many were cancelled or skipped. */
   private async classifyDeleted(
     jobs: readonly AuditedJob[],
     { _id: auditId, at }: AuditDoc,
@@ -66,8 +68,8 @@ export class ActionResults {
   }
 
   /**
-   * Suppose that a job of this target became DEAD again after `since`. Returns true if the retention cleanup could
-   * already have deleted that job.
+   * Old dead jobs are deleted automatically. Returns true if this cleanup could already have deleted a job of this
+   * target that became DEAD after the time `since`.
    */
   private async mayHaveExpired(target: string, since: Date, now: Date): Promise<boolean> {
     const registered = this.targets.get(target);

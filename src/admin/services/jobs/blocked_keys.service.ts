@@ -55,9 +55,10 @@ export class BlockedKeys {
   }
 
   /**
-   * If a dead job blocks an ordering key, reports that dead job as the first job (`head`) of the key. Otherwise the
-   * first waiting job would be reported. Its due time is misleading, because the engine keeps delaying that job by an
-   * hour.
+   * For each ordering key that a dead job blocks, reports the dead job as the key's first job (`head`).
+   *
+   * Without this step, the response would show the first waiting job and its due time. That time is misleading: while
+   * the key is blocked, the engine postpones the waiting job by an hour, again and again.
    */
   private async withDeadHeads(
     keys: Api.BlockedKey<Date, Types.ObjectId>[],
@@ -82,8 +83,9 @@ export class BlockedKeys {
   }
 
   /**
-   * Checks whether the target has a fast-lane job that is not due yet. If it has none, no ordering key is blocked and
-   * the scan can be skipped. After a long pause, that scan could cover a million due jobs.
+   * Checks whether the target has a fast-lane job that is not due yet. If it has none, the caller need not scan the
+   * target's jobs for blocked ordering keys. Such a scan can be expensive: a target that was paused for a long time may
+   * have a million due jobs.
    */
   private hasDelayedJobs(target: string, now: Date): Promise<boolean> {
     const partitions = Array.from({ length: this.config.partitions }, (_, partition) => partition);
@@ -107,8 +109,8 @@ export class BlockedKeys {
       for (const key of groupByKey(jobs)) {
         if (data.length === limit) return pageOf(data, encodeKeyCursor(after!));
         after = keyPositionOf(key[0]!);
-        // The batch may end in the middle of its last ordering key. The number of later jobs (`followers`) of that key
-        // is then a lower bound.
+        // The last ordering key in this batch may have more jobs than the batch contains. The key's count of waiting
+        // jobs (`followers`) is then only a lower bound.
         const isTruncated = !isLastBatch && key.at(-1) === jobs.at(-1);
         const blocked = toBlockedKey(key, now, isTruncated);
         if (blocked) data.push(blocked);

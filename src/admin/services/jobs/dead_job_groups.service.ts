@@ -10,7 +10,7 @@ import { readGroups, readGroupSizes, type GroupedDeadJob, type GroupSize } from 
 
 export interface DeadGroupSample {
   readonly groups: readonly Api.DeadGroup<Date>[];
-  /** Targets that may have more groups than `groups` contains. */
+  /** The targets for which this sample may be missing some groups of dead jobs. */
   readonly truncated: ReadonlySet<string>;
   /** False if the scan stopped early, so some targets may be missing. */
   readonly complete: boolean;
@@ -18,13 +18,14 @@ export interface DeadGroupSample {
 
 const GROUP_ID_PATTERN = /^[\w-]{12}\.[\w-]{12}$/;
 
-/** The number of dead jobs that one query reads. If a whole group is among them, it needs no separate count query. */
-const SCAN_BATCH_SIZE = 100;
-/** When `samplePerTarget` has found this many groups of dead jobs for one target, it continues with the next target. */
-const GROUPS_PER_TARGET = 10;
 /**
- * The maximum number of queries that `samplePerTarget` uses to find groups of dead jobs. They take about half a second.
+ * The number of dead jobs that one query reads. If the query returns all jobs of a group, no second query is needed to
+ * count that group.
  */
+const SCAN_BATCH_SIZE = 100;
+/** `samplePerTarget` moves on to the next target once it has found this many groups of dead jobs. */
+const GROUPS_PER_TARGET = 10;
+/** `samplePerTarget` stops searching after this many queries, which take about half a second in total. */
 const MAX_READS = 100;
 
 interface ScannedGroup {

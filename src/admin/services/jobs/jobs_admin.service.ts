@@ -28,8 +28,8 @@ export interface JobActionRequest {
 
 export interface DeadJobActionRequest extends JobActionRequest {
   /**
-   * The time when the job became DEAD, as the admin last saw it. If the job has become DEAD again since then, the
-   * action is rejected.
+   * The job's `closed_at` (the time when it became DEAD) in the data that the admin was viewing. The action is rejected
+   * if the stored value differs, because the job has then been retried and has failed again.
    */
   readonly closed_at?: Date | undefined;
 }
@@ -84,8 +84,8 @@ export class JobsAdminService {
       if (isOrdered && !(await change.isHead(tx.session, this.collections, job, _id))) throw behindKey();
       const due = await change.makeDue(tx.session, this.collections, job, now);
       if (!due) throw concurrentChange();
-      // Later jobs with the same ordering key may have been delayed until this job's old due time. Notify the pod that
-      // owns the partition, so that they can run earlier too.
+      // Later jobs with the same ordering key may have been postponed to this job's old due time. Notify the pod that
+      // owns the partition, so that the pod can run those jobs earlier too.
       if (isOrdered) await this.changes.announce(tx, [job]);
       await this.audit.record(tx, { actor, action: 'job.run_now', subject: id, reason, jobs: [job] });
       this.wakeAfterCommit(tx, due);
@@ -196,8 +196,8 @@ function expectStatus(status: JobStatus, ...expected: JobStatus[]): void {
 }
 
 /**
- * Checks that the job is still DEAD from the failure that the admin saw. The job may have been retried and failed again
- * in the meantime. That new attempt may have reached the receiver, so the admin must review the new failure first.
+ * Throws unless the job is DEAD and has not failed again since the admin viewed it. In the meantime, someone may have
+ * retried the job. That attempt may have reached the receiver, so the admin must review the new failure first.
  */
 function expectSameFailure({ status, closed_at }: change.ReadJob, expectedClosedAt: Date | undefined): void {
   expectStatus(status, JobStatus.dead);

@@ -3,8 +3,9 @@
  * never means "all jobs". Each batch is a small transaction that also updates the request's audit entry. If a request
  * is interrupted, the remaining jobs stay DEAD and the next request continues with them.
  *
- * Some jobs are DEAD because their delivery outcome is unknown, so a retry could deliver them twice. A bulk retry only
- * counts these jobs. It retries them only if the filter selects them by failure class or by id.
+ * Some jobs are DEAD because their delivery outcome is unknown. A retry could deliver them twice. By default, a bulk
+ * retry leaves these jobs DEAD and reports their number. To retry them, the filter must select them by failure class or
+ * by id.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
@@ -47,7 +48,7 @@ export interface BulkRequest {
   /** Retry only: how many jobs become due per second, starting at `start_at`. Default: all at once. */
   readonly rate_per_s?: number | undefined;
   readonly start_at?: Date | undefined;
-  /** To continue an earlier request, the `next_cursor` from its response. */
+  /** The `next_cursor` from an earlier response. This request then continues where the earlier request stopped. */
   readonly cursor?: string | undefined;
 }
 
@@ -233,7 +234,8 @@ export class JobsBulkService {
       throw adminError(400, 'invalid_input', `limit: expected at most admin.bulk_limit (${bulk_limit}), got ${limit}`);
     }
     const { class: deathClass, error, to, status: _, ...rest } = filter as typeof filter & { status?: 'DEAD' };
-    // Exclude jobs that become DEAD after now. Otherwise a job that fails again could be retried twice by this request.
+    // Exclude jobs that become DEAD while this request runs. Otherwise the request could retry a job, see it fail
+    // again, and retry it a second time.
     const now = this.clock.now();
     return {
       ...rest,
@@ -246,8 +248,9 @@ export class JobsBulkService {
 }
 
 /**
- * Throttles a bulk retry by giving the jobs increasing due times. The due times are stored, so the rate still applies
- * if this pod stops. They advance in whole seconds, so that one write can update a batch's jobs with the same due time.
+ * Throttles a bulk retry by giving the jobs increasing due times. The due times are stored on the jobs, so the rate
+ * still applies if this pod stops. The due times increase in steps of whole seconds. Many jobs then share a due time,
+ * and one write can update them together.
  */
 function staggerDueTimes({ rate_per_s, start_at }: BulkRequest, now: Date): BulkContext['dueAt'] {
   if (rate_per_s === undefined) return () => now;
@@ -256,8 +259,8 @@ function staggerDueTimes({ rate_per_s, start_at }: BulkRequest, now: Date): Bulk
 }
 
 /**
- * Omits the jobs that would become due after their start deadline (`start_before`), because they would never run. An
- * omitted job does not use up any of the retry rate.
+ * Omits each job whose new due time would be after its start deadline (`start_before`), because that job would never
+ * run. The next job in the batch gets the unused due time.
  */
 function selectWithinDeadline(batch: readonly bulk.BulkJob[], { dueAt }: BulkContext): bulk.BulkJob[] {
   const selected: bulk.BulkJob[] = [];
@@ -265,7 +268,7 @@ function selectWithinDeadline(batch: readonly bulk.BulkJob[], { dueAt }: BulkCon
   return selected;
 }
 
-/** Returns a copy of the context for a later batch. Its `dueAt` skips the due times of the first `count` jobs. */
+/** Returns the context for a batch that follows `count` earlier jobs. Its due times continue after those jobs. */
 const withOffset = (context: BulkContext, count: number): BulkContext => ({
   ...context,
   dueAt: (index) => context.dueAt(index + count),

@@ -24,7 +24,7 @@ import { AdminAudit } from '../audit.service.js';
 import { encodeLaneCursor, decodeLaneCursor } from '../cursor.js';
 
 /**
- * The number of waiting jobs that one query reads. This is more than one transaction cancels, because the filter is
+ * The number of waiting jobs that one query reads. It is larger than `BULK_BATCH_SIZE`, because the request's filter is
  * applied in memory and may match only a few of these jobs.
  */
 const PAGE_SIZE = 1_000;
@@ -43,7 +43,7 @@ export interface BulkCancelRequest {
   readonly limit?: number | undefined;
   readonly dry_run?: boolean | undefined;
   readonly reason?: string | undefined;
-  /** To continue an earlier request, the `next_cursor` from its response. */
+  /** The `next_cursor` from an earlier response. This request then continues where the earlier request stopped. */
   readonly cursor?: string | undefined;
 }
 
@@ -76,13 +76,14 @@ export class JobsBulkCancel {
     const context = { request, actor, auditId: this.audit.newId() };
     const result = { changed: 0, remaining: 0, remaining_at_least: false, in_flight: 0, dry_run };
     const inFlightJobs: WaitingBulkJob[] = [];
-    // The request's time limit is measured from the end of the first read. The request then cancels some jobs even if
-    // that read is slow.
+    // The request's time limit starts when the first page of jobs has been read. So even if that read is slow, the
+    // request still cancels some jobs.
     let startedAt: number | undefined;
     const hasElapsed = (ms: number): boolean => this.clock.monotonic() - startedAt! >= ms;
-    // Returns how many more jobs this request may cancel. The result is 0 as soon as one job is left for the next
-    // request, because the next request resumes at that job. If this request went on and reported later jobs as in
-    // flight, the next request would read them again and could cancel them after all.
+    // Returns how many more jobs this request may cancel. Once this request has left one job for the next request, the
+    // result stays 0. The next request resumes at that job and reads all later jobs again. So if this request
+    // continued, it could report a later job as not cancelled (`in_flight`), and the next request could still cancel
+    // that job.
     const capacity = (): number =>
       dry_run || result.remaining > 0 || hasElapsed(CHANGE_BUDGET_MS) ? 0 : limit - result.changed - result.in_flight;
     const matches = createMatcher(filter, this.clock.now());
@@ -96,8 +97,8 @@ export class JobsBulkCancel {
         result.remaining += batch.length - selected.length;
         if (selected.length === 0) continue;
         lastProcessed = selected.at(-1);
-        // Read the jobs again for every batch of a page except the first. Since the page was read, a job may have run,
-        // or a new enqueue may have replaced it.
+        // The page was read before its first batch. For each later batch, read the jobs again: in the meantime, a job
+        // may have run, or the application may have replaced it with a newer job.
         const stillWaiting = start === 0 ? selected : (await this.read(selected.map(({ _id }) => _id))).filter(matches);
         const cancelledIds = new Set(
           stillWaiting.length === 0 ? [] : await this.cancelAvailable(context, stillWaiting),
@@ -130,7 +131,10 @@ export class JobsBulkCancel {
     };
   }
 
-  /** Yields pages of waiting jobs in index order, so deleting the jobs of earlier pages does not disturb the scan. */
+  /**
+   * Yields the waiting jobs page by page. Each page starts at the index position where the previous page ended. The
+   * caller can therefore delete jobs during the scan, and no job is missed.
+   */
   private async *scanWaiting(
     { target, ids }: BulkCancelRequest['filter'],
     cursor: string | undefined,
@@ -154,8 +158,9 @@ export class JobsBulkCancel {
   }
 
   /**
-   * Cancels the jobs that are neither locked nor in flight, and returns their ids. If the batch contains a locked or
-   * in-flight job, it is split in half and each half is tried in the same way.
+   * Cancels as many of the jobs as possible and returns their ids. A job cannot be cancelled while it is locked or is
+   * being sent, and one such job makes the whole batch fail. This method then splits the batch in half and calls itself
+   * for each half.
    */
   private async cancelAvailable(context: BulkContext, docs: readonly WaitingBulkJob[]): Promise<string[]> {
     try {
@@ -172,11 +177,13 @@ export class JobsBulkCancel {
   }
 
   /**
-   * Cancels a batch of waiting jobs in one transaction. The fast lane may start sending one of them at the same time.
-   * As for a single job, the order of the steps prevents that race:
-   * 1. Delete the jobs, which locks them.
-   * 2. Notify the pods that own their partitions.
-   * 3. Check the in-flight markers, and roll back if a send has started.
+   * Cancels a batch of waiting jobs in one transaction. The fast lane may start sending one of these jobs at the same
+   * time. To prevent that job from being both cancelled and sent, the transaction takes these steps in order:
+   * 1. Delete the jobs. This locks them.
+   * 2. Notify the pods that own the jobs' partitions.
+   * 3. Read the in-flight markers, which list the jobs that are being sent. If they list one of the jobs, roll back.
+   *
+   * Cancelling a single job works in the same way.
    */
   private async cancelBatch(
     { request, actor, auditId }: BulkContext,

@@ -30,7 +30,10 @@ import { WaitReasons } from './wait_reasons.service.js';
 
 /** The maximum offset for numbered pages, because MongoDB scans every skipped job. Deeper pages require a cursor. */
 const MAX_SKIP = 100_000;
-/** The maximum number of unregistered target names to look up in the waiting jobs. Each name costs one index seek. */
+/**
+ * Waiting jobs can belong to targets that this pod has not registered. The search for such targets stops after this
+ * many, because each one costs an index seek.
+ */
 const MAX_TARGET_NAMES = 100;
 
 @Injectable()
@@ -93,8 +96,8 @@ export class JobsReader {
   }
 
   /**
-   * Lists the waiting jobs of one target. It uses the index of each lane, which is sorted by target, so the backlogs of
-   * other targets do not slow the query.
+   * Lists the waiting jobs of one target. The queries use indexes that are sorted by target (one index per lane), so
+   * the backlogs of other targets do not slow them down.
    */
   private async listWaitingByTarget(
     target: string,

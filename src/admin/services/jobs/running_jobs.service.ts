@@ -1,6 +1,6 @@
 /**
- * Lists the running jobs of both lanes. Fast-lane jobs are found through the in-flight markers, in which each partition
- * records the jobs that are being sent.
+ * Lists the running jobs of both lanes. A fast-lane job stays PENDING while it runs. Such jobs are found through the
+ * partition documents, whose `inflight` field lists the jobs that are being sent.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
@@ -62,8 +62,8 @@ export class RunningJobs {
 }
 
 /**
- * Builds the API object for a running long-lane job. Its start time (`since`) falls back to `updated_at`, because a
- * claimed job has no `started_at` until the rate limit allows it to start.
+ * Builds the API object for a running long-lane job. A claimed job has no `started_at` while it still waits for its
+ * rate limit. In that case, `updated_at` is reported as the start time (`since`).
  */
 function toRunningJob(job: ListedJob): Api.RunningJob<Date, Types.ObjectId> {
   const { _id, target, code, key, version, lane, attempts, claimed_by, started_at, updated_at, progress } = job;

@@ -1,8 +1,9 @@
 /**
- * Searches jobs by id, ordering key, dedupe key, trace id or job type (`code`), at a bounded cost. It uses the
- * available indexes, and it scans the newest running and waiting jobs. If that finds nothing, it scans the newest
- * finished jobs for a job type or a generated dedupe key, because no index covers those. The option `admin.count_limit`
- * limits the number of jobs in each scan.
+ * Searches for jobs by id, ordering key, dedupe key, trace id or job type (`code`).
+ *
+ * A search first uses the available indexes and scans the newest running and waiting jobs. If it finds nothing, it also
+ * scans the newest finished jobs. That scan looks for a job type or a dedupe key that the engine generated, because
+ * these values are not indexed. To limit the cost, each scan examines at most `admin.count_limit` jobs.
  */
 import { Inject, Injectable } from '@nestjs/common';
 import mongoose, { type Types } from 'mongoose';

@@ -24,8 +24,8 @@ import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.j
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 
 /**
- * The maximum number of waiting jobs that one request samples to count wait reasons. This is enough to show the main
- * reasons, and reading more jobs would slow the pod down.
+ * To count wait reasons, a request reads at most this many waiting jobs. This sample is enough to show the main
+ * reasons. A larger sample would slow the pod down.
  */
 const MAX_SAMPLED_JOBS = 2_000;
 
@@ -78,8 +78,8 @@ export class WaitReasons {
   }
 
   /**
-   * Counts each target's waiting jobs by wait reason. It samples the same number of jobs for every target. If a target
-   * has more jobs than that, its counts are lower bounds (`at_least`).
+   * Counts each target's waiting jobs by wait reason. Only a sample of the jobs is read, and the sample size is the
+   * same for every target. If a target has more jobs than its sample, its counts are lower bounds (`at_least`).
    */
   async countByTarget(
     targets: ByLane | Promise<ByLane>,
@@ -128,8 +128,8 @@ export class WaitReasons {
   }
 
   /**
-   * Returns the wait reason of each job. `jobs` must start at the beginning of each target's index range and have no
-   * gaps. Only then does it include the first job of each ordering key that occurs in it.
+   * Returns the wait reason of each job. This method must see the first job of every ordering key. So for each target,
+   * the caller must pass the first jobs in index order, without gaps.
    */
   private async reasonsOf(
     jobs: readonly WaitingJob[],
@@ -212,8 +212,10 @@ const isKnown = ({ target, lane }: TargetLane, { known }: ClusterSnapshot): bool
   !known || known.get(target)?.has(lane) === true;
 
 /**
- * Returns the wait reason that applies to all jobs of a target in one lane, if there is such a reason. While any
- * partition has no owner, a registered fast-lane target has no such reason: each job's reason depends on its partition.
+ * Returns the wait reason that all jobs of a target share in one lane, or undefined if they share none.
+ *
+ * A fast-lane job also waits if its partition has no owner. So while any partition has no owner, the jobs of a
+ * registered fast-lane target can have different reasons, and the result is undefined.
  */
 function targetWaitReason(targetLane: TargetLane, snapshot: ClusterSnapshot): Api.WaitReason | undefined {
   const served = isKnown(targetLane, snapshot);

@@ -33,7 +33,7 @@ export class ChangeFeed implements OnModuleDestroy {
     @Inject(CLOCK) private readonly clock: Clock,
   ) {}
 
-  /** Emits the current change tokens, and emits again whenever they change. */
+  /** Emits the current change tokens (values that differ after the data has changed), and then every update to them. */
   watch(): Observable<ChangeFeedEvent> {
     return new Observable((subscriber) => {
       this.subscribers.add(subscriber);
@@ -47,7 +47,8 @@ export class ChangeFeed implements OnModuleDestroy {
   }
 
   /**
-   * Returns the current change tokens. While the feed has subscribers, they come from its last poll and need no query.
+   * Returns the current change tokens (values that differ after the data has changed). While the feed has subscribers,
+   * this method reuses the result of the last poll and sends no query.
    */
   async currentTokens(): Promise<Api.ChangeTokens> {
     return this.last && this.timer ? this.last.data : readChangeTokens(this.collections);
@@ -68,7 +69,7 @@ export class ChangeFeed implements OnModuleDestroy {
   private async poll(): Promise<void> {
     if (this.isPolling) return;
     this.isPolling = true;
-    // Ignore errors. While the database is unavailable, subscribers could not load the changed data anyway.
+    // Ignore a failed read. Subscribers lose nothing: while the database is unavailable, they cannot reload their data.
     const tokens = await readChangeTokens(this.collections).catch(() => undefined);
     this.isPolling = false;
     if (this.subscribers.size === 0) return;

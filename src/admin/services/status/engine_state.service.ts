@@ -67,7 +67,7 @@ export class EngineState {
       await this.audit.record(tx, { actor, action: quiet ? 'pod.quiet' : 'pod.wake', subject: pod, reason });
     });
     const found = (await this.pods()).find((each) => each.pod === pod);
-    if (!found) throw noSuchPod(); // the pod has shut down since the write
+    if (!found) throw noSuchPod(); // the pod shut down after the transaction above
     return found;
   }
 

@@ -107,7 +107,8 @@ export const sumCounts = (counts: readonly Api.Count[], more = false): Api.Count
 function scheduleIssues({ code, enabled, orphaned, retry_count = 1, next_run_at, runs }: ScheduleHealth): Issue[] {
   if (!enabled) return [];
   if (orphaned) return [{ kind: 'schedule_orphaned', code }];
-  // A successful manual run clears an earlier failure. A failed manual run is ignored: the admin already knows of it.
+  // Find the latest run that succeeded or failed. Include successful manual runs, because they show that an earlier
+  // failure is resolved. Ignore failed manual runs, because the admin who started the run already knows the result.
   const last = runs.filter(({ result, run_now }) => result === 'success' || (result === 'failure' && !run_now)).at(-1);
   const { slot, started_at, attempts = 0, error } = last ?? {};
   if (last?.result !== 'failure' || attempts < retry_count) return [];

@@ -28,8 +28,8 @@ import { NO_TOTALS, HistoryReader } from './history.service.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 
 /**
- * The search for each target's most overdue job starts by reading this many of the oldest waiting jobs. The most
- * overdue job is usually among them.
+ * To find each target's most overdue job, the service first reads this many of the oldest waiting jobs. This sample
+ * usually contains the most overdue job.
  */
 const OLDEST_SAMPLE_SIZE = 1_000;
 
@@ -40,7 +40,10 @@ export interface TargetPauseRequest {
 }
 
 export interface TargetResumeRequest extends TargetPauseRequest {
-  /** The start time of the pause that the admin saw. If the target was paused again since then, it is not resumed. */
+  /**
+   * Identifies the pause that the admin wants to end, by its start time. If a newer pause has replaced that pause, the
+   * target stays paused.
+   */
   readonly since?: Date | undefined;
 }
 
@@ -164,7 +167,7 @@ export class TargetStates {
     };
   }
 
-  /** Returns the targets registered on any live pod, so that the result does not depend on which pod responds. */
+  /** Returns the targets that this pod or any other live pod has registered. All pods thus report the same targets. */
   registeredTargets({ known }: ClusterSnapshot): LikelyTarget[] {
     // A target appears in both lanes while a deployment moves it from one to the other.
     const live = [...(known ?? [])].map(([name, lanes]) => ({
