@@ -150,7 +150,7 @@ describe('the invariant checks', () => {
     ];
     const jobs = (target: string) => [produced('a', target), produced('b', target)];
     /**
-     * Builds a log in which job `a` runs, job `b` starts during or after that run, and both run again on another pod.
+     * Builds a log of two jobs. Job `b` starts during or after the run of job `a`. Another pod then runs both again.
      */
     const buildLog = (change: {
       target?: string;
@@ -367,7 +367,7 @@ describe('the invariant checks', () => {
     expect(violatedInvariants({ ...checkBothModes, produced: [first], lines: [run, end(run)] })).toEqual(['chain']);
     const stillPending = { ...dead('a', 'fast:at_least_once'), status: 'PENDING' };
     expect(violatedInvariants({ ...checkBothModes, left: [stillPending] })).toEqual(['chain']);
-    // A failed run may still have enqueued the next job, because the reply to its commit can be lost.
+    // The reply to the commit of `ctx.complete` can be lost. The run then fails, but its follow-up job exists.
     const failed = start('a');
     const lines = [failed, end(failed, 'failed'), run, end(run), next, end(next)].sort((x, y) => x.at - y.at);
     expect(violatedInvariants({ ...checkBothModes, lines })).toEqual([]);

@@ -54,7 +54,7 @@ describe('MongoProxy', () => {
     let acknowledged = false;
     const stalled = docs.insertOne({ stalled: 1 }).then(() => void (acknowledged = true));
     await arrived;
-    // Check 20 times. If the proxy were not holding the insert back, it would finish long before these reads do.
+    // Read 20 times. If the proxy had forwarded the insert, one of these reads would find the document.
     for (let n = 0; n < 20; n++) expect(await direct.collection('rows').countDocuments({ stalled: 1 })).toBe(0);
     expect(acknowledged).toBe(false);
     proxy.become('pass');

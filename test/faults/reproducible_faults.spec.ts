@@ -1,6 +1,7 @@
 /**
  * Tests that the sequence of faults depends only on the seed, not on the speed of the machine. The scenarios run in a
- * fake environment without processes, in which queries find their result either immediately or after a few polls.
+ * fake environment without processes. To simulate a slow machine, the fake database returns a document only after
+ * several queries.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { appendFileSync, mkdtempSync, rmSync } from 'node:fs';
@@ -55,9 +56,7 @@ class FakeWorld {
     return this.pods.filter((pod) => (pod as { alive: boolean }).alive);
   }
 
-  /**
-   * A fake collection that simulates a slow machine: `find` returns nothing `late` times, then a document, and so on.
-   */
+  /** A fake collection. Before each `find` that returns a document, `this.late` calls return nothing. */
   get jobs(): object {
     const found = (): boolean => ++this.queries % (this.late + 1) === 0;
     const doc = { _id: { toHexString: () => 'id' }, payload: { n: 'a' }, lease_token: 'a', inflight: [] };

@@ -11,7 +11,7 @@ export async function installNode(major: number): Promise<string> {
   const bin = join(folder, 'node_modules/node/bin');
   if (existsSync(join(bin, 'node'))) return bin;
   mkdirSync(folder, { recursive: true });
-  // The `node` package downloads the binary in its install script, which npm 11 runs only if `allowScripts` lists it.
+  // The `node` package downloads the binary in its install script. npm 11 needs `allowScripts` to run that script.
   const manifest = { private: true, dependencies: { node: `^${major}.0.0` }, allowScripts: { node: true } };
   writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));
   await npm(folder, ['install', '--no-audit', '--no-fund']);

@@ -1,10 +1,11 @@
 /**
- * Installs the packed package as a user would: in an empty folder, and in four kinds of NestJS application. Each
- * application compiles the README's first example with its own settings, runs it, and runs the test from
- * docs/testing.md. The same build of the package must work in all of them.
+ * Installs Sidelane as a user would: in an empty folder, and in four kinds of NestJS application. The same build of
+ * Sidelane must work in all of them. Each application compiles and runs the README's first example, then runs the test
+ * from docs/testing.md.
  *
- * `app/` has the shared sources, and each `nest*` folder has the configuration that `nest new` generates for that kind.
- * Their lockfiles do not list Sidelane, so each run installs it again. tarball_install.spec.ts covers `nest11-esm`.
+ * The folder `app/` has the shared sources. Each `nest*` folder has the configuration that `nest new` generates for one
+ * kind of application. The lockfiles in these folders do not list Sidelane, so every test installs the current build.
+ * The `nest11-esm` application is tested in tarball_install.spec.ts.
  */
 import { beforeAll, describe, expect, it } from '@jest/globals';
 import { execFileSync } from 'node:child_process';

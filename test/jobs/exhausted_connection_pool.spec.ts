@@ -1,4 +1,4 @@
-/** Tests that lease renewals and outcome writes continue while the application's connection pool is exhausted. */
+/** Tests that a pod still renews leases and stores job results while the application's connection pool is exhausted. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type ClientSession, type Connection } from 'mongoose';
 import type { Job } from '../../src/jobs/jobs.types.js';

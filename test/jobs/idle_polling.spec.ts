@@ -104,7 +104,7 @@ describe('a lane that was idle', () => {
       await traffic.settled();
       await traffic.advance(clock, 10_000, TOLERANCE_MS);
       end();
-      // The job may start up to 1 s late, because the lane polls once per second while another target has a backlog.
+      // Another target has a backlog, so the lane polls once per second. The job may therefore start up to 1 s late.
       expect(started - enqueued - delay_ms).toBeLessThanOrEqual(1_000);
     },
   );

@@ -1,7 +1,9 @@
 /**
- * Tests the engine while another open transaction locks some of its documents. Such a transaction can belong to a slow
- * application, or to a killed client, whose locks MongoDB keeps for a minute. Only the work that needs a locked
+ * Tests the engine while an open transaction locks some of the engine's documents. Only the work that needs a locked
  * document may stall.
+ *
+ * In production, such a transaction belongs to a slow application or to a killed client. MongoDB keeps the locks of a
+ * killed client for a minute.
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { fieldOf } from '../../src/common/errors.js';
@@ -66,8 +68,8 @@ describe('the fast lane', () => {
   }
 
   /**
-   * Retries the pod's blocked outcome writes until only the write to the locked job is left. This is needed because, on
-   * a busy machine, writes to unlocked jobs can time out too.
+   * Makes the pod retry storing job results, until only the result of the locked job is missing. On a busy machine,
+   * writes to unlocked jobs can time out too.
    */
   async function waitForOneLockedJob(pod: TestPod): Promise<void> {
     const held = pod.module.get(LockedJobs);
@@ -153,7 +155,7 @@ describe('the fast lane', () => {
     await longer.hold('jobs', { payload: 'b1' });
     await pod.lane.runOnce();
     await enqueue(pod, 'c1');
-    await pod.drain(); // this batch moves each of the two locked jobs into its own in-flight marker
+    await pod.drain(); // the pod now records each of the two locked jobs in a separate `inflight` entry
     await pod.crash();
     await locks.killBlockedOperations();
     await locks.end();
@@ -226,8 +228,8 @@ describe('the fast lane', () => {
     const served = await pod.jobs.countDocuments({ partition: { $ne: 0 } });
     await locks.hold('job_partitions', { partition: 0 });
     pod.lane.start();
-    // Advance the clock so that the pod retries the blocked writes of in-flight markers. The leases do not expire
-    // during this wait of at most ten seconds.
+    // Advance the clock, so that the pod tries again to record jobs as in flight. The test waits for at most 10 s, so
+    // no lease expires.
     await waitFor('the other partitions', () => (clock.advance(10), sent.payloads.length === served), 10_000);
   });
 

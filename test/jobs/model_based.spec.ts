@@ -1,7 +1,7 @@
 /**
- * Model-based test: applies random sequences of enqueues, failures, admin actions and crashes to the engine and to a
- * small in-memory model. After each step, both must have run the same jobs in the same order and must hold the same
- * jobs. On a difference, fast-check prints the shortest failing sequence and its seed.
+ * Compares the engine with a small in-memory model. Both get the same random sequence of enqueues, failures, admin
+ * actions and crashes. After each step, they must have run the same jobs in the same order, and they must store the
+ * same jobs. If they differ, fast-check prints the shortest failing sequence and its seed.
  */
 import { afterAll, expect, it } from '@jest/globals';
 import fc from 'fast-check';

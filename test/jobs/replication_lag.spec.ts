@@ -1,6 +1,7 @@
 /**
- * Tests the engine with a lagging secondary. Each write waits for majority acknowledgement for longer than the timeout
- * that limits its wait for a lock. The engine may slow down, but must not stall.
+ * Tests the engine with a lagging secondary. The engine gives its writes a short timeout, so that they do not wait long
+ * for locks. Here, majority acknowledgement takes longer than that timeout. The engine may slow down, but must not
+ * stall.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { RowLockedError, UnacknowledgedWriteError } from '../../src/common/errors.js';

@@ -106,10 +106,7 @@ const table: [condition: string, error: unknown, phase: KafkaPhase, expected: st
   ['the causes of an error are circular', circular, 'send', 'answered'],
 ];
 
-/**
- * Cases in which the producer knows the error code that the broker returned for the records, in addition to the thrown
- * error.
- */
+/** In these cases the producer has two facts: the error that the client threw, and the broker's error code. */
 const casesWithCode: [condition: string, code: number, error: unknown, expected: string][] = [
   ['a refused reconnect hides a moved leader', 6, exceeded(refused), 'not_sent'],
   ['our own timeout expires during the leader lookup', 6, new KafkaDeadlineExceeded('s', 1), 'not_sent'],

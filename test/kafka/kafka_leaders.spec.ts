@@ -154,7 +154,7 @@ describe('producer retries', () => {
     kafka.faults.set(0, NOT_LEADER);
     const time = jest.spyOn(machineTimers, 'monotonic');
     kafka.refuses = () => {
-      time.mockReturnValue(Infinity); // the deadline has passed by the time the broker responds
+      time.mockReturnValue(Infinity); // the broker responds after the producer's connect deadline
       return false;
     };
     expect(await send()).toBe('not_sent');

@@ -1,4 +1,7 @@
-/** At-least-once delivery when one of two brokers accepts records but resets the connection instead of responding. */
+/**
+ * Tests at-least-once delivery with two brokers. One broker accepts records, but resets the connection instead of
+ * responding.
+ */
 import { afterAll, afterEach, beforeEach, expect, it } from '@jest/globals';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import { FakeClock } from '../support/fake_clock.js';

@@ -270,7 +270,7 @@ describe('at-most-once batches, with faults injected per partition', () => {
       expect(outcomes).toEqual([expect.any(TargetUnreachable), expect.any(TargetUnreachable)]);
       let alone: Outcomes;
       do
-        // repeat, because on a slow machine the attempt to connect can also time out
+        // Retry the send, because on a slow machine even connecting to the broker can time out.
         alone = await slow.send([slow.job('DO-1')]);
       while (alone[0] instanceof TargetUnreachable);
       expect(alone).toEqual([undefined]);

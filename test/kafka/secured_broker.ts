@@ -1,6 +1,8 @@
 /**
- * Starts a real Kafka broker with three listeners: one that requires TLS and SASL, a second like it with an expired
- * certificate, and a plaintext one for the test's admin client.
+ * Starts a real Kafka broker with three listeners:
+ * - TLS and SASL
+ * - TLS and SASL, with an expired certificate
+ * - plaintext, for the test's admin client
  */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';

@@ -1,6 +1,6 @@
 /**
- * The migration from format 1 under faults and concurrency. compat/stored_data_formats.spec.ts checks the result
- * through the API.
+ * Tests the migration from storage format 1 to format 2, with injected faults and concurrent access. Another suite,
+ * compat/stored_data_formats.spec.ts, checks the migrated data through the API.
  */
 import { beforeEach, expect, it } from '@jest/globals';
 import { DATA_FORMAT, JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';

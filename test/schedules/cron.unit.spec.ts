@@ -5,7 +5,7 @@ import { parseCron } from '../../src/schedules/cron.js';
 
 const at = (iso: string): Date => new Date(iso);
 
-/** Returns the next `count` scheduled times after `after`, as ISO strings without the milliseconds. */
+/** Returns the first `count` scheduled times that follow the given time, as ISO strings without milliseconds. */
 function slots(cron: string, zone: string, after: string, count: number): string[] {
   const parsed = parseCron(cron, zone);
   const found: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * Computing a schedule's next run time must be fast. The scheduler does it for every due schedule, and it blocks the
- * event loop meanwhile.
+ * Tests that computing a schedule's next run time is fast. The scheduler does this computation for every due schedule,
+ * and the computation blocks the event loop.
  */
 import { describe, expect, it } from '@jest/globals';
 import { parseCron } from '../../src/schedules/cron.js';

@@ -49,7 +49,7 @@ describe('dynamic schedules', () => {
     payload: { customer: name },
     ...more,
   });
-  /** Advances the clock to `time`, lets the scheduler enqueue the due slots once, and runs the due jobs. */
+  /** Advances the clock to the given time, lets the scheduler enqueue jobs for the due schedules, and runs the jobs. */
   async function runUntil(time: string, { pod, tick }: SchedulePod): Promise<void> {
     clock.advance(new Date(time).getTime() - clock.now().getTime());
     await pod.leases.heartbeat();

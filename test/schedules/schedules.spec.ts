@@ -1,6 +1,7 @@
 /**
- * Tests schedules that are declared in code, on a real database: storing them at startup, one job per scheduled
- * occurrence (slot), missed slots, and runs. The fake clock starts on 2030-01-01 at 00:00 UTC.
+ * Tests schedules that are declared in code, on a real database. The tests cover how schedules are stored at startup,
+ * how each scheduled time (slot) gets one job, what happens to missed slots, and how the jobs run. The fake clock
+ * starts on 2030-01-01 at 00:00 UTC.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Scope } from '@nestjs/common';
@@ -793,7 +794,7 @@ describe('schedules', () => {
     describe.each(['skip', 'run_once'] as const)('that has started is never skipped as late: %s', (policy) => {
       const declare = () => slots.declaration('ten', '*/10 * * * *', { missed_slot_policy: policy });
 
-      /** Boots a pod and returns once its handler has started `work`. */
+      /** Boots a pod whose schedule handler calls the given function. Resolves when that handler has started. */
       const running = async (work: (run: SlotRun) => unknown): Promise<SchedulePod> => {
         const app = await boot(declare());
         const called = new Promise<void>((resolve) => {
@@ -809,8 +810,8 @@ describe('schedules', () => {
       };
 
       /**
-       * Advances to the schedule's next slot (00:20), and only then recovers the interrupted job of 00:10. Expects the
-       * jobs of both slots to run.
+       * Advances the clock to the next scheduled time (00:20), and only then recovers the interrupted job of 00:10.
+       * Expects both jobs to run.
        */
       const expectFinished = async (live: SchedulePod): Promise<void> => {
         slots.work = () => undefined;
@@ -1097,7 +1098,7 @@ describe('schedules', () => {
     it('skip: is skipped as previous_slot_running if the previous run delayed it', async () => {
       const app = await boot(slots.declaration('five', '*/5 * * * *'));
       slots.work = async () => {
-        clock.advance(7 * MINUTE); // from 00:05 to 00:12; the slot of 00:10 comes due meanwhile
+        clock.advance(7 * MINUTE); // this job runs from 00:05 to 00:12, past the next scheduled time (00:10)
         slots.work = () => undefined;
         clock.advance(-2 * MINUTE);
         await app.tick.tickOnce();

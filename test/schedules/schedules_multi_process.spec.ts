@@ -1,7 +1,8 @@
 /**
- * Checks that each scheduled occurrence (slot) runs exactly once across four pod processes with skewed clocks. 50
- * hourly schedules run for up to 10 simulated hours, which take about 30 s. Within each hour, the pods compete for the
- * slots. The next hour starts only when all slots have run, so a slow machine takes longer but misses no slot.
+ * Checks that each scheduled job runs exactly once when four pod processes with skewed clocks compete for it.
+ *
+ * The test runs 50 hourly schedules for up to 10 simulated hours, which takes about 30 s. It starts the next hour only
+ * after all jobs of the current hour have run. So a slow machine takes longer, but misses no job.
  */
 import { afterAll, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
@@ -16,8 +17,8 @@ const CODES = 50;
 const HOURS = sized(3, 10);
 const SPEED = 1_200;
 /**
- * The start time of the simulated clocks. It is early enough that no schedule is due on any pod's skewed clock before
- * the test starts the first hour.
+ * The initial time of the simulated clocks. No schedule is due at this time, even on the pod whose clock is furthest
+ * ahead.
  */
 const ORIGIN = Date.UTC(2030, 0, 1, 0, 58);
 const SKEWS_MS = [0, 20_000, -20_000, 45_000];
@@ -98,7 +99,7 @@ describe('four pod processes', () => {
       for (let hour = 1; hour <= HOURS && inTime; hour++) {
         const done = new Promise<void>((resolve) => (onHourDone = resolve));
         for (let index = 0; index < CODES; index++) remaining.add(slotName(hour, index));
-        // Fast-forward only 55 minutes, so that the next hour's schedules do not become due on any pod's skewed clock.
+        // Fast-forward only 55 minutes. Some pods' clocks are ahead, and they must not reach the next hour's jobs yet.
         broadcast({ at: Date.now(), from: (hour - 1) * HOUR, until: (hour - 1) * HOUR + 55 * MINUTE });
         await Promise.race([done, deadline]);
       }
@@ -120,8 +121,8 @@ describe('four pod processes', () => {
       expect(skipped.map(({ code, last_skipped_at }) => [code, last_skipped_at])).toEqual([]);
       expect([...expected].filter((slot) => !runs.has(slot))).toEqual([]);
       expect(dead).toBe(0);
-      // A pod must not report a failure when another pod enqueues a slot first. Timeouts are ignored, because one real
-      // second is twenty simulated minutes.
+      // A pod must not report a failure when another pod enqueues a scheduled job first. Ignore timeouts: they are
+      // common here, because one real second is twenty simulated minutes.
       expect(
         failures.filter((text) => !/timed out after \d+ ms|exceeded time limit|RowLockedError/.test(text)),
       ).toEqual([]);

@@ -1,4 +1,4 @@
-/** Serves the admin API on a real HTTP server with a real guard. Its pod runs jobs only when the test triggers it. */
+/** A test application that serves the admin API over HTTP with a real guard. Jobs run only when the test runs them. */
 import { VersioningType, type CanActivate, type ExecutionContext, type INestApplication } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
 import { MongooseModule } from '@nestjs/mongoose';

@@ -1,6 +1,7 @@
 /**
- * Compiles the sources that tests run as child processes, and caches the JavaScript under the hash of the sources. This
- * halves the startup time, and all children of a test run the same code even if a source is edited meanwhile.
+ * Compiles the TypeScript files that tests start as child processes. The output is cached under the hash of the
+ * sources, which halves the startup time. It also means that all child processes use the same code, even if someone
+ * edits a file during the test.
  */
 import { transformSync } from '@swc/core';
 import { createHash, randomUUID } from 'node:crypto';
@@ -109,8 +110,8 @@ function compile(filename: string, text: string): string {
       keepClassNames: true,
     },
     module: { type: 'es6' },
-    // Source maps would double the cost of each pod process. Without them, the line numbers in stack traces refer to
-    // the cached JavaScript.
+    // Source maps would make each pod process twice as expensive to run. Without them, the line numbers in stack traces
+    // refer to the cached JavaScript.
     sourceMaps: false,
   });
   return code;

@@ -1,6 +1,7 @@
 /**
- * A pod process for test/jobs/long_lane/exclusive_jobs.spec.ts. While its handler runs, it holds a lock on the job type
- * (`code`), to detect concurrent runs of the same job type. Environment variables: `MONGO_URI`, `DB`.
+ * A pod process for test/jobs/long_lane/exclusive_jobs.spec.ts. The handler inserts a lock document for its job type
+ * (`code`), and deletes it at the end. A failed insert shows that two jobs of one type ran concurrently. Environment
+ * variables: `MONGO_URI`, `DB`.
  */
 import 'reflect-metadata';
 import { Module } from '@nestjs/common';

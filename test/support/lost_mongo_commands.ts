@@ -20,7 +20,7 @@ export type LossMode = 'silent' | 'reset' | 'hold';
 export interface LostCommand {
   /** Resolves when the command has been intercepted. */
   readonly intercepted: Promise<void>;
-  /** Sends a command that was delayed with `hold`. The server then runs it normally. */
+  /** For the mode `'hold'`: sends the delayed command to the server, which runs it normally. */
   release(): void;
 }
 
@@ -60,8 +60,8 @@ export class LostCommands {
   }
 
   /**
-   * Simulates a slow network. From now on, every command of every client is delayed: the callback `hold` receives a
-   * `send` function for each command, and calls it to let the command through.
+   * Simulates a slow network by delaying every later command of every client. The callback receives a `send` function
+   * for each command. The command reaches the server only when that function is called.
    */
   holdEach(hold: (send: () => void) => void): void {
     this.hold = hold;

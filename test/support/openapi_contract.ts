@@ -117,7 +117,10 @@ const FOUR_DIGIT_YEARS = {
 /** Values that exist in the application under test, such as target names, by field name. */
 export type KnownValues = Readonly<Record<string, readonly string[]>>;
 
-/** Generates values for a schema. 95% follow the schema, preferring `known` values; the rest are arbitrary JSON. */
+/**
+ * Generates values for a schema. 95% of the values are valid, and the rest are arbitrary JSON. Valid values are
+ * preferably taken from the `known` parameter.
+ */
 export function arbitraryValue(
   document: OpenAPIObject,
   schema: Schema,

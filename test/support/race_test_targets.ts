@@ -75,7 +75,7 @@ export interface RacingPod {
   readonly schedules: SchedulesService;
 }
 
-/** Returns the target definitions. Without `pod`, they can be used to enqueue jobs but not to run them. */
+/** Returns the target definitions. A process that only enqueues jobs can omit the `pod` argument. */
 export function racingTargets(pod?: RacingPod): JobTargetOptions[] {
   const handler = (job: Job): Promise<void> => runAndRecord(pod!, job);
   const on_end: JobTargetOptions['on_end'] = async ({ dedupe_key }, { why }, { session }) =>

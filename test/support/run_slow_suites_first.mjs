@@ -1,5 +1,5 @@
-// Makes Jest start these suites first. They are small but slow, and without timings from an earlier run, Jest starts
-// with the largest files. If these suites ran last, the other Jest worker would be idle meanwhile.
+// Makes Jest start the slow suites first. Without timings from an earlier run, Jest starts with the largest files.
+// These files are small, so they would run last, while the other Jest worker is idle.
 import Sequencer from '@jest/test-sequencer';
 
 const SLOW = /\/(host_apps\/\w+|demo\/demo|console\/views|open_transactions)\.spec\.ts$/;

@@ -1,6 +1,7 @@
 /**
- * A pod process for test/schedules/schedules_multi_process.spec.ts. It is a real application with an accelerated clock,
- * which starts at the same time in all pods. The test starts it with `fork` and controls it with IPC messages.
+ * A pod process for test/schedules/schedules_multi_process.spec.ts. The pod is a real application with an accelerated
+ * clock. The clocks of all pods start at the same moment. The test forks this process and controls it with IPC
+ * messages.
  */
 import { Logger, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -23,8 +24,9 @@ export interface ChildConfig {
 }
 
 /**
- * Tells a pod to fast-forward its simulated clock. At the real time `at`, the clock starts to run fast from `from` to
- * `until`, and then continues at normal speed. `from` and `until` are in ms after the clock's initial time (`origin`).
+ * Tells a pod to fast-forward its simulated clock. After the fast-forward, the clock continues at normal speed.
+ * - `at`: the real time at which the fast-forward starts
+ * - `from`, `until`: the simulated start and end, in ms after the clock's initial time (`origin`)
  */
 export interface FastForward {
   at: number;
@@ -63,8 +65,8 @@ class FastClock implements Clock {
     const { at, from, until } = this.fastForward;
     const elapsed = Math.max(0, Date.now() - at);
     const fast = Math.min(elapsed, (until - from) / this.config.speed);
-    // The clock must keep running after the fast-forward has ended. After a slow database response, the engine delays
-    // some work by a second, and on a stopped clock that work would never run.
+    // Keep the clock running at normal speed after the fast-forward. The engine postpones some work by one second when
+    // the database is slow. If the clock stopped, that work would never run.
     return from + fast * this.config.speed + (elapsed - fast);
   }
 
@@ -133,7 +135,7 @@ async function main(config: ChildConfig): Promise<void> {
   });
   process.on('message', (message: ToChild) => {
     if ('at' in message) return clock.run(message);
-    // Ignores failures during the shutdown, which times out almost immediately on the accelerated clock.
+    // Report only the failures so far. On the accelerated clock, the shutdown itself times out almost immediately.
     const failuresBeforeShutdown = [...failures];
     void app.close().then(() => {
       send({ stopped: failuresBeforeShutdown });

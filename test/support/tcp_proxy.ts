@@ -36,7 +36,10 @@ export class TcpProxy {
     if (mode === 'refuse') for (const socket of this.sockets) socket.destroy();
   }
 
-  /** Switches to `mode` as soon as a client sends `bytes`, and then resolves. Those bytes do not reach the server. */
+  /**
+   * Changes the mode as soon as a client sends the given bytes. Those bytes do not reach the server. The returned
+   * promise resolves when the mode has changed.
+   */
   setModeOnBytes(bytes: string, mode: ProxyMode): Promise<void> {
     return new Promise((onTriggered) => (this.trigger = { bytes: Buffer.from(bytes), then: mode, onTriggered }));
   }

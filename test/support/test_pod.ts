@@ -114,8 +114,8 @@ export class TestPod {
   readonly sweeper: ExpiredClaims;
   readonly events: JobsEvent[] = [];
   /**
-   * @internal False while the pod boots. During that time, `events` records only Redis events, because they can arrive
-   * either during or after startup.
+   * @internal False while the pod boots. `events` ignores the events of that phase, except Redis events. A Redis event
+   * can arrive during or after startup, and tests must see it in both cases.
    */
   booted = true;
   private closed = false;

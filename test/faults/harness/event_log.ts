@@ -1,8 +1,9 @@
 /**
- * An event log that records what happened in each process, independently of the engine. Each process appends
- * synchronously to its own file, so a line survives a SIGKILL. Timestamps come from the machine's monotonic clock,
- * which all processes share. Scheduled runs go to a second file, because they must not count as progress when the queue
- * drains.
+ * Records what happened in each process, independently of the engine. Each process appends synchronously to its own
+ * file, so a line survives a SIGKILL. Timestamps come from the machine's monotonic clock, which all processes share.
+ *
+ * The events of cron jobs go to a second file. They must not count as progress while the test waits for the queue to
+ * drain.
  */
 import { mkdirSync, openSync, readdirSync, readFileSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,7 +23,10 @@ export interface RunStart {
    */
   partition?: number;
   leaseToken?: string;
-  /** The time left on the partition lease or claim at the start, in ms. On the fast lane, minus the handler timeout. */
+  /**
+   * How many ms the pod's lease (on the partition or on the job) had left when the run started. For a fast-lane job,
+   * the handler timeout is subtracted from this value.
+   */
   leaseLeftMs?: number;
   slot?: string;
 }
@@ -83,7 +87,7 @@ export class EventLog {
   }
 }
 
-/** Returns the total size of all event logs, excluding scheduled runs. */
+/** Returns the total size of the event log files in bytes. The files for cron jobs are not counted. */
 export function eventLogBytes(folder: string): number {
   const names = readdirSync(folder).filter((name) => name.endsWith('.ledger'));
   return names.reduce((sum, name) => sum + statSync(join(folder, name)).size, 0);
@@ -92,7 +96,7 @@ export function eventLogBytes(folder: string): number {
 /** Returns the events of all processes, oldest first. Ignores a last line that was truncated by a kill. */
 export const readEventLogs = (folder: string): LogLine[] => read(folder, ['.ledger', '.slots']);
 
-/** Returns only the events of scheduled runs. */
+/** Returns only the events of cron jobs. */
 export const readSlots = (folder: string): LogLine[] => read(folder, ['.slots']);
 
 function read(folder: string, extensions: readonly string[]): LogLine[] {

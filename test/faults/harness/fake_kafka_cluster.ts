@@ -1,7 +1,7 @@
 /**
- * A fake Kafka cluster of two brokers, with fault injection. A record is written to the event log when a real broker
- * would append it, even if the response is lost. Clients connect through one proxy per broker, so a whole broker can
- * also be slow, unresponsive or down.
+ * A fake Kafka cluster of two brokers, with fault injection. The brokers write each record that they accept to the
+ * event log, even if their response is then lost. Each broker has its own proxy, which can make that broker slow,
+ * unresponsive or unreachable.
  */
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -114,9 +114,7 @@ export class FakeKafkaCluster {
     return this.counts.get(`refused ${topic}`) ?? 0;
   }
 
-  /**
-   * Returns how many connections the broker has received. Counts those whose data was dropped, but not refused ones.
-   */
+  /** Returns how many connections the broker has accepted, including connections whose data the proxy dropped. */
   connections(broker: Broker): number {
     return this.counts.get(`${broker}`) ?? 0;
   }

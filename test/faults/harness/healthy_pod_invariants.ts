@@ -20,8 +20,8 @@ export function checkHealthyPods(evidence: Evidence, runs: readonly Run[]): Viol
 const TIMEOUT_MS = 1_000;
 
 /**
- * Finds jobs that call `ctx.complete` and exceeded the handler timeout. The stricter checks skip these jobs:
- * `ctx.complete` runs a transaction of several commands, so a slow database alone can cause the timeout.
+ * Finds the jobs that use `ctx.complete` and exceeded the handler timeout. `ctx.complete` sends several database
+ * commands, so a slow database is enough to cause that timeout. `checkHealthyPods` therefore ignores these jobs.
  */
 function findTimedOutCompletions({ produced }: Evidence, runs: readonly Run[]): Set<string> {
   const completing = new Set(produced.flatMap(({ n, behaviour }) => (behaviour === 'complete' ? n : [])));

@@ -30,7 +30,7 @@ export interface Evidence {
   onEndCalls: readonly string[];
   /** Admin actions that took effect. `id` is the job id. */
   audit: readonly { action: string; n: string; id: string }[];
-  /** The number of partitions that still have an owner or in-flight markers after all pods shut down gracefully. */
+  /** How many partitions still have an owner, or still list jobs as in flight, after all pods shut down gracefully. */
   unreleased: number;
   pods: readonly PodExit[];
   /** Whether the job is allowed to be DEAD at the end, for example because its handler rejects it. */
@@ -44,9 +44,8 @@ export interface Evidence {
    * that read returned.
    */
   leaseTokens: readonly { partition: number; leaseToken: string; at: number }[];
-  /** For each schedule: the scheduled times that it processed, those that it skipped, and its next run time. */
   schedules: readonly ScheduleHistory[];
-  /** The jobs of scheduled runs that are still in the database. */
+  /** The cron jobs that are still in the database. */
   slot_jobs: readonly SlotJob[];
 }
 

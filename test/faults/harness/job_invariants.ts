@@ -1,8 +1,8 @@
-/** Checks that no job is lost, appears without a commit, is delivered too often or becomes DEAD without a reason. */
+/** Detects lost jobs, jobs of uncommitted transactions, duplicate deliveries, and jobs that are DEAD for no reason. */
 import { groupBy, retriesOf, type Evidence, type ProducedJob, type Run, type Violation } from './invariant_input.js';
 import { isAtMostOnce, isBatch, isLossy, ON_END_TARGETS } from './pod_settings.js';
 
-/** Error messages of the test handlers (pod_targets.ts) that prove that the job was not delivered. */
+/** A test handler (pod_targets.ts) throws these error messages only when it has not delivered the job. */
 const DEFINITE_ERRORS = ['the target is down', 'simulated outage', 'simulated failure'];
 
 export function checkJobs(evidence: Evidence, runs: readonly Run[]): Violation[] {
@@ -81,7 +81,7 @@ export function repeatsOf(runs: readonly Run[]): { run: Run; before: Run }[] {
   });
 }
 
-/** An at-most-once job may run again only after a definite failure, an unreachable target or an admin retry. */
+/** An at-most-once job may run again only if its previous run certainly failed, or if an admin retried the job. */
 function findDuplicateDeliveries(evidence: Evidence, runsByJob: Map<string, Run[]>): Violation[] {
   const retries = retriesOf(evidence);
   return [...runsByJob].flatMap(([n, runs]) => {

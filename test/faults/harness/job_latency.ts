@@ -2,8 +2,8 @@
 import type { LogLine } from './event_log.js';
 
 /**
- * Returns the latency in ms of each job that committed between `from` and `to` and passes the `counts` filter. It is
- * `Infinity` for a job that never started.
+ * Returns the latency in ms of each job that was committed in the given period. The callback `counts` selects the jobs
+ * by name. A job that never started has the latency `Infinity`.
  */
 export function startLatencies(
   lines: readonly LogLine[],

@@ -1,4 +1,4 @@
-/** Plans all Kafka faults of a scenario run in advance, so that they depend only on the random seed. */
+/** Plans all Kafka faults before the first fault is injected, so that the plan depends only on the random seed. */
 import { BROKERS, type Broker, type ProduceMode } from './fake_kafka_cluster.js';
 import type { SeededRandom } from './seeded_random.js';
 
@@ -9,7 +9,7 @@ interface Durations {
   readonly healthy_ms: number;
 }
 
-/** Both brokers mishandle a fraction (`share`) of the produce requests in the way that `kind` names. */
+/** Both brokers mishandle some produce requests. `share` is the fraction of requests, and `kind` is the fault. */
 export interface ProduceFault extends Durations {
   readonly kind: Exclude<ProduceMode, 'normal'>;
   readonly share: number;
@@ -20,7 +20,7 @@ export interface ProduceFault extends Durations {
 export interface BrokerOutage extends Durations {
   readonly kind: 'one silent' | 'one down';
   readonly broker: Broker;
-  /** Whether the open connections of an unresponsive broker are reset first. */
+  /** For the fault `one silent`: whether the broker's open connections are reset when the fault starts. */
   readonly cut: boolean;
 }
 

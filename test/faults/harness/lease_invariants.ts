@@ -78,9 +78,10 @@ function findStartsAfterTakeover({ leaseTokens }: Evidence, runs: readonly Run[]
 }
 
 /**
- * Finds runs that must not overlap: two runs of one long-lane job, or two exclusive jobs of the same job type (`code`).
- * An overlap is allowed only after the claim that the first run started with has expired. If all pods are healthy,
- * claims are always renewed, so no overlap is allowed at all.
+ * Finds forbidden overlaps: two runs of one long-lane job, or two exclusive jobs of the same job type (`code`).
+ *
+ * If the scenario injects pod faults, the first run may fail to renew its lease. The second run may then start as soon
+ * as the first run's initial lease has expired. Without pod faults, no overlap is allowed.
  */
 function findOverlappingRuns({ pods, healthyPods }: Evidence, runs: readonly Run[]): Violation[] {
   const endOf = new Map(pods.map(({ name, endedAt }) => [name, endedAt]));

@@ -21,9 +21,7 @@ export function findUnreportedDrops(
   return [{ invariant: 'lossy', text }];
 }
 
-/**
- * A lossy job must never run twice. Unlike other at-most-once jobs, it is not even retried after a definite failure.
- */
+/** A lossy (best-effort) job must never run twice, not even after its handler has failed. */
 export function findRetriedLossyJobs(lines: readonly LogLine[]): Violation[] {
   const starts = lines.flatMap((line) => (line.what === 'start' && isLossy(line.target) ? [line] : []));
   return [...groupBy(starts, ({ n }) => n)]

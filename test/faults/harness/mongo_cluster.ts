@@ -5,8 +5,8 @@ import { JobChunks } from './shard_chunks.js';
 import type { Topology } from './mongo_topologies.js';
 
 /**
- * The network delay between replica set members. It makes the secondaries learn of a majority commit noticeably later
- * than the client does.
+ * The network delay between replica set members. With this delay, the client knows that a write is majority-committed
+ * noticeably earlier than the secondaries do.
  */
 export const MEMBER_DELAY_MS = 40;
 /** Frequent heartbeats let a restarted member rejoin quickly. The election timeout stays at MongoDB's 10 s. */

@@ -43,7 +43,7 @@ export class MongoProxy {
   delayMs: () => number = () => 0;
   /** The offset that is added to the database time in replies, in ms. */
   clockMs = 0;
-  /** For each reply that was dropped so far, the name of the matcher that selected it. */
+  /** One entry per dropped reply: the name of the `CommandMatcher` that matched the command. */
   readonly lost: string[] = [];
 
   private constructor(private readonly target: number) {}

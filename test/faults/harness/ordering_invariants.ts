@@ -23,9 +23,10 @@ export function checkOrdering({ left, ...evidence }: Evidence, runs: readonly Ru
 }
 
 /**
- * Finds runs that started after a job with the same ordering key and a higher version. That newer job may have run
- * between two attempts of the older job, or before its first attempt. The second case is also a violation, because
- * versions are assigned in commit order.
+ * Finds runs that started out of order: a job with the same ordering key and a higher version had already started.
+ *
+ * The newer job may have started between two attempts of the older job, or before the older job's first attempt. The
+ * second case is a violation too, because the test assigns versions in commit order.
  */
 function findOvertakenRuns(keyRuns: readonly Run[]): Overtaken[] {
   const last = new Map<string, number>();
@@ -40,9 +41,10 @@ function findOvertakenRuns(keyRuns: readonly Run[]): Overtaken[] {
 }
 
 /**
- * `before` is an attempt of a job, and `since` lists the runs of the same ordering key until that job's next attempt.
- * Returns the first of these runs that should have waited for the job. Kafka targets are not checked, because a broker
- * may receive the same record again.
+ * Returns the first run that overtook a job between two attempts of that job. The parameter `before` is the earlier
+ * attempt. The parameter `since` lists the runs with the same ordering key between the two attempts.
+ *
+ * Kafka targets are not checked, because a broker may receive the same record twice.
  */
 function findOvertaker(before: Run, since: readonly Run[]): Run | undefined {
   if (before.target.startsWith('kafka:')) return undefined;
@@ -50,9 +52,11 @@ function findOvertaker(before: Run, since: readonly Run[]): Run | undefined {
 }
 
 /**
- * Whether the pod may have sent both jobs under one in-flight marker. This is the case if the later run is in the same
- * batch as `before`, or started after `before` succeeded. The outcomes of all jobs in a marker are written together, so
- * if the pod dies, all of them are sent again.
+ * Whether two runs may belong to one group of jobs that the pod recorded as in flight. The pod writes the outcomes of
+ * such a group together. So if the pod dies, the whole group is sent again, and that is not an ordering violation.
+ *
+ * For a batch handler, the later run must have started before the earlier run ended. For other handlers, the later run
+ * must have started after the earlier run succeeded.
  */
 function sharesMarker(before: Run, { pod, leaseToken, at }: Run): boolean {
   if (before.pod !== pod || before.leaseToken !== leaseToken) return false;

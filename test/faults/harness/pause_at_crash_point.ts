@@ -1,7 +1,9 @@
 /**
- * Pauses the first pod that reaches a crash point. A paused pod blocks its event loop, so the test and the pod
- * communicate through files. The test creates `armed.<point>`, one pod renames it to `paused`, and that pod continues
- * when the test deletes the file.
+ * A breakpoint that pauses the first pod to reach a named place in the engine's code (a `CrashPoint`). A paused pod
+ * blocks its event loop, so the test and the pod communicate through files:
+ * 1. The test enables the breakpoint by creating the file `armed.<point>`.
+ * 2. One pod renames that file to `paused`, and waits.
+ * 3. The pod continues when the test deletes `paused`.
  */
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,28 +24,28 @@ export class Breakpoint {
     writeFileSync(armedFile(this.folder, this.point), '');
   }
 
-  /** Resolves with true as soon as a pod is paused at the point, or with false after `ms`. */
+  /** Resolves with true as soon as a pod has paused at this breakpoint, or with false after `ms` milliseconds. */
   async reached(ms: number): Promise<boolean> {
     for (const deadline = performance.now() + ms; performance.now() < deadline; await sleep(POLL_MS))
       if (existsSync(pausedFile(this.folder))) return true;
     return false;
   }
 
-  /** Disarms the breakpoint and resumes the pod. */
+  /** Disables the breakpoint and resumes the pod. */
   release(): void {
     rmSync(armedFile(this.folder, this.point), { force: true });
     rmSync(pausedFile(this.folder), { force: true });
   }
 }
 
-/** Called in the pod at every crash point. If the breakpoint is armed, blocks until the test releases it. */
+/** Runs in the pod. If the test has enabled a breakpoint at `point`, blocks until the test calls `release`. */
 export function pauseIfArmed(folder: string, point: CrashPoint): void {
   try {
     renameSync(armedFile(folder, point), pausedFile(folder));
   } catch {
-    return; // not armed, or another pod was first
+    return; // the breakpoint is disabled, or another pod reached it first
   }
-  const parent = process.ppid; // changes if the test process is killed, which ends the wait
+  const parent = process.ppid; // stop waiting if the parent pid changes, because the test process has then died
   const neverNotified = new Int32Array(new SharedArrayBuffer(4));
   while (existsSync(pausedFile(folder)) && process.ppid === parent) Atomics.wait(neverNotified, 0, 0, POLL_MS);
 }

@@ -25,7 +25,7 @@ type Calls = Extract<ToPod, { call: number }>;
 type WithoutCall<T> = T extends unknown ? Omit<T, 'call'> : never;
 
 export class PodProcess {
-  /** True if the test killed the pod, or configured it to kill itself at a crash point. */
+  /** True if the test killed the pod, or configured the pod to kill itself. */
   expectsKill = false;
   /** True once the pod has reported that it is ready. */
   isUp = false;

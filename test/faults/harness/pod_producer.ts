@@ -1,7 +1,7 @@
 /**
- * Generates a pod's workload: small transactions that enqueue jobs and record them in the `produced` collection. Some
- * transactions abort after the enqueue. The random seed determines the jobs and their order. Every target is picked
- * once before any target repeats, so that every target gets jobs.
+ * Generates a pod's workload: small transactions that enqueue jobs and record those jobs in the `produced` collection.
+ * Some transactions abort after the enqueue. The random seed determines the jobs and their order. The targets take
+ * turns in random order, so each target gets jobs.
  */
 import { inTransaction, type Tx } from '../../../src/index.js';
 import { monotonicMs } from './event_log.js';
@@ -145,7 +145,8 @@ export class WorkloadProducer {
   }
 
   /**
-   * Gives all jobs the same ordering key and makes the first fail. The later jobs are due, but must wait for its retry.
+   * Gives all jobs the same ordering key, and plans a failure for the first job. The later jobs are due, but they must
+   * wait until a retry of the first job succeeds.
    */
   private asBurst(jobs: PlannedJob[]): PlannedJob[] {
     const head = jobs.find(({ key, target }) => key !== undefined && target.startsWith('fast:'));
@@ -163,8 +164,8 @@ export class WorkloadProducer {
     const n = `${name}-${++this.count}`;
     const target = this.targets.deal();
     let behaviour = this.behaviour();
-    // Avoid `ctx.complete` for these targets: batch handlers cannot call it, lossy jobs have no document, and an
-    // exclusive job would release its concurrency slot while its handler is still running.
+    // Three kinds of jobs do not use `ctx.complete`. A batch handler cannot call it. A lossy job has no document to
+    // complete. An exclusive job would let the next job of its type start while its own handler is still running.
     if (behaviour === 'complete' && (isBatch(target) || ['long:exclusive', LOSSY_TARGET].includes(target)))
       behaviour = 'ok';
     const keyed = !target.startsWith('long:') && random.chance(0.7);

@@ -45,18 +45,18 @@ export interface PodSettings {
   leases?: { partition_ms: number; claim_ms: number; renew_ms?: number; worker_ms?: number };
   /** Adds one target with `max_running: 2` and one with a rate limit. */
   limits?: boolean;
-  /** Lets the test pause the pod at a crash point (see pause_at_crash_point.ts). */
+  /** Lets the test pause the pod at a named place in the engine's code (see pause_at_crash_point.ts). */
   breakpoints?: boolean;
 }
 
 export type ToPod =
   | { do: 'produce'; per_s: number }
-  /** Replies when the producer's last transaction has ended. */
+  /** The pod stops enqueueing jobs, and replies when its last transaction has ended. */
   | { do: 'stop_producing'; call: number }
   | { do: 'read_schedules' }
   | { do: 'block'; ms: number }
   | { do: 'clock'; offset_ms: number }
-  /** Starts `times` concurrent updates of the `LOCKED` document. They block while a transaction holds its lock. */
+  /** The pod starts concurrent updates of the `LOCKED` document. The updates block while that document is locked. */
   | { do: 'update_locked'; times: number }
   | { do: 'enqueue'; items: PlannedJob[]; call: number }
   | { do: 'admin'; action: 'retry' | 'skip' | 'cancel' | 'pause' | 'resume'; subject: string; call: number };
@@ -93,8 +93,8 @@ export interface PlannedJob {
   code?: string;
   delay_ms?: number;
   /**
-   * If set, this job reuses the dedupe key of the pending job with this name. The engine must drop this job as a
-   * duplicate, so the test does not record it in the `produced` collection.
+   * The name of a pending job whose dedupe key this job reuses. The engine must drop the duplicate, so the test does
+   * not record the duplicate in the `produced` collection.
    */
   duplicate_of?: string;
   behaviour: Behaviour;
@@ -188,7 +188,7 @@ export const EXCLUSIVE_CODES = ['x1', 'x2'] as const;
 
 /** Whether the target runs only one job of each job type (`code`) at a time. */
 export const isExclusive = (target: string): boolean => target === 'long:exclusive';
-/** Whether the target's handler receives several jobs in one call, under one in-flight marker. */
+/** Whether the target's handler receives several jobs in one call. */
 export const isBatch = (target: string): boolean => target.startsWith('fast:batch');
 export const isNew = (target: string): boolean => (NEW_TARGETS as readonly string[]).includes(target);
 /** Whether the target is best-effort: its jobs may be dropped, but each drop must be counted. */

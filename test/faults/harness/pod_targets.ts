@@ -1,4 +1,7 @@
-/** The targets of a test pod. Their handlers log every run, and act on the `behaviour` field of the job's payload. */
+/**
+ * The targets of a test pod. Their handlers write each run to the event log. The payload's `behaviour` field tells the
+ * handler what to do.
+ */
 import type { Connection, mongo } from 'mongoose';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -101,7 +104,7 @@ export class TestTargets {
     ];
   }
 
-  /** The handler of all schedules. It logs the run like any other job. */
+  /** The handler of all schedules. It writes the start and the end of the run to the event log. */
   async slot(job: Job, slot: Date): Promise<void> {
     const run = this.logStart(job, `${job.code}@${slot.toISOString()}`, slot.toISOString());
     await pause(5);

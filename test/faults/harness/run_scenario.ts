@@ -1,7 +1,11 @@
 /**
- * Runs a scenario once (one "round"): starts pods, injects faults, removes the faults, drains the queue, stops the
- * pods, checks the invariants and cleans up. If a step throws, the round counts as failed but still continues, so that
- * the logs and data of a rare failure are saved.
+ * Runs a scenario once. One such run is called a round, and has these steps:
+ * 1. Start the pods.
+ * 2. Inject the faults, then remove them.
+ * 3. Drain the queue and stop the pods.
+ * 4. Check the invariants and clean up.
+ *
+ * If a step throws, the round fails. It still continues, so that the logs and data of a rare failure are saved.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startCluster, type Cluster } from './mongo_cluster.js';
@@ -99,8 +103,8 @@ async function injectAndRecover(
 }
 
 /**
- * Waits until jobs exist for each lane and delivery mode, so that the faults affect all of them. A timeout is not an
- * error here, because a later check reports every kind of job that never ran.
+ * Waits until each lane has jobs of each delivery mode, so that the faults affect every kind of job. A timeout is not
+ * an error here, because a later check reports any kind of job that never ran.
  */
 async function waitForLoad(world: World, { kinds }: Scenario): Promise<void> {
   const produced = world.connection.collection<{ target: string }>('produced');

@@ -126,7 +126,7 @@ export class World {
       clock_offset_ms: 0,
       produce_per_s: 5,
       max_crashes: 50,
-      // Without pod faults, no lease should expire. Use long leases, so that a short stall of the machine expires none.
+      // Without pod faults, no lease may expire. Use long leases, which survive a short stall of the machine.
       ...(this.healthyPods && { leases: { partition_ms: 10 * LEASE_MS, claim_ms: 20 * LEASE_MS } }),
       ...this.defaults,
       ...overrides,

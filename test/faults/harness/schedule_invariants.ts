@@ -2,7 +2,7 @@
 import { groupBy, type Evidence, type Run, type Violation } from './invariant_input.js';
 import { LEASE_MS } from './pod_settings.js';
 
-/** A scheduled job counts as stuck if it is still RUNNING when its schedule has reached a run time this much later. */
+/** A RUNNING cron job counts as stuck if its schedule has advanced more than this many ms past the job's time. */
 const STUCK_MS = 4 * LEASE_MS;
 
 export function checkSchedules(evidence: Evidence, runs: readonly Run[]): Violation[] {
@@ -28,8 +28,10 @@ function findDuplicateSlots(runs: readonly Run[]): Violation[] {
 }
 
 /**
- * For each scheduled time (slot) that the scheduler processed, the job must have succeeded or still be stored, or the
- * slot must be recorded as skipped.
+ * No scheduled time (slot) may be lost. For each slot that the scheduler processed, one of these must be true:
+ * - The slot's job succeeded.
+ * - The slot's job is still in the database.
+ * - The slot is recorded as skipped.
  */
 function findLostSlots({ lines, schedules, slot_jobs }: Evidence, runs: readonly Run[]): Violation[] {
   const ran = runs.filter(({ ended, slot }) => slot !== undefined && ended?.result === 'ok');

@@ -14,8 +14,9 @@ export class JobChunks {
   ) {}
 
   /**
-   * Shards the `jobs` collection and splits it into chunks. The jobs of at-most-once targets start on the second shard,
-   * so that they are on a different shard from their partition leases and in-flight markers.
+   * Shards the `jobs` collection and splits it into chunks. The chunks of at-most-once targets move to the second
+   * shard. Their jobs are then on a different shard from the partition documents, which store the leases and list the
+   * jobs in flight.
    */
   static async create(router: Server, db: string, uri: string): Promise<JobChunks> {
     const chunks = new JobChunks(router, `${db}.jobs`);

@@ -13,7 +13,10 @@ import { monotonicMs } from './event_log.js';
 
 export type Network = 'pass' | 'delay' | 'hole' | 'reset';
 
-/** Inspects a request. To drop its reply, returns a string that only this reply contains. */
+/**
+ * Selects a reply to drop. The function receives a request, and returns a string that occurs only in the reply to that
+ * request. It returns undefined to let the reply through.
+ */
 export type ReplyMatcher = (sent: Buffer) => string | undefined;
 
 /** The string that identifies the reply to drop on one connection. */
@@ -28,9 +31,9 @@ export class TcpProxy {
   private readonly sockets = new Set<net.Socket>();
   private network: Network = 'pass';
   private matcher: ReplyMatcher | undefined;
-  /** The latency in the mode `delay`, in ms. */
+  /** The latency that the proxy adds while its network mode is `'delay'`, in ms. */
   delayMs = 0;
-  /** The identifying strings of the dropped replies, oldest first. */
+  /** For each dropped reply, the string that the `ReplyMatcher` returned. Oldest first. */
   readonly lost: string[] = [];
 
   private constructor(
@@ -52,7 +55,7 @@ export class TcpProxy {
   become(network: Network): void {
     const before = this.network;
     this.network = network;
-    // Also reset the connections when the mode `hole` ends. That mode drops data, which leaves a gap in each stream.
+    // In `'hole'` mode the proxy drops data, so each TCP stream has a gap. Reset the connections when that mode ends.
     if (network === 'reset' || (before === 'hole' && network !== 'hole')) this.resetConnections();
   }
 

@@ -9,20 +9,20 @@ import { quantile, startLatencies } from '../harness/job_latency.js';
 import type { World } from '../harness/scenario_environment.js';
 
 /**
- * Lease times that match production in one respect: the locks of an abandoned transaction last longer than a partition
- * lease, but not as long as the claim on a long-lane job.
+ * As in production, the locks of an abandoned transaction last longer than a partition lease, but not as long as the
+ * lease on a long-lane job.
  */
 const LEASES = { partition_ms: 12_000, claim_ms: 60_000 };
 /**
- * The delay of the first test job. The jobs become due one by one after a frozen MongoDB client has locked them, so
- * that each lane runs into a locked job several times.
+ * The delay of the first job that the scenario locks. A MongoDB client locks several jobs in a transaction and then
+ * freezes. These jobs become due one by one, so each lane finds a locked job several times.
  */
 const DUE_MS = 2_000;
 const SPACING_MS = 250;
 const JOBS_WHILE_LOCKED = 20;
 /**
- * The extra start latency that is allowed for jobs that are not locked. It is long enough for a busy machine, but short
- * enough to detect a lane that the locks have stalled.
+ * How much later than usual an unlocked job may start. The limit tolerates a busy machine, but still detects a lane
+ * that is blocked by a lock.
  */
 const MAX_WAIT_MS = 7_000;
 
@@ -39,8 +39,8 @@ const lockPeriods = new WeakMap<World, LockPeriod[]>();
 const clients = new WeakMap<World, FrozenClient>();
 
 /**
- * Simulates a MongoDB client that freezes during a transaction: its connections stay open, and the server keeps its
- * locks.
+ * Simulates a MongoDB client that freezes during a transaction. The client's connections stay open, so the server does
+ * not release the transaction's locks.
  */
 class FrozenClient {
   private constructor(
@@ -144,8 +144,8 @@ interface Produced {
 }
 
 /**
- * Returns the jobs of a lane that the locks must not delay. Exclusive jobs are omitted, because they wait for each
- * other.
+ * Returns the lane's jobs that need no locked document, and so must start on time. Exclusive jobs are omitted, because
+ * they wait for each other.
  */
 function findUnaffectedJobs(
   produced: readonly Produced[],

@@ -14,13 +14,14 @@ const LONG_MS = 1_400;
 const MARGIN_MS = 200;
 /** Time for the server to apply commands that a pod sent just before it was killed. */
 const LATE_MS = 1_500;
-/** Jobs to enqueue at once per fast-lane target. With this many, some land in the partitions of the upgraded pod. */
+/** How many jobs to enqueue at once per fast-lane target: enough that some go to the upgraded pod's partitions. */
 const WAVE = 12;
 const WAVE_MS = 3_000;
 const MAX_WAVES = 8;
 
 /**
- * Settings of the first upgraded pod. It enqueues jobs only for the targets that version 2 adds, and runs them slowly.
+ * Settings of the first pod that runs version 2 of the application. This pod enqueues jobs only for the targets that
+ * are new in version 2. Its handlers are slow.
  */
 const UPGRADED_POD: PodOverrides = {
   version: 2,
@@ -30,15 +31,13 @@ const UPGRADED_POD: PodOverrides = {
   long_handler_ms: LONG_MS,
 };
 
-/**
- * The jobs, in-flight markers and claims that a killed pod left behind, for targets that the older pods do not know.
- */
+/** The unfinished work of a killed pod, for targets that only version 2 of the application has. */
 interface OrphanedWork {
   /** The names of the jobs that were running when the pod was killed. */
   jobs: string[];
   markers: string[];
   claims: string[];
-  /** How many of the interrupted jobs already had a crash counted, or were DEAD, right after the pod was killed. */
+  /** How many of the interrupted jobs were already DEAD or had `crashes > 0` right after the pod was killed. */
   penalized: number;
 }
 
@@ -97,8 +96,8 @@ async function findOrphanedWork(world: World, pod: PodProcess): Promise<Orphaned
 }
 
 /**
- * Checks that the older pods left the killed pod's jobs alone. They do not know these targets or their delivery modes,
- * so they must keep the in-flight markers and claims, and must not count a crash against the jobs.
+ * Checks that the version 1 pods did not recover the killed pod's jobs. Those pods do not know the jobs' targets or
+ * delivery modes. So the jobs must stay claimed or recorded as in flight, and their `crashes` counters must not change.
  */
 async function expectUntouched(
   world: World,
@@ -123,8 +122,8 @@ async function expectUntouched(
 }
 
 /**
- * Waits until the in-flight markers and claims of the killed pod are gone. The outcomes of its jobs are checked later,
- * by the invariants that apply to every scenario.
+ * Waits until the killed pod's jobs are recovered: they are no longer claimed or recorded as in flight. The shared
+ * invariant checks verify the outcomes of these jobs later.
  */
 async function expectRecovered(world: World, { markers, claims }: OrphanedWork): Promise<void> {
   const recovered = await until(async () => {

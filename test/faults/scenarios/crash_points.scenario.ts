@@ -7,26 +7,27 @@ import type { Scenario } from '../harness/scenario.types.js';
 import { waitForLeases, until } from '../harness/lease_takeover.js';
 import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
-/** How many pods that are set to crash run at the same time. */
+/** The scenario starts pods that kill themselves. This is the maximum number of such pods at one time. */
 const CONCURRENCY = 4;
 const WAIT_TIMEOUT_MS = 40_000;
 /** Time for a lease to expire, plus a few heartbeats for another pod to take over and recover the jobs. */
 const TAKEOVER_MS = 2 * LEASE_MS;
 const PRODUCE_PER_S = 10;
 /**
- * How many busy pods the test may kill to make other pods recover in-flight jobs. One kill may not be enough: the jobs
- * can finish just before it, or one pod can take over all of them and leave the other pods nothing to recover.
+ * How many busy pods the test may kill, to give other pods in-flight jobs to recover. One kill may not be enough. The
+ * jobs may finish just before the kill. Or one pod may take over all jobs, and the other pods then have nothing to
+ * recover.
  */
 const MAX_BUSY_KILLS = 4;
 const BATCH = 'fast:batch:at_most_once';
 const BURST = 24;
 const BURST_MS = 2_000;
 const MAX_BURSTS = 30;
-/** Crash points that a pod reaches when it recovers the in-flight jobs of another pod. */
+/** The places in the engine's code where a pod can be killed while it recovers another pod's in-flight jobs. */
 const RECOVERY_POINTS: ReadonlySet<CrashPoint> = new Set(['before_judge', 'after_judge']);
-/** Crash points that a pod reaches when it releases its partitions at shutdown. */
+/** The places in the engine's code where a pod can be killed while it releases its partitions at shutdown. */
 const RELEASE_POINTS: ReadonlySet<CrashPoint> = new Set(['before_release', 'after_release']);
-/** Crash points that a pod rarely reaches, so it must crash the first time that it gets there. */
+/** A pod rarely reaches these places in the code. So it kills itself the first time, not after several passes. */
 const RARE_POINTS: ReadonlySet<CrashPoint> = new Set([
   ...RECOVERY_POINTS,
   ...RELEASE_POINTS,
@@ -45,7 +46,7 @@ const describeExit = ({ end, output }: PodProcess): string =>
 
 async function crashPodAt(world: World, crash: Crash, settings: PodOverrides): Promise<void> {
   const pod = await world.start({ crash, ...settings });
-  const isUp = await pod.ready(); // the pod may reach its crash point during startup
+  const isUp = await pod.ready(); // the pod may already kill itself during startup
   if (isUp && RELEASE_POINTS.has(crash.point)) {
     await waitForLeases(world, pod);
     pod.terminate();
@@ -71,7 +72,10 @@ function hasEnoughInFlight(world: World, pod: PodProcess, minPartitions: number)
   return new Set(openPartitions(world, pod)).size >= minPartitions && new Set(batches).size < batches.length;
 }
 
-/** Enqueues bursts with several jobs per partition, so that batches form, until the pod has enough jobs in flight. */
+/**
+ * Enqueues bursts of jobs until the pod has enough jobs in flight. A burst has several jobs per partition, so the pod
+ * sends them in batches.
+ */
 async function loadUntilBusy(world: World, pod: PodProcess, minPartitions: number): Promise<boolean> {
   for (let bursts = 0; bursts < MAX_BURSTS; bursts++) {
     const items = Array.from({ length: BURST }, (_, at) => {
@@ -83,7 +87,7 @@ async function loadUntilBusy(world: World, pod: PodProcess, minPartitions: numbe
   return false;
 }
 
-/** Kills a pod with many jobs in flight. Every pod that can take over is set to crash while it recovers those jobs. */
+/** Kills a pod that has many jobs in flight. Each pod that takes over then kills itself while it recovers the jobs. */
 async function crashDuringRecovery(world: World, crashes: readonly Crash[]): Promise<void> {
   const others = world.alive;
   const pods = await Promise.all(crashes.map((crash) => world.start({ crash })));
@@ -118,13 +122,13 @@ interface CrashOptions {
   workload?: World['defaults'];
   /** Additional settings for the pods that crash. */
   victims?: PodOverrides;
-  /** A pod crashes the nth time that it reaches its crash point, with n chosen at random up to this value. */
+  /** A pod kills itself on its nth pass through the chosen place in the code. n is random, up to this value. */
   maxHits?: number;
 }
 
 /**
- * Builds a scenario in which pods are killed at the given crash points, several at a time, while two other pods keep
- * running.
+ * Builds a scenario in which pods kill themselves at the chosen places in the engine's code (see `CRASH_POINTS`).
+ * Several such pods run at a time, and two other pods keep running.
  */
 function crashesAt(
   part: string,
@@ -159,7 +163,7 @@ function crashesAt(
 const ENQUEUE = /insert|commit|hook|slot/;
 const RUN = /mark|send|answer/;
 
-/** A target mix with mostly at-most-once targets, because a crash in the middle of a run is most dangerous for them. */
+/** Most of these targets are at-most-once, because a crash during a run is more dangerous in that delivery mode. */
 const AT_MOST_ONCE_MOSTLY = [
   'fast:at_most_once',
   'fast:at_most_once',

@@ -13,7 +13,10 @@ const MINUTE = 60_000;
  */
 const ZONES = ['Europe/Berlin', 'Australia/Lord_Howe', 'America/Santiago', 'America/New_York'];
 const YEAR = 2028; // must be in the future, because the database clock may only move forward
-/** Each test case checks one moment near a clock change. Pods run from about `LEAD_MS` before it to `TAIL_MS` after. */
+/**
+ * Each test case checks one moment near a clock change. The pods start about `LEAD_MS` before that moment, and run
+ * until `TAIL_MS` after that moment.
+ */
 const LEAD_MS = 1_500;
 const TAIL_MS = 4_000;
 /** The pods must be ready at least this long before the moment that a test case checks. */
@@ -38,7 +41,7 @@ interface Year {
   overlap: DstTransition;
 }
 
-/** `at` is the moment to test, and `slots` are the run times that the schedule named `code` must produce around it. */
+/** One moment to test (`at`), and the run times (`slots`) that the schedule must produce near that moment. */
 interface TestCase {
   code: string;
   at(year: Year): number;

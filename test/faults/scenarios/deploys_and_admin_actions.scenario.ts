@@ -10,8 +10,8 @@ import { ownerPattern } from '../harness/lease_takeover.js';
 import type { World } from '../harness/scenario_environment.js';
 
 /**
- * The application version of each pod that is started, in order: upgrades alternate with rollbacks. The sequence ends
- * on version 2, so that the jobs of its new targets can finish.
+ * Returns the application version for each new pod, in start order. Upgrades alternate with rollbacks. The last pod
+ * runs version 2, because some jobs belong to targets that only version 2 has.
  */
 const versionSequence = (length: number): number[] => [
   ...Array.from({ length: length - 1 }, () => [2, 2, 1, 1]).flat(),
@@ -58,8 +58,8 @@ export const rollingRestart: Scenario = {
 };
 
 /**
- * The admin actions to run for each level of simulated database latency. Each is listed several times, so that it takes
- * effect at least once in every run of the scenario.
+ * The scenario runs these admin actions at each level of simulated database latency. An action can have no effect, so
+ * the lists repeat each action.
  */
 const JOB_ACTIONS = ['retry', 'retry', 'skip', 'skip', 'cancel', 'cancel', 'cancel', 'cancel'] as const;
 const TARGET_ACTIONS = ['pause', 'pause', 'resume', 'resume', 'resume'] as const;
@@ -91,8 +91,8 @@ export const admins: Scenario = {
     world.defaults = { produce_per_s: 6, behaviours: { reject: 0.15 } };
   },
   async run(world, length) {
-    // Use a separate random generator for latencies. How often it is called depends on the traffic, which would change
-    // the sequence of faults for a given seed.
+    // Draw the latencies from a separate random generator. The number of draws depends on the traffic. With the shared
+    // generator, one seed would not always produce the same faults.
     const latencyRandom = new SeededRandom(`slow ${world.seed}`);
     for (let round = 0; round < length; round++) {
       for (const [from, to] of world.random.shuffle(LATENCY_RANGES)) {

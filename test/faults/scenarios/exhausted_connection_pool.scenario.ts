@@ -5,7 +5,7 @@ import type { Scenario } from '../harness/scenario.types.js';
 import { expectLeasesKept, waitForBalancedLeases, until } from '../harness/lease_takeover.js';
 import type { World } from '../harness/scenario_environment.js';
 
-/** The lease time in this scenario. It lets a busy machine stall for a few seconds without losing a lease. */
+/** The lease time in this scenario. A pod keeps its leases even if a busy machine stalls for a few seconds. */
 const SCENARIO_LEASE_MS = 2 * LEASE_MS;
 /** The number of concurrent updates that block on a lock. It exceeds the size of the application's connection pool. */
 const UPDATES = 14;

@@ -75,7 +75,7 @@ function countStarts(world: World, down: readonly string[], from: number, to: nu
   const counts = new Map<string, number>();
   for (const line of readEventLogs(world.folder)) {
     if (line.what !== 'start' || line.at < from || line.at > to || !down.includes(line.target)) continue;
-    const batch = isBatch(line.target); // skipped, because one failed batch logs many starts
+    const batch = isBatch(line.target); // batch targets are not counted, because one batch logs many starts
     if (!batch) counts.set(line.target, (counts.get(line.target) ?? 0) + 1);
   }
   return counts;
@@ -113,8 +113,9 @@ async function runUntilDead(world: World, jobs: readonly PlannedJob[]): Promise<
 }
 
 /**
- * Tests poison jobs, whose handlers kill their pod. Only two are enqueued at a time: each crash also counts against the
- * other jobs running on that pod, so more crashes could make a healthy job DEAD.
+ * Tests poison jobs, whose handlers kill their pod. The scenario enqueues only two poison jobs at a time. A crash
+ * increments the `crashes` counter of every job that the pod was running, so more crashes could make a healthy job
+ * DEAD.
  */
 export const poison: Scenario = {
   name: 'poison',
@@ -149,7 +150,7 @@ export const deadlyHooks: Scenario = {
     world.expectDead = mayBeDead;
   },
   async run(world, length) {
-    // With at-most-once targets, the hook first kills the pod that runs the job, and then the pods that recover it.
+    // These targets are at-most-once. So `on_end` kills the pod that runs the job, and then each pod that recovers it.
     const hooked = world.random.shuffle(['fast:at_most_once', 'fast:batch:at_most_once']);
     for (let round = 0; round < length; round++) {
       const target = hooked[round % hooked.length]!;

@@ -18,8 +18,8 @@ import { quiesce, resumeSchedule } from '../failover/traffic.js';
 type Plan = (random: SeededRandom, length: number) => (readonly [Fault, InjectionPoint])[];
 
 /**
- * The production lease times, which are longer than a MongoDB election. `worker_ms` is how soon after its last
- * heartbeat a crashed pod is left out when partitions are distributed.
+ * The production lease times, which are longer than a MongoDB election. A pod that sends no heartbeat for `worker_ms`
+ * counts as dead, and gets no share of the partitions.
  */
 const LEASES = {
   partition_ms: JOBS_DEFAULTS.lease.ttl_ms,
@@ -54,8 +54,9 @@ const repeat =
     planInjectionPoints(random, perLength * length, first).map((injection) => [fault, injection]);
 
 /**
- * Plans the two failovers that are most likely to cause a duplicate delivery. After them come step-downs, kills and
- * rollbacks in random order, at the other crash points.
+ * Plans a mix of failovers. The first two happen just before and just after a pod deletes a finished job, because a
+ * duplicate delivery is most likely then. The others are step-downs, kills and rollbacks in random order, at various
+ * steps of the engine's work.
  */
 export const mixed =
   (perLength: number): Plan =>
@@ -83,8 +84,9 @@ export const failovers: readonly Scenario[] = [
   failoverScenario({
     name: 'primary_freeze',
     about: 'the primary freezes at a crash point; both lanes must resume within 5 s of the next majority write',
-    // Only a three-member replica set fits. With an arbiter, a frozen primary leaves no majority for writes. In a
-    // sharded cluster, mongos chooses the member to talk to, not the engine.
+    // This scenario needs a replica set with three data-bearing members. With an arbiter, majority writes are
+    // impossible while the old primary is frozen. In a sharded cluster, the engine cannot choose a member, because
+    // mongos does that.
     topologies: ['three'],
     plan: repeat(freeze, 1),
   }),

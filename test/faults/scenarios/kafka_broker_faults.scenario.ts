@@ -34,7 +34,8 @@ function startFault(kafka: FakeKafkaCluster, fault: KafkaFault, seed: string): v
     case 'both down':
       return BROKERS.forEach((broker) => kafka.become(broker, fault.network));
     default: {
-      // Use a separate random generator. How often it is called depends on timing, which would change later faults.
+      // Use a separate random generator, because the number of produce requests depends on timing. With the shared
+      // generator, one seed would not always produce the same faults.
       const random = new SeededRandom(seed);
       kafka.produceMode = () => (random.chance(fault.share) ? fault.kind : 'normal');
       if (fault.moves) kafka.moveLeaders();
@@ -42,7 +43,7 @@ function startFault(kafka: FakeKafkaCluster, fault: KafkaFault, seed: string): v
   }
 }
 
-/** Starts the fault. Resolves with true when it has affected both topics, or with false after a timeout. */
+/** Starts the fault. Resolves with true when the fault has affected all `TOPICS`, or with false after a timeout. */
 async function injectFault(
   world: World,
   breakers: CircuitBreakerWatcher,
@@ -91,9 +92,8 @@ async function waitForFailedSends(
 }
 
 /**
- * Makes the remaining broker the leader of all Kafka partitions, and checks that it receives records of both topics.
- * Before this leader change, jobs for the failed broker may block jobs for the healthy one, because the circuit breaker
- * pauses the whole target.
+ * Makes the healthy broker the leader of all Kafka partitions, and checks that it receives records of all `TOPICS`. The
+ * check needs this leader change: while sends to the other broker fail, the circuit breaker may pause the whole target.
  */
 async function failOverToOtherBroker(world: World, { kind, broker }: BrokerOutage): Promise<boolean> {
   const kafka = brokers.get(world)!;
@@ -111,8 +111,9 @@ async function waitForRecords(kafka: FakeKafkaCluster, broker: Broker): Promise<
 }
 
 /**
- * Checks that circuit-breaker probes do not count as job attempts while both brokers are down. Jobs that were already
- * in flight may still use an attempt or become DEAD, so the check repeats until those two counts stop changing.
+ * Checks that the circuit breaker's trial sends do not count as job attempts while both brokers are down. Jobs that
+ * were already in flight may still use an attempt or become DEAD. So the check repeats until the number of attempts and
+ * the number of DEAD jobs stop changing.
  */
 async function expectNoAttemptsUsed(world: World): Promise<boolean> {
   const isStable = await until(async () => {

@@ -59,7 +59,10 @@ async function loseReplies(world: World): Promise<void> {
   }
 }
 
-/** The scenario must drop MongoDB's reply to two kinds of engine writes. Returns the kinds that it has not hit yet. */
+/**
+ * The scenario must drop MongoDB's reply to two kinds of writes: recording jobs as in flight, and deleting finished
+ * jobs. Returns the kinds for which no reply has been dropped yet.
+ */
 function findUndropped(world: World): string[] {
   const lost = new Set(world.pods.flatMap(({ proxy }) => proxy.lost));
   return ['mark', 'outcome: delete'].filter((name) => !lost.has(name));

@@ -8,7 +8,7 @@ import type { World } from '../harness/scenario_environment.js';
 const isCommand = (command: Command, name: string, collection: string): boolean =>
   command.name === name && command.collection === collection;
 
-/** The engine writes whose replies this scenario drops, identified by the content of the command. */
+/** This scenario drops the replies to these write commands. Each entry recognizes a command by its content. */
 export const ENGINE_WRITES: readonly CommandMatcher[] = [
   { name: 'commit', matches: ({ name }) => name === 'commitTransaction' },
   { name: 'insert', matches: (command) => isCommand(command, 'insert', 'jobs') },
@@ -64,9 +64,7 @@ const WAIT_TIMEOUT_MS = 20_000;
 /** The number of jobs that killed pods had claimed. These claims are expected to expire. */
 const orphaned = new WeakMap<World, number>();
 
-/**
- * Kills one pod, and drops MongoDB's replies to the other pod while it takes over the partitions and in-flight jobs.
- */
+/** Kills one pod. While the other pod takes over the partitions and jobs, its proxy drops some of MongoDB's replies. */
 async function killOne(world: World): Promise<void> {
   const index = world.random.int(0, 1);
   const pod = world.alive[index]!;
@@ -99,8 +97,8 @@ export const lostReplies: Scenario = {
     // Generate more of the jobs that a lost reply could break: jobs that finish in a transaction, and jobs that need a
     // claim.
     world.defaults = {
-      // If the reply to a claim is lost, the pod needs time to find that claim before it expires, even on a busy
-      // machine.
+      // Use a longer `claim_ms`. After a lost reply, the pod must find the jobs that it claimed before their leases
+      // expire, even on a busy machine.
       leases: { partition_ms: LEASE_MS, claim_ms: 2 * LEASE_MS, renew_ms: 500 },
       produce_per_s: 10,
       behaviours: { reject: 0.15, complete: 0.15, slow: 0.25 },
@@ -118,8 +116,7 @@ export const lostReplies: Scenario = {
       }
       if (round % 2 === 0) await killOne(world);
     }
-    // For each kind of write that has not lost a reply yet, drop the next reply on every pod and wait until that
-    // happens.
+    // Some kinds of writes may have had no reply dropped so far. Drop their next reply on every pod, and wait for that.
     for (const matcher of findUndropped(world)) for (const { proxy } of world.alive) proxy.loseReplies(matcher);
     await until(() => findUndropped(world).length === 0, WAIT_TIMEOUT_MS);
     for (const { name } of findUndropped(world)) world.addViolation('scenario', `no reply of ${name} was lost`);

@@ -17,13 +17,13 @@ const FAULTS: readonly (Network | 'lost replies')[] = ['delay', 'hole', 'reset',
 const LOST_REPLIES = 4;
 const QUEUE = 'bull:side_effect_lossy';
 /**
- * How long the engine waits for Redis to accept a lossy job (`lossy.handover_timeout_ms`). A Redis fault may slow a
- * transaction by this much, plus one of the margins below, which allow for a busy machine.
+ * How long the engine waits for Redis to accept a lossy job (`lossy.handover_timeout_ms`). A Redis fault may delay a
+ * transaction by this time plus a margin. The two margins below allow for a busy machine.
  */
 const HANDOVER_MS = 200;
 const P90_MARGIN_MS = 600;
 const MAX_MARGIN_MS = 6_000;
-/** Timeout for lossy jobs to run again after a fault. Redis clients try to reconnect at least every 2 s. */
+/** After a fault ends, a lossy job must start within this time. Redis clients try to reconnect at least every 2 s. */
 const RECOVERY_TIMEOUT_MS = 10_000;
 
 interface RedisState {
@@ -50,7 +50,9 @@ async function waitingIn({ url }: TestRedis): Promise<string[]> {
   }
 }
 
-/** Checks that Redis faults fail no enqueue, and add only limited latency to transactions and durable jobs. */
+/**
+ * Checks that no enqueue fails during a Redis fault, and that transactions and durable jobs are delayed only a little.
+ */
 function verifyLatency(world: World, lines: readonly LogLine[], produced: readonly ProducedJob[]): void {
   const { faultPeriods } = states.get(world)!;
   const transactions = lines.flatMap((line) => (line.what === 'business' ? [line] : []));
@@ -104,7 +106,7 @@ async function injectNetworkFault(world: World, network: Network, length: number
   const { proxy } = states.get(world)!;
   proxy.become(network);
   const boots = network === 'hole';
-  // The Redis client closes an unresponsive connection after 5 s. Outages that long occur only if `length` is above 1.
+  // The Redis client closes an unresponsive connection after 5 s. Only longer test runs (`length > 1`) test that.
   const ms = length > 1 ? world.random.int(1_000, 8_000) : world.random.int(1_000, 2_000);
   const [extraPod] = boots ? await world.boot(1) : [];
   await world.wait(ms);
@@ -130,7 +132,10 @@ async function loseReplies(world: World): Promise<string> {
   return `the replies to ${LOST_REPLIES} lossy jobs are lost, followed by pauses of ${pauses.join(', ')} ms`;
 }
 
-/** Redis carries only wake-up hints and lossy (best-effort) jobs. Nothing else may depend on it. */
+/**
+ * The engine uses Redis only to wake up other pods and to store lossy (best-effort) jobs. Everything else must work
+ * without Redis.
+ */
 export const redisTrouble: Scenario = {
   name: 'redis_trouble',
   healthyPods: true,

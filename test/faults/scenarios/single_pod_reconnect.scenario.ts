@@ -16,7 +16,10 @@ const MORE_TRIES = 3;
 
 const nameOf = ({ payload }: Pick<JobDoc, 'payload'>): string => (payload as { n: string }).n;
 
-/** Returns the names of at-most-once jobs that are running and will succeed. A takeover would make them DEAD. */
+/**
+ * Returns the names of the at-most-once jobs that are running and will succeed. If another pod took over their
+ * partitions now, these jobs would become DEAD.
+ */
 async function inFlight(world: World): Promise<string[]> {
   const running = runsOf(readEventLogs(world.folder)).flatMap(({ n, ended }) => (ended ? [] : n));
   const willSucceed = { 'payload.n': { $in: running }, 'payload.behaviour': { $in: ['ok', 'slow'] } };
@@ -56,7 +59,7 @@ export const ownJudgement: Scenario = {
     const pod = world.alive[0]!;
     await world.waitForCommits(WARM_UP_JOBS);
     let found = 0;
-    // Try again if all outcomes were written just before the disconnect, because that tests nothing.
+    // The test needs a job that was delivered but not yet recorded as done. Disconnect again if there was no such job.
     for (let tries = 0; found < length && tries < length + MORE_TRIES; tries++) {
       await waitForLeases(world, pod);
       const delivered = await disconnect(world, pod);

@@ -14,9 +14,9 @@ export const frozenPod: Scenario = {
   name: 'frozen_pod',
   about: 'a pod is frozen (SIGSTOP) until another pod takes over, then resumes in the middle of its jobs',
   prepare(world) {
-    // Handlers are slow, so that the pod freezes during a job and resumes while another pod is running the same job.
-    // That is when a stale write from the first pod would do damage. The exclusive target gets few jobs, because they
-    // run one at a time.
+    // Use slow handlers, so that the pod freezes during a job and resumes while another pod is running the same job. A
+    // stale write from the resumed pod would do damage at that moment. The exclusive target gets few jobs, because it
+    // runs only one job at a time.
     world.defaults = {
       handler_ms: 80,
       long_handler_ms: 1_400,
@@ -52,7 +52,7 @@ export const blockedLoop: Scenario = {
   about: 'the event loop of a pod is blocked, both briefly and for longer than a lease',
   async run(world, length) {
     for (let round = 0; round < length; round++) {
-      // At least one of the three blocks lasts longer than the lease.
+      // Block the event loop three times, and at least once for longer than the lease.
       const blocks = [
         LEASE_MS + 2_000,
         ...Array.from({ length: 2 }, () => world.random.pick([600, 1_500, LEASE_MS + 2_000])),

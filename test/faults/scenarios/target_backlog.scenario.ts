@@ -10,7 +10,7 @@ const BACKLOG_SIZE = 1_000;
 /** Jobs per transaction. */
 const BATCH_SIZE = 500;
 const EXTRA_DOWNTIME_MS = 2_000;
-/** The targets that the scenario may take down. The exclusive target would drain too slowly, one job at a time. */
+/** The scenario makes one of these targets unavailable. An exclusive target would drain its backlog too slowly. */
 const MAY_BE_DOWN = [...FAST_TARGETS, ...LONG_TARGETS.filter((target) => target !== 'long:exclusive')];
 
 interface Flood {
@@ -80,8 +80,8 @@ export const targetFlood: Scenario = {
     const tried = lines.filter(
       (worker) => worker.what === 'start' && worker.target === target && worker.at > from && worker.at < to,
     );
-    // Before the circuit breaker opens, each pod may start one batch per partition. After that, only one trial run
-    // (probe) may start per probe interval, across all pods.
+    // Before the circuit breaker opens, each pod may start one batch per partition. While the breaker is open, all pods
+    // together may start only one trial run every `PROBE_MS`.
     const maxStarts = 2 * 8 * 20 + ((to - from) / PROBE_MS) * 1.5;
     if (tried.length > maxStarts)
       world.addViolation(

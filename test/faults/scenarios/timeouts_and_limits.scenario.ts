@@ -16,13 +16,13 @@ import type { World } from '../harness/scenario_environment.js';
 
 type Run = ReturnType<typeof runsOf>[number];
 
-/** The lease time of a claim. It is less than half the run time of the longest test jobs, so they need renewals. */
+/** The lease time of a long-lane job. The longest test jobs run more than twice as long, so the pod must renew it. */
 const CLAIM_MS = LENGTHY_MS / 2 - 250;
 /** Tolerance for measured run times, because a handler logs its start slightly after the engine starts the run. */
 const TOLERANCE_MS = 200;
 /**
- * How long a job may take to start after it gets its rate-limit ticket (a permit to run). This allows for three
- * database round trips, plus one second, plus a short stall of the machine.
+ * The longest allowed delay between a job's request to the rate limiter and its start. The engine may need three
+ * database round trips plus one second. The rest is a margin for a short stall of the machine.
  */
 const TICKET_TO_START_MS = 4_000;
 const LENGTHY_TARGETS = ['long:at_most_once', 'long:at_least_once', 'long:exclusive'];
@@ -32,7 +32,7 @@ const planJob = (behaviour: Behaviour, target: string, index = 0): PlannedJob =>
   n: `${behaviour} ${target} ${index}`,
   target,
   behaviour,
-  // its own job type (`code`), so that this exclusive job blocks no other job
+  // Give the exclusive job its own job type (`code`), so that it blocks no other job.
   ...(target === 'long:exclusive' && { code: 'lengthy' }),
   ...(target === PAIR_TARGET && { code: 'pair' }),
 });

@@ -87,14 +87,14 @@ describe.each([
   });
 
   it('starts no job until all have moved, even after an error midway', async () => {
-    const pod = await startPod(to, { delivery_mode: 'at_least_once' }); // at-least-once runs the 601 jobs in batches
+    const pod = await startPod(to, { delivery_mode: 'at_least_once' }); // this mode runs the jobs in batches
     await pod.leases.heartbeat();
     const other = await startPod(from);
     const payloads = Array.from({ length: 600 }, (_, at) => at);
     await other.sideEffect.enqueueMany(payloads.map((payload) => ({ target: T, payload, key: 'k', version: payload })));
     await other.close();
     await enqueue(pod, 600);
-    // Jobs move to the long lane in a transaction, so that write uses the application's MongoDB client (`pod.host`).
+    // The engine moves jobs to the long lane in a transaction. Transactions use the application's client (`pod.host`).
     const { jobs } = to === 'long' ? pod.host : pod;
     const updateMany = jobs.updateMany.bind(jobs);
     let slices = 0;
@@ -120,7 +120,7 @@ it('moves jobs that appear in the old lane later, after the health check finds t
   const lane = pod.module.get(LaneChange);
   lane.start();
   await enqueue(pod, 1);
-  // Simulate an enqueue by a pod of the previous deploy that runs no workers and still uses the long lane.
+  // Simulate a job from a pod of the previous deploy. That pod runs no workers, and still enqueues to the long lane.
   await pod.jobs.updateOne({}, { $set: { lane: 'long' } });
   await pod.module.get(OwnershipCheck).check();
   await waitFor('the job to move', async () => (await lanesOf(pod))[0] === 'fast PENDING');

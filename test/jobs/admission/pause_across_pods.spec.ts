@@ -43,7 +43,7 @@ class Destination {
   }
 }
 
-/** Creates a `respond` function for the fake service that blocks until the test calls `end`. */
+/** Creates a `respond` function for the fake service. The function blocks until the test calls `end`. */
 function blockedSend(): { inside: Promise<void>; respond: () => Promise<unknown>; end(value?: unknown): void } {
   let enter = (): void => undefined;
   let end = (_value?: unknown): void => undefined;
@@ -522,7 +522,7 @@ describe('a pause shared by several pods', () => {
     expect(await a.longLane.startOnce()).toBe(1);
     expect(await a.longLane.startOnce()).toBe(0); // the first job after the pause is still running
     clock.current.advance(60_000);
-    expect(await a.longLane.startOnce()).toBe(1); // this job takes the last of the five concurrency slots
+    expect(await a.longLane.startOnce()).toBe(1); // five jobs are now running, which is the concurrency limit
     old.end();
     fresh.end();
     await a.longLane.idle();
@@ -680,7 +680,7 @@ describe('a pause shared by several pods', () => {
     targets.updateOne = () => Promise.reject(new Error('the database is gone'));
     await a.lane.runOnce();
     expect([a.pause.peek(T), await readPause(a)]).toEqual(['blocked', null]);
-    // The pause was not written, so the periodic refresh finds none in the database. The pod must stay paused.
+    // The pod could not store the pause, so its periodic reads find no pause. It must still keep the target paused.
     await wait(30_000, [a]);
     expect(await a.pause.pass(T)).toBe('blocked');
     targets.updateOne = updateOne;
@@ -813,7 +813,7 @@ describe('a pause shared by several pods', () => {
     await a.lane.runOnce();
     await a.jobs.deleteMany({});
     await wait(30_000, [a]);
-    // The lane finds no job to use as the circuit-breaker probe, so it releases its permit to probe.
+    // The pod may now try one job to test the paused target. It finds no job, so it gives up that permission.
     await a.lane.runOnce();
     expect(a.pause.peek(T)).toBe('probe');
     expect(await a.commandsOf(() => a.lane.runOnce())).toEqual(['find']);

@@ -60,7 +60,9 @@ describe('rate limits', () => {
   const enqueue = (pod: TestPod, key: string, payload: string, version = 0): Promise<unknown> =>
     pod.sideEffect.enqueue(T, payload, { key, version });
 
-  /** Makes requests for rate-limit tickets hang, and runs both lanes. Resolves when a lane has made such a request. */
+  /**
+   * Makes every request to the rate limiter hang, and runs both lanes. Resolves when a lane has made such a request.
+   */
   function hangOnTicketRequest(pod: TestPod): Promise<void> {
     return new Promise((onRequest) => {
       const hang = (): Promise<never> => {
@@ -201,7 +203,7 @@ describe('rate limits', () => {
       for (let step = 0; step < 10; step++) await advanceAndDrain(5 * SECOND, clock, pod);
       const starts = recorder.starts.map(({ at }) => at);
       expect(starts).toHaveLength(6);
-      // The later jobs with ordering key `a` took no rate-limit tickets.
+      // The second and third jobs of key `a` did not use up the rate limit while they waited for the first.
       expect(recorder.keys.slice(0, 3)).toEqual(['a', 'b', 'c']);
       for (const from of starts) {
         expect(starts.filter((at) => at >= from && at < from + window).length).toBeLessThanOrEqual(3);
@@ -447,7 +449,9 @@ describe('rate limits', () => {
   describe.each(['fast', 'long'] as const)('%s lane: releases an unused ticket', (lane) => {
     const daily = 24 * 60 * MINUTE;
 
-    /** Calls `then` after the database grants the first rate-limit ticket, but before the pod gets the response. */
+    /**
+     * Runs the callback after the database grants the first rate-limit permit, but before the pod gets the response.
+     */
     function onTicket(pod: TestPod, then: () => void): void {
       const { rateLimits } = pod.collections;
       const request = rateLimits.findOneAndUpdate.bind(rateLimits) as (...args: unknown[]) => Promise<unknown>;
@@ -671,7 +675,8 @@ describe('rate limits', () => {
       const pod = await startOwner(target, clock);
       await pod.sideEffect.enqueueMany(Array.from({ length: 30 }, () => ({ target: T, payload: 'hot' })));
       await pod.longLane.runOnce();
-      // The second job hits the rate limit, so the lane's next iteration claims more jobs than it has free slots.
+      // The second job hits the rate limit. In its next iteration, the lane therefore claims extra jobs, only to
+      // postpone those that are over the limit too.
       await pod.longLane.runOnce();
       await hangOnTicketRequest(pod);
       expect(await pod.jobs.countDocuments({ status: 'RUNNING' })).toBe(28);
@@ -766,7 +771,8 @@ describe('rate limits', () => {
       const pod = await startOwner(recorder.target(1, MINUTE, { ...long, concurrency: 1 }), clock);
       await pod.sideEffect.enqueueMany(Array.from({ length: 30 }, () => ({ target: T, payload: 'hot' })));
       await pod.longLane.runOnce();
-      // The second job hits the rate limit, so the lane's next iteration claims more jobs than it has free slots.
+      // The second job hits the rate limit. In its next iteration, the lane therefore claims extra jobs, only to
+      // postpone those that are over the limit too.
       await pod.longLane.runOnce();
       const updateMany = pod.jobs.updateMany.bind(pod.jobs) as (...args: unknown[]) => Promise<never>;
       let commands = 0;

@@ -1,7 +1,7 @@
 /**
- * Races `JobControl` calls in this process against three worker processes, which also race each other. The workers
- * record every job run in a collection (the ledger). The tests check that the result of each call matches what happened
- * to the job, and that no concurrency limit or rate limit is ever exceeded.
+ * Tests race conditions. This process calls `JobControl` while three worker processes compete for the same jobs. The
+ * workers record each run in a collection (the ledger). The result of each call must match what happened to the job,
+ * and the workers must never exceed a concurrency limit or rate limit.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import type { mongo } from 'mongoose';
@@ -56,7 +56,7 @@ const runsOf = (...targets: readonly string[]) =>
     .sort({ from: 1 })
     .toArray();
 
-/** Returns the peak number of concurrent runs. `until` supplies the end time of a run that did not record one. */
+/** Returns the peak number of concurrent runs. If a run recorded no end time, the callback `until` provides one. */
 function peakConcurrency(runs: readonly race.Run[], until: (run: race.Run) => Date = () => new Date()): number {
   const steps = runs.flatMap((run) => [
     { at: run.from, by: 1 },
@@ -69,12 +69,14 @@ function peakConcurrency(runs: readonly race.Run[], until: (run: race.Run) => Da
 }
 
 /**
- * Runs at least `count` races between an action, such as a cancel, and a worker that starts the job. Ten races run
- * concurrently. Each call of `act` enqueues a job, waits by making `reads` database reads, performs the action, and
- * returns true if the action came before the start.
+ * Makes an action, such as a cancel, race with a worker that starts the job. Runs at least `count` races, ten at a
+ * time.
  *
- * `reads` is adjusted so that the action wins about half of the races. Racing continues until the action and the worker
- * have each won more than 5% of `count`, so the test times out if one of them never wins.
+ * The callback `act` runs one race. It enqueues a job, waits, and performs the action. It returns true if the action
+ * came before the job's start. To wait, it reads from the database; its `reads` parameter says how often.
+ *
+ * This function adjusts that wait, so that the action wins about half of the races. It continues until each side has
+ * won more than `count / 20` races. So the test times out if one side never wins.
  */
 async function raceStarts(count: number, act: (n: number, reads: number) => Promise<boolean>): Promise<void> {
   let late = 2;
@@ -203,8 +205,9 @@ it(
     await waitUntilIdle();
     const starts = (await runsOf(...race.LIMITED)).map(({ began }) => began.getTime());
     expect(starts).toHaveLength(jobs);
-    // Count the starts in a window that is 5 s shorter than the rate limit's. A job may start up to three database
-    // round trips plus one second after it got its rate-limit ticket, and the machine may stall.
+    // Count the starts in a window that is 5 s shorter than the rate limit's window. The 5 s cover the delay between a
+    // job's request to the rate limiter and its start: up to three database round trips plus one second, and any stall
+    // of the machine.
     const window = window_ms - 5_000;
     const startsPerWindow = starts.map((from) => starts.filter((at) => at >= from && at < from + window).length);
     expect(Math.max(...startsPerWindow)).toBeLessThanOrEqual(limit);
@@ -283,7 +286,7 @@ it(
   async () => {
     const tenants = ['ada', 'bob', 'eve'];
     const jobs = 20 * tenants.length;
-    // The first job of each tenant runs longer, so that the test can kill a pod while it runs one of them.
+    // The first job of each tenant is slow, so that the test has time to kill a pod that is running such a job.
     const items = numbers(jobs).map((n) => ({
       target: race.TENANT,
       payload: { hold_ms: n < tenants.length ? 1_000 : 30 },
@@ -297,8 +300,8 @@ it(
     });
     const killed = new Date();
     await victim!.end('SIGKILL');
-    // Expire the killed pod's leases and claims before every check, because MongoDB may apply the pod's last claim
-    // after the kill.
+    // Expire the killed pod's leases before every check, not only once. The pod may have sent a command to claim a job
+    // just before the kill, and MongoDB may apply that command later.
     await waitUntilIdle({}, () => expireLeases(victim!));
     const runs = await runsOf(race.TENANT);
     const ended = new Set(runs.filter((run) => run.to).map(({ dedupe_key }) => dedupe_key));

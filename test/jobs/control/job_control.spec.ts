@@ -122,8 +122,8 @@ describe.each(LANES)('JobControl in the %s lane', (lane) => {
     let tries = 0;
     jest.spyOn(changes, 'settle').mockImplementation(async (...args) => {
       for (let turn = 0; turn < 50; turn++) await pod.connection.db!.command({ ping: 1 });
-      // `settle` cleans up after the cancel's transaction. Its first two calls find the job locked: the call that the
-      // pod makes by itself, and the call from `drain`.
+      // `settle` cleans up after a transaction that cancelled a job. Make its first two calls fail as if the job were
+      // locked. The pod makes one of these calls by itself, and `drain` makes the other.
       if (++tries <= 2) throw new RowLockedError('the row');
       await settle(...args);
     });

@@ -26,7 +26,8 @@ it('keeps all leases, markers and claims while a cancel and a debounce stay unco
     { name: FAST, lane: 'fast', handler },
     { name: LONG, lane: 'long', handler },
   ];
-  // Shorten claims to 30 s, like partition leases, so that both need renewing while the transactions are open.
+  // Shorten the leases on long-lane jobs to 30 s, the length of a partition lease. The pod must then renew both kinds
+  // of lease while the transactions are open.
   const long_lane = { lease_ms: 30_000, renew_ms: 9_000 };
   const pod = await db.pod({ partitions: 1, workers: 'on', long_lane }, targets, await realClock());
   const control = pod.module.get(JobControl);

@@ -1,7 +1,7 @@
 /**
- * Tests enqueues that race with a commit or abort (invariant 1, atomic enqueue). If an attempt of a transaction ends
- * while an enqueue is still pending, the enqueue must be part of the commit or be rejected. Its job must never be
- * written outside of the transaction.
+ * Tests enqueue calls that are still in progress when their transaction commits, aborts or is retried (invariant 1,
+ * atomic enqueue). Such a call must either be part of the commit or be rejected. It must never write its job outside of
+ * the transaction.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
@@ -236,8 +236,8 @@ describe.each(APPLICATION_TRANSACTIONS)('an enqueue without `tx` inside %s', (_,
   it('is rejected right after an abort, but written independently minutes later', async () => {
     let call = (): Promise<unknown> => Promise.resolve();
     const work = transaction(async () => {
-      // Bind the enqueue to the transaction's async context, as happens to the listeners of a socket that is opened
-      // inside a transaction.
+      // Bind the enqueue call to the transaction's async context. This can happen by accident: if a socket is opened
+      // inside a transaction, its listeners keep that context.
       const inside = AsyncResource.bind(() => pod.sideEffect.enqueue(TARGET, 1));
       call = () => inside().catch((error: unknown) => error);
       throw new Error('business said no');

@@ -15,7 +15,7 @@ const db = new TestDatabase();
 afterEach(() => db.reset());
 afterAll(() => db.drop());
 
-/** Starts a pod. Its handler rejects the payloads in the `refused` set, and fails once for each one in `failing`. */
+/** Starts a pod. Its handler rejects any payload in the `refused` set. A payload in the `failing` set fails once. */
 async function start(after_dead: 'block' | 'continue' = 'block') {
   const ran: string[] = [];
   const refused = new Set<unknown>(['a1']);

@@ -40,7 +40,7 @@ class Recorder {
   }
 }
 
-// Wake-up hints only reduce latency (invariant 12), so every test must also pass without them.
+// Hints wake up a lane after an enqueue. They only reduce latency (invariant 12), so the tests also run without them.
 describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
   const db = new TestDatabase();
   afterEach(() => db.reset());
@@ -395,7 +395,7 @@ describe.each(['on', 'off'] as const)('fast lane, hints %s', (hints) => {
     const pod = await startOwner(new Recorder().batchTarget());
     await pod.sideEffect.enqueueMany(makeJobs(99, 99));
     const round = ['find', 'find', 'update', 'delete'];
-    // A wake-up hint saves the polling query.
+    // With `hints: 'on'`, the enqueue notifies the lane, so the lane needs no extra `find` to poll for due jobs.
     expect(await pod.commandsOf(() => pod.lane.runOnce())).toEqual(hints === 'on' ? round : ['find', ...round]);
   });
 

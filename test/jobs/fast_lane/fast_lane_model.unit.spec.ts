@@ -1,6 +1,7 @@
 /**
- * Checks the fast lane's guarantees (at most once, order, one owner, no loss) in random scenarios in which two pods
- * crash, stall and lose responses. On a violation, fast-check prints the shortest failing scenario and its seed.
+ * Runs random scenarios in which two pods crash, stall and lose database responses. Checks four guarantees of the fast
+ * lane: at-most-once delivery, job order, one owner per partition, and no lost jobs. On a violation, fast-check prints
+ * the shortest failing scenario and its seed.
  */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';

@@ -25,8 +25,8 @@ function loseResponse({ collections: { partitions } }: TestPod, n: number): void
 }
 
 /**
- * Makes the pod start its shutdown after the database has applied its first lease acquisition, but before the response
- * arrives.
+ * Starts the pod's shutdown in the middle of the command that acquires leases. The database has applied the command at
+ * that point, but the pod has not received the response.
  */
 function shutDownDuringAcquire(pod: TestPod): void {
   const { partitions } = pod.collections;
@@ -307,7 +307,10 @@ describe('renewals', () => {
     const [partition] = pod.leases.readable();
     const { partitions } = pod.collections;
     const updateMany = partitions.updateMany.bind(partitions);
-    /** Runs a heartbeat whose renewal is applied but times out after 10 s. `respond` delivers the late response. */
+    /**
+     * Runs a heartbeat that times out after 10 s, although the database has renewed the leases. Call `respond` to
+     * deliver the late response.
+     */
     const slowBeat = async (): Promise<{ respond: () => void }> => {
       const [inside, late] = [deferred(), deferred()];
       partitions.updateMany = async (...sent) => {
@@ -387,7 +390,7 @@ it('still sends jobs when every command takes 2.3 s', async () => {
 describe('in-flight markers of a dead owner', () => {
   const target: JobTargetOptions = { name: 'test:send', lane: 'fast', handler: () => Promise.resolve() };
 
-  /** Creates a pod and two unowned partitions, each with an in-flight marker from a previous owner. */
+  /** Creates a pod and two unowned partitions. Each partition still has an `inflight` entry from its previous owner. */
   async function startWithOldMarkers(): Promise<TestPod> {
     const pod = await database.pod({ partitions: 2 }, [target]);
     const marker = { target: 'test:send', mode: 'at_most_once' as const, ids: [], at: pod.now() };
@@ -398,7 +401,7 @@ describe('in-flight markers of a dead owner', () => {
     return pod;
   }
 
-  /** Runs `hook` just before the pod's first write that removes recovered in-flight markers from a partition. */
+  /** Runs `hook` once, just before the pod removes the previous owner's `inflight` entries from a partition. */
   function beforeMarkerRemoval(
     { collections: { partitions } }: TestPod,
     hook: (partition: number) => Promise<void>,

@@ -398,7 +398,7 @@ describe('partition ownership', () => {
       await pod.leases.heartbeat();
       expect(await pod.jobs.find({}).toArray()).toMatchObject([{ status: 'PENDING' }]);
       await pod.sideEffect.enqueue(T, 'next');
-      // The pod runs the partition's jobs again as soon as the outcome is written, without waiting for a heartbeat.
+      // As soon as the pod has stored the first job's result, it starts the next job. It does not wait for a heartbeat.
       await pod.drain();
       expect(starts).toEqual(['delivered', 'next']);
       expect(await pod.jobs.countDocuments()).toBe(0);
@@ -470,7 +470,7 @@ describe('partition ownership', () => {
   });
 
   describe('a success that is written after another pod took over', () => {
-    /** Pod `a` sends a job, but its outcome write is delayed until pod `b` has taken over and made the job DEAD. */
+    /** Pod `a` sends a job, but stores the success only after pod `b` has taken over and made the job DEAD. */
     async function succeedAfterTakeover(
       options: Partial<JobTargetOptions> = {},
     ): Promise<{ a: TestPod; left: JobDoc | null }> {

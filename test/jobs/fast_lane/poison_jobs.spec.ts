@@ -49,7 +49,7 @@ describe('suspected poison jobs in the fast lane', () => {
     Object.assign(pod.jobs, { find: counted });
     const pollTimes = new Set<number | undefined>();
     await waitFor('20 polls', () => pollTimes.add(pod.lane.loop.lastRoundAt).size >= 20);
-    // The other target's suspected poison job must wait, so the lane does not query that target on every poll.
+    // The second suspected poison job must wait for the first. Meanwhile, the lane must not query it on every poll.
     expect(reads).toBeLessThan(10);
     await waitFor('the second suspect to start', () => {
       finishers[0]!();

@@ -143,7 +143,8 @@ describe('long-lane claims during database failures', () => {
     expect(await finds()).toBe(idle + 1);
     expect(await finds()).toBe(idle);
     clock.advance(29_000);
-    // The last check of the failed claims adds one read, plus four reads that wait for majority replication.
+    // After 30 s, the pod checks one last time whether the database applied the failed claims. That check is one read.
+    // Four more reads come first, to wait until a majority of the replica set has all earlier writes.
     expect(await finds()).toBe(idle + 5);
     clock.advance(1_000);
     expect(await finds()).toBe(idle);
@@ -178,7 +179,8 @@ describe('long-lane claims during database failures', () => {
     const find = pod.jobs.find.bind(pod.jobs);
     let finds = 0;
     pod.jobs.find = ((...[filter, options]: Parameters<typeof find>) => {
-      // The first query by claim token checks the failed claim. Make the second query return only one of the two jobs.
+      // Two queries filter by `claim_token`. The first belongs to the failed claim. Make the second return only one
+      // job.
       const second = 'claim_token' in filter && ++finds === 2;
       return find(filter, second ? { ...options, limit: 1 } : options);
     }) as typeof find;

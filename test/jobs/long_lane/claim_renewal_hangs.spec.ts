@@ -27,7 +27,8 @@ describe('claim renewal with a hanging command', () => {
   }
 
   /**
-   * Starts a job that runs until it is aborted or the test ends it, then advances the clock so that a renewal is due.
+   * Starts a job, then advances the clock until the job's lease is due for renewal. The handler runs until it is
+   * aborted or the test calls `finish`.
    */
   async function startJob(): Promise<Running> {
     const clock = new FakeClock();
@@ -196,9 +197,9 @@ describe('claim renewal with a hanging command', () => {
     let poll: Promise<void> | undefined;
     await run.context.complete(async (tx) =>
       tx.afterCommit(async () => {
-        await pollAgain(); // this claim renewal poll finishes before ctx.complete resolves
+        await pollAgain(); // this lease renewal finishes before `ctx.complete` resolves
         hungQuery = hang(run.pod, 'find');
-        poll = pollAgain(); // this claim renewal poll is still in progress when ctx.complete resolves
+        poll = pollAgain(); // this lease renewal is still in progress when `ctx.complete` resolves
         await hungQuery.called;
       }),
     );

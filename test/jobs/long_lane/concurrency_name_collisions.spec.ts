@@ -1,4 +1,7 @@
-/** Tests that a job type (`code`) named `a#2` is not confused with the second concurrency slot of job type `a`. */
+/**
+ * To enforce `max_running`, the engine labels each running job with its job type (`code`) and a number. These tests
+ * check that the second job of type `a` is not confused with a job of type `a#2`.
+ */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

@@ -177,7 +177,7 @@ describe('long lane', () => {
         clock.advance(0);
         await turn();
       }
-      expect(commandCount).toBe(-Infinity); // the lane went to sleep before sending 100 commands
+      expect(commandCount).toBe(-Infinity); // -Infinity means that the lane went to sleep before its 100th command
       await waiting;
       gate.open();
       await gate.started(6);
@@ -671,7 +671,7 @@ describe('long lane', () => {
       pod.jobs.updateMany = async (...args) => {
         pod.jobs.updateMany = updateMany;
         const result = await updateMany(...args);
-        // Simulate a slow response: the lease has one minute left, and the first renewal is one minute away.
+        // Delay the response to the claim by 4 minutes. The 5-minute lease would then expire at its first renewal.
         clock.advance(4 * MINUTE);
         return result;
       };
@@ -762,7 +762,7 @@ describe('long lane', () => {
       await b.longLane.startOnce();
       await second.started(1);
 
-      stalled.advance(MINUTE); // Pod a resumes. Its clock was frozen too, so its local deadline has not passed.
+      stalled.advance(MINUTE); // Pod `a` resumes. Its clock was frozen too, so it believes that its lease is valid.
       await a.claimRenewal.poll();
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await a.longLane.idle();
@@ -785,7 +785,7 @@ describe('long lane', () => {
       const b = await db.pod({}, [second.target()], clock);
       await b.sweeper.sweep();
       await b.longLane.startOnce();
-      gate.open(); // pod a has not noticed yet that it lost the claim
+      gate.open(); // pod `a` has not noticed yet that pod `b` now owns the job
       await a.longLane.idle();
       expect(await b.jobs.countDocuments({ status: 'RUNNING' })).toBe(1);
       expect(a.eventsOf('claim_lost')).toHaveLength(1);
@@ -814,7 +814,7 @@ describe('long lane', () => {
       'counts no attempt for a failure caused by a lost claim, even before the job is reclaimed (%s)',
       async (delivery_mode, expected) => {
         const clock = new FakeClock();
-        const gate = new Gate(); // its handlers reject when they are aborted
+        const gate = new Gate(); // the gate's handler throws when the engine aborts the run
         const pod = await db.pod({}, [gate.target({ delivery_mode })], clock);
         await pod.sideEffect.enqueue(T, 1);
         await pod.longLane.startOnce();
@@ -867,8 +867,7 @@ describe('long lane', () => {
       const gate = new Gate();
       const pod = await db.pod({}, [gate.target({ exclusive: true })]);
       await pod.sideEffect.enqueueMany([...buildJobs(1, { code: 'a' }), ...buildJobs(1, { code: 'b' })]);
-      // Simulate a race: another pod takes the concurrency slot of job type `a` after this pod has checked which job
-      // types (`code`) are running.
+      // Simulate a race. This pod sees that no job of type `a` is running. Another pod then starts such a job first.
       const findOneAndUpdate = pod.jobs.findOneAndUpdate.bind(pod.jobs);
       let first = true;
       pod.jobs.findOneAndUpdate = (async (...args: Parameters<typeof findOneAndUpdate>) => {
@@ -963,8 +962,8 @@ describe('long lane', () => {
       expect(pod.eventsOf('left_behind')).toMatchObject([{ row: { target: T, code: 'monthly' } }]);
       expect(await findOnlyJob(pod)).toMatchObject({ status: 'RUNNING', crashes: 0 });
 
-      // The first pod had stalled, not crashed. It must abort its handler now, because another job may have taken the
-      // concurrency slot.
+      // The first pod had stalled, not crashed. It must abort its handler now. Its job no longer counts toward the
+      // concurrency limit, so another job may have started.
       await stalled.claimRenewal.poll();
       expect(gate.contexts[0]!.signal.aborted).toBe(true);
       await stalled.longLane.idle();
@@ -1214,7 +1213,7 @@ describe('long lane', () => {
       expect([await round(), await round(), await round(), await round()]).toEqual([
         { rows: 10, hot: true },
         { rows: 10, hot: true },
-        // These jobs were prefetched and newer jobs may exist, so the lane must poll the target again (`hot`).
+        // The lane read these jobs earlier, so newer jobs may exist. `hot: true` makes the lane poll the target again.
         { rows: 5, hot: true },
         { rows: 0, hot: false },
       ]);

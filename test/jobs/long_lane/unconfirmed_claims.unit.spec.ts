@@ -1,6 +1,6 @@
 /**
- * Tests the tracking of a claim whose database response was lost. The claim is tracked until each of its jobs has been
- * passed to the worker, and no job is passed twice.
+ * Tests `UnconfirmedClaims`. If the response to a claim is lost, the pod does not know which jobs it got. The class
+ * tracks such a claim until the worker has received all of those jobs. The worker must not receive a job twice.
  */
 import { describe, expect, it } from '@jest/globals';
 import { Types } from 'mongoose';

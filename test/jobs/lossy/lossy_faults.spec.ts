@@ -19,8 +19,8 @@ const LOSSY = { imports: [LossyModule] };
 const target: JobTargetOptions = { name: T, lane: 'fast', lossy: true, handler: async () => undefined };
 const durable: JobTargetOptions = { name: 'test:send', lane: 'fast', handler: async () => undefined };
 /**
- * How long a commit or shutdown waits for an unresponsive Redis. No other timer has this duration, so the tests can
- * count how often it fires.
+ * How long a commit or shutdown waits for an unresponsive Redis. The tests count these timeouts. They recognize the
+ * timer by its duration, which no other timer has.
  */
 const SHORT_TIMEOUT = { handover_timeout_ms: 210 };
 
@@ -86,7 +86,7 @@ describe('lossy targets during Redis failures', () => {
     };
   };
 
-  /** Runs a transaction that inserts an order and enqueues `calls` lossy jobs and one durable job. */
+  /** In one transaction, inserts an order, enqueues the given number of lossy jobs, and enqueues one durable job. */
   const runTransaction = (a: TestPod, calls = 1): Promise<void> =>
     inTransaction(a.connection, async (tx) => {
       await a.connection.collection('orders').insertOne({ no: 1 }, { session: tx.session });

@@ -28,7 +28,10 @@ const problemsOf = (pod: TestPod): string[] => Object.keys(healthOf(pod).check()
 const startPod = (options: JobsModuleOptions = {}, targets: (typeof FAST | typeof LONG)[] = [FAST, LONG]) =>
   db.pod(options, targets, clock);
 
-/** Advances the clock in 10 s steps. In each step, the `alive` pods send a heartbeat and `watcher` checks health. */
+/**
+ * Advances the clock in 10 s steps. After each step, every pod in the `alive` list sends a heartbeat, and the `watcher`
+ * pod runs its health check.
+ */
 async function advanceTime(watcher: TestPod, ms: number, alive: TestPod[] = []): Promise<void> {
   for (let elapsed = 0; elapsed < ms; elapsed += TICK) {
     clock.advance(TICK);

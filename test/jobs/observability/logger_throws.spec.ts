@@ -51,7 +51,7 @@ it('runs every job of both lanes once, and keeps every commit', async () => {
       tx.afterCommit(() => Promise.reject(new Error('a hook that fails, too')));
       for (const { name } of targets) await pod.sideEffect.enqueue(name, payload);
     });
-    // The second iteration proves that the background loops survived the first.
+    // The jobs with payload 2 run only if the background loops survived the logger errors for payload 1.
     await waitFor('all have ended', async () => (await pod.jobs.countDocuments({ status: { $ne: 'DEAD' } })) === 0);
   }
   expect(ran.sort()).toEqual(targets.flatMap(({ name }) => [`${name} 1`, `${name} 2`]).sort());

@@ -28,7 +28,7 @@ async function openProxy(target?: number): Promise<TcpProxy> {
 }
 
 const mongoPort = (): number => Number(/:(\d+)/.exec(process.env['MONGO_URI']!.replace('mongodb:', ''))![1]);
-/** Uses a direct connection, because replica set discovery would bypass the proxy. */
+/** The URI sets `directConnection`. Otherwise the driver would discover the replica set and bypass the proxy. */
 const proxyUri = (proxy: TcpProxy): string => `mongodb://127.0.0.1:${proxy.port}/?directConnection=true`;
 
 /** One application process with its own database. */
@@ -114,7 +114,7 @@ describe('SIGTERM', () => {
   it('lets 1 s handlers finish in both lanes, starts no new jobs, writes outcomes and releases partitions', async () => {
     const app = startApp({ handler: '1000', graceMs: 8_000 });
     await app.run();
-    // Add six more jobs per target. Each target has only two free concurrency slots, so the other jobs form a backlog.
+    // Add six more jobs per target. A target runs at most two jobs at a time, so the other jobs have to wait.
     for (let more = 0; more < 6; more++) for (const target of LANES) await app.post(target, `${target}:${more}`);
     await app.stop();
     const { host } = app;
@@ -175,7 +175,7 @@ describe('SIGTERM', () => {
     expect(app.host.detailsOf('aborted').sort()).toEqual(LANES.map((target) => `${target} shutdown`));
     const [fastAgain, fastOnce, longAgain, longOnce] = await app.jobs();
     for (const job of [fastAgain, fastOnce]) expect(job).toMatchObject({ status: 'PENDING', attempts: 0, crashes: 0 });
-    // The fast-lane jobs keep their in-flight markers, so the next owner of the partition recovers them.
+    // The partitions still list the fast-lane jobs as in flight, so the next owner will recover these jobs.
     const marked = await app.partitionsOf({ 'inflight.ids': { $in: [fastAgain!._id, fastOnce!._id] } });
     expect(marked).toBe(await app.partitionsOf({ owner: { $ne: null } }));
     expect([1, 2]).toContain(marked);
@@ -287,8 +287,8 @@ describe('SIGTERM during a database outage', () => {
 
   it('exits in time while a scheduler tick is waiting for the database', async () => {
     const proxy = await openProxy(mongoPort());
-    // Use a schedule that is almost never due. If the database became unavailable during the transaction that enqueues
-    // a scheduled run, the pod would exit with code 1.
+    // Use a schedule that is almost never due. The database must not fail during a transaction that enqueues a cron
+    // job, because the pod would then exit with code 1.
     const env = { SCHEDULE: '0 0 29 2 *' };
     const app = startApp({ handler: '5000', graceMs: 2_000, uri: proxyUri(proxy), env });
     await app.host.waitUntilListening();

@@ -106,7 +106,7 @@ const paused = (by: string, { target, since, waiting, oldest_due_at = since }: P
   // Simulate a paused schedule that skips one scheduled run every five minutes.
   gauge('slots_skipped_total', { target, at: 'tick' }, (ms) => ms / 300_000),
 ];
-/** The metric series of an admin pause that lasted from the oldest job's due time until `end`. */
+/** Returns the metric series of a target that an admin paused at `oldest_due_at` and resumed at the time `end`. */
 const pausedUntil = (end: Date | undefined, { target, oldest_due_at }: Omit<Pause, 'since' | 'waiting'>): Series[] =>
   end && oldest_due_at
     ? [

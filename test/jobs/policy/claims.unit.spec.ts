@@ -49,7 +49,7 @@ describe('fair ordering', () => {
           const count = counts.get(job.code) ?? 0;
           counts.set(job.code, count + 1);
           expect(count).toBeLessThan(max);
-          // No job later in the result has a job type (`code`) with fewer running jobs than this job's type.
+          // Each chosen job must belong to the job type (`code`) with the fewest running jobs, among the types left.
           for (const later of chosen.slice(index + 1))
             expect(counts.get(later.code) ?? 0).toBeGreaterThanOrEqual(count);
         }

@@ -17,15 +17,15 @@ import { JobTargetsRegistry } from '../../../src/jobs/targets/job_targets.regist
 
 const at = (ms: number): Date => new Date(ms);
 const windows = fc.record({ limit: fc.integer({ min: 1, max: 7 }), window_ms: fc.integer({ min: 1, max: 60 }) });
-/** Generates requests for rate-limit tickets. The pods' clocks are up to 5 ms off, so timestamps can go backwards. */
+/** Generates requests to the rate limiter. The pods' clocks are up to 5 ms off, so timestamps can go backwards. */
 const requests = fc.array(
   fc.record({ after: fc.nat(40), off: fc.integer({ min: -5, max: 5 }), want: fc.integer({ min: 1, max: 9 }) }),
   { maxLength: 60 },
 );
 
 /**
- * Returns the highest number of rate-limit tickets taken within any period of `window_ms`. It is enough to check the
- * periods that begin when a ticket was taken.
+ * Returns the highest number of permits (tickets) that the rate limiter granted within any window of `window_ms`. It is
+ * enough to check the windows that begin with a grant.
  */
 function peakTickets(taken: readonly TakenTickets[], window_ms: number): number {
   const within = (from: number): number =>

@@ -1,7 +1,4 @@
-/**
- * Tests that an `on_end` or `rate_limit.key` function that crashes its process takes down only a limited number of
- * pods.
- */
+/** Tests `on_end` and `rate_limit.key` functions that crash the process. Only a limited number of pods may crash. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { RowLockedError } from '../../../src/common/errors.js';
@@ -37,7 +34,7 @@ class PodSequence {
     return never();
   };
 
-  /** Starts pods until one does not crash, and returns how many crashed. `first` runs only on the first pod. */
+  /** Starts pods until one survives, and returns how many crashed. The optional callback runs only on the first pod. */
   async runUntilOneSurvives(
     target: Partial<JobTargetOptions>,
     first?: (pod: TestPod) => Promise<unknown>,

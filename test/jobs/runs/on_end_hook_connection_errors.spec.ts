@@ -64,8 +64,8 @@ describe('on_end with connection errors', () => {
   const countHookWrites = (pod: TestPod): Promise<number> => pod.connection.collection('hook_calls').countDocuments();
 
   /**
-   * Runs all due jobs, three times. Ignores errors, as the pod's background loops do. Advances the fake clock so that
-   * failed outcome writes are retried.
+   * Runs all due jobs, three times. Ignores errors, as the pod's background loops do. If the pod fails to store a job's
+   * result, this function advances the fake clock so that the pod tries again.
    */
   async function runRounds(pod: TestPod): Promise<void> {
     const clock = pod.module.get<FakeClock>(CLOCK);

@@ -18,8 +18,8 @@ type Transactions = Pick<TestPod['host'], 'inTransaction'>;
 type InTransaction = Transactions['inTransaction'];
 
 /**
- * Makes the engine's transactions fail as long as `fault` returns an error. If `fault` also returns `after: true`, the
- * transaction commits before the error is thrown.
+ * Calls the `fault` callback before each transaction of the engine. If the callback returns an error, the transaction
+ * fails with that error. With `after: true`, the transaction commits first and the error is thrown afterwards.
  */
 function breakTransactions(
   { host: collections }: TestPod,

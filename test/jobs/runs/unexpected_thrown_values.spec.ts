@@ -1,5 +1,6 @@
 /**
- * Tests that a run gets an outcome and the pod survives, whatever the handler, the application or the engine throws.
+ * Tests unexpected values that the handler, the application or the engine throws. The run must still get an outcome,
+ * and the pod must survive.
  */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setImmediate as turn } from 'node:timers/promises';

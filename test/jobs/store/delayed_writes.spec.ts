@@ -37,7 +37,7 @@ function delayNextUpdate({ collections: { partitions } }: TestPod): DelayedComma
 const leaseExpiries = async (pod: TestPod): Promise<number[]> =>
   (await pod.collections.partitions.find().toArray()).map(({ lease_until }) => lease_until?.getTime() ?? 0);
 
-/** Runs a heartbeat until it times out, and returns its delayed write. */
+/** Delays a heartbeat's database update until the heartbeat times out. Returns that update, for the test to apply. */
 async function timeOutHeartbeat(pod: TestPod, clock: FakeClock): Promise<DelayedCommand> {
   const command = delayNextUpdate(pod);
   const beat = pod.leases.heartbeat();
@@ -107,8 +107,8 @@ describe('an in-flight marker', () => {
     (await pod.collections.partitions.findOne({}))!.inflight.map(({ token }) => token);
 
   /**
-   * Starts a pod and returns it with a `prepare` function. `prepare` builds the write of an in-flight marker as the
-   * worker does, and returns a function that sends this write.
+   * Starts a pod. The returned `prepare` function builds the command that records jobs as in flight, as the worker
+   * does. `prepare` returns a function that sends this command.
    */
   async function startMarkerWriter(): Promise<{
     pod: TestPod;
@@ -194,8 +194,8 @@ describe('an in-flight marker', () => {
   });
 
   /**
-   * Drops the response to the pod's next write of an in-flight marker. `fate` decides whether and when the database
-   * applies the write.
+   * Drops the response to the pod's next command that records jobs as in flight. The parameter `fate` says whether the
+   * database applies that command at once, late or never.
    */
   function loseMarkerResponse(
     { collections: { partitions } }: TestPod,

@@ -13,8 +13,8 @@ const FAST = 'test:fast';
 const LONG = 'test:long';
 const MINUTE = 60_000;
 /**
- * How long to wait for a job that a wake-up hint should start. This is much longer than a wake-up takes, and much
- * shorter than the one-minute poll interval of these tests.
+ * How long to wait for a job to start after its pod was notified. This is much longer than a notification takes, and
+ * much shorter than the one-minute poll interval of these tests.
  */
 const WAKE_TIMEOUT_MS = 20_000;
 
@@ -47,8 +47,8 @@ describe('wake-ups between pods', () => {
     }));
 
   /**
-   * Pod options with rare polls, so that only wake-up hints start jobs. Heartbeats are frequent, so that two pods
-   * divide the partitions quickly.
+   * Returns options for a pod that rarely polls, so a job starts quickly only if the pod is notified. Heartbeats are
+   * frequent, so that two pods divide the partitions quickly.
    */
   const slowPolling = (idle = MINUTE): JobsModuleOptions => ({
     workers: 'on',
@@ -130,11 +130,11 @@ describe('wake-ups between pods', () => {
     await waitFor('all ran', () => starts.length === 6, WAKE_TIMEOUT_MS);
     await a.sideEffect.enqueue(FAST, 'last', { key: keyOfB });
     await waitFor('the last ran', () => starts.length === 7, WAKE_TIMEOUT_MS);
-    // The lane may have found the job before its wake-up hint arrived, so wait for the hints too.
+    // The lane may find a job before the wake-up notification (hint) arrives. So wait for the notifications too.
     await waitFor('all hints arrived', () => messages.length >= 2 && b.eventsOf('hinted').length >= 2);
     expect(messages).toHaveLength(2);
-    // Pod `a` emits one local wake-up hint for each of its 7 enqueue calls, and ignores its own Redis messages. Pod `b`
-    // receives two Redis messages.
+    // Pod `a` wakes itself once for each of its 7 enqueue calls, and ignores its own Redis messages. Pod `b` is woken
+    // by two Redis messages.
     expect([a.eventsOf('hinted').length, b.eventsOf('hinted').length]).toEqual([7, 2]);
     expect(messages[0]!.length).toBeLessThan(200);
     listener.disconnect();

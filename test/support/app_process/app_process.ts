@@ -72,7 +72,7 @@ export class AppProcess {
       .map(({ detail }) => detail);
   }
 
-  /** Returns the time of the last such event in ms since SIGTERM, or NaN if there was none after the signal. */
+  /** Returns when the process last printed this event, in ms since SIGTERM. Returns NaN if it did not after SIGTERM. */
   lastAt(event: string): number {
     return this.lines().findLast((line) => line.event === event)?.at ?? NaN;
   }

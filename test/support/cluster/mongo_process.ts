@@ -73,7 +73,7 @@ export class Server {
     return this.command({ configureFailPoint: name, mode, data });
   }
 
-  /** Starts the process on its existing data. If its proxy was cut, the proxy forwards traffic again. */
+  /** Starts the process with its existing data. If its proxy is dropping traffic, the proxy starts forwarding again. */
   async start(): Promise<void> {
     if (this.proxy) this.proxy.cut = false;
     const { pid } = await launch({

@@ -33,7 +33,7 @@ export interface ModelMarker {
   readonly ids: readonly number[];
 }
 
-/** What a pod reads from a partition that it owns: the fencing token, the revision and the in-flight marker. */
+/** What the owner of a partition reads from it: the fencing token, the revision and the list of jobs in flight. */
 export interface PartitionLease {
   readonly token: string;
   readonly rev: number;
@@ -84,8 +84,8 @@ export class Database {
   }
 
   /**
-   * Retries a dead job, if there is one. Increments the partition's revision, so that a pod cannot send the jobs that
-   * it read before the retry.
+   * Retries a dead job, if there is one. Also increments the partition's revision. A pod must then read its jobs again
+   * before it sends them, so it sees the retried job.
    */
   retryDead(): ModelJob | undefined {
     const job = [...this.jobs.values()].find(({ status }) => status === 'DEAD');
@@ -109,8 +109,8 @@ export class Database {
   }
 
   /**
-   * Writes an in-flight marker. `rev` is the partition revision that the pod knew before it read the jobs. The write is
-   * refused if the revision has changed since then. Pass undefined to skip the revision check.
+   * Records jobs as in flight before the pod sends them. `rev` is the partition's revision from before the pod read the
+   * jobs. The write is refused if the revision has changed since then. Pass undefined to skip the revision check.
    */
   mark(token: string, rev: number | undefined, inflight: ModelMarker): 'marked' | 'lost' | { changed: number } {
     if (this.lease.token !== token || this.lease_until <= this.now) return 'lost';
@@ -130,8 +130,8 @@ export class Database {
   }
 
   /**
-   * Records that the jobs of an in-flight marker that are still waiting were not sent. Only the pod that wrote the
-   * marker calls this, because only that pod knows which jobs it sent.
+   * Takes a list of in-flight jobs, and records those that are still waiting as "not sent". Only the pod that wrote the
+   * list calls this, because no other pod knows which jobs were sent.
    */
   recordNotSent({ ids, token }: ModelMarker): void {
     for (const job of this.waiting()) if (ids.includes(job.id)) job.outcome_token = token;
@@ -149,7 +149,7 @@ export class Database {
     return due.sort((a, b) => +a.next_run_at - +b.next_run_at || a.id - b.id).slice(0, PAGE);
   }
 
-  /** Returns one page of waiting jobs whose ordering key passes `wanted`, sorted by key and then by version. */
+  /** Returns one page of waiting jobs, sorted by key and then by version. The callback selects the keys to include. */
   ordered(wanted: (key: string) => boolean): ModelJob[] {
     const jobs = this.waiting().filter((job) => wanted(job.order_key));
     return jobs.sort((a, b) => a.order_key.localeCompare(b.order_key) || inOrder(a, b)).slice(0, PAGE);
@@ -179,7 +179,8 @@ export class Database {
   private applyOutcome({ job: asRead, decision }: ModelOutcome, token: string): boolean {
     const job = this.jobs.get(asRead.id);
     if (job?.status === 'DEAD' && job.outcome_token === token && decision.do === 'complete') {
-      // A takeover made this job DEAD because its outcome was unknown. The former owner now reports a success.
+      // The partition's new owner made this job DEAD, because its outcome was unknown. The old owner now reports
+      // success.
       return this.jobs.delete(job.id);
     }
     if (job?.status !== 'PENDING') return false;

@@ -34,7 +34,9 @@ type Batch = readonly (readonly ModelJob[])[];
 const HEARTBEAT_MS = 10 * SECOND;
 const RETRIES = { max_attempts: 3, retry: { delays_ms: [5 * SECOND, 20 * SECOND], jitter: 0 } };
 
-/** A shared instance, because capturing a stack trace per error would dominate the test's run time. */
+/**
+ * The model reuses this error object. Capturing a new stack trace for each error would take most of the test's time.
+ */
 const NO_RESPONSE = new Error('the database did not respond');
 
 export class Pod {
@@ -42,12 +44,12 @@ export class Pod {
   private beatAt = 0;
   /** The last ordering key that the current scan of the backlog has read. Undefined if no scan is in progress. */
   private scanCursor: string | undefined;
-  /** Outcome writes that have not succeeded yet. Each is idempotent. */
+  /** The commands that store job results and have not succeeded yet. Each command is idempotent. */
   private unwritten: (() => void)[] = [];
   private losesReply = false;
   /**
-   * Tokens of the in-flight markers that this pod wrote or tried to write. For these markers, the pod knows which jobs
-   * it sent.
+   * The token of each batch that this pod recorded, or tried to record, as in flight. The pod knows which jobs of these
+   * batches it really sent.
    */
   private readonly markerTokens = new Set<string>();
   /** True while a batch is running. */
@@ -173,9 +175,11 @@ export class Pod {
   }
 
   /**
-   * Writes the in-flight marker, sends the batch and writes its outcomes. Returns the ordering keys of the jobs that
-   * did not succeed, so that the caller skips the later jobs of those keys. Returns undefined if the marker was
-   * refused, and the caller must then discard the remaining jobs that it read.
+   * Records the batch as in flight, sends it, and stores the results. Returns the ordering keys of the jobs that did
+   * not succeed. The caller must skip the later jobs of those keys.
+   *
+   * Returns undefined if the database refused to record the batch. The caller must then discard all jobs that it has
+   * read.
    */
   private *runBatch(
     owned: OwnedPartition,
@@ -196,7 +200,7 @@ export class Pod {
     return new Set([...results].filter(([, { kind }]) => kind !== 'success').map(([job]) => job.order_key));
   }
 
-  /** Writes the batch's in-flight marker. Returns the logical time of the write, or undefined if it was refused. */
+  /** Records the batch as in flight. Returns the logical time of that write, or undefined if the write was refused. */
   private *mark(owned: OwnedPartition, rev: number, token: string, batch: Batch): Generator<void, number | undefined> {
     const mark = { token, ids: batch.flat().map(({ id }) => id) };
     this.markerTokens.add(token);
@@ -233,8 +237,8 @@ export class Pod {
     });
     return [
       () => {
-        // Record in the model target which jobs may run again. A job with an unknown outcome may not, even after that
-        // outcome is written.
+        // Tell the model target which jobs are allowed to run again. A job with an unknown outcome is not allowed to,
+        // even after the pod has stored that outcome.
         for (const job of this.database.writeOutcome(outcomes, token))
           if (results.get(job)!.kind !== 'unknown') this.target.settled(job);
       },

@@ -10,8 +10,8 @@ type PodNumber = 0 | 1;
 
 export type Step =
   /**
-   * Lets one pod run for `trips` network trips. A database command takes two: the request and the response. A pod is
-   * stalled as long as no step advances it.
+   * Lets one pod run for a number of network messages (`trips`). A database command needs two messages: the request and
+   * the response. A pod runs only during these steps, and is stalled between them.
    */
   | { readonly do: 'advance'; readonly pod: PodNumber; readonly trips: number }
   | { readonly do: 'let time pass'; readonly seconds: number }

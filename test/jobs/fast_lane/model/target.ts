@@ -7,7 +7,7 @@ export const LONGEST_SEND_MS = 12 * SECOND;
 
 export type Failure = 'answered' | 'unreachable' | 'unknown';
 
-/** The logical times at which a job was read and marked as in flight. */
+/** The logical times at which the pod read a job, and at which it recorded the job as in flight. */
 export interface BatchTicks {
   readonly read: number;
   readonly marked: number;
@@ -27,7 +27,7 @@ export class Target {
     private readonly mode: DeliveryMode,
   ) {}
 
-  /** Lets `after` more runs succeed, then fails one run with `kind`. */
+  /** Plans one failed run. The parameter `after` is the number of runs that succeed first. */
   failRun(after: number, kind: Failure): void {
     this.failure = { after, kind };
   }
@@ -71,8 +71,8 @@ export class Target {
       (other) =>
         other.order_key === job.order_key &&
         inOrder(other, job) < 0 &&
-        // Ignore a job that was enqueued after the pod read the batch, or retried after the pod wrote the in-flight
-        // marker. Such a job came too late to run first.
+        // Ignore a job that appeared too late to run first. A new job is too late if the pod had already read the
+        // batch. A retried job is too late if the pod had already recorded the batch as in flight.
         other.since < (other.retried ? marked : read) &&
         !done.some(({ id }) => id === other.id),
     );
