@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { withLock } from './services/file_lock.js';
+import { withLock } from './local_servers/file_lock.js';
 
 const INPUT_HASH_FILE = 'dist/.inputs';
 const SETTINGS = ['package.json', 'tsconfig.json', 'scripts/tsconfig.build.json', 'scripts/build.ts'];

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, type Plugin } from 'vite';
 import { runbookHtml } from './runbook_html.js';
-import { withLock } from './services/file_lock.js';
+import { withLock } from './local_servers/file_lock.js';
 
 const CHECKOUT = fileURLToPath(new URL('..', import.meta.url));
 const SOURCES = join(CHECKOUT, 'src/console/app');

@@ -32,7 +32,7 @@ export {
 export * from './jobs/jobs.types.js';
 export type { EnqueueOptions } from './jobs/enqueue/build_job.js';
 export { SideEffectService, type EnqueueItem, type EnqueueResult } from './jobs/enqueue/enqueue.service.js';
-export type { TxArgument } from './common/transactions/resolve_transaction.js';
+export type { TxArgument } from './common/transactions/find_transaction_to_join.js';
 export { JobControl } from './jobs/control/job_control.service.js';
 export type { FoundJob, JobCount, JobPage, JobState } from './jobs/control/job_lists.service.js';
 export { JobTargetsRegistry } from './jobs/targets/job_targets.registry.js';

@@ -69,7 +69,7 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
   'jobs/wake_up': [...BELOW_RUNS, 'jobs/runs'],
   'jobs/enqueue': [...BELOW_RUNS, 'jobs/runs', 'jobs/lossy', 'jobs/wake_up'],
   'jobs/control': [...BELOW_LANES, 'jobs/enqueue/build_job.ts'],
-  'jobs/observability': [...BELOW_LANES, 'jobs/fast_lane', 'jobs/long_lane', 'compat/metrics.ts'],
+  'jobs/observability': [...BELOW_LANES, 'jobs/fast_lane', 'jobs/long_lane', 'compat/deprecated_metrics.ts'],
   kafka: [...JOBS_TYPES, 'jobs/targets'],
   schedules: [
     ...JOBS_TYPES,
@@ -82,7 +82,7 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
     'jobs/policy/stored_error_text.ts',
     'jobs/pod/retention.worker.ts',
     'jobs/jobs.module.ts',
-    'jobs/boot.ts',
+    'jobs/prepare_database.ts',
   ],
   admin: ['jobs', 'schedules'],
   'admin/contract': [],
@@ -130,7 +130,7 @@ interface ImportRule {
 const IMPORT_RULES: ImportRule[] = [
   {
     name: 'policy is pure: it imports no NestJS, MongoDB, clock or random source',
-    of: /^src\/((jobs|admin)\/policy\/|schedules\/(cron|schedule_rules)\.ts)/,
+    of: /^src\/((jobs|admin)\/policy\/|schedules\/(cron|run_or_skip_rules)\.ts)/,
     never: /^(@nestjs\/|mongoose$|mongodb$|src\/common\/(ports|async|mongo|setup|transactions)\/)/,
   },
   { name: 'one file imports kafkajs', of: /^src\/(?!kafka\/kafkajs\.ts)/, never: /^kafkajs$/ },
@@ -151,9 +151,9 @@ const IMPORT_RULES: ImportRule[] = [
     never: /^(node:|@nestjs\/|mongoose$|src\/(?!console\/app\/|admin\/contract\/))/,
   },
   {
-    name: 'console messages are pure functions',
-    of: /^src\/console\/app\/messages\//,
-    never: /^(react|src\/console\/app\/(?!messages\/|state\/links\.ts$))/,
+    name: 'the console texts are pure functions',
+    of: /^src\/console\/app\/ui_text\//,
+    never: /^(react|src\/console\/app\/(?!ui_text\/|state\/links\.ts$))/,
   },
   { name: 'nothing imports the sample application', of: /^src\/(?!main\.ts)/, never: /^src\/(main|app\.module)\.ts$/ },
 ];
@@ -173,7 +173,7 @@ const CODE_RULES: CodeRule[] = [
   },
   {
     name: 'only the ports read the system clock and random numbers',
-    allowed: /^src\/(common\/ports\/|console\/app\/state\/clock\.ts$)/,
+    allowed: /^src\/(common\/ports\/|console\/app\/state\/database_clock\.ts$)/,
     found: /\bDate\.now\(|\bnew Date\(\s*\)|\bperformance\.now\(|\bMath\.random\(/,
   },
   {
@@ -184,7 +184,7 @@ const CODE_RULES: CodeRule[] = [
   {
     name: 'only the stores for outcomes, admin actions and retention delete jobs',
     allowed:
-      /^src\/(testing|(jobs|admin)\/store)\/(test_queries\.store|outcome\.store|outcome_update|(job_actions|bulk_actions)\.store|long_lane\.store|retention\.store|shard_targeted_writes\.store)\.ts$/,
+      /^src\/(testing|(jobs|admin)\/store)\/(test_queries\.store|outcome\.store|outcome_update|(admin_job_actions|bulk_actions)\.store|long_lane\.store|retention\.store|writes_by_shard_key\.store)\.ts$/,
     found: /\bjobs\.(delete(One|Many)|findOneAndDelete|drop\b)|\bdelete(One|Many): \{|\bdeleteJobs\(/,
   },
   {

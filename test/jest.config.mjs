@@ -1,5 +1,5 @@
 // The folders in test/ mirror those in src/. There are three Jest projects: `unit` (`*.unit.spec.ts`) needs no
-// services, `services` tests the scripts that start MongoDB, Kafka and Redis, and `integration` runs against those
+// services, `local_servers` tests the scripts that start MongoDB, Kafka and Redis, and `integration` runs against those
 // services.
 import { fileURLToPath } from 'node:url';
 
@@ -33,13 +33,13 @@ export default {
   testSequencer: fileURLToPath(new URL('support/run_slow_suites_first.mjs', import.meta.url)),
   projects: [
     { ...base, displayName: 'unit', testMatch: ['<rootDir>/test/**/*.unit.spec.ts'] },
-    { ...base, ...withServices, displayName: 'services', testMatch: ['<rootDir>/test/services/**/*.spec.ts'] },
+    { ...base, ...withServices, displayName: 'local_servers', testMatch: ['<rootDir>/test/local_servers/**/*.spec.ts'] },
     {
       ...base,
       ...withServices,
       displayName: 'integration',
       testMatch: ['<rootDir>/test/**/*.spec.ts'],
-      testPathIgnorePatterns: ['/node_modules/', UNIT, '/test/services/'],
+      testPathIgnorePatterns: ['/node_modules/', UNIT, '/test/local_servers/'],
     },
   ],
 };

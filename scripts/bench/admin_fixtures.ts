@@ -4,9 +4,9 @@ import { mongo } from 'mongoose';
 import { partitionOf } from '../../src/jobs/enqueue/build_job.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import { deathOf, type DeathClass } from '../../src/jobs/policy/dead_job_causes.js';
-import { emptyHistoryCounts } from '../../src/jobs/policy/history_counters.js';
+import { emptyHistoryCounts } from '../../src/jobs/policy/job_statistics_counters.js';
 import type { JobsCollections } from '../../src/jobs/store/collections.js';
-import { addToHistory } from '../../src/jobs/store/history.store.js';
+import { addToHistory } from '../../src/jobs/store/job_statistics.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { load, buildJobDoc } from './bulk_load_jobs.js';
 
@@ -63,8 +63,8 @@ const KINDS: readonly (readonly [target: string, share: number, fields: Fields])
   ['kafka:orders', 300, delivered],
   ['http:invoices', 150, delivered],
   ['reports:build', 10, delivered],
-  ['http:partners', 200, due], // unreachable for the last minute
-  ['kafka:stock', 100, due], // paused by an admin
+  ['http:partners', 200, due], // this target has been unreachable for one minute
+  ['kafka:stock', 100, due], // an admin has paused this target
   ['mails:send', 75, delayed],
   ['mails:send', 5, rateLimited],
   ['http:invoices', 50, retried],

@@ -1,5 +1,5 @@
 // The interface that every benchmark implements, and the context that it receives.
-import type { Measured, BenchResult, Rounds } from './measure.js';
+import type { Measured, BenchResult, Rounds } from './compare_variants.js';
 
 export interface Servers {
   mongoUri: string;

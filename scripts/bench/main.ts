@@ -1,10 +1,10 @@
-// Entry point of `npm run bench`. See arguments.ts for the options and measure.ts for the method. Exits with code 1 if
-// a result misses its threshold, except with `--quick`.
-import { up } from '../services/start_and_stop_servers.js';
+// Entry point of `npm run bench`. See arguments.ts for the options and compare_variants.ts for the method. Exits with
+// code 1 if a result misses its threshold, except with `--quick`.
+import { up } from '../local_servers/start_and_stop_servers.js';
 import type { Bench, BenchContext } from './bench.types.js';
 import { parseArguments, USAGE } from './arguments.js';
 import { BENCHES } from './benchmark_list.js';
-import type { BenchResult } from './measure.js';
+import type { BenchResult } from './compare_variants.js';
 import { asMarkdown, asText } from './report.js';
 
 const PRINT = { text: asText, markdown: asMarkdown, json: (result: BenchResult): string => JSON.stringify(result) };

@@ -5,8 +5,8 @@ import { FastLaneBaseline, type SendMode } from './baselines/fast_lane.baseline.
 import { CpuTime } from './cpu_time.js';
 import { CommandCount } from './mongo_command_count.js';
 import { STOP_MS, type EnginePod } from './benchmark_app.js';
-import type { BenchTopic } from './kafka_topic.js';
-import type { Variant } from './measure.js';
+import type { BenchTopic } from './temporary_kafka_topic.js';
+import type { Variant } from './compare_variants.js';
 import { waitForSuccesses } from './wait_for_jobs.js';
 import { inChunks, seconds, workItem } from './workload.js';
 

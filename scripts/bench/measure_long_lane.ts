@@ -5,7 +5,7 @@ import { CpuTime } from './cpu_time.js';
 import { CommandCount } from './mongo_command_count.js';
 import { STOP_MS, type EnginePod } from './benchmark_app.js';
 import { fill } from './measure_fast_lane.js';
-import type { Variant } from './measure.js';
+import type { Variant } from './compare_variants.js';
 import { waitForSuccesses } from './wait_for_jobs.js';
 import { seconds } from './workload.js';
 

@@ -1,5 +1,5 @@
 // Formats benchmark results as plain text or Markdown.
-import type { BenchResult, Ratio } from './measure.js';
+import type { BenchResult, Ratio } from './compare_variants.js';
 
 export function asText({ bench, cases, ratios, notes }: BenchResult): string {
   const lines = cases.map(({ name, value, unit, spread }) => [name, `${value} ${unit}`, range(spread), '']);

@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LOOPBACK } from '../services/loopback.port.js';
+import { LOOPBACK } from '../local_servers/loopback.port.js';
 import { parseArrival, type OnArrival, type Receiver } from './event_receiver.js';
 
 export async function startHttpReceiver(onArrival: OnArrival): Promise<Receiver> {

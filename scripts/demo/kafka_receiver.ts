@@ -2,9 +2,9 @@
 import { Kafka, logLevel } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startKafka } from '../services/kafka/dedicated_broker.js';
-import { createTopics } from '../services/kafka/kafka_topics.js';
-import type { Log } from '../services/start_and_stop_servers.js';
+import { startKafka } from '../local_servers/kafka/dedicated_broker.js';
+import { createTopics } from '../local_servers/kafka/kafka_topics.js';
+import type { Log } from '../local_servers/start_and_stop_servers.js';
 import { parseArrival, TOPICS, type OnArrival, type Receiver } from './event_receiver.js';
 
 /** Starts a dedicated broker, so that the demo can freeze it without affecting other processes. */

@@ -3,10 +3,10 @@
 import mongoose from 'mongoose';
 import { execFileSync } from 'node:child_process';
 import { testDatabase } from '../../src/testing/test_database.js';
-import { ServiceMissingError, up } from '../services/start_and_stop_servers.js';
+import { ServiceMissingError, up } from '../local_servers/start_and_stop_servers.js';
 import { parseDemoArguments, USAGE, type DemoOptions } from './arguments.js';
-import { notifications } from './notifications.js';
-import { OrdersDemo } from './orders.js';
+import { notifications } from './notifications_demo.js';
+import { OrdersDemo } from './orders_demo.js';
 
 function readOptions(): DemoOptions {
   try {

@@ -1,6 +1,6 @@
 // The example admin API requests that `npm run dev` prints, each with a check that its example data is ready.
 import { setTimeout as wait } from 'node:timers/promises';
-import { ADMIN_TOKEN } from './environment.js';
+import { ADMIN_TOKEN } from './pod_env_vars.js';
 
 interface Example {
   description: string;

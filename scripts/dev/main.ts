@@ -8,9 +8,9 @@
 // - `SHUTDOWN_GRACE_MS`: how long a stopping pod waits for running jobs (default 500).
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { freePort } from '../services/loopback.port.js';
-import { ServiceMissingError } from '../services/start_and_stop_servers.js';
-import { devEnvironment } from './environment.js';
+import { freePort } from '../local_servers/loopback.port.js';
+import { ServiceMissingError } from '../local_servers/start_and_stop_servers.js';
+import { devEnvironment } from './pod_env_vars.js';
 import { startupMessage } from './startup_message.js';
 import { DevPod } from './pod.process.js';
 import { seed } from './seed.js';

@@ -7,7 +7,7 @@ import type { NestExpressApplication } from '@nestjs/platform-express';
 import type { IncomingMessage } from 'node:http';
 import { setUpHttp } from '../../src/examples/delivery_order/http.setup.js';
 import { endOnSignals } from '../../src/index.js';
-import { ADMIN_TOKEN, devEnvironment } from './environment.js';
+import { ADMIN_TOKEN, devEnvironment } from './pod_env_vars.js';
 
 /** The logger hides messages about Nest's startup, partition rebalancing and the frequent `stock_check` schedule. */
 const HIDDEN_LOGS = [

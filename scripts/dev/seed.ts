@@ -1,6 +1,6 @@
 // Seeds the development database through the sample application's API: orders, example jobs, a paused target and a
 // disabled schedule. Safe to run repeatedly.
-import { ADMIN_TOKEN } from './environment.js';
+import { ADMIN_TOKEN } from './pod_env_vars.js';
 
 type Send = (method: string, path: string, body?: object) => Promise<void>;
 

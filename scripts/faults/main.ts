@@ -11,8 +11,8 @@ import { cpus, totalmem } from 'node:os';
 import { hashCodeUnderTest } from '../../test/support/compile_cache.js';
 import { runRound } from '../../test/faults/harness/run_scenario.js';
 import { SCENARIOS } from '../../test/faults/scenarios/index.js';
-import { asEnvironment, up } from '../services/start_and_stop_servers.js';
-import { runSuites } from '../test/run.js';
+import { asEnvironment, up } from '../local_servers/start_and_stop_servers.js';
+import { runSuites } from '../test/run_suites.js';
 import { SIZED } from '../test/suites.js';
 import { command } from './run_fault_scenarios.js';
 

@@ -1,8 +1,8 @@
 // `npm test` runs the quick suites, and `npm run test:rest` runs all other suites. To select suites yourself, pass a
 // part of their path before the first flag. The first flag and everything after it go to Jest. For example:
 // `npm test -- fast_lane -t 'backs off'`.
-import { ServiceMissingError } from '../services/start_and_stop_servers.js';
-import { runSuites } from './run.js';
+import { ServiceMissingError } from '../local_servers/start_and_stop_servers.js';
+import { runSuites } from './run_suites.js';
 import { allSuites, fileOf, isQuick } from './suites.js';
 
 const [set, ...args] = process.argv.slice(2);

@@ -1,10 +1,10 @@
 // The programs and services that some test suites need besides MongoDB. Each function installs or starts one of them,
 // and throws if that is not possible on this machine.
 import { spawnSync } from 'node:child_process';
-import { findBrowser } from '../services/browser.js';
-import { ensureProgram } from '../services/debian.packages.js';
-import { prepareKafka } from '../services/kafka/kafka.broker.js';
-import { asEnvironment, up, type ServiceName } from '../services/start_and_stop_servers.js';
+import { findBrowser } from '../local_servers/find_browser.js';
+import { ensureProgram } from '../local_servers/debian.packages.js';
+import { prepareKafka } from '../local_servers/kafka/kafka.broker.js';
+import { asEnvironment, up, type ServiceName } from '../local_servers/start_and_stop_servers.js';
 
 /** Puts the service's address into this process's environment, which the suites inherit. */
 export async function startService(name: ServiceName): Promise<void> {

@@ -18,7 +18,7 @@ export const QUICK = [
   'jobs/runs/on_end_hook',
   // Model-based tests, query plans, races between processes, fault injection and OS signals
   'jobs/model_based',
-  'jobs/store/explain',
+  'jobs/store/query_plans',
   'jobs/long_lane/exclusive_jobs',
   'faults/scenarios_quick',
   'jobs/pod/stop_on_signals',
@@ -28,7 +28,7 @@ export const QUICK = [
   'schedules/dynamic_schedules',
   'admin/schedules',
   'cli/doctor',
-  'testing/test_jobs',
+  'testing/job_test_harness',
   'examples/delivery_order',
   // Kafka, Redis, a browser
   'kafka/kafka_module',
@@ -50,7 +50,7 @@ export const ALONE = [
   'faults/scenarios_cluster',
   'faults/scenarios_quick',
   'faults/scenarios_redis',
-  'jobs/control/control_races',
+  'jobs/control/races_with_workers',
   'jobs/replication_lag',
   'jobs/pod/shutdown',
   'jobs/pod/stop_on_signals',
@@ -58,7 +58,7 @@ export const ALONE = [
 
 /** These suites have a small and a large workload. `npm run faults -- large` runs them with the large one. */
 export const SIZED = [
-  'jobs/control/control_races',
+  'jobs/control/races_with_workers',
   'jobs/model_based',
   'jobs/long_lane/exclusive_jobs',
   'schedules/schedules_multi_process',
@@ -66,8 +66,8 @@ export const SIZED = [
 
 export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
   Kafka: ['bench/bench_smoke', 'kafka/kafka_send_per_partition', 'kafka/kafka_module'],
-  'a local Kafka': ['jobs/pod/shutdown', 'kafka/kafka_tls_sasl', 'kafka/kafka_target', 'services/kafka_broker'],
-  kcat: ['services/kafka_broker'],
+  'a local Kafka': ['jobs/pod/shutdown', 'kafka/kafka_tls_sasl', 'kafka/kafka_target', 'local_servers/kafka_broker'],
+  kcat: ['local_servers/kafka_broker'],
   Redis: [
     'bench/bench_smoke',
     'common/redis/redis_connection',
@@ -75,7 +75,7 @@ export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
     'jobs/lossy/lossy',
     'jobs/lossy/lossy_faults',
     'jobs/wake_up/wake_up',
-    'services/redis_server',
+    'local_servers/redis_server',
   ],
   'a browser': ['admin_actions', 'end_to_end', 'navigation', 'polling', 'race_conditions', 'session', 'views'].map(
     (name) => `console/${name}`,

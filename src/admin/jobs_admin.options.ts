@@ -1,7 +1,7 @@
 /** Defines and validates the options of `JobsAdminModule.forRoot()`. */
 import type { CanActivate, Type } from '@nestjs/common';
 import { BootError } from '../common/errors.js';
-import type { RoleChoice } from './http/config.js';
+import type { RoleChoice } from './http/route_settings.js';
 import { checkOptions, type Rules } from '../common/setup/validate_options.js';
 
 /** A Nest guard instance or class. A class is resolved through Nest, so it can inject your providers. */

@@ -5,11 +5,11 @@ import { adopt } from './adopt/convert_legacy_database.js';
 import { runApiCommand, isTopic } from './api/run_api_command.js';
 import { parseCliArguments, USAGE, type CliArguments } from './arguments.js';
 import { ANY_MEMBER } from './doctor/doctor.store.js';
-import { collectFacts } from './doctor/collect_facts.js';
+import { collectFacts } from './doctor/read_database_state.js';
 import { findingsOf } from './doctor/findings.js';
 import { migrate } from './migrate/migrate.js';
 import { migrationReport } from './migrate/report.js';
-import { adoptReport, doctorReport } from './format_reports.js';
+import { adoptReport, doctorReport } from './doctor_and_adopt_reports.js';
 import { shard, shardReport } from './shard/shard_jobs_collection.js';
 import type { Terminal } from './terminal.js';
 

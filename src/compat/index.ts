@@ -53,7 +53,7 @@ export {
 export {
   /** @deprecated Import it from `sidelane/schedules`. */
   MissedSlotPolicy,
-} from '../schedules/schedule_rules.js';
+} from '../schedules/run_or_skip_rules.js';
 export {
   /** @deprecated Import it from `sidelane/schedules`. */
   SchedulesModule,

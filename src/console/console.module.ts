@@ -2,7 +2,7 @@ import { Inject, Module, RequestMethod, VERSION_NEUTRAL } from '@nestjs/common';
 import type { DynamicModule, MiddlewareConsumer, NestModule } from '@nestjs/common';
 import { ApplicationConfig, ModuleRef } from '@nestjs/core';
 import { BootError } from '../common/errors.js';
-import { ADMIN_HTTP, type AdminHttpConfig } from '../admin/http/config.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from '../admin/http/route_settings.js';
 import { adminHeaders, adminBasePath } from '../admin/http/base_url.js';
 import { resolveConsoleOptions, type ConsoleConfig, type ConsoleModuleOptions } from './console.options.js';
 import { ConsoleServer } from './console.server.js';

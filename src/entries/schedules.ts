@@ -10,4 +10,4 @@ export type {
   ScheduleOptions,
   SlotRun,
 } from '../schedules/schedule_declaration.js';
-export { MissedSlotPolicy } from '../schedules/schedule_rules.js';
+export { MissedSlotPolicy } from '../schedules/run_or_skip_rules.js';

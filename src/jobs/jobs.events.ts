@@ -85,13 +85,13 @@ export type JobsEvent =
   | { type: 'hinted'; cells: HintedCell[] | 'all' }
   /** A malformed wake-up hint from another pod was ignored. */
   | { type: 'hint_ignored' }
-  /** Lossy jobs were dropped, or their only attempt failed. */
+  /** Lossy (best-effort) jobs were dropped, or their only attempt failed. */
   | { type: 'lossy_dropped'; target: string; count: number; reason: LossyDropReason }
   /** Counts the lossy jobs dropped since the previous `lossy_drops_summed` event. Emitted at most once per second. */
   | { type: 'lossy_drops_summed'; drops: { target: string; count: number; reason: LossyDropReason }[] }
-  /** The Redis connection for lossy jobs or for wake-up hints went up or down. */
+  /** A Redis connection went up or down. `use` says if it carries best-effort jobs or wake-up notifications. */
   | { type: 'redis_state'; use: 'lossy' | 'wake_up'; state: 'up' | 'down'; error?: unknown }
-  /** Redis is out of memory and rejects new lossy jobs. Jobs that are already queued still run and are removed. */
+  /** Redis is out of memory and rejects new lossy (best-effort) jobs. Jobs that are already queued still run. */
   | { type: 'redis_full'; state: 'began' | 'ended' }
   /** Jobs were delayed by their rate limit. They become due when the limit allows more starts. */
   | { type: 'rate_limited'; target: string; rows: number }
@@ -113,7 +113,7 @@ export type JobsEvent =
   | { type: 'delivered_after_all'; row: RowRef }
   /**
    * This pod could not store the outcomes of `count` jobs, because another pod or an admin had already finalized those
-   * jobs. `partition` is missing if one database write covered several partitions or targets.
+   * jobs. `partition` is omitted if one database write covered several partitions or targets.
    */
   | { type: 'outcome_lost'; target: string; partition?: number; count: number }
   /**

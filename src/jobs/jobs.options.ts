@@ -8,7 +8,7 @@ import {
   type DeprecatedAdminOptions,
   type DeprecatedDefaults,
   type DeprecatedLongLaneOptions,
-} from '../compat/options.js';
+} from '../compat/deprecated_options.js';
 import { checkOptions, type Rules } from '../common/setup/validate_options.js';
 
 /**

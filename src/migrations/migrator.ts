@@ -6,7 +6,7 @@
  * the `manual` steps run, so older pods can still restart during a rolling deploy.
  */
 import { BootError } from '../common/errors.js';
-import { MIGRATIONS } from './catalog.js';
+import { MIGRATIONS } from './migration_steps.js';
 import { hasJobsCollection, readMeta, recordProgress } from './data_format_version.store.js';
 import { FORMAT_2_STEPS, hasFormat1Index } from './upgrade_to_format_2.store.js';
 import type { MigrationCatalog, MigrationDatabase, MigrationStep } from './migration.types.js';

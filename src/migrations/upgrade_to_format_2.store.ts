@@ -3,7 +3,7 @@ import { fieldOf } from '../common/errors.js';
 import { createIndexes } from '../common/mongo/indexes.js';
 import { findForeignDocuments } from '../common/mongo/collection_name_conflicts.store.js';
 import { SCHEDULE_INDEXES } from '../schedules/schedules.schema.js';
-import { reconstructDeath, type DeadJob } from './dead_job_cause.js';
+import { reconstructDeath, type DeadJob } from './infer_dead_job_cause.js';
 import type { MigrationDatabase, MigrationStep, StepAction } from './migration.types.js';
 import { dropIndex, updateInBatches } from './migration_helpers.store.js';
 

@@ -14,7 +14,7 @@ import { historyErrorText } from '../jobs/policy/stored_error_text.js';
 import { classifyError } from '../jobs/policy/job_outcome.js';
 import { JobPostponed, SlotSkipped } from '../jobs/targets/target_errors.js';
 import { targetOf, type DeclaredFields, type ScheduleHandler } from './schedule_declaration.js';
-import { isLate, MissedSlotPolicy, skipLateSlot, type SkipReason } from './schedule_rules.js';
+import { isLate, MissedSlotPolicy, skipLateSlot, type SkipReason } from './run_or_skip_rules.js';
 import { findSchedule, recordRun, recordSkip, SCHEDULES_COLLECTIONS, hasWaitingSlot } from './schedules.store.js';
 import type { FinishedSlotRun, SchedulesCollections } from './schedules.store.js';
 import type { SlotPayload } from './build_scheduled_job.js';

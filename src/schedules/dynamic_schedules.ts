@@ -9,7 +9,7 @@ import { jobIdGenerator } from '../common/ports/ids.js';
 import { Inject, Injectable } from '@nestjs/common';
 import { isDeepStrictEqual } from 'node:util';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { inSession, resolveTransaction, type TxArgument } from '../common/transactions/resolve_transaction.js';
+import { inSession, resolveTransaction, type TxArgument } from '../common/transactions/find_transaction_to_join.js';
 import { Signal } from '../common/async/in_process_notification.js';
 import { afterCommit, outsideTransaction, type ForeignTx, type Tx } from '../common/transactions/transaction.js';
 import { buildJob } from '../jobs/enqueue/build_job.js';

@@ -16,7 +16,7 @@ import { SideEffectService } from '../jobs/enqueue/enqueue.service.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { RetentionWorker } from '../jobs/pod/retention.worker.js';
 import { expressionOf, slotsOf } from './next_run_time.js';
-import { planTick, SkipReason, skipDueSlots, type TickPlan } from './schedule_rules.js';
+import { planTick, SkipReason, skipDueSlots, type TickPlan } from './run_or_skip_rules.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import {
   advance,

@@ -1,5 +1,5 @@
 import { setMethodMetadata } from '../common/setup/decorated_methods.js';
-import { registerRequiredModule } from '../common/setup/missing_modules.js';
+import { registerRequiredModule } from '../common/setup/check_required_modules.js';
 import type { ScheduleOptions } from './schedule_declaration.js';
 
 export const SCHEDULE_METADATA = Symbol('sidelane.schedule');

@@ -2,7 +2,7 @@
 import { InvalidInputError } from '../common/errors.js';
 import type { Job, JobContext } from '../jobs/jobs.types.js';
 import { parseCron } from './cron.js';
-import { DEFAULT_RETRY_COUNT, defaultPolicy, MissedSlotPolicy } from './schedule_rules.js';
+import { DEFAULT_RETRY_COUNT, defaultPolicy, MissedSlotPolicy } from './run_or_skip_rules.js';
 
 /** The argument of a schedule handler. A slot is one scheduled occurrence. */
 export interface SlotRun {

@@ -15,7 +15,7 @@ import { BootError } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { assertNoModelConflicts } from '../common/mongo/collection_name_conflicts.store.js';
 import { settlesWithin } from '../common/async/timeout.js';
-import { waitForDatabase } from '../jobs/boot.js';
+import { waitForDatabase } from '../jobs/prepare_database.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { JOBS_CONNECTION } from '../jobs/jobs.module.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs/jobs.options.js';
@@ -32,7 +32,7 @@ import {
   scheduledTargets,
   type SchedulesCollections,
 } from './schedules.store.js';
-import { SchedulesTick } from './schedules_tick.js';
+import { SchedulesTick } from './poll_due_schedules.js';
 import { SlotRunner } from './declared_schedule_runner.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModuleBuilder<SchedulesModuleOptions>({

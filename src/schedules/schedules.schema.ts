@@ -2,7 +2,7 @@
 import type { Types } from 'mongoose';
 import type { IndexSpec } from '../common/mongo/indexes.js';
 import type { JsonValue } from '../jobs/jobs.types.js';
-import type { MissedSlotPolicy, SkipReason } from './schedule_rules.js';
+import type { MissedSlotPolicy, SkipReason } from './run_or_skip_rules.js';
 
 export type SlotResult = 'success' | 'failure';
 

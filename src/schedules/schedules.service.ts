@@ -11,7 +11,7 @@ import { InvalidInputError, SidelaneError, isLocked } from '../common/errors.js'
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import { ID_SOURCE, type IdSource } from '../common/ports/ids.js';
 import { formatKnownNames } from '../common/setup/did_you_mean.js';
-import type { TxArgument } from '../common/transactions/resolve_transaction.js';
+import type { TxArgument } from '../common/transactions/find_transaction_to_join.js';
 import { SideEffectService } from '../jobs/enqueue/enqueue.service.js';
 import { JobsEvents } from '../jobs/jobs.events.js';
 import { DeliveryMode, JobLane } from '../jobs/jobs.types.js';

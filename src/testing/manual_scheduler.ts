@@ -3,7 +3,7 @@ import type { INestApplicationContext } from '@nestjs/common';
 import type { Clock } from '../common/ports/clock.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS, findSchedulesDueBy, type SchedulesCollections } from '../schedules/schedules.store.js';
-import { SchedulesTick } from '../schedules/schedules_tick.js';
+import { SchedulesTick } from '../schedules/poll_due_schedules.js';
 import { resetSchedules } from './test_queries.store.js';
 
 /** A query limit far above the number of schedules in any test. */

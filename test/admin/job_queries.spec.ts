@@ -337,8 +337,8 @@ describe('bulk actions', () => {
     async (action) => {
       const dead = action === 'cancel' ? {} : { status: 'DEAD' as const, closed_at: at(-1) };
       await admin.insertMany(Array.from({ length: 350 }, () => dead));
-      // Make each batch of 100 jobs take 6 s. There is one `cancelled` event per job, but only one `retried` or
-      // `skipped` event per batch.
+      // Make each batch of 100 jobs take 6 s. A cancel emits one event per job, so each event adds 60 ms. A retry or
+      // skip emits one event per batch.
       const slow = admin.app.get(JobsEvents).on(({ type }) => {
         if (type === 'cancelled') admin.clock.advance(60);
         if (type === 'retried' || type === 'skipped') admin.clock.advance(6_000);

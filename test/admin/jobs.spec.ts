@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { partitionOf } from '../../src/jobs/enqueue/build_job.js';
-import { deleteJobInStatus, retryDeadJob } from '../../src/jobs/store/job_actions.store.js';
+import { deleteJobInStatus, retryDeadJob } from '../../src/jobs/store/admin_job_actions.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/test_pod.js';

@@ -4,7 +4,7 @@ import { DocumentBuilder, SwaggerModule, type OpenAPIObject } from '@nestjs/swag
 import fc from 'fast-check';
 import request from 'supertest';
 import { JobStatus } from '../../src/index.js';
-import { encodeScanCursor } from '../../src/admin/services/cursor.js';
+import { encodeScanCursor } from '../../src/admin/services/pagination_cursors.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import { AdminApp } from '../support/admin_app.js';
 import {

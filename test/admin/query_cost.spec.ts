@@ -3,7 +3,7 @@
  * capture the commands that the driver sends and run `explain` on them.
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { countByTarget } from '../../src/admin/store/counts.store.js';
+import { countByTarget } from '../../src/admin/store/job_counts.store.js';
 import { countJobs, listJobs } from '../../src/admin/store/job_list.store.js';
 import { readDeadBatch } from '../../src/admin/store/bulk_actions.store.js';
 import { listWaitingByKey, readKeysAfter } from '../../src/admin/store/blocked_keys.store.js';

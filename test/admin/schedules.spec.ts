@@ -12,7 +12,7 @@ import {
   SCHEDULES_COLLECTIONS,
   type SchedulesCollections,
 } from '../../src/schedules/schedules.store.js';
-import { SchedulesTick } from '../../src/schedules/schedules_tick.js';
+import { SchedulesTick } from '../../src/schedules/poll_due_schedules.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/test_pod.js';
 import { provideSchedules, schedulePod, SlotRecorder } from '../support/schedule_pod.js';

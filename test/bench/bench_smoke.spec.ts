@@ -2,7 +2,7 @@
 import { expect, it } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import type { BenchResult } from '../../scripts/bench/measure.js';
+import type { BenchResult } from '../../scripts/bench/compare_variants.js';
 
 const RUN_MS = 180_000;
 

@@ -3,7 +3,7 @@
  * cannot acknowledge them with `w: 'majority'`.
  */
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
-import { prepareDatabase } from '../../src/jobs/boot.js';
+import { prepareDatabase } from '../../src/jobs/prepare_database.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
 import { resolveJobsOptions } from '../../src/jobs/jobs.options.js';
 import type { Job } from '../../src/jobs/jobs.types.js';

@@ -7,7 +7,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import type { Server } from 'node:http';
 import { gzipSync } from 'node:zlib';
 import request from 'supertest';
-import { ADMIN_HTTP } from '../../src/admin/http/config.js';
+import { ADMIN_HTTP } from '../../src/admin/http/route_settings.js';
 import { ConsoleModule, type ConsoleModuleOptions } from '../../src/entries/console.js';
 import { ensureConsoleBuilt } from './support/build_console.js';
 

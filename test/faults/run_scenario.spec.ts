@@ -14,7 +14,7 @@ import {
   type DrainSample,
   type DrainState,
 } from './harness/drain_queue.js';
-import { classifyExit, type EndedPod } from './harness/collect_invariant_input.js';
+import { classifyExit, type EndedPod } from './harness/collect_scenario_run_data.js';
 import { FAST_KINDS, missingKinds } from './harness/check_all_job_kinds_ran.js';
 import { EventLog, eventLogBytes, readEventLogs, readSlots, type LogEvent, type LogLine } from './harness/event_log.js';
 import { runRoundStep, runRound, checkMinimumActivity } from './harness/run_scenario.js';

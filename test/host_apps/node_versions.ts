@@ -1,7 +1,7 @@
 /** Installs the supported Node versions from npm. Each version is downloaded once per machine and then cached. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { cacheFolder } from '../../scripts/services/running_servers.store.js';
+import { cacheFolder } from '../../scripts/local_servers/running_servers.store.js';
 import { npm } from './run_npm.js';
 
 /** Returns the folder that contains the `node` binary of this major version. */

@@ -20,7 +20,7 @@ import {
 import { SchedulesModule } from '../../src/entries/schedules.js';
 import { DatabaseClock } from '../../src/common/ports/clock.js';
 import { isDatabaseUnavailable, retryWhileUnavailable } from '../../src/common/mongo/database_unavailable.js';
-import { unregisterEngine, openClient, prepareDatabase } from '../../src/jobs/boot.js';
+import { unregisterEngine, openClient, prepareDatabase } from '../../src/jobs/prepare_database.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
 import { testJobs } from '../../src/testing/index.js';

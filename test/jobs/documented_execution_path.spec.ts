@@ -9,10 +9,10 @@ const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
 /** Source files that only record events, logs or traces for a job. The list in the documentation omits them. */
 const OBSERVERS = [
   'jobs.events.ts',
-  'observability/history_recorder.ts',
+  'observability/job_statistics_recorder.ts',
   'observability/jobs.log.ts',
-  'policy/history_counters.ts',
-  'runs/job_traces.ts',
+  'policy/job_statistics_counters.ts',
+  'runs/opentelemetry_spans.ts',
 ];
 
 async function executedFiles(lane: string): Promise<string[]> {

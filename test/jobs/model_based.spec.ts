@@ -10,7 +10,7 @@ import type { Job } from '../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/test_pod.js';
-import { sized } from '../support/small_or_large_run.js';
+import { sized } from '../support/choose_test_size.js';
 
 const T = 'model:send';
 const BACKOFF_MS = 5_000;

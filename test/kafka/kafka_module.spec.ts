@@ -12,7 +12,7 @@ import { SideEffectService } from '../../src/jobs/enqueue/enqueue.service.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../../src/jobs/store/collections.js';
 import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import type { KafkaSettings } from '../../src/kafka/kafka.options.js';
-import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
+import { createTopics, sizeOfTopic } from '../../scripts/local_servers/kafka/kafka_topics.js';
 
 describe('an application with the Kafka module', () => {
   const id = randomUUID().slice(0, 8);

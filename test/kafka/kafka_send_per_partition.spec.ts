@@ -18,7 +18,7 @@ import {
 } from '../../src/jobs/targets/target_errors.js';
 import type { KafkaModuleOptions } from '../../src/kafka/kafka.options.js';
 import { FakeBrokers, type PartitionFault } from './fake_brokers.js';
-import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
+import { createTopics, sizeOfTopic } from '../../scripts/local_servers/kafka/kafka_topics.js';
 
 // kafkajs reads NODE_ENV on import and has different defaults for "test". Use the production defaults.
 process.env['NODE_ENV'] = 'production';

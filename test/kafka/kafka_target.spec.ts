@@ -3,15 +3,15 @@ import type { Admin, KafkaMessage } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
-import { startKafka } from '../../scripts/services/kafka/dedicated_broker.js';
-import type { KafkaHandle } from '../../scripts/services/kafka/kafka.types.js';
+import { startKafka } from '../../scripts/local_servers/kafka/dedicated_broker.js';
+import type { KafkaHandle } from '../../scripts/local_servers/kafka/kafka.types.js';
 import { machineTimers } from '../../src/common/ports/clock.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import type { BatchAnswer, Job, JobContext } from '../../src/jobs/jobs.types.js';
 import { JobTargetsRegistry } from '../../src/jobs/targets/job_targets.registry.js';
 import { JobRejected, TargetOutcomeUnknown, TargetUnreachable } from '../../src/jobs/targets/target_errors.js';
 import type { KafkaModuleOptions, KafkaSettings } from '../../src/kafka/kafka.options.js';
-import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
+import { createTopics, sizeOfTopic } from '../../scripts/local_servers/kafka/kafka_topics.js';
 
 // kafkajs reads NODE_ENV on import and has different defaults for "test". Use the production defaults.
 process.env['NODE_ENV'] = 'production';

@@ -7,7 +7,7 @@ import type { KafkaModuleOptions, KafkaSettings } from '../../src/kafka/kafka.op
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
 import { PASSWORD, startSecuredBroker, USER, type SecuredBroker } from './secured_broker.js';
-import { createTopics, sizeOfTopic } from '../../scripts/services/kafka/kafka_topics.js';
+import { createTopics, sizeOfTopic } from '../../scripts/local_servers/kafka/kafka_topics.js';
 
 const PROBE_MS = 30_000;
 

@@ -10,11 +10,11 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { createBrokerConfig, prepareKafka, runBroker } from '../../scripts/services/kafka/kafka.broker.js';
-import { classpath } from '../../scripts/services/kafka/kafka_jars.maven.js';
-import { propertiesFile, writeProperties } from '../../scripts/services/kafka/kafka_storage.files.js';
-import { freePort } from '../../scripts/services/loopback.port.js';
-import { terminateProcess, identifyProcess } from '../../scripts/services/process_identity.js';
+import { createBrokerConfig, prepareKafka, runBroker } from '../../scripts/local_servers/kafka/kafka.broker.js';
+import { classpath } from '../../scripts/local_servers/kafka/kafka_jars.maven.js';
+import { propertiesFile, writeProperties } from '../../scripts/local_servers/kafka/kafka_storage.files.js';
+import { freePort } from '../../scripts/local_servers/loopback.port.js';
+import { terminateProcess, identifyProcess } from '../../scripts/local_servers/process_identity.js';
 
 const run = promisify(execFile);
 const SECURITY = 'org.apache.kafka.common.security';

@@ -1,7 +1,7 @@
 /** Tests the storage format number that the database records, and the rules for online and manual migration steps. */
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
-import { MIGRATIONS } from '../../src/migrations/catalog.js';
+import { MIGRATIONS } from '../../src/migrations/migration_steps.js';
 import type { MigrationStep } from '../../src/migrations/migration.types.js';
 import { Migrator } from '../../src/migrations/migrator.js';
 import { useDatabase } from './migration_test_database.js';

@@ -4,7 +4,7 @@
  */
 import { beforeEach, expect, it } from '@jest/globals';
 import { DATA_FORMAT, JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
-import { MIGRATIONS } from '../../src/migrations/catalog.js';
+import { MIGRATIONS } from '../../src/migrations/migration_steps.js';
 import type { MigrationDatabase } from '../../src/migrations/migration.types.js';
 import { BATCH_SIZE } from '../../src/migrations/migration_helpers.store.js';
 import { useDatabase } from './migration_test_database.js';

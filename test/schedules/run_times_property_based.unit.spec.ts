@@ -5,7 +5,7 @@
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { parseCron, type CronSlots } from '../../src/schedules/cron.js';
-import { MissedSlotPolicy, planTick, type TickPlan } from '../../src/schedules/schedule_rules.js';
+import { MissedSlotPolicy, planTick, type TickPlan } from '../../src/schedules/run_or_skip_rules.js';
 
 const ZONES = [
   '+07:00',

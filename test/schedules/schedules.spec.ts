@@ -7,7 +7,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@je
 import { Injectable, Scope } from '@nestjs/common';
 import { SCHEDULE_INDEXES } from '../../src/schedules/schedules.schema.js';
 import { retryDeadBatch } from '../../src/admin/store/bulk_actions.store.js';
-import { retryDeadJob } from '../../src/jobs/store/job_actions.store.js';
+import { retryDeadJob } from '../../src/jobs/store/admin_job_actions.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
 import { ABORT_TIMEOUT_MS } from '../../src/jobs/pod/shutdown_timeouts.js';

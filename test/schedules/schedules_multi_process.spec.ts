@@ -11,7 +11,7 @@ import { once } from 'node:events';
 import type { ChildConfig, FromChild, LedgerEntry, ToChild } from '../support/schedule_pod_process.js';
 import { TestDatabase } from '../support/test_pod.js';
 import { CHECKOUT, compiledPathOf } from '../support/compile_cache.js';
-import { sized } from '../support/small_or_large_run.js';
+import { sized } from '../support/choose_test_size.js';
 
 const CODES = 50;
 const HOURS = sized(3, 10);

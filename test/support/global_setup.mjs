@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
 
 function start(service) {
-  const args = ['--import', 'tsx', 'scripts/services/cli.ts', 'env', service, '--json'];
+  const args = ['--import', 'tsx', 'scripts/local_servers/start_stop_cli.ts', 'env', service, '--json'];
   const { status, stdout } = spawnSync(process.execPath, args, {
     cwd: CHECKOUT,
     encoding: 'utf8',

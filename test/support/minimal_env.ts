@@ -2,7 +2,7 @@ import { afterAll } from '@jest/globals';
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { onPath } from '../../scripts/services/debian.packages.js';
+import { onPath } from '../../scripts/local_servers/debian.packages.js';
 
 /**
  * Returns environment variables that simulate a machine with Node and MongoDB, but no Java, Kafka, Redis or apt. Call

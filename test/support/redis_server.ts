@@ -7,9 +7,9 @@ import { createServer, type Server, type Socket } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort, LOOPBACK } from '../../scripts/services/loopback.port.js';
-import { terminateProcess, identifyProcess } from '../../scripts/services/process_identity.js';
-import { launch } from '../../scripts/services/process.launch.js';
+import { freePort, LOOPBACK } from '../../scripts/local_servers/loopback.port.js';
+import { terminateProcess, identifyProcess } from '../../scripts/local_servers/process_identity.js';
+import { launch } from '../../scripts/local_servers/launch_process.js';
 
 export class TestRedis {
   private pid: number | undefined;

@@ -10,7 +10,7 @@ import type { SchedulesModuleOptions } from '../../src/schedules/schedules.optio
 import type { ScheduleDoc } from '../../src/schedules/schedules.schema.js';
 import { SchedulesService } from '../../src/schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS, type SchedulesCollections } from '../../src/schedules/schedules.store.js';
-import { SchedulesTick } from '../../src/schedules/schedules_tick.js';
+import { SchedulesTick } from '../../src/schedules/poll_due_schedules.js';
 import type { TestDatabase, TestPod } from './test_pod.js';
 import { AdminAudit } from '../../src/admin/services/audit.service.js';
 import { SCHEDULES_ADMIN_PROVIDER } from '../../src/admin/services/schedules_admin.provider.js';

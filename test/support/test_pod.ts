@@ -15,7 +15,7 @@ import { ClaimRenewal } from '../../src/jobs/long_lane/claim_renewal.js';
 import { ExpiredClaims } from '../../src/jobs/long_lane/expired_claims.js';
 import { LongLaneWorker } from '../../src/jobs/long_lane/long_lane.worker.js';
 import { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.js';
-import { History } from '../../src/jobs/observability/history_recorder.js';
+import { History } from '../../src/jobs/observability/job_statistics_recorder.js';
 import { PartitionLeaseService } from '../../src/jobs/fast_lane/partition_lease.service.js';
 import { TargetPause } from '../../src/jobs/admission/target_pause.js';
 import { SideEffectService } from '../../src/jobs/enqueue/enqueue.service.js';
@@ -27,11 +27,11 @@ import {
 } from '../../src/jobs/store/collections.js';
 import { JobTargetsRegistry } from '../../src/jobs/targets/job_targets.registry.js';
 import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js';
-import { runUntilIdle } from '../../src/testing/manual_runner.js';
+import { runUntilIdle } from '../../src/testing/manual_job_runner.js';
 import { overrideClock } from '../../src/testing/test_clock.js';
 import { testDatabase } from '../../src/testing/test_database.js';
 import { FakeClock } from './fake_clock.js';
-import { abortIdleTransactions } from './idle_transactions.js';
+import { abortIdleTransactions } from './abort_idle_transactions.js';
 
 /** Discards log output. Tests assert on events instead. */
 const SILENT_LOGGER = { log: () => undefined, error: () => undefined, warn: () => undefined };

@@ -4,7 +4,7 @@
 // - `batched` takes each step once for all 100 jobs. This is close to the highest possible throughput.
 // - `unbatched` takes each step once per job, like the legacy engine that Sidelane replaces.
 import type { Connection, mongo } from 'mongoose';
-import type { BenchTopic } from '../kafka_topic.js';
+import type { BenchTopic } from '../temporary_kafka_topic.js';
 import { inChunks, workItem } from '../workload.js';
 
 const BATCH = 100;

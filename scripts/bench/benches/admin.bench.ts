@@ -12,9 +12,9 @@ import { startBrowser } from '../../../test/console/support/browser.js';
 import { ensureConsoleBuilt } from '../../../test/console/support/build_console.js';
 import { listAdminRequests } from '../admin_requests.js';
 import type { Bench, BenchContext } from '../bench.types.js';
-import { connect, databaseName, dropAndClose } from '../database.js';
+import { connect, databaseName, dropAndClose } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
-import { boundOf, caseOf } from '../measure.js';
+import { boundOf, caseOf } from '../compare_variants.js';
 import { loadAdminFixtures, FIXTURE_TARGETS } from '../admin_fixtures.js';
 import { plansOf } from '../query_plans.js';
 

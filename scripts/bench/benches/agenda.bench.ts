@@ -3,11 +3,11 @@
 import type { Connection } from 'mongoose';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { CommandCount } from '../mongo_command_count.js';
-import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
+import { connect, databaseName, dropAndClose, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
 import { fastLaneVariant } from '../measure_fast_lane.js';
 import { longLaneVariant } from '../measure_long_lane.js';
-import { casesOf, interleave, ratioOf, type Measured, type Variant } from '../measure.js';
+import { casesOf, interleave, ratioOf, type Measured, type Variant } from '../compare_variants.js';
 import { loadPeers } from '../other_queues/install_queue_libraries.js';
 import { drainVariant, enqueueVariant } from '../other_queues/measure_throughput.js';
 import type { Peer } from '../other_queues/queue_adapter.types.js';

@@ -4,11 +4,11 @@
 // - `max_in_flight: 20`: the engine sends jobs in batches, with one producer call per Kafka partition.
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench } from '../bench.types.js';
-import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
+import { connect, databaseName, dropAndClose, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
 import { baselineVariant, fastLaneVariant } from '../measure_fast_lane.js';
-import { BenchTopic } from '../kafka_topic.js';
-import { casesOf, interleave, ratioOf } from '../measure.js';
+import { BenchTopic } from '../temporary_kafka_topic.js';
+import { casesOf, interleave, ratioOf } from '../compare_variants.js';
 
 const PARTITIONS = 8;
 const IN_FLIGHT = 20;

@@ -11,8 +11,8 @@ import { openHostCollections, type JobsCollections } from '../../../src/jobs/sto
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { CommandCount } from '../mongo_command_count.js';
-import { connect, databaseName, dropAndClose } from '../database.js';
-import { boundOf, casesOf, interleave, ratioOf, type Variant } from '../measure.js';
+import { connect, databaseName, dropAndClose } from '../temporary_database.js';
+import { boundOf, casesOf, interleave, ratioOf, type Variant } from '../compare_variants.js';
 import { plansOf } from '../query_plans.js';
 import { load, buildJobDoc } from '../bulk_load_jobs.js';
 

@@ -3,10 +3,10 @@
 // runs them in order and protects its writes with fencing tokens.
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Bench } from '../bench.types.js';
-import { databaseName, dropDatabase } from '../database.js';
+import { databaseName, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
 import { fastLaneVariant } from '../measure_fast_lane.js';
-import { casesOf, interleave, ratioOf, type Variant } from '../measure.js';
+import { casesOf, interleave, ratioOf, type Variant } from '../compare_variants.js';
 import { loadPeers } from '../other_queues/install_queue_libraries.js';
 import { drainVariant } from '../other_queues/measure_throughput.js';
 import { inChunks, seconds, workItem } from '../workload.js';

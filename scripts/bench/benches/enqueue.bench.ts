@@ -4,9 +4,9 @@
 import { mongo, type Connection } from 'mongoose';
 import { inTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import type { Bench, BenchContext } from '../bench.types.js';
-import { databaseName, dropDatabase } from '../database.js';
+import { databaseName, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
-import { casesOf, interleave, ratioOf, type Case, type Ratio, type Variant } from '../measure.js';
+import { casesOf, interleave, ratioOf, type Case, type Ratio, type Variant } from '../compare_variants.js';
 import { runConcurrently, seconds, workItem } from '../workload.js';
 
 const TARGET = 'bench:fast';

@@ -3,11 +3,11 @@
 // other sends one job at a time. The `fast-lane-network` benchmark adds simulated network latency.
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench, BenchContext } from '../bench.types.js';
-import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
+import { connect, databaseName, dropAndClose, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
 import { baselineVariant, fastLaneVariant } from '../measure_fast_lane.js';
-import { BenchTopic } from '../kafka_topic.js';
-import { boundOf, casesOf, interleave, ratioOf, type BenchResult, type Case, type Ratio } from '../measure.js';
+import { BenchTopic } from '../temporary_kafka_topic.js';
+import { boundOf, casesOf, interleave, ratioOf, type BenchResult, type Case, type Ratio } from '../compare_variants.js';
 import { withLatency } from '../simulated_latency.js';
 
 const UNBATCHED_JOBS: Readonly<Record<number, number>> = { 1: 400, 8: 1_600, 64: 1_600 };

@@ -3,9 +3,9 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { SchedulesModule } from '../../../src/schedules/schedules.module.js';
 import { SchedulesService } from '../../../src/schedules/schedules.service.js';
 import type { Bench, BenchContext } from '../bench.types.js';
-import { databaseName, dropDatabase } from '../database.js';
+import { databaseName, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
-import { boundOf, casesOf, interleave, type Variant } from '../measure.js';
+import { boundOf, casesOf, interleave, type Variant } from '../compare_variants.js';
 import { unlessFailed } from '../wait_for_jobs.js';
 
 const TARGETS = 10;

@@ -6,8 +6,8 @@ import { createIndexes } from '../../../src/common/mongo/indexes.js';
 import { JOB_INDEXES, type JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { doneUpdate } from '../../../src/jobs/store/outcome_update.js';
 import type { Bench } from '../bench.types.js';
-import { connect, databaseName, dropAndClose } from '../database.js';
-import { casesOf, interleave, type Variant } from '../measure.js';
+import { connect, databaseName, dropAndClose } from '../temporary_database.js';
+import { casesOf, interleave, type Variant } from '../compare_variants.js';
 import { buildJobDoc } from '../bulk_load_jobs.js';
 
 const BATCH = 100;

@@ -1,11 +1,11 @@
-// The `long-lane` benchmark measures the throughput of no-op jobs with 1 and 4 pods. Each pod runs up to 10 or up to
-// 100 jobs concurrently. The baselines are minimal loops that claim, run and delete jobs. One baseline deletes the jobs
+// The `long-lane` benchmark measures the throughput of no-op jobs with 1 and 4 pods. It runs with a concurrency of
+// 10 and 100 per pod. The baselines are minimal loops that claim, run and delete jobs. One baseline deletes the jobs
 // in batches, and the other deletes them one at a time.
 import type { Bench, BenchContext } from '../bench.types.js';
-import { connect, databaseName, dropAndClose, dropDatabase } from '../database.js';
+import { connect, databaseName, dropAndClose, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
 import { longBaselineVariant, longLaneVariant } from '../measure_long_lane.js';
-import { boundOf, casesOf, interleave, ratioOf } from '../measure.js';
+import { boundOf, casesOf, interleave, ratioOf } from '../compare_variants.js';
 
 const TARGET = 'bench:long';
 const PODS = 4;

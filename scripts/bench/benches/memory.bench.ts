@@ -5,9 +5,9 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { Bench, BenchContext } from '../bench.types.js';
-import { databaseName, dropDatabase } from '../database.js';
+import { databaseName, dropDatabase } from '../temporary_database.js';
 import { EnginePod } from '../benchmark_app.js';
-import { boundOf, caseOf, type Case, type Ratio } from '../measure.js';
+import { boundOf, caseOf, type Case, type Ratio } from '../compare_variants.js';
 import { runConcurrently } from '../workload.js';
 
 const TARGET = 'bench:memory';

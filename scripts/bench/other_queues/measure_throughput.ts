@@ -1,6 +1,6 @@
 // Measures how many jobs per second another queue library can enqueue, and how many it can run.
 import type { CommandCount } from '../mongo_command_count.js';
-import type { Variant } from '../measure.js';
+import type { Variant } from '../compare_variants.js';
 import { inChunks, runConcurrently, seconds } from '../workload.js';
 import type { Peer } from './queue_adapter.types.js';
 

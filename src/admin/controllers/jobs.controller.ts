@@ -3,7 +3,7 @@ import { Get, HttpCode, Inject, Post, Res } from '@nestjs/common';
 import { ApiAcceptedResponse, ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
-import { AdminActor } from '../http/actor.js';
+import { AdminActor } from '../http/request_actor.js';
 import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/request_validation.js';
 import { RequiresRole } from '../http/role.js';

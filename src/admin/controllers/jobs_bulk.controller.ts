@@ -5,7 +5,7 @@
 import { HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import type * as Api from '../contract/index.js';
-import { AdminActor } from '../http/actor.js';
+import { AdminActor } from '../http/request_actor.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { AdminBody } from '../http/request_validation.js';
 import { RequiresRole } from '../http/role.js';

@@ -6,7 +6,7 @@ import { Get, Inject, Sse } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation, ApiProduces, ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import type { Observable } from 'rxjs';
 import type * as Api from '../contract/index.js';
-import { AdminActor } from '../http/actor.js';
+import { AdminActor } from '../http/request_actor.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { ADMIN_ROLES, AdminRoleOf, type AdminRole } from '../http/role.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';

@@ -2,10 +2,10 @@
 import { Get, HttpCode, Inject, Post } from '@nestjs/common';
 import { ApiOkResponse, ApiOperation } from '@nestjs/swagger';
 import type * as Api from '../contract/index.js';
-import { AdminActor } from '../http/actor.js';
+import { AdminActor } from '../http/request_actor.js';
 import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam } from '../http/request_validation.js';
-import { ListOf, singlePage } from '../http/list.dto.js';
+import { ListOf, singlePage } from '../http/list_response.dto.js';
 import { RequiredReasonDto } from '../http/audit_reason.dto.js';
 import { RequiresRole } from '../http/role.js';
 import { Cached } from './response_cache.js';

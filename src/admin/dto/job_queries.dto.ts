@@ -8,7 +8,7 @@ import type * as Api from '../contract/index.js';
 import { WAIT_REASONS, FOUND_BY } from '../contract/index.js';
 import { IsPlainText, IsWholeNumber } from '../http/field_validators.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/dead_job_causes.js';
-import { CountDto, ReasonCountsDto, REASONS_EXAMPLE } from './counts.dto.js';
+import { CountDto, ReasonCountsDto, REASONS_EXAMPLE } from './job_counts.dto.js';
 import { CancelRequestDto, JOB_EXAMPLE, JOB_ID, JobDto, ProgressDto } from './jobs.dto.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';

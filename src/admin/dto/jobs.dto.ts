@@ -4,7 +4,7 @@ import { IsIn, IsOptional } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { WAIT_REASONS } from '../contract/index.js';
 import { IsPlainText, IsTime, IsWholeNumber } from '../http/field_validators.js';
-import { ListOf } from '../http/list.dto.js';
+import { ListOf } from '../http/list_response.dto.js';
 import { PagingDto } from '../http/paging.dto.js';
 import { ReasonDto } from '../http/audit_reason.dto.js';
 import { JobLane, JobStatus } from '../../jobs/jobs.types.js';

@@ -10,7 +10,7 @@ import { ReasonDto } from '../http/audit_reason.dto.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/dead_job_causes.js';
 import { LAST_ERROR_CHARS } from '../../jobs/policy/stored_error_text.js';
 import { JOB_ID } from './jobs.dto.js';
-import { CountDto } from './counts.dto.js';
+import { CountDto } from './job_counts.dto.js';
 
 /** Maximum number of job ids in one request. */
 const MAX_IDS = 1_000;

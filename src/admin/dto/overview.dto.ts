@@ -1,7 +1,7 @@
 /** Response schemas of `/overview`. */
 import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import type * as Api from '../contract/index.js';
-import { CountDto } from './counts.dto.js';
+import { CountDto } from './job_counts.dto.js';
 import { TotalsDto } from './targets.dto.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';

@@ -4,7 +4,7 @@ import { IsOptional, IsString } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsWholeNumber } from '../http/field_validators.js';
 import { ReasonDto } from '../http/audit_reason.dto.js';
-import { MissedSlotPolicy, SkipReason } from '../../schedules/schedule_rules.js';
+import { MissedSlotPolicy, SkipReason } from '../../schedules/run_or_skip_rules.js';
 
 export class CronOverrideBody extends ReasonDto {
   @ApiProperty({ type: String, description: '5 fields, or 6 with seconds first', example: '0 3 * * MON-FRI' })

@@ -4,7 +4,7 @@ import { IsOptional } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsTime } from '../http/field_validators.js';
 import { RequiredReasonDto } from '../http/audit_reason.dto.js';
-import { COUNTS_EXAMPLE, REASONS_EXAMPLE, ReasonCountsDto, StatusCountsDto } from './counts.dto.js';
+import { COUNTS_EXAMPLE, REASONS_EXAMPLE, ReasonCountsDto, StatusCountsDto } from './job_counts.dto.js';
 
 const TIME = '2026-01-31T08:00:00.000Z';
 const TARGET = 'kafka:delivery-orders-retail';

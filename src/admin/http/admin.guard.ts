@@ -9,9 +9,9 @@ import { ModuleRef } from '@nestjs/core';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { BootError, errorText } from '../../common/errors.js';
 import { safeLog } from '../../common/non_throwing_logger.js';
-import { rememberActor } from './actor.js';
-import { adminError } from './error.js';
-import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
+import { rememberActor } from './request_actor.js';
+import { adminError } from './admin_error.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from './route_settings.js';
 import { isRead } from './csrf.guard.js';
 import { ADMIN_ROLES, satisfiesRole, requiredRoleOf, rememberRole } from './role.js';
 

@@ -5,8 +5,8 @@
  */
 import { Inject, Injectable, type CanActivate, type ExecutionContext } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
-import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
-import { adminError } from './error.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from './route_settings.js';
+import { adminError } from './admin_error.js';
 
 type Headers = Readonly<Record<string, string | string[] | undefined>>;
 

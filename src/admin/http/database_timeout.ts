@@ -6,7 +6,7 @@ import { Inject, Injectable, type CallHandler, type ExecutionContext, type NestI
 import { Observable } from 'rxjs';
 import { CommitUnknownError, NoAnswerError } from '../../common/errors.js';
 import { replyTimers, type Timer } from '../../common/ports/clock.js';
-import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from './route_settings.js';
 import { isRead } from './csrf.guard.js';
 
 /** While a request is pending, the database is pinged at this interval. */

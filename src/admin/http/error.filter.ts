@@ -14,7 +14,7 @@ import {
 } from '../../common/errors.js';
 import { safeLog } from '../../common/non_throwing_logger.js';
 import { isDatabaseUnavailable } from '../../common/mongo/database_unavailable.js';
-import { AdminError } from './error.js';
+import { AdminError } from './admin_error.js';
 import type { AdminErrorBody } from './error.dto.js';
 
 /**

@@ -4,9 +4,9 @@
  */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { ApplicationConfig, HttpAdapterHost } from '@nestjs/core';
-import { ADMIN_HTTP, type AdminHttpConfig } from './config.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from './route_settings.js';
 import { AdminErrorFilter } from './error.filter.js';
-import { notFound } from './error.js';
+import { notFound } from './admin_error.js';
 import { adminBasePath } from './base_url.js';
 
 type Next = (error?: unknown) => void;

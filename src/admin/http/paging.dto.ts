@@ -1,7 +1,7 @@
 /** The pagination parameters of admin lists. */
 import { ApiPropertyOptional } from '@nestjs/swagger';
 import { IsOptional } from 'class-validator';
-import { adminError } from './error.js';
+import { adminError } from './admin_error.js';
 import { IsPlainText, IsWholeNumber, MAX_TEXT_CHARS } from './field_validators.js';
 
 /**

@@ -10,7 +10,7 @@ import { createParamDecorator, type ExecutionContext, type Type } from '@nestjs/
 import { ApiBody, ApiParam, ApiQuery, type ApiParamOptions } from '@nestjs/swagger';
 import { plainToInstance } from 'class-transformer';
 import { validateSync, type ValidationError } from 'class-validator';
-import { adminError, notFound, type AdminError } from './error.js';
+import { adminError, notFound, type AdminError } from './admin_error.js';
 import { isPlainText, MAX_TEXT_CHARS } from './field_validators.js';
 
 interface RawRequest {

@@ -3,7 +3,7 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../jobs/jobs.options.js';
 import { OwnershipCheck } from '../../jobs/observability/jobs_without_worker.js';
 import { SCHEDULES_COLLECTIONS, type SchedulesCollections } from '../../schedules/schedules.store.js';
-import { SchedulesTick } from '../../schedules/schedules_tick.js';
+import { SchedulesTick } from '../../schedules/poll_due_schedules.js';
 import { AdminAudit } from './audit.service.js';
 import { SchedulesService } from '../../schedules/schedules.service.js';
 import { SchedulesAdmin } from './schedules_admin.service.js';

@@ -8,7 +8,7 @@
 import type { Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import { errorText } from '../../common/errors.js';
-import { adminError, notFound, type AdminError } from '../http/error.js';
+import { adminError, notFound, type AdminError } from '../http/admin_error.js';
 import type { Clock } from '../../common/ports/clock.js';
 import type { Tx } from '../../common/transactions/transaction.js';
 import type { JobsConfig } from '../../jobs/jobs.options.js';
@@ -26,7 +26,7 @@ import {
   listDynamicSchedules,
 } from '../../schedules/schedules.store.js';
 import type { ScheduleChange, SchedulesCollections } from '../../schedules/schedules.store.js';
-import type { SchedulesTick } from '../../schedules/schedules_tick.js';
+import type { SchedulesTick } from '../../schedules/poll_due_schedules.js';
 
 type CheckedSchedule = ScheduleDoc & {
   runs: SlotRunDoc[];

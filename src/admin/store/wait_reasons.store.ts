@@ -2,7 +2,7 @@
 import { mapLimit } from '../../common/async/map_limit.js';
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { JobLane } from '../../jobs/jobs.types.js';
-import type { OrderingKeyRef } from '../../jobs/store/job_actions.store.js';
+import type { OrderingKeyRef } from '../../jobs/store/admin_job_actions.store.js';
 import { WAIT_REASON_FIELDS, type WaitingKeyJob } from './blocked_keys.store.js';
 import { runCombinedQuery, type Subquery } from '../../jobs/store/union_query.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';

@@ -3,7 +3,7 @@ import { couldRunSince, findUnservedPartitions, needsAttention } from '../../job
 import { SECTIONS, type RunbookTopic } from '../../jobs/policy/runbook_links.js';
 import type { PartitionDoc } from '../../jobs/store/jobs.schema.js';
 import { releasePartitionsCommand } from './doctor.store.js';
-import { MAX_JOB_COUNT, type EngineFacts, type Facts, type JobFacts } from './collect_facts.js';
+import { MAX_JOB_COUNT, type EngineFacts, type Facts, type JobFacts } from './read_database_state.js';
 
 export interface Finding {
   /** A stable identifier that scripts can rely on. */

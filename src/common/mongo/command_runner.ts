@@ -10,7 +10,7 @@ import mongoose, { type ClientSession } from 'mongoose';
 import { markDatabaseFailure } from '../mark_database_errors.js';
 import { NoAnswerError } from '../errors.js';
 import { replyTimers } from '../ports/clock.js';
-import type { PrimaryWatch } from './primary_watch.js';
+import type { PrimaryWatch } from './primary_change_detector.js';
 import { labelTransient } from './driver_errors.js';
 
 export interface Command {

@@ -8,12 +8,12 @@
  * decide which pod owns a job.
  */
 import type { Connection, mongo } from 'mongoose';
-import { CausalClock } from './causal_clock.js';
+import { CausalClock } from './causal_consistency.js';
 import { CommandRunner } from './command_runner.js';
-import { engineCollection } from './engine_collection.js';
+import { engineCollection } from './collection_with_timeouts.js';
 import { engineTransaction, type EngineTransaction } from './engine_transaction.js';
 import { MajorityCheck } from './majority_replication_check.store.js';
-import { PrimaryWatch } from './primary_watch.js';
+import { PrimaryWatch } from './primary_change_detector.js';
 import { StoreWriter } from './write_with_lock_timeout.js';
 import { joinTransaction, type ForeignTx, type Tx } from '../transactions/transaction.js';
 import { findWeakCommits } from './write_concern_check.js';

@@ -3,8 +3,8 @@ import type { Connection } from 'mongoose';
 import { isDatabaseFailure, markDatabaseFailure } from '../mark_database_errors.js';
 import { ClaimLostError, fieldOf, RowLockedError, TransactionInterruptedError } from '../errors.js';
 import { systemTime } from '../ports/clock.js';
-import type { CausalClock } from './causal_clock.js';
-import { PrimaryWatch } from './primary_watch.js';
+import type { CausalClock } from './causal_consistency.js';
+import { PrimaryWatch } from './primary_change_detector.js';
 import { inTransaction, type Tx } from '../transactions/transaction.js';
 
 /**

@@ -6,7 +6,7 @@
 import mongoose, { type ClientSession, type mongo } from 'mongoose';
 import { replyTimers } from '../ports/clock.js';
 import { TIMED_OUT, withTimeout } from '../async/timeout.js';
-import type { CommandContext } from './engine_collection.js';
+import type { CommandContext } from './collection_with_timeouts.js';
 import { retryRead } from './read_retry.js';
 
 export const MAJORITY_TIMEOUT_MS = 5_000;

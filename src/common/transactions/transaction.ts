@@ -12,7 +12,7 @@ import { errorText, InvalidInputError, stackOf, TransactionEndedError } from '..
 import { safeLog } from '../non_throwing_logger.js';
 import { systemTime } from '../ports/clock.js';
 import { crashPoint } from '../ports/crash_points.js';
-import { addSessionHook, attemptOf, isSessionHookPending, type CommitHook } from './session_hooks.js';
+import { addSessionHook, attemptOf, isSessionHookPending, type CommitHook } from './after_commit_hooks.js';
 import { COMMIT_TIMEOUT_MS, CommitTimeout } from './commit_timeout.js';
 import { translateLimitError } from './transaction_limits.js';
 import { isTransient } from '../mongo/driver_errors.js';
@@ -150,7 +150,7 @@ export class Tx implements ForeignTx {
   }
 }
 
-/** A transaction that the application runs itself (application_transactions.ts). */
+/** A transaction that the application runs itself (track_application_transactions.ts). */
 interface ApplicationTx extends ForeignTx {
   joined(): ForeignTx | undefined;
   /** Attaches a nested `Tx`, which ends when this attempt ends. If the nested `Tx` fails, this attempt fails too. */

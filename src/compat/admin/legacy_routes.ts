@@ -4,13 +4,13 @@
  */
 import { Inject, Injectable, type Provider, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { ADMIN_HTTP, type AdminHttpConfig } from '../../admin/http/config.js';
+import { ADMIN_HTTP, type AdminHttpConfig } from '../../admin/http/route_settings.js';
 import {
   AuditController,
   PartitionsController,
   PodsController,
-} from '../../admin/controllers/engine_state.controller.js';
-import { PartitionDto } from '../../admin/dto/engine_state.dto.js';
+} from '../../admin/controllers/pods_partitions_audit.controller.js';
+import { PartitionDto } from '../../admin/dto/pods_partitions_audit.dto.js';
 import { JobsController } from '../../admin/controllers/jobs.controller.js';
 import { JobsBulkController } from '../../admin/controllers/jobs_bulk.controller.js';
 import { JobsOverviewController } from '../../admin/controllers/job_queries.controller.js';
@@ -23,7 +23,7 @@ import { JOBS_COLLECTIONS, type JobsCollections } from '../../jobs/store/collect
 import { SchedulesController } from '../../admin/controllers/schedules.controller.js';
 import { SchedulesAdmin } from '../../admin/services/schedules_admin.service.js';
 import { adaptController, arrayOf } from './derive_legacy_controller.js';
-import { JOB, JOB_DETAIL, JOB_PAGE, SCHEDULE, TARGET, WORKER } from './responses.js';
+import { JOB, JOB_DETAIL, JOB_PAGE, SCHEDULE, TARGET, WORKER } from './legacy_response_adapters.js';
 
 const LegacySchedulesController = adaptController(SchedulesController, {
   list: arrayOf(SCHEDULE),

@@ -4,13 +4,13 @@ import { useQuery, useStale } from './api/query_cache.js';
 import type { Overview } from '../../admin/contract/index.js';
 import { reconnect, useConnectionError, useHasRole, useSession } from './api/session.js';
 import { Icon, type IconName } from './components/icon.js';
-import { settings } from './settings.js';
+import { settings } from './settings_from_server.js';
 import { useRequestedRoute } from './state/router.js';
 import { useTimes } from './state/time_formatter.js';
 import { switchLive, switchTheme, switchZone, useLive } from './state/preferences.js';
 import { openDialog } from './state/dialog.js';
-import { countText, sumOf } from './messages/numbers.js';
-import { zoneText } from './messages/times.js';
+import { countText, sumOf } from './ui_text/numbers.js';
+import { zoneText } from './ui_text/times.js';
 
 const VIEWS: readonly { path: string; name: string; icon: IconName }[] = [
   { path: '', name: 'Overview', icon: 'home' },

@@ -1,7 +1,7 @@
 /** Entry point. Starts the first API requests while the rest of the JavaScript is still loading. */
 import { prefetch } from './api/query_cache.js';
 import { signIn } from './api/session.js';
-import './styles/tokens.css';
+import './styles/theme_and_base.css';
 import './styles/header.css';
 import './styles/components.css';
 import './styles/overview.css';

@@ -25,7 +25,7 @@ import {
 } from './notification.policy.js';
 import type { Notification } from './notifications.schema.js';
 import { NotificationsStore } from './notifications.store.js';
-import { ProviderError, PROVIDERS, type Provider, type Providers } from './providers.js';
+import { ProviderError, PROVIDERS, type Provider, type Providers } from './delivery_provider.types.js';
 import { SETTINGS_TOKEN, type Settings } from './settings.js';
 import { WebhooksService } from './webhooks.service.js';
 

@@ -15,7 +15,7 @@ import { NotificationsController } from './notifications.controller.js';
 import { NotificationsService } from './notifications.service.js';
 import { NotificationsStore } from './notifications.store.js';
 import { NotificationMetrics, MonitoringController } from './monitoring.controller.js';
-import { PROVIDERS, type Providers } from './providers.js';
+import { PROVIDERS, type Providers } from './delivery_provider.types.js';
 import { SETTINGS_TOKEN, type Settings } from './settings.js';
 import { SmtpProvider } from './smtp.provider.js';
 import { WebhooksService } from './webhooks.service.js';

@@ -5,7 +5,7 @@
  * may be sent twice. Both copies have the same Message-ID.
  */
 import { createTransport } from 'nodemailer';
-import { ProviderError, type Message, type Provider } from './providers.js';
+import { ProviderError, type Message, type Provider } from './delivery_provider.types.js';
 import type { Settings } from './settings.js';
 
 type SmtpSettings = Pick<Settings, 'SMTP_URL' | 'SMTP_FROM' | 'PROVIDER_TIMEOUT_MS'>;

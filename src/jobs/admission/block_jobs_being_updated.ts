@@ -25,7 +25,7 @@ import {
   type HostCollections,
   type JobsCollections,
 } from '../store/collections.js';
-import { nextBlockedKeyCheck } from '../policy/ordering.js';
+import { nextBlockedKeyCheck } from '../policy/per_key_ordering.js';
 import { knownTargets } from '../store/health.store.js';
 import type { InflightMarker, JobDoc } from '../store/jobs.schema.js';
 import { moveJobsToFastLane } from '../store/move_jobs_between_lanes.store.js';

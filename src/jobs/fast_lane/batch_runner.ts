@@ -24,7 +24,7 @@ import {
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { DeliveryMode } from '../jobs.types.js';
-import { takeBatch } from '../policy/ordering.js';
+import { takeBatch } from '../policy/per_key_ordering.js';
 import { cutAtRefused } from '../policy/rate_limit.js';
 import { SUSPECT_CRASHES } from '../policy/crash_recovery.js';
 import { JobRunner, type RunResults } from '../runs/job_runner.js';
@@ -236,12 +236,13 @@ export class BatchRunner {
   }
 
   /**
-   * Computes the rate-limit keys for the jobs of the batch, and for the first job of each other ordering key on the
-   * page. A job without a valid rate-limit key fails at once, and that counts as an attempt.
+   * Computes the rate-limit keys of the jobs in `batch`. It also computes them for the jobs that are next in line: the
+   * first job of every ordering key in `rest`. A job without a valid rate-limit key fails at once, and that counts as
+   * an attempt.
    *
-   * The keys come from application code, which may crash the process. So the jobs are first marked as in flight. After
-   * a crash, the partition's next owner then increases their crash count. They are marked with the at-least-once mode,
-   * because nothing is sent yet and it is safe to run them again.
+   * Application code computes a rate-limit key, and it may crash the process. So the jobs are first recorded as in
+   * flight. After a crash, the partition's next owner then increases their crash count. The record treats every job as
+   * at-least-once, because nothing is sent yet and it is safe to run the jobs again.
    */
   private async computeRateKeys(
     cell: Cell,

@@ -11,7 +11,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { nextBlockedKeyCheck, planPage, insertBlockers, type HeldKey } from '../policy/ordering.js';
+import { nextBlockedKeyCheck, planPage, insertBlockers, type HeldKey } from '../policy/per_key_ordering.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { findDeadHeads, findDueKeys, readOrdered, type ReadRange } from '../store/fast_lane.store.js';
 import { deferBehind } from '../store/blocked_jobs.store.js';

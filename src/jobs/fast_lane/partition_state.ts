@@ -138,8 +138,8 @@ export class Cell {
    */
   scanCursor: string | undefined;
   /**
-   * A backlog scan may skip ordering keys that still have due jobs. So that those jobs do not starve, such a scan also
-   * reads one page of the skipped keys. That page starts after the key stored here.
+   * A backlog scan may skip ordering keys that still have due jobs. To keep those jobs from starving, each such scan
+   * also reads one page of jobs from the skipped keys. That page starts after the key stored here.
    */
   skippedCursor = '';
   /** Whether the current backlog scan has already checked one page of skipped ordering keys for due jobs. */

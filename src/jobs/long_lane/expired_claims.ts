@@ -33,7 +33,7 @@ import {
 } from '../store/outcome_update.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { ClaimRenewal } from './claim_renewal.js';
-import { JobFinalizer } from '../runs/job_finalizer.js';
+import { JobFinalizer } from '../runs/end_job_with_hook.js';
 import { EngineLoops } from '../pod/background_loops.js';
 import { OutageGrace } from '../pod/outage_grace_period.js';
 import { JobOutcome } from '../runs/outcome.service.js';

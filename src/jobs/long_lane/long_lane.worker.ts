@@ -25,7 +25,7 @@ import type { RegisteredTarget } from '../targets/target_options.js';
 import { ClaimRenewal } from './claim_renewal.js';
 import { ExpiredClaims } from './expired_claims.js';
 import { DueJobs, type OpenTarget } from './due_jobs.js';
-import { Claims } from './claims.js';
+import { Claims } from './claim_jobs.js';
 import { RateLimiter } from '../admission/rate_limiter.js';
 import { LongJobRunner, type RunningJob } from './long_job_runner.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';

@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { EventLoopWatch } from '../../common/ports/event_loop_watch.js';
+import { EventLoopWatch } from '../../common/ports/event_loop_delay.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
 import { TIMED_OUT, withTimeout } from '../../common/async/timeout.js';
 import { JobsEvents, type HealthProblem } from '../jobs.events.js';

@@ -1,7 +1,7 @@
 /** Counters are updated from engine events and gauges are read at scrape time, so metrics never delay a job. */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { registerDeprecatedMetrics } from '../../compat/metrics.js';
+import { registerDeprecatedMetrics } from '../../compat/deprecated_metrics.js';
 import { JobsEvents, type JobsEvent } from '../jobs.events.js';
 import { PartitionLeaseService } from '../fast_lane/partition_lease.service.js';
 import { TargetPause } from '../admission/target_pause.js';
@@ -11,7 +11,7 @@ import { EngineHealth, HEALTH_PROBLEMS } from './engine_health.js';
 import { EngineLoops } from '../pod/background_loops.js';
 import { DURATION_BUCKETS, METRICS, type MetricName, type MetricSpec } from './metric_definitions.js';
 import { promClient, type Counter, type Gauge, type Histogram, type Registry } from './prom_client.js';
-import { TargetLabels } from './target_labels.js';
+import { TargetLabels } from './target_metric_labels.js';
 
 export const METRICS_REGISTRY = Symbol('sidelane.metrics.registry');
 

@@ -8,7 +8,7 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
 import { JobsEvents } from '../jobs.events.js';
-import type { JobKey } from '../store/shard_targeted_writes.store.js';
+import type { JobKey } from '../store/writes_by_shard_key.store.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { deleteExpired, findExpired, trimDead } from '../store/retention.store.js';
 import { EngineLoops } from './background_loops.js';

@@ -10,7 +10,7 @@ import { outsideTransaction } from '../../common/transactions/transaction.js';
 import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import type { DeliveryMode, Job, JobContext } from '../jobs.types.js';
-import { inRunSpan } from './job_traces.js';
+import { inRunSpan } from './opentelemetry_spans.js';
 import { resultAfterAbort, resultAfterTimeout, withoutTargetBlame } from '../policy/aborted_run.js';
 import { classifyError, classifyInBatch, targetVerdict, type RunResult } from '../policy/job_outcome.js';
 import type { JobDoc } from '../store/jobs.schema.js';

@@ -54,7 +54,7 @@ export class EndHooks {
     this.timeout_ms = behindRouter ? SHARDED_HOOK_TIMEOUT_MS : HOOK_TIMEOUT_MS;
   }
 
-  /** Call at the start of each attempt of the transaction. */
+  /** Forgets the hooks that were called so far. Call it whenever the hooks' transaction starts or is retried. */
   begin(): void {
     this.called = [];
   }

@@ -38,7 +38,7 @@ import {
 } from '../store/outcome_update.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { CANCELLED, TOO_LATE, type Ended } from '../policy/job_end_reasons.js';
-import { JobFinalizer } from './job_finalizer.js';
+import { JobFinalizer } from './end_job_with_hook.js';
 import type { RunResults } from './job_runner.js';
 import { POD, type Pod } from '../pod/pod_identity.js';
 import { confirmDeadEvents, type PendingDeath } from './dead_job_events.js';
@@ -191,9 +191,10 @@ export class JobOutcome {
   }
 
   /**
-   * Sends one delete for the successful jobs and one bulk write for the rest. Safe to call again after an error. The
-   * `wait` argument selects the lock timeout. If a job stays locked for longer, this method throws an error that
-   * `isLocked` recognizes.
+   * Sends one delete for the successful jobs and one bulk write for the rest. Safe to call again after an error.
+   *
+   * Another transaction may have locked a job's document. `wait` sets how long the write waits for that lock. After
+   * that time, this method throws an error that `isLocked` recognizes.
    */
   async write(prepared: PreparedOutcome, wait?: LockWait): Promise<void> {
     try {

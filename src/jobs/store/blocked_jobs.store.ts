@@ -4,7 +4,7 @@
  */
 import type { mongo, Types } from 'mongoose';
 import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';
-import { filtersByTarget, updateJobs } from './shard_targeted_writes.store.js';
+import { filtersByTarget, updateJobs } from './writes_by_shard_key.store.js';
 import type { JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';
 import type { JobDoc } from './jobs.schema.js';

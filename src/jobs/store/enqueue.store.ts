@@ -15,7 +15,7 @@
  */
 import type { ClientSession, mongo } from 'mongoose';
 import { TransactionEndedError } from '../../common/errors.js';
-import { attemptOf } from '../../common/transactions/session_hooks.js';
+import { attemptOf } from '../../common/transactions/after_commit_hooks.js';
 import { isDuplicateKey, labelTransient, writeErrorsOf } from '../../common/mongo/driver_errors.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';

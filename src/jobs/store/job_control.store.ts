@@ -2,7 +2,7 @@
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import { JobStatus, type JobLane } from '../jobs.types.js';
-import { keyOf, type JobKey } from './shard_targeted_writes.store.js';
+import { keyOf, type JobKey } from './writes_by_shard_key.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { InflightMarker, JobDoc } from './jobs.schema.js';
 

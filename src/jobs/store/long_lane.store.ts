@@ -10,7 +10,7 @@ import type { BatchResult, LockWait, WriteOptions } from '../../common/mongo/wri
 import { isDuplicateKey } from '../../common/mongo/driver_errors.js';
 import type { mongo, Types } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
-import { filtersByTarget, updateJobs, type JobKey } from './shard_targeted_writes.store.js';
+import { filtersByTarget, updateJobs, type JobKey } from './writes_by_shard_key.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 import { fenceOf } from './outcome_update.js';

@@ -6,7 +6,7 @@
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { JobLane } from '../jobs.types.js';
-import { filtersByTarget, updateJobs, type JobKey } from './shard_targeted_writes.store.js';
+import { filtersByTarget, updateJobs, type JobKey } from './writes_by_shard_key.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';
 import type { JobDoc } from './jobs.schema.js';

@@ -4,7 +4,7 @@
  */
 import type { ClientSession, mongo, Types } from 'mongoose';
 import type { LockWait, WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';
-import { deleteJobs, filtersByTarget, groupBy } from './shard_targeted_writes.store.js';
+import { deleteJobs, filtersByTarget, groupBy } from './writes_by_shard_key.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 import { JobLane, JobStatus } from '../jobs.types.js';

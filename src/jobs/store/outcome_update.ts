@@ -16,7 +16,7 @@ import { JobLane, JobStatus } from '../jobs.types.js';
 import { deathOf, CRASH_CLASSES } from '../policy/dead_job_causes.js';
 import { historyErrorText, lastErrorText } from '../policy/stored_error_text.js';
 import type { JobDecision } from '../policy/job_outcome.js';
-import { BY_ID, groupBy, keyOf } from './shard_targeted_writes.store.js';
+import { BY_ID, groupBy, keyOf } from './writes_by_shard_key.store.js';
 import type { HistoryEntry, JobDoc } from './jobs.schema.js';
 
 export interface RunRecord {

@@ -10,7 +10,7 @@
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { mongo } from 'mongoose';
 import { JobStatus } from '../jobs.types.js';
-import { deleteJobs, filtersByTarget, type JobKey } from './shard_targeted_writes.store.js';
+import { deleteJobs, filtersByTarget, type JobKey } from './writes_by_shard_key.store.js';
 import type { JobsCollections } from './collections.js';
 import type { JobDoc } from './jobs.schema.js';
 

@@ -5,7 +5,7 @@
  */
 import type { ClientSession, mongo } from 'mongoose';
 import type { WriteOptions } from '../../common/mongo/write_with_lock_timeout.js';
-import { filtersByTarget, keyOf, updateJobs, type JobKey } from './shard_targeted_writes.store.js';
+import { filtersByTarget, keyOf, updateJobs, type JobKey } from './writes_by_shard_key.store.js';
 import type { HostCollections, JobsCollections } from './collections.js';
 import { releaseFollowers } from './blocked_jobs.store.js';
 import type { InflightMarker, JobDoc, PartitionDoc, PendingJobChange } from './jobs.schema.js';

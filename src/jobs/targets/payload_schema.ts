@@ -9,7 +9,7 @@ import { errorText, InvalidInputError, SidelaneError } from '../../common/errors
 import type { JsonValue } from '../jobs.types.js';
 import { toJsonValue } from '../policy/payload_to_json.js';
 import { transformer, validator } from './class_validator_loader.js';
-import { findDateSchemaError } from './schema_date_check.js';
+import { findDateSchemaError } from './detect_date_fields.js';
 
 /** A class with class-validator decorators. Use class-transformer's `@Type` for nested classes. */
 export type PayloadClass<Payload = unknown> = new (...args: never[]) => Payload;

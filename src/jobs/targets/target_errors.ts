@@ -44,7 +44,7 @@ export class TargetOutcomeUnknown extends Error {
 
 /**
  * Return this in a batch result if several jobs were rejected together and you cannot tell which job caused the
- * failure. The run does not count as an attempt, and each of these jobs is retried alone.
+ * failure. Each of these jobs is retried alone. The run counts as an attempt only if the job was alone in its batch.
  */
 export class SharedFailure extends Error {
   constructor(override readonly cause: unknown) {

@@ -8,8 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CommitUnknownError, InvalidInputError, TransactionEndedError } from '../../../src/common/errors.js';
 import { inTransaction, queueInTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
-import { abortIdleTransactions } from '../../support/idle_transactions.js';
-import { LostCommands } from '../../support/lost_mongo_commands.js';
+import { abortIdleTransactions } from '../../support/abort_idle_transactions.js';
+import { LostCommands } from '../../support/drop_mongo_commands.js';
 
 const dbName = testDatabase().name;
 /** A long commit timeout, for tests in which the commit must not time out, even on a busy machine. */

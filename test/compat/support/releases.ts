@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { withLock } from '../../../scripts/services/file_lock.js';
+import { withLock } from '../../../scripts/local_servers/file_lock.js';
 import { CHECKOUT } from '../../support/compile_cache.js';
 
 export type Release = '3b865df' | '1025ff6' | 'current';

@@ -7,7 +7,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { up } from '../../../scripts/services/start_and_stop_servers.js';
+import { up } from '../../../scripts/local_servers/start_and_stop_servers.js';
 import { DATA_FORMAT } from '../../../src/jobs/store/jobs.schema.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 import { readCollections } from './database_dumps.js';

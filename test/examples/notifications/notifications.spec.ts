@@ -11,13 +11,13 @@ import { HTTP_OPTIONS, setUpHttp } from '../../../src/examples/notifications/htt
 import type { NotificationDto } from '../../../src/examples/notifications/notifications.dto.js';
 import { NotificationsModule } from '../../../src/examples/notifications/notifications.module.js';
 import { NotificationsStore } from '../../../src/examples/notifications/notifications.store.js';
-import { PROVIDERS, type Provider } from '../../../src/examples/notifications/providers.js';
+import { PROVIDERS, type Provider } from '../../../src/examples/notifications/delivery_provider.types.js';
 import { SETTINGS_TOKEN, type Settings } from '../../../src/examples/notifications/settings.js';
 import { signatureOf } from '../../../src/examples/notifications/webhooks.service.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { TestDatabase } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
-import { settingsFor, TOKENS } from './helpers.js';
+import { settingsFor, TOKENS } from './settings_and_process.js';
 
 const database = new TestDatabase();
 let jobs: TestJobs<NestExpressApplication>;

@@ -8,7 +8,7 @@ import type { NotificationDto } from '../../../src/examples/notifications/notifi
 import { TestDatabase } from '../../support/test_pod.js';
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
-import { environmentFor, ServiceProcess, TOKENS } from './helpers.js';
+import { environmentFor, ServiceProcess, TOKENS } from './settings_and_process.js';
 
 const WAIT_TIMEOUT_MS = 60_000;
 /** Longer than `WAIT_TIMEOUT_MS`, so that a failing `waitFor` reports its condition before the test times out. */

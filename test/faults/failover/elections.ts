@@ -7,7 +7,7 @@ import { poll } from '../../support/cluster/poll_until.js';
 import type { Server } from '../../support/cluster/mongo_process.js';
 import { MEMBER_DELAY_MS } from '../harness/mongo_cluster.js';
 import type { Fault, FaultContext } from './inject_fault.js';
-import { quiesce, startTraffic } from './traffic.js';
+import { quiesce, startTraffic } from './job_load.js';
 
 const MAJORITY_DELAY_MS = 2_500;
 /**

@@ -6,7 +6,7 @@ import { monotonicMs, readEventLogs } from '../harness/event_log.js';
 import type { World } from '../harness/scenario_environment.js';
 import { isHit, stepOf, type InjectionPoint } from './injection_points.js';
 import { reachPoint } from './reach_crash_point.js';
-import { quiesce, startTraffic } from './traffic.js';
+import { quiesce, startTraffic } from './job_load.js';
 
 export interface FaultContext {
   readonly world: World;

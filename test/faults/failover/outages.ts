@@ -1,10 +1,10 @@
 /** Faults during which MongoDB does not respond for a long time. Jobs of both lanes become due meanwhile. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { monotonicMs, readEventLogs } from '../harness/event_log.js';
-import { until } from '../harness/lease_takeover.js';
+import { until } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 import type { Fault, FaultContext } from './inject_fault.js';
-import { enqueue, jobsOf } from './traffic.js';
+import { enqueue, jobsOf } from './job_load.js';
 
 const LANES = ['fast', 'long'];
 const MAJORITY = { w: 'majority', wtimeout: 30_000 };

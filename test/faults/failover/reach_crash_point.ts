@@ -2,10 +2,10 @@
 import type { Breakpoint } from '../harness/pause_at_crash_point.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { LEASE_MS, PARTITIONS } from '../harness/pod_settings.js';
-import { waitForLeases, until } from '../harness/lease_takeover.js';
+import { waitForLeases, until } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 import { stepOf, type InjectionPoint } from './injection_points.js';
-import { enqueue, jobsOf, resumeSchedule } from './traffic.js';
+import { enqueue, jobsOf, resumeSchedule } from './job_load.js';
 
 const TIMEOUT_MS = 30_000;
 const BURST_INTERVAL_MS = 500;

@@ -2,7 +2,7 @@
  * Checks that a scenario ran every kind of job: each lane in each delivery mode. Otherwise an invariant could pass only
  * because nothing exercised it. The jobs of cron schedules do not count, because they run in every scenario.
  */
-import type { Violation } from './invariant_input.js';
+import type { Violation } from './scenario_run_data.js';
 import type { LogLine } from './event_log.js';
 import { isAtMostOnce, isLossy } from './pod_settings.js';
 

@@ -6,7 +6,7 @@
  * The sampler also keeps a history of two values that the engine overwrites: the lease token of each partition, and the
  * last scheduled time of each schedule.
  */
-import type { Locks } from './abandoned_transactions.js';
+import type { Locks } from './abort_abandoned_transactions.js';
 import type { Connection } from 'mongoose';
 import type { JobDoc, PartitionDoc } from '../../../src/jobs/store/jobs.schema.js';
 import type { ScheduleDoc } from '../../../src/schedules/schedules.schema.js';

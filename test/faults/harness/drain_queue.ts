@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LOCKED_MS } from '../../../src/jobs/long_lane/due_jobs.js';
 import { SUSPECT_CRASHES } from '../../../src/jobs/policy/crash_recovery.js';
-import { openTransactions } from '../../support/idle_transactions.js';
+import { openTransactions } from '../../support/abort_idle_transactions.js';
 import { eventLogBytes, monotonicMs, readSlots, type LogLine } from './event_log.js';
 import { LEASE_MS } from './pod_settings.js';
 import type { World } from './scenario_environment.js';

@@ -1,4 +1,4 @@
-import { runsOf, type RemainingJob } from './invariant_input.js';
+import { runsOf, type RemainingJob } from './scenario_run_data.js';
 import type { LogLine } from './event_log.js';
 
 /**

@@ -1,5 +1,5 @@
 /** Stricter invariants for scenarios that inject no process faults and cut no database connections. */
-import { groupBy, retriesOf, type Evidence, type Run, type Violation } from './invariant_input.js';
+import { groupBy, retriesOf, type Evidence, type Run, type Violation } from './scenario_run_data.js';
 import { repeatsOf } from './job_invariants.js';
 import { isAtMostOnce } from './pod_settings.js';
 

@@ -2,7 +2,7 @@
  * Checks the invariants that must hold after every scenario, using only the collected evidence. Each violation names
  * the invariant and the affected jobs.
  */
-import { groupBy, runsOf, type Evidence, type Run, type Violation } from './invariant_input.js';
+import { groupBy, runsOf, type Evidence, type Run, type Violation } from './scenario_run_data.js';
 import { checkHealthyPods } from './healthy_pod_invariants.js';
 import { checkOrdering } from './ordering_invariants.js';
 import { checkOwnership } from './lease_invariants.js';
@@ -19,7 +19,7 @@ export {
   type ScheduleHistory,
   type SlotJob,
   type Violation,
-} from './invariant_input.js';
+} from './scenario_run_data.js';
 
 const GRACE_MS = engineOptions({ max_crashes: 1 }).shutdown_grace_ms!;
 

@@ -1,5 +1,5 @@
 /** Detects lost jobs, jobs of uncommitted transactions, duplicate deliveries, and jobs that are DEAD for no reason. */
-import { groupBy, retriesOf, type Evidence, type ProducedJob, type Run, type Violation } from './invariant_input.js';
+import { groupBy, retriesOf, type Evidence, type ProducedJob, type Run, type Violation } from './scenario_run_data.js';
 import { isAtMostOnce, isBatch, isLossy, ON_END_TARGETS } from './pod_settings.js';
 
 /** A test handler (pod_targets.ts) throws these error messages only when it has not delivered the job. */

@@ -1,5 +1,5 @@
 /** Checks that pods run jobs only under a valid partition lease or claim, and that exclusive jobs do not overlap. */
-import { groupBy, type Evidence, type Run, type Violation } from './invariant_input.js';
+import { groupBy, type Evidence, type Run, type Violation } from './scenario_run_data.js';
 
 /** Each pod estimates the database clock separately, and the estimate is imprecise on a busy machine. */
 const CLOCK_TOLERANCE_MS = 1_000;

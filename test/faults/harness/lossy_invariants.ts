@@ -2,7 +2,7 @@
  * Checks that no lossy (best-effort) job is lost silently: each one ran, is waiting in Redis, or was counted as
  * dropped.
  */
-import { groupBy, type ProducedJob, type Violation } from './invariant_input.js';
+import { groupBy, type ProducedJob, type Violation } from './scenario_run_data.js';
 import type { LogLine } from './event_log.js';
 import { isLossy } from './pod_settings.js';
 

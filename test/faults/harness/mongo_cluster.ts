@@ -1,7 +1,7 @@
 /** Starts a dedicated replica set or sharded cluster for one run of a scenario. */
 import { startReplicaSet, type ReplicaSet, type ReplicaSetOptions } from '../../support/cluster/replica_set.js';
 import { startShardedCluster } from '../../support/cluster/sharded_cluster.js';
-import { JobChunks } from './shard_chunks.js';
+import { JobChunks } from './move_shard_chunks.js';
 import type { Topology } from './mongo_topologies.js';
 
 /**

@@ -1,5 +1,5 @@
 /** Checks that jobs with the same key run in version order. */
-import { groupBy, retriesOf, type Evidence, type Run, type Violation } from './invariant_input.js';
+import { groupBy, retriesOf, type Evidence, type Run, type Violation } from './scenario_run_data.js';
 import { isBatch } from './pod_settings.js';
 
 interface Overtaken {

@@ -20,20 +20,20 @@ import { KafkaModule } from '../../../src/entries/kafka.js';
 import { LossyModule } from '../../../src/entries/lossy.js';
 import { SchedulesModule, SchedulesService } from '../../../src/entries/schedules.js';
 import { errorText } from '../../../src/common/errors.js';
-import { CausalClock } from '../../../src/common/mongo/causal_clock.js';
+import { CausalClock } from '../../../src/common/mongo/causal_consistency.js';
 import { CommandRunner } from '../../../src/common/mongo/command_runner.js';
-import { engineCollection } from '../../../src/common/mongo/engine_collection.js';
-import { PrimaryWatch } from '../../../src/common/mongo/primary_watch.js';
+import { engineCollection } from '../../../src/common/mongo/collection_with_timeouts.js';
+import { PrimaryWatch } from '../../../src/common/mongo/primary_change_detector.js';
 import { JobsAdminService } from '../../../src/admin/services/jobs/jobs_admin.service.js';
 import { TargetStates } from '../../../src/admin/services/status/target_states.service.js';
 import { ClaimRenewal } from '../../../src/jobs/long_lane/claim_renewal.js';
 import { PartitionLeaseService } from '../../../src/jobs/fast_lane/partition_lease.service.js';
 import { observeCrashPoints } from '../../../src/common/ports/crash_points.js';
-import { SchedulesTick } from '../../../src/schedules/schedules_tick.js';
+import { SchedulesTick } from '../../../src/schedules/poll_due_schedules.js';
 import { pauseIfArmed } from './pause_at_crash_point.js';
 import { EventLog } from './event_log.js';
 import { commandMs, engineOptions, type FromPod, type PodSettings, type ToPod } from './pod_settings.js';
-import { WorkloadProducer } from './pod_producer.js';
+import { WorkloadProducer } from './workload_producer.js';
 import { TestTargets, type PodContext } from './pod_targets.js';
 
 /** Short driver timeouts, so that a network fault takes effect within the scenario. */

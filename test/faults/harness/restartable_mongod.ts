@@ -5,11 +5,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort } from '../../../scripts/services/loopback.port.js';
-import { findMongod } from '../../../scripts/services/mongo/mongod.binary.js';
-import { runMongod, uriOf } from '../../../scripts/services/mongo/mongod.server.js';
-import { terminateProcess, identifyProcess } from '../../../scripts/services/process_identity.js';
-import type { ProcessRecord } from '../../../scripts/services/services.types.js';
+import { freePort } from '../../../scripts/local_servers/loopback.port.js';
+import { findMongod } from '../../../scripts/local_servers/mongo/mongod.binary.js';
+import { runMongod, uriOf } from '../../../scripts/local_servers/mongo/mongod.server.js';
+import { terminateProcess, identifyProcess } from '../../../scripts/local_servers/process_identity.js';
+import type { ProcessRecord } from '../../../scripts/local_servers/servers.types.js';
 
 export class RestartableMongod {
   private server: ProcessRecord | undefined;

@@ -12,14 +12,14 @@ import { startCluster, type Cluster } from './mongo_cluster.js';
 import { findUnsentDeadJobs } from './find_undelivered_dead_jobs.js';
 import { drain, waitForPartitionOwners, type Drained } from './drain_queue.js';
 import { RestartableMongod } from './restartable_mongod.js';
-import { collectEvidence, collectPartialEvidence } from './collect_invariant_input.js';
+import { collectEvidence, collectPartialEvidence } from './collect_scenario_run_data.js';
 import { checkInvariants, runsOf, type Evidence, type Violation } from './invariants.js';
 import { kindsWithout, missingKinds } from './check_all_job_kinds_ran.js';
 import { monotonicMs } from './event_log.js';
 import { hashCodeUnderTest } from '../../support/compile_cache.js';
 import { Sampler } from './database_state_monitor.js';
 import type { RoundReport, Scenario } from './scenario.types.js';
-import { until } from './lease_takeover.js';
+import { until } from './lease_assertions.js';
 import { topologiesOf, type Topology } from './mongo_topologies.js';
 import { World } from './scenario_environment.js';
 

@@ -1,5 +1,5 @@
 /** Checks that each scheduled time (slot) gets exactly one job, that the job runs, and that the schedule continues. */
-import { groupBy, type Evidence, type Run, type Violation } from './invariant_input.js';
+import { groupBy, type Evidence, type Run, type Violation } from './scenario_run_data.js';
 import { LEASE_MS } from './pod_settings.js';
 
 /** A RUNNING cron job counts as stuck if its schedule has advanced more than this many ms past the job's time. */

@@ -4,7 +4,7 @@ import { monotonicMs, type LogLine } from '../harness/event_log.js';
 import { MongoProxy } from '../harness/mongo_proxy.js';
 import { FAST_TARGETS, isExclusive, LONG_TARGETS, PARTITIONS, type PlannedJob } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { waitForBalancedLeases, until } from '../harness/lease_takeover.js';
+import { waitForBalancedLeases, until } from '../harness/lease_assertions.js';
 import { quantile, startLatencies } from '../harness/job_latency.js';
 import type { World } from '../harness/scenario_environment.js';
 

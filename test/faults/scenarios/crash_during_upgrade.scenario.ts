@@ -5,7 +5,7 @@ import { monotonicMs, readEventLogs } from '../harness/event_log.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { isNew, LEASE_MS, NEW_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { expectTakeover, ownerPattern, waitForLeases, until } from '../harness/lease_takeover.js';
+import { expectTakeover, ownerPattern, waitForLeases, until } from '../harness/lease_assertions.js';
 import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
 const FAST_MS = 700;

@@ -4,7 +4,7 @@ import { readEventLogs } from '../harness/event_log.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { FAST_TARGETS, LEASE_MS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { waitForLeases, until } from '../harness/lease_takeover.js';
+import { waitForLeases, until } from '../harness/lease_assertions.js';
 import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
 /** The scenario starts pods that kill themselves. This is the maximum number of such pods at one time. */

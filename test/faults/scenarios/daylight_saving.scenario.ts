@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { readEventLogs, type LogLine } from '../harness/event_log.js';
 import { PodProcess } from '../harness/pod_process.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_takeover.js';
+import { until } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 import { findDstTransitions, type DstTransition } from '../harness/dst_transitions.js';
 

@@ -6,7 +6,7 @@ import type { PodProcess } from '../harness/pod_process.js';
 import { FAST_TARGETS, LONG_TARGETS, NEW_TARGETS } from '../harness/pod_settings.js';
 import { SeededRandom } from '../harness/seeded_random.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { ownerPattern } from '../harness/lease_takeover.js';
+import { ownerPattern } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 
 /**

@@ -1,5 +1,5 @@
 import { MAX_ON_END_TRIES } from '../../../src/jobs/policy/crash_recovery.js';
-import { groupBy } from '../harness/invariant_input.js';
+import { groupBy } from '../harness/scenario_run_data.js';
 import {
   FAST_TARGETS,
   isAtMostOnce,
@@ -12,7 +12,7 @@ import {
 } from '../harness/pod_settings.js';
 import { monotonicMs, readEventLogs } from '../harness/event_log.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_takeover.js';
+import { until } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 
 const DOWN_MS = 5_000;

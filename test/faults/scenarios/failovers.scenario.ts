@@ -13,7 +13,7 @@ import {
 } from '../failover/injection_points.js';
 import { kill, rollback, rollingRestart, stepDown } from '../failover/elections.js';
 import { freeze, loseMajority } from '../failover/outages.js';
-import { quiesce, resumeSchedule } from '../failover/traffic.js';
+import { quiesce, resumeSchedule } from '../failover/job_load.js';
 
 type Plan = (random: SeededRandom, length: number) => (readonly [Fault, InjectionPoint])[];
 

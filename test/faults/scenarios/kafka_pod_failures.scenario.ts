@@ -2,7 +2,7 @@ import { FakeKafkaCluster } from '../harness/fake_kafka_cluster.js';
 import { FAST_KINDS } from '../harness/check_all_job_kinds_ran.js';
 import { KAFKA_TARGETS, FAST_TARGETS, partitionLeaseMs } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { expectTakeover, waitForLeases, until } from '../harness/lease_takeover.js';
+import { expectTakeover, waitForLeases, until } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 import { ENGINE_WRITES } from './lost_database_replies.scenario.js';
 

@@ -5,7 +5,7 @@ import type { MongoNetwork } from '../harness/mongo_proxy.js';
 import type { PodProcess } from '../harness/pod_process.js';
 import { FAST_TARGETS, isAtMostOnce, LEASE_MS, LONG_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { waitForLeases, until } from '../harness/lease_takeover.js';
+import { waitForLeases, until } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 
 const AT_MOST_ONCE = FAST_TARGETS.filter(isAtMostOnce);

@@ -11,7 +11,7 @@ import {
   type PlannedJob,
 } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_takeover.js';
+import { until } from '../harness/lease_assertions.js';
 import type { World } from '../harness/scenario_environment.js';
 
 type Run = ReturnType<typeof runsOf>[number];

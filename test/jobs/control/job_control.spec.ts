@@ -3,7 +3,7 @@ import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
 import mongoose, { type ClientSession } from 'mongoose';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
-import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
+import { Heartbeat } from '../../../src/jobs/fast_lane/lease_heartbeat.js';
 import { JobChangeCoordinator } from '../../../src/jobs/admission/block_jobs_being_updated.js';
 import type { Job, JobEnd, JobLane } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';

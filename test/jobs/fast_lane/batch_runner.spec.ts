@@ -8,7 +8,7 @@ import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
 import type { JobsModuleOptions } from '../../../src/jobs/jobs.options.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
 import { JobChangeCoordinator } from '../../../src/jobs/admission/block_jobs_being_updated.js';
-import { deleteJobInStatus } from '../../../src/jobs/store/job_actions.store.js';
+import { deleteJobInStatus } from '../../../src/jobs/store/admin_job_actions.store.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { TargetOutcomeUnknown, TargetUnreachable } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';

@@ -5,7 +5,7 @@
  */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import type { CellRules, Guard } from './model/pod.js';
+import type { CellRules, Guard } from './model/simulated_pod.js';
 import { runModelScenario, type Step } from './model/scenario.js';
 
 const pod = fc.constantFrom(0, 1);

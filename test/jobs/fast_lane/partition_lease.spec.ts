@@ -1,10 +1,10 @@
 /** Tests partition leases with lost or slow database responses, and the commands that a heartbeat sends. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { DatabaseClock } from '../../../src/common/ports/clock.js';
-import { Heartbeat } from '../../../src/jobs/fast_lane/heartbeat.js';
+import { Heartbeat } from '../../../src/jobs/fast_lane/lease_heartbeat.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { LostCommands } from '../../support/lost_mongo_commands.js';
+import { LostCommands } from '../../support/drop_mongo_commands.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { CommandTracker } from '../../support/mongo_command_tracker.js';
 import { waitFor } from '../../support/wait_for.js';

@@ -174,7 +174,7 @@ describe('long-lane claims during database failures', () => {
     const handler = ({ payload }: Job): Promise<void> => (started.push(payload), over);
     const pod = await db.pod({}, [{ name: T, lane: 'long', handler }], clock);
     await pod.sideEffect.enqueueMany([1, 2].map((payload) => ({ target: T, payload })));
-    delayNextClaim(pod); // this claim is never applied
+    delayNextClaim(pod); // the write fails with "lost" and never reaches MongoDB
     await expect(pod.longLane.startOnce()).rejects.toThrow('lost');
     const find = pod.jobs.find.bind(pod.jobs);
     let finds = 0;

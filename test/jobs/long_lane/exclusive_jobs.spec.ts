@@ -3,7 +3,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { startChild, type Child } from '../../support/child_process.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase } from '../../support/test_pod.js';
-import { sized } from '../../support/small_or_large_run.js';
+import { sized } from '../../support/choose_test_size.js';
 
 const T = 'test:exclusive';
 const JOBS = sized(500, 2_000);
@@ -23,7 +23,7 @@ describe('exclusive codes across processes', () => {
     // Enqueue at time 0, so that the jobs are already due for the child processes, which use the database clock.
     const pod = await db.pod({}, [target], new FakeClock(0));
     for (let index = 0; index < 4; index++) {
-      children.push(startChild('test/support/exclusive_jobs_pod.ts', { MONGO_URI: db.uri, DB: db.name }));
+      children.push(startChild('test/support/concurrency_test_worker.ts', { MONGO_URI: db.uri, DB: db.name }));
     }
     await Promise.all(children.map((child) => child.waitForOutput('ready')));
     await pod.sideEffect.enqueueMany(

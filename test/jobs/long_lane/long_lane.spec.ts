@@ -2,7 +2,7 @@ import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { setImmediate as turn, setTimeout } from 'node:timers/promises';
 import { ClaimLostError } from '../../../src/common/errors.js';
 import type { Job, JobContext } from '../../../src/jobs/jobs.types.js';
-import { Claims } from '../../../src/jobs/long_lane/claims.js';
+import { Claims } from '../../../src/jobs/long_lane/claim_jobs.js';
 import { concurrencySlotName } from '../../../src/jobs/policy/choose_jobs_to_claim.js';
 import { claimJobs, readClaimed } from '../../../src/jobs/store/long_lane.store.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';

@@ -7,7 +7,7 @@ import { EngineLoops } from '../../../src/jobs/pod/background_loops.js';
 import { RETENTION_BATCH_SIZE, RetentionWorker } from '../../../src/jobs/pod/retention.worker.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import * as store from '../../../src/jobs/store/retention.store.js';
-import { retryDeadJob } from '../../../src/jobs/store/job_actions.store.js';
+import { retryDeadJob } from '../../../src/jobs/store/admin_job_actions.store.js';
 import { retryDeadBatch } from '../../../src/admin/store/bulk_actions.store.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';

@@ -5,9 +5,9 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
-import { startKafka } from '../../../scripts/services/kafka/dedicated_broker.js';
-import { createTopics } from '../../../scripts/services/kafka/kafka_topics.js';
-import { TICK_MS } from '../../../src/schedules/schedule_rules.js';
+import { startKafka } from '../../../scripts/local_servers/kafka/dedicated_broker.js';
+import { createTopics } from '../../../scripts/local_servers/kafka/kafka_topics.js';
+import { TICK_MS } from '../../../src/schedules/run_or_skip_rules.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 import { AppProcess, type AppProcessExit, type AppProcessOptions } from '../../support/app_process/app_process.js';
 import { TcpProxy } from '../../support/tcp_proxy.js';

@@ -5,7 +5,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { Agent, request, type IncomingMessage } from 'node:http';
 import { createServer } from 'node:net';
-import { freePort } from '../../../scripts/services/loopback.port.js';
+import { freePort } from '../../../scripts/local_servers/loopback.port.js';
 import { startChild, type Child } from '../../support/child_process.js';
 import { waitFor } from '../../support/wait_for.js';
 

@@ -1,7 +1,7 @@
 /** Property tests for partitioning, retry delays, per-key ordering and payload conversion. */
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import { planPage, takeBatch, type OrderedJob } from '../../../src/jobs/policy/ordering.js';
+import { planPage, takeBatch, type OrderedJob } from '../../../src/jobs/policy/per_key_ordering.js';
 import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
 import { fairShare } from '../../../src/jobs/policy/partitions_per_pod.js';
 import { toJsonValue } from '../../../src/jobs/policy/payload_to_json.js';

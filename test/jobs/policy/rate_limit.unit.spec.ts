@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { resolveJobsOptions } from '../../../src/jobs/jobs.options.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';
-import { takeBatch } from '../../../src/jobs/policy/ordering.js';
+import { takeBatch } from '../../../src/jobs/policy/per_key_ordering.js';
 import {
   hasTicket,
   cutAtRefused,

@@ -4,7 +4,7 @@ import type { mongo } from 'mongoose';
 import { CLOCK } from '../../../src/common/ports/clock.js';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { JobLane } from '../../../src/jobs/jobs.types.js';
-import { JobFinalizer } from '../../../src/jobs/runs/job_finalizer.js';
+import { JobFinalizer } from '../../../src/jobs/runs/end_job_with_hook.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { JobRejected } from '../../../src/jobs/targets/target_errors.js';
 import { FakeClock } from '../../support/fake_clock.js';

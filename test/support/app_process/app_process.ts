@@ -1,6 +1,6 @@
 /** Starts the test application (shutdown_app.main.ts) as a child process, and parses its output. */
 import { startChild, type Child } from '../child_process.js';
-import { abortIdleTransactions } from '../idle_transactions.js';
+import { abortIdleTransactions } from '../abort_idle_transactions.js';
 
 export interface AppProcessOptions {
   readonly db: string;

@@ -5,12 +5,12 @@ import mongoose from 'mongoose';
 import { existsSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { freePort, LOOPBACK } from '../../../scripts/services/loopback.port.js';
-import { findMongod } from '../../../scripts/services/mongo/mongod.binary.js';
-import { terminateProcess, freeze, identifyProcess, signal } from '../../../scripts/services/process_identity.js';
-import { launch } from '../../../scripts/services/process.launch.js';
-import type { ProcessRecord } from '../../../scripts/services/services.types.js';
-import { Link } from './member_proxy.js';
+import { freePort, LOOPBACK } from '../../../scripts/local_servers/loopback.port.js';
+import { findMongod } from '../../../scripts/local_servers/mongo/mongod.binary.js';
+import { terminateProcess, freeze, identifyProcess, signal } from '../../../scripts/local_servers/process_identity.js';
+import { launch } from '../../../scripts/local_servers/launch_process.js';
+import type { ProcessRecord } from '../../../scripts/local_servers/servers.types.js';
+import { Link } from './replica_member_proxy.js';
 
 type Document = mongoose.mongo.Document;
 type Program = 'mongod' | 'mongos';

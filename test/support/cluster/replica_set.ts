@@ -1,7 +1,7 @@
 /** A replica set for failover tests. The first member is its first primary. */
 import { poll } from './poll_until.js';
 import { Server } from './mongo_process.js';
-import { closeAll, startAll } from './start_all.js';
+import { closeAll, startAll } from './start_and_close_servers.js';
 
 export interface ReplicaSetOptions {
   name?: string;

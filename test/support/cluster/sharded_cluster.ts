@@ -1,7 +1,7 @@
 /** A sharded cluster with one config server and one mongos. The shards are named `shard0`, `shard1` and so on. */
 import { startReplicaSet, type ReplicaSet, type ReplicaSetOptions } from './replica_set.js';
 import { parameters, Server } from './mongo_process.js';
-import { closeAll, startAll } from './start_all.js';
+import { closeAll, startAll } from './start_and_close_servers.js';
 
 /**
  * Makes a shard delete its leftover (orphaned) documents immediately after a chunk has moved away. The chunk cannot

@@ -6,14 +6,14 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
-import { notFound } from '../../http/error.js';
+import { notFound } from '../../http/admin_error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import type { JobStatus } from '../../../jobs/jobs.types.js';
 import { MAX_DEAD_SLOTS } from '../../../jobs/pod/retention.worker.js';
 import { countDead } from '../../store/bulk_actions.store.js';
 import { readAudit, removalsSince } from '../../../jobs/store/audit.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { readJobStatuses } from '../../../jobs/store/cluster_state.store.js';
+import { readJobStatuses } from '../../../jobs/store/pods_and_partitions.store.js';
 import type { AuditDoc, AuditedJob } from '../../../jobs/store/jobs.schema.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import { parseJobId } from './jobs_admin.service.js';

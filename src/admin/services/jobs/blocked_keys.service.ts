@@ -5,7 +5,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
 import type * as Api from '../../contract/index.js';
-import { pageOf } from '../../http/list.dto.js';
+import { pageOf } from '../../http/list_response.dto.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
@@ -18,7 +18,7 @@ import {
 } from '../../store/blocked_keys.store.js';
 import { findDeadHeads } from '../../store/wait_reasons.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { encodeKeyCursor, decodeKeyCursor } from '../cursor.js';
+import { encodeKeyCursor, decodeKeyCursor } from '../pagination_cursors.js';
 
 const SCAN_BATCH_SIZE = 1_000;
 

@@ -1,7 +1,7 @@
 /** Lists dead jobs, grouped by target, code, failure class and error. */
 import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
-import { pageOf } from '../../http/list.dto.js';
+import { pageOf } from '../../http/list_response.dto.js';
 import { invalidCursor } from '../../http/paging.dto.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { deathGroupPrefix } from '../../../jobs/policy/dead_job_causes.js';

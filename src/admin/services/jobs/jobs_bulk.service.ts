@@ -11,7 +11,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
 import type * as Api from '../../contract/index.js';
 import { isLocked } from '../../../common/errors.js';
-import { adminError } from '../../http/error.js';
+import { adminError } from '../../http/admin_error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import type { Tx } from '../../../common/transactions/transaction.js';
 import { AdminAudit } from '../audit.service.js';
@@ -25,11 +25,11 @@ import {
 } from '../../../jobs/policy/dead_job_causes.js';
 import { RETRIED, SKIPPED } from '../../../jobs/policy/job_end_reasons.js';
 import { JobChangeCoordinator } from '../../../jobs/admission/block_jobs_being_updated.js';
-import { JobFinalizer } from '../../../jobs/runs/job_finalizer.js';
+import { JobFinalizer } from '../../../jobs/runs/end_job_with_hook.js';
 import type { ScanPosition } from '../../store/bounded_scan.store.js';
 import * as bulk from '../../store/bulk_actions.store.js';
 import { CHANGE_BUDGET_MS, BULK_CONFLICT_RETRY, COUNT_BUDGET_MS, BULK_BATCH_SIZE } from './bulk_limits.js';
-import { encodeScanCursor, decodeScanCursor } from '../cursor.js';
+import { encodeScanCursor, decodeScanCursor } from '../pagination_cursors.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { WakeUp } from '../../../jobs/wake_up/wake_up.service.js';
 

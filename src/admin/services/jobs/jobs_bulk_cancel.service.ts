@@ -7,21 +7,21 @@ import { Inject, Injectable } from '@nestjs/common';
 import mongoose from 'mongoose';
 import type * as Api from '../../contract/index.js';
 import { isLocked } from '../../../common/errors.js';
-import { adminError } from '../../http/error.js';
+import { adminError } from '../../http/admin_error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JobChangeCoordinator } from '../../../jobs/admission/block_jobs_being_updated.js';
 import { JobsEvents, toJobRef } from '../../../jobs/jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane } from '../../../jobs/jobs.types.js';
 import { CANCELLED } from '../../../jobs/policy/job_end_reasons.js';
-import { JobFinalizer } from '../../../jobs/runs/job_finalizer.js';
+import { JobFinalizer } from '../../../jobs/runs/end_job_with_hook.js';
 import { findWaiting, removeWaiting, type WaitingBulkJob } from '../../store/bulk_actions.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { listWaiting, lanePositionOf } from '../../../jobs/store/job_control.store.js';
 import { WakeUp } from '../../../jobs/wake_up/wake_up.service.js';
 import { CHANGE_BUDGET_MS, BULK_CONFLICT_RETRY, COUNT_BUDGET_MS, BULK_BATCH_SIZE } from './bulk_limits.js';
 import { AdminAudit } from '../audit.service.js';
-import { encodeLaneCursor, decodeLaneCursor } from '../cursor.js';
+import { encodeLaneCursor, decodeLaneCursor } from '../pagination_cursors.js';
 
 /**
  * The number of waiting jobs that one query reads. It is larger than `BULK_BATCH_SIZE`, because the request's filter is

@@ -2,7 +2,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { Types } from 'mongoose';
 import type * as Api from '../../contract/index.js';
-import { adminError } from '../../http/error.js';
+import { adminError } from '../../http/admin_error.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
 import { partitionOf } from '../../../jobs/enqueue/build_job.js';
@@ -24,7 +24,7 @@ import {
   decodeScanCursor,
   decodeJobCursor,
   encodeJobCursor,
-} from '../cursor.js';
+} from '../pagination_cursors.js';
 import { parseJobId, noSuchJob } from './jobs_admin.service.js';
 import { WaitReasons } from './wait_reasons.service.js';
 

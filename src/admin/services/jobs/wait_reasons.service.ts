@@ -8,8 +8,8 @@ import { JobLane, JobStatus } from '../../../jobs/jobs.types.js';
 import { concurrencyGroupOf, concurrencySlotName } from '../../../jobs/policy/choose_jobs_to_claim.js';
 import { sharedWaitReason, waitReason, type WaitContext, type RetryState } from '../../policy/wait_reason.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
-import type { OrderingKeyRef } from '../../../jobs/store/job_actions.store.js';
-import { findTargetsWithWaitingJobs } from '../../store/counts.store.js';
+import type { OrderingKeyRef } from '../../../jobs/store/admin_job_actions.store.js';
+import { findTargetsWithWaitingJobs } from '../../store/job_counts.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import type { ByLane } from '../../../jobs/store/target_names.store.js';
 import {

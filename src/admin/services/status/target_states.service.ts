@@ -4,7 +4,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
-import { adminError, notFound } from '../../http/error.js';
+import { adminError, notFound } from '../../http/admin_error.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { AdminAudit } from '../audit.service.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
@@ -16,7 +16,7 @@ import {
   countOneTarget,
   findTargetsWithWaitingJobs,
   type JobCounts,
-} from '../../store/counts.store.js';
+} from '../../store/job_counts.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { oldestDue } from '../../../jobs/store/health.store.js';
 import type { TargetDoc } from '../../../jobs/store/jobs.schema.js';
@@ -24,7 +24,7 @@ import type { ByLane, LikelyTarget, StoredTargetNames } from '../../../jobs/stor
 import { pauseByAdmin, readTarget, resumeByAdmin } from '../../../jobs/store/target_pause.store.js';
 import { sampleOldestDue } from '../../store/wait_reasons.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
-import { NO_TOTALS, HistoryReader } from './history.service.js';
+import { NO_TOTALS, HistoryReader } from './job_statistics.service.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
 
 /**

@@ -9,9 +9,9 @@
  */
 import { ApiError, sendAction, withQuery, getJson } from './client.js';
 import type { BulkResult, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
-import { unselect, type SelectionItem } from '../state/selection.js';
-import { exactly, sumOf } from '../messages/numbers.js';
-import { msOf, SECOND } from '../messages/times.js';
+import { unselect, type SelectionItem } from '../state/selected_jobs.js';
+import { exactly, sumOf } from '../ui_text/numbers.js';
+import { msOf, SECOND } from '../ui_text/times.js';
 
 export interface BulkActionResult {
   count: number;

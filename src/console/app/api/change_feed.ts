@@ -2,7 +2,7 @@
  * Receives change notifications from the server as server-sent events. Each visible tab keeps one stream open. The
  * stream is read with `fetch`, because `EventSource` cannot send a bearer token.
  */
-import { ageOf, browserTime } from '../state/clock.js';
+import { ageOf, browserTime } from '../state/database_clock.js';
 import { isLive, onLive } from '../state/preferences.js';
 import { request } from './client.js';
 import type { ChangeNotification } from '../../../admin/contract/index.js';

@@ -1,5 +1,5 @@
 /** HTTP client for the admin API. Authenticates with the browser's cookies or a bearer token. */
-import { settings } from '../settings.js';
+import { settings } from '../settings_from_server.js';
 import { token } from '../state/preferences.js';
 
 const REQUEST_TIMEOUT_MS = 30_000;

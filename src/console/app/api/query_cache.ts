@@ -3,7 +3,7 @@
  * is visible. Refetches are at least a few seconds apart, and they pause while the browser tab is hidden.
  */
 import { use, useEffect } from 'react';
-import { ageOf, databaseTime, browserTime } from '../state/clock.js';
+import { ageOf, databaseTime, browserTime } from '../state/database_clock.js';
 import { isLive, persistedStore } from '../state/preferences.js';
 import { store, useStore, type Store } from '../state/store.js';
 import { requestJson, ApiError } from './client.js';

@@ -1,8 +1,8 @@
 /** The Retry and Skip buttons for dead jobs. */
 import type { ReactNode } from 'react';
 import { openDialog } from '../state/dialog.js';
-import type { SelectionItem } from '../state/selection.js';
-import { ActionButton } from './common.js';
+import type { SelectionItem } from '../state/selected_jobs.js';
+import { ActionButton } from './basic_components.js';
 
 export const DeadJobActions = ({ selection }: { selection: readonly SelectionItem[] }): ReactNode => (
   <>

@@ -9,7 +9,7 @@ import { useRef, useState, type ReactNode, type RefObject } from 'react';
 import type { QueryResult } from '../api/query_cache.js';
 import type { Count } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/time_formatter.js';
-import { pendingUpdateText } from '../messages/job_lists.js';
+import { pendingUpdateText } from '../ui_text/job_lists.js';
 
 export interface StableList<T> extends QueryResult<T> {
   region: RefObject<HTMLDivElement | null>;

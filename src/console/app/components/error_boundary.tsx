@@ -1,6 +1,6 @@
 /** Error boundary: if a view throws while rendering, the rest of the page keeps working. */
 import { Component, type ReactNode } from 'react';
-import { EmptyState } from './common.js';
+import { EmptyState } from './basic_components.js';
 
 interface ErrorBoundaryState {
   error?: Error;

@@ -3,8 +3,8 @@ import type { ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/time_formatter.js';
 import { jobLink } from '../state/links.js';
-import { sortBySeverity } from '../messages/search.js';
-import { stateText } from '../messages/job_detail.js';
+import { sortBySeverity } from '../ui_text/search.js';
+import { stateText } from '../ui_text/job_detail.js';
 import { Icon } from './icon.js';
 
 const ICONS = { DONE: 'success', DEAD: 'dead', RUNNING: 'running', PENDING: 'late' } as const;

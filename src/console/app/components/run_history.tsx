@@ -5,7 +5,7 @@
 import type { ReactNode } from 'react';
 import type { SlotRun } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/time_formatter.js';
-import { joinWithAnd } from '../messages/numbers.js';
+import { joinWithAnd } from '../ui_text/numbers.js';
 
 const MAX_RUNS = 28;
 const RESULT_LABELS = { success: 'succeeded', failure: 'failed', skipped: 'skipped' } as const;

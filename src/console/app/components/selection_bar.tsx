@@ -2,10 +2,10 @@
 import type { ReactNode } from 'react';
 import type { Status } from '../../../admin/contract/index.js';
 import { openDialog } from '../state/dialog.js';
-import { clearSelection, totalOf, useSelection } from '../state/selection.js';
-import { countText } from '../messages/numbers.js';
+import { clearSelection, totalOf, useSelection } from '../state/selected_jobs.js';
+import { countText } from '../ui_text/numbers.js';
 import { DeadJobActions } from './dead_job_actions.js';
-import { ActionButton } from './common.js';
+import { ActionButton } from './basic_components.js';
 
 export function SelectionBar({ status }: { status: Status }): ReactNode {
   const selection = useSelection();

@@ -1,8 +1,8 @@
 /** Shows the number of waiting jobs for each wait reason. */
 import type { ReactNode } from 'react';
 import type { WaitReasonCounts } from '../../../admin/contract/index.js';
-import { waitReasonLabels } from '../messages/job_lists.js';
-import { countText } from '../messages/numbers.js';
+import { waitReasonLabels } from '../ui_text/job_lists.js';
+import { countText } from '../ui_text/numbers.js';
 import { Icon } from './icon.js';
 
 export const WaitReasonTotals = ({

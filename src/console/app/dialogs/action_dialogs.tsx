@@ -5,11 +5,11 @@ import { sendAction, getJson } from '../api/client.js';
 import type { Job, Overview, Schedule, TargetDetail } from '../../../admin/contract/index.js';
 import { useTimes } from '../state/time_formatter.js';
 import { showNotice } from '../state/action_progress.js';
-import { cronText } from '../messages/cron.js';
-import { explainWait } from '../messages/job_lists.js';
-import { capitalize } from '../messages/numbers.js';
-import { podName } from '../messages/pods.js';
-import { resumeText, pauseReasonText } from '../messages/targets.js';
+import { cronText } from '../ui_text/cron.js';
+import { explainWait } from '../ui_text/job_lists.js';
+import { capitalize } from '../ui_text/numbers.js';
+import { podName } from '../ui_text/pods.js';
+import { resumeText, pauseReasonText } from '../ui_text/targets.js';
 import { Confirm } from './confirm.js';
 import { useFetchOnce } from './use_fetch_once.js';
 

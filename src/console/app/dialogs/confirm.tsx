@@ -4,7 +4,7 @@ import { refetchAfterAction } from '../api/query_cache.js';
 import { ApiError } from '../api/client.js';
 import { closeDialog } from '../state/dialog.js';
 import { showNotice } from '../state/action_progress.js';
-import { describeActionError, type ActionErrorMessage } from '../messages/action_errors.js';
+import { describeActionError, type ActionErrorMessage } from '../ui_text/action_errors.js';
 import { Dialog } from './dialog.js';
 
 /** Shows a progress message. Returns false if the user has closed the dialog, which means the action should stop. */

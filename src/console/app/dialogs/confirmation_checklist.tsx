@@ -1,7 +1,7 @@
 /** Lists the consequences of an action, with a required checkbox for each one that the user must acknowledge. */
 import type { ReactNode } from 'react';
 import { Icon } from '../components/icon.js';
-import type { Check } from '../messages/retry.js';
+import type { Check } from '../ui_text/retry.js';
 
 export const Checks = ({ checks }: { checks: readonly Check[] }): ReactNode => (
   <ul className="checks">

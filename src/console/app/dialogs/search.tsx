@@ -14,13 +14,13 @@ import { withQuery } from '../api/client.js';
 import type { SearchResult, List, Overview, Schedule } from '../../../admin/contract/index.js';
 import { Icon } from '../components/icon.js';
 import { KeyHistory } from '../components/jobs_with_same_key.js';
-import { settings } from '../settings.js';
+import { settings } from '../settings_from_server.js';
 import { useTimes } from '../state/time_formatter.js';
 import { jobLink, jobsLink, scheduleLink, targetLink } from '../state/links.js';
 import { closeDialog } from '../state/dialog.js';
-import { searchVariants, noResultsText, commonKey, keySummary } from '../messages/search.js';
-import { jobName, stateText } from '../messages/job_detail.js';
-import { countText } from '../messages/numbers.js';
+import { searchVariants, noResultsText, commonKey, keySummary } from '../ui_text/search.js';
+import { jobName, stateText } from '../ui_text/job_detail.js';
+import { countText } from '../ui_text/numbers.js';
 import { Dialog } from './dialog.js';
 
 const DEBOUNCE_MS = 200;

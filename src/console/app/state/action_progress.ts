@@ -2,10 +2,10 @@
 import { ApiError, withQuery, getJson } from '../api/client.js';
 import type { AuditEntry, Count, Job, List } from '../../../admin/contract/index.js';
 import { countWaiting, type BulkCancelResult } from '../api/bulk_actions.js';
-import { exactly, numberOf } from '../messages/numbers.js';
-import type { ExcludedJobs, Outcome } from '../messages/retry.js';
-import { now } from './clock.js';
-import type { SelectionItem } from './selection.js';
+import { exactly, numberOf } from '../ui_text/numbers.js';
+import type { ExcludedJobs, Outcome } from '../ui_text/retry.js';
+import { now } from './database_clock.js';
+import type { SelectionItem } from './selected_jobs.js';
 import { store, useStore } from './store.js';
 
 export interface TrackedAction {

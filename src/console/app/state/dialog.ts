@@ -1,6 +1,6 @@
 /** Tracks which dialog is open. Only one dialog can be open at a time. */
 import type { Job, Schedule } from '../../../admin/contract/index.js';
-import type { SelectionItem } from './selection.js';
+import type { SelectionItem } from './selected_jobs.js';
 import { store, useStore } from './store.js';
 
 export type DialogRequest =

@@ -2,7 +2,7 @@
 import { navigate } from './router.js';
 import { switchLive, switchTheme, switchZone } from './preferences.js';
 import { openDialog, isDialogOpen } from './dialog.js';
-import { clearSelection } from './selection.js';
+import { clearSelection } from './selected_jobs.js';
 
 const VIEWS: Readonly<Record<string, string>> = {
   o: '#/',

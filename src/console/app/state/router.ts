@@ -1,6 +1,6 @@
 /** Hash router. The view and its filters are stored in the URL fragment, so a shared link opens the same view. */
 import { createContext, useContext, useDeferredValue, useLayoutEffect, useRef } from 'react';
-import { clearSelection } from './selection.js';
+import { clearSelection } from './selected_jobs.js';
 import { store, useStore } from './store.js';
 
 export interface Route {

@@ -1,13 +1,13 @@
 /**
  * Provides a time formatter that updates every few seconds, so that texts like "4 min ago" stay current.
  *
- * Keep this code out of clock.ts, which loads before the first API requests are sent. The first use of `Intl` takes
- * about 100 ms and would delay those requests.
+ * Keep this code out of database_clock.ts, which loads before the first API requests are sent. The first use of `Intl`
+ * takes about 100 ms and would delay those requests.
  */
 import { useMemo } from 'react';
-import { settings } from '../settings.js';
-import { createTimeFormatter, type TimeFormatter } from '../messages/times.js';
-import { tick } from './clock.js';
+import { settings } from '../settings_from_server.js';
+import { createTimeFormatter, type TimeFormatter } from '../ui_text/times.js';
+import { tick } from './database_clock.js';
 import { zoneChoice } from './preferences.js';
 import { useStore } from './store.js';
 

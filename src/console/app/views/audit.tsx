@@ -6,12 +6,12 @@ import type { AuditEntry, List } from '../../../admin/contract/index.js';
 import { Filters } from '../components/filters.js';
 import { useStableList } from '../components/deferred_list_updates.js';
 import { ShowMore } from '../components/pagination.js';
-import { LoadingOrError, EmptyState, PageHead } from '../components/common.js';
+import { LoadingOrError, EmptyState, PageHead } from '../components/basic_components.js';
 import { navigate, requestedRoute, useVisibleRoute, useFilters } from '../state/router.js';
 import { useTimes } from '../state/time_formatter.js';
 import { linkTo } from '../state/links.js';
-import { auditParts, auditTitle, dayTitle } from '../messages/audit.js';
-import { outcomeText, type Outcome as ActionOutcome } from '../messages/retry.js';
+import { auditParts, auditTitle, dayTitle } from '../ui_text/audit.js';
+import { outcomeText, type Outcome as ActionOutcome } from '../ui_text/retry.js';
 
 export function Audit(): ReactNode {
   const times = useTimes();

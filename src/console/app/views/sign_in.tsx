@@ -1,7 +1,7 @@
 /** The sign-in (401) and access denied (403) pages. */
 import { useState, type FormEvent, type ReactNode } from 'react';
 import { clearToken, signIn, signInWithToken, type Session } from '../api/session.js';
-import { EmptyState } from '../components/common.js';
+import { EmptyState } from '../components/basic_components.js';
 import { token } from '../state/preferences.js';
 
 export function SignIn({ session: { message, page } }: { session: Session }): ReactNode {

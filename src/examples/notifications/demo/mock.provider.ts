@@ -13,7 +13,7 @@ import { InjectConnection } from '@nestjs/mongoose';
 import type { Connection } from 'mongoose';
 import { once } from 'node:events';
 import { CLOCK, type Clock } from '../../../index.js';
-import { ProviderError, type Message, type Provider } from '../providers.js';
+import { ProviderError, type Message, type Provider } from '../delivery_provider.types.js';
 import { recordCall, recordDelivery, isChannelDown } from './mocks.store.js';
 
 @Injectable()

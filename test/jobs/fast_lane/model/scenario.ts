@@ -2,9 +2,9 @@
  * Runs a scenario against a small model of the fast lane: two pods, one partition, a database and a target.
  * `runModelScenario` returns the violated guarantees. Try any change to the fast lane's rules in this model first.
  */
-import { Database, SECOND } from './database.js';
-import { Pod, type CellRules, type Guard } from './pod.js';
-import { Target, type Failure } from './target.js';
+import { Database, SECOND } from './simulated_database.js';
+import { Pod, type CellRules, type Guard } from './simulated_pod.js';
+import { Target, type Failure } from './simulated_target.js';
 
 type PodNumber = 0 | 1;
 

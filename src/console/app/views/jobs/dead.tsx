@@ -6,12 +6,12 @@ import type { Count, DeadGroup, Job, List } from '../../../../admin/contract/ind
 import { useStableList } from '../../components/deferred_list_updates.js';
 import { ShowMore } from '../../components/pagination.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
-import { LoadingOrError, Timestamp } from '../../components/common.js';
+import { LoadingOrError, Timestamp } from '../../components/basic_components.js';
 import { jobLink, jobsLink } from '../../state/links.js';
-import { useSelection } from '../../state/selection.js';
-import { countRuns } from '../../messages/job_detail.js';
-import { deadTitle } from '../../messages/job_lists.js';
-import { sumOf } from '../../messages/numbers.js';
+import { useSelection } from '../../state/selected_jobs.js';
+import { countRuns } from '../../ui_text/job_detail.js';
+import { deadTitle } from '../../ui_text/job_lists.js';
+import { sumOf } from '../../ui_text/numbers.js';
 import { Group } from './dead_job_group.js';
 import { JobList, totalOf } from './job_list.js';
 import type { TabProps } from './tab_props.js';

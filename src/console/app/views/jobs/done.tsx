@@ -1,11 +1,11 @@
 /** The Done tab: completed jobs of the targets that retain them. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../../admin/contract/index.js';
-import { Timestamp } from '../../components/common.js';
+import { Timestamp } from '../../components/basic_components.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
 import { jobLink } from '../../state/links.js';
-import { doneTitle } from '../../messages/job_lists.js';
-import { msOf, formatDuration } from '../../messages/times.js';
+import { doneTitle } from '../../ui_text/job_lists.js';
+import { msOf, formatDuration } from '../../ui_text/times.js';
 import { JobList } from './job_list.js';
 import type { TabProps } from './tab_props.js';
 

@@ -5,7 +5,7 @@ import type { Overview, Stats } from '../../../../admin/contract/index.js';
 import { Filters } from '../../components/filters.js';
 import { navigate, requestedRoute, useFilters } from '../../state/router.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
-import { parseFilterInput } from '../../messages/search.js';
+import { parseFilterInput } from '../../ui_text/search.js';
 
 const CHIPS = ['target', 'code', 'key', 'class', 'error'] as const;
 

@@ -8,7 +8,7 @@ import { withQuery } from '../../api/client.js';
 import type { Count, Job, List, Status } from '../../../../admin/contract/index.js';
 import { useStableList } from '../../components/deferred_list_updates.js';
 import { ShowMore } from '../../components/pagination.js';
-import { LoadingOrError } from '../../components/common.js';
+import { LoadingOrError } from '../../components/basic_components.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
 import { rememberList } from '../../state/job_navigation.js';
 

@@ -2,11 +2,11 @@
 import type { ReactNode } from 'react';
 import { useQuery } from '../../api/query_cache.js';
 import { STATUSES, type Stats, type Status } from '../../../../admin/contract/index.js';
-import { PageHead } from '../../components/common.js';
+import { PageHead } from '../../components/basic_components.js';
 import { SelectionBar } from '../../components/selection_bar.js';
 import { useVisibleRoute, useFilters } from '../../state/router.js';
 import { jobsLink, type JobsFilter } from '../../state/links.js';
-import { countText } from '../../messages/numbers.js';
+import { countText } from '../../ui_text/numbers.js';
 import { Dead } from './dead.js';
 import { Done } from './done.js';
 import { JobsFilters } from './filters.js';

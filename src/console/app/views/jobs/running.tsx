@@ -4,12 +4,12 @@ import { useSuspenseQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { List, RunningJob } from '../../../../admin/contract/index.js';
 import { KeyLink, Row, Table } from '../../components/table.js';
-import { ActionButton, LoadingOrError, Timestamp } from '../../components/common.js';
+import { ActionButton, LoadingOrError, Timestamp } from '../../components/basic_components.js';
 import { jobLink } from '../../state/links.js';
 import { openDialog } from '../../state/dialog.js';
-import { countText, exactly } from '../../messages/numbers.js';
-import { podName } from '../../messages/pods.js';
-import { runningTitle } from '../../messages/job_lists.js';
+import { countText, exactly } from '../../ui_text/numbers.js';
+import { podName } from '../../ui_text/pods.js';
+import { runningTitle } from '../../ui_text/job_lists.js';
 import { totalOf } from './job_list.js';
 import type { TabProps } from './tab_props.js';
 

@@ -2,7 +2,7 @@
 import type { ReactNode } from 'react';
 import type { Job } from '../../../../admin/contract/index.js';
 import { useHasRole } from '../../api/session.js';
-import { toSelectionItem, toggle, useSelection, type SelectionItem } from '../../state/selection.js';
+import { toSelectionItem, toggle, useSelection, type SelectionItem } from '../../state/selected_jobs.js';
 
 interface CheckboxProps {
   item: SelectionItem;

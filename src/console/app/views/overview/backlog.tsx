@@ -3,8 +3,8 @@ import type { ReactNode } from 'react';
 import type { Overview } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/time_formatter.js';
 import { jobsLink } from '../../state/links.js';
-import { countText } from '../../messages/numbers.js';
-import { DAY, HOUR, MINUTE, msOf, SECOND, formatDuration } from '../../messages/times.js';
+import { countText } from '../../ui_text/numbers.js';
+import { DAY, HOUR, MINUTE, msOf, SECOND, formatDuration } from '../../ui_text/times.js';
 
 /** A target is shown as late if its oldest due job has waited this long. The backlog alert uses the same threshold. */
 const LATE_MS = 5 * MINUTE;

@@ -1,12 +1,12 @@
 /** The pod list and partition map. Each pod gets a letter that identifies its partitions on the map. */
 import { useState, type ReactNode } from 'react';
 import type { Overview, PodSummary } from '../../../../admin/contract/index.js';
-import { ActionButton } from '../../components/common.js';
+import { ActionButton } from '../../components/basic_components.js';
 import { useTimes } from '../../state/time_formatter.js';
 import { openDialog } from '../../state/dialog.js';
-import { podName } from '../../messages/pods.js';
-import { plural } from '../../messages/numbers.js';
-import { msOf } from '../../messages/times.js';
+import { podName } from '../../ui_text/pods.js';
+import { plural } from '../../ui_text/numbers.js';
+import { msOf } from '../../ui_text/times.js';
 
 const SHADES = 5;
 

@@ -4,9 +4,9 @@ import { useQuery } from '../../api/query_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { History } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/time_formatter.js';
-import { BIN_MS, binsOf, CHART_RANGE_MS, sumBins, type Bin, type ChartAnnotation } from '../../messages/run_chart.js';
-import { countText, plural } from '../../messages/numbers.js';
-import { HOUR, MINUTE } from '../../messages/times.js';
+import { BIN_MS, binsOf, CHART_RANGE_MS, sumBins, type Bin, type ChartAnnotation } from '../../ui_text/run_chart.js';
+import { countText, plural } from '../../ui_text/numbers.js';
+import { HOUR, MINUTE } from '../../ui_text/times.js';
 
 const POLL_MS = 20_000;
 /** The chart's scale for failures goes up to at least this count, so that a few failures do not fill the chart. */

@@ -2,13 +2,13 @@
 import type { ReactNode } from 'react';
 import { useSuspenseQuery } from '../../api/query_cache.js';
 import type { Schedule, SlotRun } from '../../../../admin/contract/index.js';
-import { ActionButton, LoadingOrError, EmptyState, PageHead } from '../../components/common.js';
+import { ActionButton, LoadingOrError, EmptyState, PageHead } from '../../components/basic_components.js';
 import { Row, Table } from '../../components/table.js';
 import { RunbookLink } from '../../components/runbook_link.js';
 import { useTimes } from '../../state/time_formatter.js';
 import { jobsLink } from '../../state/links.js';
 import { openDialog } from '../../state/dialog.js';
-import { cronText } from '../../messages/cron.js';
+import { cronText } from '../../ui_text/cron.js';
 import {
   hasSeconds,
   runMessage,
@@ -16,8 +16,8 @@ import {
   scheduleTimes,
   scheduleTitle,
   statusRun,
-} from '../../messages/schedules.js';
-import { formatDuration } from '../../messages/times.js';
+} from '../../ui_text/schedules.js';
+import { formatDuration } from '../../ui_text/times.js';
 
 const MAX_NEXT_RUNS = 8;
 

@@ -4,7 +4,7 @@ import { useSuspenseQuery } from '../../api/query_cache.js';
 import type { List, Schedule } from '../../../../admin/contract/index.js';
 import { RunHistory } from '../../components/run_history.js';
 import { Row, Table } from '../../components/table.js';
-import { ActionButton, LoadingOrError, PageHead, Timestamp } from '../../components/common.js';
+import { ActionButton, LoadingOrError, PageHead, Timestamp } from '../../components/basic_components.js';
 import { useTimes } from '../../state/time_formatter.js';
 import { scheduleLink } from '../../state/links.js';
 import { openDialog } from '../../state/dialog.js';
@@ -15,8 +15,8 @@ import {
   schedulesTitle,
   statusRun,
   type LastRunSummary,
-} from '../../messages/schedules.js';
-import { DAY, HOUR, msOf } from '../../messages/times.js';
+} from '../../ui_text/schedules.js';
+import { DAY, HOUR, msOf } from '../../ui_text/times.js';
 
 /**
  * The timeline shows a tick mark for each upcoming run. If a schedule has this many runs in less than a day, one

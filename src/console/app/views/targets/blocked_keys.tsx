@@ -10,12 +10,12 @@ import { useStableList } from '../../components/deferred_list_updates.js';
 import { Icon } from '../../components/icon.js';
 import { ShowMore } from '../../components/pagination.js';
 import { Row, Table } from '../../components/table.js';
-import { ActionButton, Timestamp } from '../../components/common.js';
+import { ActionButton, Timestamp } from '../../components/basic_components.js';
 import { RunbookLink } from '../../components/runbook_link.js';
 import { jobLink } from '../../state/links.js';
 import { openDialog } from '../../state/dialog.js';
-import { plural } from '../../messages/numbers.js';
-import { explainBlockedKey } from '../../messages/targets.js';
+import { plural } from '../../ui_text/numbers.js';
+import { explainBlockedKey } from '../../ui_text/targets.js';
 
 const blocksJobs = ({ followers }: BlockedKey): boolean => followers.count > 0;
 

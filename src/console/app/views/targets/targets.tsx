@@ -5,11 +5,11 @@ import type { List, Target } from '../../../../admin/contract/index.js';
 import { Icon } from '../../components/icon.js';
 import { Row, Table } from '../../components/table.js';
 import { RunbookLink } from '../../components/runbook_link.js';
-import { ActionButton, LoadingOrError, PageHead } from '../../components/common.js';
+import { ActionButton, LoadingOrError, PageHead } from '../../components/basic_components.js';
 import { useTimes } from '../../state/time_formatter.js';
 import { jobsLink, targetLink } from '../../state/links.js';
 import { openDialog } from '../../state/dialog.js';
-import { countText, type Amount, numberOf } from '../../messages/numbers.js';
+import { countText, type Amount, numberOf } from '../../ui_text/numbers.js';
 import {
   stateOf,
   targetKind,
@@ -17,8 +17,8 @@ import {
   targetState,
   targetsTitle,
   targetRunbookTopic,
-} from '../../messages/targets.js';
-import { msOf, formatDuration } from '../../messages/times.js';
+} from '../../ui_text/targets.js';
+import { msOf, formatDuration } from '../../ui_text/times.js';
 import { BlockedKeyList } from './blocked_keys.js';
 
 /**

@@ -1,0 +1,33 @@
+// Starts the shared development broker: Apache Kafka, or kcat's mock broker as a fallback. Each start deletes the old
+// data, which avoids crash recovery.
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { ensureProgram, programUnavailable } from '../debian.packages.js';
+import type { Provider } from '../servers.types.js';
+import { javaUnavailable } from './java.runtime.js';
+import { createBrokerConfig, prepareKafka, runBroker } from './kafka.broker.js';
+import { runMockBroker } from './kafka_mock.broker.js';
+
+const DEFAULT_PORT = 9092;
+
+export const apacheKafka: Provider = {
+  name: 'Apache Kafka',
+  unavailable: javaUnavailable,
+  async start({ folder, log }) {
+    const java = await prepareKafka(log);
+    const home = join(folder, 'kafka');
+    rmSync(home, { recursive: true, force: true });
+    const { brokers, pid } = await runBroker(await createBrokerConfig(home, DEFAULT_PORT), java, false);
+    return { address: brokers, pids: [pid] };
+  },
+};
+
+export const kafkaMock: Provider = {
+  name: "kcat's mock broker",
+  unavailable: async () => programUnavailable('kcat'),
+  async start({ folder, log }) {
+    const command = await ensureProgram('kcat', ['kcat'], log);
+    const { brokers, pid } = await runMockBroker(command, join(folder, 'kafka_mock.log'), false);
+    return { address: brokers, pids: [pid] };
+  },
+};
