@@ -9,7 +9,7 @@ import { SchedulesModule } from './entries/schedules.js';
 import { AdminTokensGuard, roleOfToken } from './examples/admin_auth/admin_tokens.guard.js';
 import { DELIVERY_ORDER_TOPICS, eventsUrl } from './examples/delivery_order/delivery_order.events.js';
 import { DeliveryOrderModule } from './examples/delivery_order/delivery_order.module.js';
-import { HttpEventsModule } from './examples/delivery_order/http_events.module.js';
+import { HttpEventsModule } from './examples/delivery_order/http_event_sender.module.js';
 import { JOBS_DEFAULTS, JobsHealthModule, JobsModule } from './index.js';
 
 function mongoUri(): string {

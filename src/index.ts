@@ -20,7 +20,7 @@ export {
   type InTransactionOptions,
 } from './common/transactions/transaction.js';
 export { JobsModule } from './jobs/jobs.module.js';
-export { endOnSignals } from './jobs/pod/app_shutdown.js';
+export { endOnSignals } from './jobs/pod/close_app_on_signals.js';
 export { JOBS_DEFAULTS, type JobsConfig, type JobsModuleOptions, type WorkersMode } from './jobs/jobs.options.js';
 export {
   JobsEvents,
@@ -34,12 +34,12 @@ export type { EnqueueOptions } from './jobs/enqueue/build_job.js';
 export { SideEffectService, type EnqueueItem, type EnqueueResult } from './jobs/enqueue/enqueue.service.js';
 export type { TxArgument } from './common/transactions/find_transaction_to_join.js';
 export { JobControl } from './jobs/control/job_control.service.js';
-export type { FoundJob, JobCount, JobPage, JobState } from './jobs/control/job_lists.service.js';
+export type { FoundJob, JobCount, JobPage, JobState } from './jobs/control/list_and_count_jobs.service.js';
 export { JobTargetsRegistry } from './jobs/targets/job_targets.registry.js';
 export type { RegisteredTarget, JobTargetOptions } from './jobs/targets/target_options.js';
 export type { CodeRules } from './jobs/policy/job_outcome.js';
 export type { RateLimit } from './jobs/policy/rate_limit.js';
-export type { RetryPolicy, DelaysPolicy, ExponentialPolicy } from './jobs/policy/retry.js';
+export type { RetryPolicy, DelaysPolicy, ExponentialPolicy } from './jobs/policy/retry_backoff.js';
 export { BatchTarget, JobTarget } from './jobs/targets/job_target.decorator.js';
 export {
   defineTarget,
@@ -51,8 +51,8 @@ export {
 } from './jobs/targets/define_target.js';
 export type { PayloadSchema } from './jobs/targets/payload_schema.js';
 export { JobsHealthModule } from './jobs/observability/health.module.js';
-export { JobsHealthIndicator, type JobsHealthResult } from './jobs/observability/health_indicator.js';
-export { EngineHealth, type HealthReport } from './jobs/observability/engine_health.js';
+export { JobsHealthIndicator, type JobsHealthResult } from './jobs/observability/terminus_health_indicator.js';
+export { EngineHealth, type HealthReport } from './jobs/observability/health_monitor.js';
 export {
   TargetUnreachable,
   TargetOutcomeUnknown,

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 const CHECKOUT = fileURLToPath(new URL('..', import.meta.url));
 
 interface SourceFile {
-  /** Relative to the repository root, for example `src/jobs/policy/retry.ts`. */
+  /** Relative to the repository root, for example `src/jobs/policy/retry_backoff.ts`. */
   path: string;
   /** The source text without comments. */
   code: string;
@@ -78,7 +78,7 @@ const ALLOWED_IMPORTS: Readonly<Record<string, readonly string[]>> = {
     'jobs/targets',
     'jobs/enqueue',
     'jobs/observability',
-    'jobs/pod/background_loops.ts',
+    'jobs/pod/background_loop_registry.ts',
     'jobs/policy/stored_error_text.ts',
     'jobs/pod/retention.worker.ts',
     'jobs/jobs.module.ts',
@@ -133,7 +133,7 @@ const IMPORT_RULES: ImportRule[] = [
     of: /^src\/((jobs|admin)\/policy\/|schedules\/(cron|run_or_skip_rules)\.ts)/,
     never: /^(@nestjs\/|mongoose$|mongodb$|src\/common\/(ports|async|mongo|setup|transactions)\/)/,
   },
-  { name: 'one file imports kafkajs', of: /^src\/(?!kafka\/kafkajs\.ts)/, never: /^kafkajs$/ },
+  { name: 'one file imports kafkajs', of: /^src\/(?!kafka\/kafkajs_loader\.ts)/, never: /^kafkajs$/ },
   {
     name: 'only tests import the testing kit',
     of: /^src\/(?!testing\/|entries\/testing\.ts$)/,
@@ -153,7 +153,7 @@ const IMPORT_RULES: ImportRule[] = [
   {
     name: 'the console texts are pure functions',
     of: /^src\/console\/app\/ui_text\//,
-    never: /^(react|src\/console\/app\/(?!ui_text\/|state\/links\.ts$))/,
+    never: /^(react|src\/console\/app\/(?!ui_text\/|state\/view_urls\.ts$))/,
   },
   { name: 'nothing imports the sample application', of: /^src\/(?!main\.ts)/, never: /^src\/(main|app\.module)\.ts$/ },
 ];
@@ -189,7 +189,7 @@ const CODE_RULES: CodeRule[] = [
   },
   {
     name: 'only the store writer sets a lock timeout',
-    allowed: /\/(write_with_lock_timeout|read_retry|majority_replication_check\.store)\.ts$/,
+    allowed: /\/(write_with_lock_timeout|read_retry|replication_lag_check\.store)\.ts$/,
     found: /\bmaxTimeMS:/,
   },
   { name: 'only stores call the store writer', allowed: /(\.store|\/engine_database)\.ts$/, found: /\bwriter\.write/ },

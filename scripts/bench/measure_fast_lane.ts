@@ -4,7 +4,7 @@ import type { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.j
 import { FastLaneBaseline, type SendMode } from './baselines/fast_lane.baseline.js';
 import { CpuTime } from './cpu_time.js';
 import { CommandCount } from './mongo_command_count.js';
-import { STOP_MS, type EnginePod } from './benchmark_app.js';
+import { STOP_MS, type EnginePod } from './benchmark_pod.js';
 import type { BenchTopic } from './temporary_kafka_topic.js';
 import type { Variant } from './compare_variants.js';
 import { waitForSuccesses } from './wait_for_jobs.js';

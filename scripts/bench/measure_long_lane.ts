@@ -3,7 +3,7 @@ import type { Connection } from 'mongoose';
 import { LongLaneBaseline, type DeleteMode } from './baselines/long_lane.baseline.js';
 import { CpuTime } from './cpu_time.js';
 import { CommandCount } from './mongo_command_count.js';
-import { STOP_MS, type EnginePod } from './benchmark_app.js';
+import { STOP_MS, type EnginePod } from './benchmark_pod.js';
 import { fill } from './measure_fast_lane.js';
 import type { Variant } from './compare_variants.js';
 import { waitForSuccesses } from './wait_for_jobs.js';

@@ -1,6 +1,6 @@
 // The child process of the `memory` benchmark. It runs all stored jobs and prints its memory usage as JSON lines. The
 // parent process enqueues the jobs, so that enqueueing does not affect the measurement.
-import { EnginePod } from './benchmark_app.js';
+import { EnginePod } from './benchmark_pod.js';
 
 const [uri, database, target] = process.argv.slice(2) as [string, string, string];
 const SAMPLE_MS = 100;

@@ -1,7 +1,7 @@
 // Checks the demo's delivery guarantees by comparing the committed events with the received events.
 import { MAY_HAVE_ARRIVED } from '../../src/jobs/policy/dead_job_causes.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
-import { AT_LEAST_ONCE_TOPIC, AT_MOST_ONCE_TOPIC, type Arrival } from './event_receiver.js';
+import { AT_LEAST_ONCE_TOPIC, AT_MOST_ONCE_TOPIC, type Arrival } from './receiver_interface.js';
 
 export type DemoJob = Pick<JobDoc, 'target' | 'status' | 'headers' | 'death'>;
 

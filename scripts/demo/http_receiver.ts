@@ -4,8 +4,8 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LOOPBACK } from '../local_servers/loopback.port.js';
-import { parseArrival, type OnArrival, type Receiver } from './event_receiver.js';
+import { LOOPBACK } from '../local_servers/find_free_port.js';
+import { parseArrival, type OnArrival, type Receiver } from './receiver_interface.js';
 
 export async function startHttpReceiver(onArrival: OnArrival): Promise<Receiver> {
   let frozen = Promise.resolve();

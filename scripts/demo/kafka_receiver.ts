@@ -2,10 +2,10 @@
 import { Kafka, logLevel } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startKafka } from '../local_servers/kafka/dedicated_broker.js';
+import { startKafka } from '../local_servers/kafka/start_dedicated_broker.js';
 import { createTopics } from '../local_servers/kafka/kafka_topics.js';
 import type { Log } from '../local_servers/start_and_stop_servers.js';
-import { parseArrival, TOPICS, type OnArrival, type Receiver } from './event_receiver.js';
+import { parseArrival, TOPICS, type OnArrival, type Receiver } from './receiver_interface.js';
 
 /** Starts a dedicated broker, so that the demo can freeze it without affecting other processes. */
 export async function startKafkaReceiver(onArrival: OnArrival, log: Log): Promise<Receiver> {

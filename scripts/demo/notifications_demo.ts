@@ -7,8 +7,8 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as wait } from 'node:timers/promises';
 import type { Connection } from 'mongoose';
-import type { MockDelivery, MockReceipt } from '../../src/examples/notifications/demo/mocks.store.js';
-import { freePort } from '../local_servers/loopback.port.js';
+import type { MockDelivery, MockReceipt } from '../../src/examples/notifications/demo/received_messages.store.js';
+import { freePort } from '../local_servers/find_free_port.js';
 import { Pod } from './spawn_sample_app.js';
 
 const CLIENTS = 8;

@@ -11,7 +11,7 @@ import { startHttpReceiver } from './http_receiver.js';
 import { consumeTopics, startKafkaReceiver } from './kafka_receiver.js';
 import { scrape } from './scrape_metrics.js';
 import { Pod } from './spawn_sample_app.js';
-import type { Arrival, Receiver } from './event_receiver.js';
+import type { Arrival, Receiver } from './receiver_interface.js';
 import { countEvents, violations, type Counts, type DemoJob } from './delivery_checks.js';
 
 const CUSTOMERS = 8;

@@ -8,14 +8,14 @@
 // - `SHUTDOWN_GRACE_MS`: how long a stopping pod waits for running jobs (default 500).
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { freePort } from '../local_servers/loopback.port.js';
+import { freePort } from '../local_servers/find_free_port.js';
 import { ServiceMissingError } from '../local_servers/start_and_stop_servers.js';
 import { devEnvironment } from './pod_env_vars.js';
 import { startupMessage } from './startup_message.js';
-import { DevPod } from './pod.process.js';
+import { DevPod } from './start_stop_pod.js';
 import { seed } from './seed.js';
-import { waitForExamples } from './example_urls.js';
-import { nextChange } from './source.watch.js';
+import { waitForExamples } from './example_admin_requests.js';
+import { nextChange } from './watch_source_files.js';
 
 const SOURCES = (process.env['DEV_SOURCES'] ?? 'src,scripts/dev').split(',').filter(Boolean);
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;

@@ -2,7 +2,7 @@
 // required. A pod started from a debugger uses the same database, so it joins the other pods.
 import { startHttpReceiver } from '../demo/http_receiver.js';
 import { consumeTopics } from '../demo/kafka_receiver.js';
-import type { Arrival } from '../demo/event_receiver.js';
+import type { Arrival } from '../demo/receiver_interface.js';
 import { up, upIfAvailable, type Log } from '../local_servers/start_and_stop_servers.js';
 
 /** The admin API token for development. It is public, so use it only for pods that listen on loopback. */

@@ -1,8 +1,8 @@
 // The message that `npm run dev` prints when it is ready. Each `curl` command can be pasted into a terminal unchanged.
 import { styleText } from 'node:util';
-import { TOPICS } from '../demo/event_receiver.js';
-import type { DevPod } from './pod.process.js';
-import type { ExampleCommand } from './example_urls.js';
+import { TOPICS } from '../demo/receiver_interface.js';
+import type { DevPod } from './start_stop_pod.js';
+import type { ExampleCommand } from './example_admin_requests.js';
 
 const NEW_ORDER = `{"delivery_no":"DO-'$RANDOM'","channel":"retail","recipient":"Ada Brown","items":[{"sku":"TEA-250G","quantity":1}]}`;
 

@@ -3,4 +3,4 @@
 import { register } from 'node:module';
 
 process.setSourceMapsEnabled(true);
-register('./typescript.hooks.mjs', import.meta.url);
+register('./compile_on_import.mjs', import.meta.url);

@@ -8,12 +8,12 @@
 //
 // `npm run faults -- large` runs no scenarios. It runs the race and model-based test suites with larger workloads.
 import { cpus, totalmem } from 'node:os';
-import { hashCodeUnderTest } from '../../test/support/compile_cache.js';
+import { hashCodeUnderTest } from '../../test/support/compile_for_child_processes.js';
 import { runRound } from '../../test/faults/harness/run_scenario.js';
 import { SCENARIOS } from '../../test/faults/scenarios/index.js';
 import { asEnvironment, up } from '../local_servers/start_and_stop_servers.js';
 import { runSuites } from '../test/run_suites.js';
-import { SIZED } from '../test/suites.js';
+import { SIZED } from '../test/suite_lists.js';
 import { command } from './run_fault_scenarios.js';
 
 function describeMachine(): string {

@@ -4,8 +4,8 @@
 import type { RoundReport, Scenario } from '../../test/faults/harness/scenario.types.js';
 import { topologiesOf, type Topology } from '../../test/faults/harness/mongo_topologies.js';
 import { parseArguments, USAGE, type FaultsOptions } from './arguments.js';
-import { formatTable, formatReport } from './report.js';
-import { ReportFile, type RoundKey } from './report_file.js';
+import { formatTable, formatReport } from './format_report.js';
+import { ReportFile, type RoundKey } from './saved_reports.js';
 
 export interface CommandDeps {
   readonly scenarios: readonly Scenario[];

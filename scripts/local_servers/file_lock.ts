@@ -2,7 +2,7 @@
 // lock over only after that holder has exited.
 import { linkSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isAlive, pause, identifyProcess } from './process_identity.js';
+import { isAlive, pause, identifyProcess } from './identify_and_signal_process.js';
 import type { Log, ProcessRecord } from './servers.types.js';
 
 const POLL_MS = 100;

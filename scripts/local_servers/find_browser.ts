@@ -2,7 +2,7 @@
 // Chrome, and finally installs Debian's Chromium package.
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { ensureProgram, onPath } from './debian.packages.js';
+import { ensureProgram, onPath } from './install_with_apt.js';
 import type { Log } from './servers.types.js';
 import { withLock } from './file_lock.js';
 import { cacheFolder } from './running_servers.store.js';

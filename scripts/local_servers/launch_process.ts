@@ -3,7 +3,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
-import { terminateProcess, pause, identifyProcess } from './process_identity.js';
+import { terminateProcess, pause, identifyProcess } from './identify_and_signal_process.js';
 
 export interface Launch {
   command: string;

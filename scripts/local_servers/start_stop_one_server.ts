@@ -1,8 +1,8 @@
 // Starts and stops one development service. Tries each provider (a way to start the service) in order. If none works,
 // reports why each one failed. Only processes recorded in the state folder are reused or stopped.
 import { rememberFailures, recentFailure } from './startup_failure_cache.js';
-import { isPortOpen, portOf } from './loopback.port.js';
-import { terminateProcess, isAlive, identifyProcess, signal } from './process_identity.js';
+import { isPortOpen, portOf } from './find_free_port.js';
+import { terminateProcess, isAlive, identifyProcess, signal } from './identify_and_signal_process.js';
 import type { ProcessRecord, Provider, Service, ServiceRecord, ProviderContext } from './servers.types.js';
 import { readRecord, removeRecord, writeRecord } from './running_servers.store.js';
 

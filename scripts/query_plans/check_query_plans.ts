@@ -2,10 +2,10 @@
 // documents. Used by `npm run explain` and the tests.
 import type { Connection } from 'mongoose';
 import type { TestDatabase } from '../../test/support/test_pod.js';
-import { explain, type Command, type Plan } from '../bench/query_plans.js';
+import { explain, type Command, type Plan } from '../bench/capture_query_plans.js';
 import { runApplication } from './run_every_query.js';
 import { loadBacklog } from './seed_large_collections.js';
-import { countRequested, findPlanProblems, queryOf, findBudgetMismatches } from './query_budgets.js';
+import { countRequested, findPlanProblems, queryOf, findBudgetMismatches } from './query_cost_limits.js';
 import { findUncalledStoreFunctions } from './find_unchecked_queries.js';
 
 export interface PlanCheck extends Partial<Plan> {

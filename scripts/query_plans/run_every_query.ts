@@ -24,8 +24,8 @@ import { findPodsWithTarget, SCHEDULES_COLLECTIONS } from '../../src/schedules/s
 import { SchedulesTick } from '../../src/schedules/poll_due_schedules.js';
 import { AdminApp } from '../../test/support/admin_app.js';
 import type { TestDatabase } from '../../test/support/test_pod.js';
-import { provideSchedules, SlotRecorder } from '../../test/support/schedule_pod.js';
-import { recordCommands, type Command } from '../bench/query_plans.js';
+import { provideSchedules, SlotRecorder } from '../../test/support/in_process_schedule_pod.js';
+import { recordCommands, type Command } from '../bench/capture_query_plans.js';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;

@@ -3,7 +3,7 @@
 // `npm test -- fast_lane -t 'backs off'`.
 import { ServiceMissingError } from '../local_servers/start_and_stop_servers.js';
 import { runSuites } from './run_suites.js';
-import { allSuites, fileOf, isQuick } from './suites.js';
+import { allSuites, fileOf, isQuick } from './suite_lists.js';
 
 const [set, ...args] = process.argv.slice(2);
 const firstFlag = args.findIndex((arg) => arg.startsWith('-'));

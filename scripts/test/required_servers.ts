@@ -2,8 +2,8 @@
 // and throws if that is not possible on this machine.
 import { spawnSync } from 'node:child_process';
 import { findBrowser } from '../local_servers/find_browser.js';
-import { ensureProgram } from '../local_servers/debian.packages.js';
-import { prepareKafka } from '../local_servers/kafka/kafka.broker.js';
+import { ensureProgram } from '../local_servers/install_with_apt.js';
+import { prepareKafka } from '../local_servers/kafka/run_apache_kafka.js';
 import { asEnvironment, up, type ServiceName } from '../local_servers/start_and_stop_servers.js';
 
 /** Puts the service's address into this process's environment, which the suites inherit. */

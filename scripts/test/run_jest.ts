@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileOf } from './suites.js';
+import { fileOf } from './suite_lists.js';
 
 export interface Tally {
   readonly passed: number;

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { runJest, type Tally } from './run_jest.js';
 import { REQUIREMENTS, startService, type Requirement } from './required_servers.js';
-import { ALONE, fileOf, isUnit, REQUIRED_BY } from './suites.js';
+import { ALONE, fileOf, isUnit, REQUIRED_BY } from './suite_lists.js';
 
 interface Missing {
   readonly reason: string;

@@ -1,7 +1,7 @@
 /** Formats the output of `npx sidelane doctor` and `npx sidelane adopt`. */
 import type { Adopted } from './adopt/convert_legacy_database.js';
 import type { Facts } from './doctor/read_database_state.js';
-import { formatJobCount, formatUtcTime, type Finding } from './doctor/findings.js';
+import { formatJobCount, formatUtcTime, type Finding } from './doctor/diagnose_problems.js';
 
 const WIDTH = 100;
 

@@ -6,12 +6,12 @@ import { runApiCommand, isTopic } from './api/run_api_command.js';
 import { parseCliArguments, USAGE, type CliArguments } from './arguments.js';
 import { ANY_MEMBER } from './doctor/doctor.store.js';
 import { collectFacts } from './doctor/read_database_state.js';
-import { findingsOf } from './doctor/findings.js';
+import { findingsOf } from './doctor/diagnose_problems.js';
 import { migrate } from './migrate/migrate.js';
 import { migrationReport } from './migrate/report.js';
 import { adoptReport, doctorReport } from './doctor_and_adopt_reports.js';
 import { shard, shardReport } from './shard/shard_jobs_collection.js';
-import type { Terminal } from './terminal.js';
+import type { Terminal } from './terminal.types.js';
 
 const CONNECT_TIMEOUT_MS = 10_000;
 const COMMANDS = { doctor: runDoctor, migrate: runMigrate, shard: runShard, adopt: runAdopt } as const;

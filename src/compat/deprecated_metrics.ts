@@ -1,6 +1,6 @@
 /** Backward compatibility: keeps the deprecated metric names, so that existing alerts still work. */
 import type { JobsEvents } from '../jobs/jobs.events.js';
-import { promClient, type Registry } from '../jobs/observability/prom_client.js';
+import { promClient, type Registry } from '../jobs/observability/prom_client_loader.js';
 
 /**
  * Registers the deprecated metrics. `labelsOf` converts a target's name to its metric label, and limits the number of

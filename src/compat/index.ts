@@ -29,7 +29,7 @@ export {
 export {
   /** @deprecated Import it from `sidelane/metrics`. */
   JobsMetrics,
-} from '../jobs/observability/jobs.metrics.js';
+} from '../jobs/observability/metrics_collector.js';
 export {
   /** @deprecated Import it from `sidelane/metrics`. */
   MetricsModule,
@@ -49,7 +49,7 @@ export {
   type ScheduleOptions,
   /** @deprecated Import it from `sidelane/schedules`. */
   type SlotRun,
-} from '../schedules/schedule_declaration.js';
+} from '../schedules/validate_declared_schedule.js';
 export {
   /** @deprecated Import it from `sidelane/schedules`. */
   MissedSlotPolicy,

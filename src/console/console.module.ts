@@ -5,7 +5,7 @@ import { BootError } from '../common/errors.js';
 import { ADMIN_HTTP, type AdminHttpConfig } from '../admin/http/route_settings.js';
 import { adminHeaders, adminBasePath } from '../admin/http/base_url.js';
 import { resolveConsoleOptions, type ConsoleConfig, type ConsoleModuleOptions } from './console.options.js';
-import { ConsoleServer } from './console.server.js';
+import { ConsoleServer } from './console.middleware.js';
 
 const CONSOLE_CONFIG = Symbol('sidelane.console_config');
 

@@ -9,5 +9,5 @@ export type {
   ScheduleHandler,
   ScheduleOptions,
   SlotRun,
-} from '../schedules/schedule_declaration.js';
+} from '../schedules/validate_declared_schedule.js';
 export { MissedSlotPolicy } from '../schedules/run_or_skip_rules.js';

@@ -3,7 +3,7 @@
  * stop before any module is destroyed. So the handlers' dependencies are always available.
  *
  * On a signal, Nest calls shutdown hooks only if the application has called `app.enableShutdownHooks()`. So
- * `pod/stop_on_signals.ts` also listens for signals and stops the loops.
+ * `pod/stop_engine_on_signals.ts` also listens for signals and stops the loops.
  */
 import { Inject, Injectable, Module, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
@@ -16,11 +16,11 @@ import { LaneChange } from './admission/move_jobs_between_lanes.js';
 import { JOBS_CONFIG, type JobsConfig } from './jobs.options.js';
 import { LongLaneWorker } from './long_lane/long_lane.worker.js';
 import { LossyLane } from './lossy/lossy_lane.js';
-import { EngineHealth } from './observability/engine_health.js';
+import { EngineHealth } from './observability/health_monitor.js';
 import { History } from './observability/job_statistics_recorder.js';
 import { RetentionWorker } from './pod/retention.worker.js';
 import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from './pod/shutdown_timeouts.js';
-import { StopOnSignals } from './pod/stop_on_signals.js';
+import { StopOnSignals } from './pod/stop_engine_on_signals.js';
 import { WakeUp } from './wake_up/wake_up.service.js';
 
 @Injectable()

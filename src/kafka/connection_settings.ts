@@ -2,7 +2,7 @@
  * Connection settings for a Kafka cluster: brokers, TLS and SASL. They come from the module options, and the `settings`
  * callback can override them at runtime.
  */
-import type { ClientConfig, OauthbearerProviderResponse, SASLOptions } from './kafkajs.js';
+import type { ClientConfig, OauthbearerProviderResponse, SASLOptions } from './kafkajs_loader.js';
 import type { ConnectionOptions } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import { rejectOnTimeout } from '../common/async/timeout.js';

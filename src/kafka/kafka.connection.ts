@@ -2,7 +2,7 @@
  * One kafkajs client and producer for one topic. Every call that can hang gets an additional timeout. The connection
  * never retries a send, never creates a topic, and does not disconnect during a send.
  */
-import { kafkajs, type Producer, type RecordMetadata } from './kafkajs.js';
+import { kafkajs, type Producer, type RecordMetadata } from './kafkajs_loader.js';
 import { machineTimers } from '../common/ports/clock.js';
 import { toClientSecurity } from './connection_settings.js';
 import { rejectOnTimeout, withTimeout } from '../common/async/timeout.js';

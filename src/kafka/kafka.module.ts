@@ -2,7 +2,7 @@ import { ConfigurableModuleBuilder, Module } from '@nestjs/common';
 import { KAFKA_CONFIG, resolveKafkaOptions, type KafkaModuleOptions } from './kafka.options.js';
 import { KafkaProducer } from './kafka.producer.js';
 import { KafkaTargets } from './kafka.target.js';
-import { kafkajs } from './kafkajs.js';
+import { kafkajs } from './kafkajs_loader.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModuleBuilder<KafkaModuleOptions>({
   moduleName: 'Kafka',

@@ -9,7 +9,7 @@
  * later send fails as "not sent" and never makes a job DEAD.
  */
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
-import type { RecordMetadata } from './kafkajs.js';
+import type { RecordMetadata } from './kafkajs_loader.js';
 import { machineTimers } from '../common/ports/clock.js';
 import { isSameAccess, type KafkaAccess } from './connection_settings.js';
 import { rejectOnTimeout } from '../common/async/timeout.js';

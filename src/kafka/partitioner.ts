@@ -5,7 +5,7 @@
  * kafkajs passes its partition list only to the partitioner. To read that list, we send a dummy message. Our
  * partitioner saves the list and throws before anything is written.
  */
-import { kafkajs, type ICustomPartitioner, type PartitionMetadata } from './kafkajs.js';
+import { kafkajs, type ICustomPartitioner, type PartitionMetadata } from './kafkajs_loader.js';
 import type { KafkaRecord } from './kafka.message.js';
 
 /** A dummy message. The partitioner stores the topic's partition list in `partitions`, and then aborts the send. */

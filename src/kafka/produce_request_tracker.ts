@@ -8,7 +8,7 @@
  * If in doubt, the tracker assumes that the request was written. An at-most-once job may then get the outcome "unknown"
  * although it was not sent, but it is never sent twice.
  */
-import type { ISocketFactory } from './kafkajs.js';
+import type { ISocketFactory } from './kafkajs_loader.js';
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
 import { ResponseFrames, readCorrelationId, mayBeAppended, readErrorCode } from './response_parser.js';

@@ -1,5 +1,5 @@
 /** Groups records into batches, one per kafkajs call, and converts them to kafkajs messages. */
-import type { Message, RecordMetadata } from './kafkajs.js';
+import type { Message, RecordMetadata } from './kafkajs_loader.js';
 import { KafkaNotCovered, type KafkaSendFailure } from './kafka.errors.js';
 import type { KafkaRecord } from './kafka.message.js';
 

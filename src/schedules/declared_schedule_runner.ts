@@ -13,7 +13,7 @@ import { DeliveryMode, type Job, type JobContext } from '../jobs/jobs.types.js';
 import { historyErrorText } from '../jobs/policy/stored_error_text.js';
 import { classifyError } from '../jobs/policy/job_outcome.js';
 import { JobPostponed, SlotSkipped } from '../jobs/targets/target_errors.js';
-import { targetOf, type DeclaredFields, type ScheduleHandler } from './schedule_declaration.js';
+import { targetOf, type DeclaredFields, type ScheduleHandler } from './validate_declared_schedule.js';
 import { isLate, MissedSlotPolicy, skipLateSlot, type SkipReason } from './run_or_skip_rules.js';
 import { findSchedule, recordRun, recordSkip, SCHEDULES_COLLECTIONS, hasWaitingSlot } from './schedules.store.js';
 import type { FinishedSlotRun, SchedulesCollections } from './schedules.store.js';

@@ -5,7 +5,7 @@
  * `set()` and `remove()` join the caller's transaction, and that transaction may hold its locks for a minute. So these
  * methods write only the schedule's own document, and no document that other schedules share.
  */
-import { jobIdGenerator } from '../common/ports/ids.js';
+import { jobIdGenerator } from '../common/ports/id_generator.js';
 import { Inject, Injectable } from '@nestjs/common';
 import { isDeepStrictEqual } from 'node:util';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
@@ -20,7 +20,7 @@ import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import type { JobTargetRef } from '../jobs/targets/define_target.js';
 import { didYouMean } from '../common/setup/did_you_mean.js';
 import { nextAfterChange, nextSlot } from './next_run_time.js';
-import { checkSlots, invalidScheduleError, targetOf, type ScheduleOptions } from './schedule_declaration.js';
+import { checkSlots, invalidScheduleError, targetOf, type ScheduleOptions } from './validate_declared_schedule.js';
 import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
 import type { ScheduleDoc, DynamicScheduleFields } from './schedules.schema.js';
 import {

@@ -7,7 +7,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
 import type { RunLoop } from '../common/async/run_loop.js';
-import { EngineLoops } from '../jobs/pod/background_loops.js';
+import { EngineLoops } from '../jobs/pod/background_loop_registry.js';
 import { DynamicSchedules } from './dynamic_schedules.js';
 import { DueSlots } from './enqueue_due_schedules.js';
 import { TICK_MS, tickDelayMs } from './run_or_skip_rules.js';

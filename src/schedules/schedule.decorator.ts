@@ -1,6 +1,6 @@
-import { setMethodMetadata } from '../common/setup/decorated_methods.js';
+import { setMethodMetadata } from '../common/setup/find_decorated_methods.js';
 import { registerRequiredModule } from '../common/setup/check_required_modules.js';
-import type { ScheduleOptions } from './schedule_declaration.js';
+import type { ScheduleOptions } from './validate_declared_schedule.js';
 
 export const SCHEDULE_METADATA = Symbol('sidelane.schedule');
 registerRequiredModule({ key: SCHEDULE_METADATA, decorator: '@Schedule', module: 'SchedulesModule' });

@@ -1,9 +1,9 @@
 /** Finds the methods decorated with `@Schedule` and declares their schedules before the polling loop starts. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
-import { declareMethods } from '../common/setup/decorated_methods.js';
+import { declareMethods } from '../common/setup/find_decorated_methods.js';
 import { SCHEDULE_METADATA } from './schedule.decorator.js';
-import type { ScheduleHandler, ScheduleOptions } from './schedule_declaration.js';
+import type { ScheduleHandler, ScheduleOptions } from './validate_declared_schedule.js';
 import { SchedulesService } from './schedules.service.js';
 
 @Injectable()

@@ -9,7 +9,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InvalidInputError, SidelaneError, isLocked } from '../common/errors.js';
 import { CLOCK, type Clock } from '../common/ports/clock.js';
-import { ID_SOURCE, type IdSource } from '../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../common/ports/id_generator.js';
 import { formatKnownNames } from '../common/setup/did_you_mean.js';
 import type { TxArgument } from '../common/transactions/find_transaction_to_join.js';
 import { SideEffectService } from '../jobs/enqueue/enqueue.service.js';
@@ -19,7 +19,7 @@ import { OwnershipCheck } from '../jobs/observability/jobs_without_worker.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import { parseCron } from './cron.js';
 import { nextAfterChange } from './next_run_time.js';
-import { checkDeclaration, targetOf, type DeclaredFields, type ScheduleDeclaration } from './schedule_declaration.js';
+import { checkDeclaration, targetOf, type DeclaredFields, type ScheduleDeclaration } from './validate_declared_schedule.js';
 import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import { findSchedule, insertSchedule, SCHEDULES_COLLECTIONS, updateDeclared } from './schedules.store.js';

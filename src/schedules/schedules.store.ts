@@ -12,7 +12,7 @@ import { assertNoCollectionConflicts, type OwnCollection } from '../common/mongo
 import { oneBatch } from '../common/mongo/find_in_one_batch.js';
 import { isDuplicateKey, labelTransient } from '../common/mongo/driver_errors.js';
 import type { JobsConfig } from '../jobs/jobs.options.js';
-import { targetOf, type DeclaredFields } from './schedule_declaration.js';
+import { targetOf, type DeclaredFields } from './validate_declared_schedule.js';
 import type { SkippedSlots, SkipReason } from './run_or_skip_rules.js';
 import {
   SCHEDULE_INDEXES,

@@ -17,7 +17,7 @@ import type { JobTargetRef } from '../jobs/targets/define_target.js';
 import { SchedulesService } from '../schedules/schedules.service.js';
 import { SCHEDULES_COLLECTIONS } from '../schedules/schedules.store.js';
 import { ManualRunner, type DrainControl } from './manual_job_runner.js';
-import { FailureTracker } from './inject_and_record_errors.js';
+import { FailureTracker } from './simulate_and_record_failures.js';
 import { ManualScheduler } from './manual_scheduler.js';
 import { overrideClock, TestClock } from './test_clock.js';
 import { findJobs, resetJobs } from './test_queries.store.js';

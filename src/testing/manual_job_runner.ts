@@ -8,7 +8,7 @@ import { SidelaneError } from '../common/errors.js';
 import { FastLaneWorker } from '../jobs/fast_lane/fast_lane.worker.js';
 import { PartitionLeaseService } from '../jobs/fast_lane/partition_lease.service.js';
 import { TargetPause } from '../jobs/admission/target_pause.js';
-import { ExpiredClaims } from '../jobs/long_lane/expired_claims.js';
+import { ExpiredClaims } from '../jobs/long_lane/recover_expired_claims.js';
 import { LongLaneWorker } from '../jobs/long_lane/long_lane.worker.js';
 import { RetentionWorker } from '../jobs/pod/retention.worker.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../jobs/store/collections.js';

@@ -1,7 +1,7 @@
 /** Gives each test file its own database, so that files can run in parallel on one replica set. */
 import mongoose from 'mongoose';
 import { InvalidInputError } from '../common/errors.js';
-import { systemIds } from '../common/ports/ids.js';
+import { systemIds } from '../common/ports/id_generator.js';
 
 const URI = /^(mongodb(?:\+srv)?:\/\/(.*@)?[^/?]+)(?:\/([^?]*))?(?:\?(.*))?$/;
 

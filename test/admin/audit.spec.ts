@@ -1,11 +1,11 @@
 /** An admin change and its audit entry are written atomically. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { AdminAudit } from '../../src/admin/services/audit.service.js';
+import { AdminAudit } from '../../src/admin/services/audit_writer.service.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { JobsAdminModule } from '../../src/entries/admin.js';
-import { JobsAdminService } from '../../src/admin/services/jobs/jobs_admin.service.js';
-import { JobsBulkService } from '../../src/admin/services/jobs/jobs_bulk.service.js';
-import { TargetStates } from '../../src/admin/services/status/target_states.service.js';
+import { JobsAdminService } from '../../src/admin/services/jobs/single_job_actions.service.js';
+import { JobsBulkService } from '../../src/admin/services/jobs/bulk_retry_or_skip.service.js';
+import { TargetStates } from '../../src/admin/services/status/list_and_pause_targets.service.js';
 import type { AuditDoc, JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import { AdminApp } from '../support/admin_app.js';
 import { FakeClock } from '../support/fake_clock.js';

@@ -3,17 +3,17 @@
  * allow a DTO to add a field or omit an optional one. `npm run types` runs this check and names the mismatched field.
  */
 import type * as Api from '../../src/admin/contract/index.js';
-import type { MeDto, PulseDto } from '../../src/admin/controllers/session.controller.js';
+import type { MeDto, PulseDto } from '../../src/admin/controllers/console_session.controller.js';
 import type * as engine from '../../src/admin/dto/pods_partitions_audit.dto.js';
 import type { HistoryDto } from '../../src/admin/dto/job_statistics.dto.js';
-import type * as queries from '../../src/admin/dto/job_queries.dto.js';
+import type * as queries from '../../src/admin/dto/job_summaries_and_search.dto.js';
 import type * as jobs from '../../src/admin/dto/jobs.dto.js';
 import type * as bulk from '../../src/admin/dto/jobs_bulk.dto.js';
 import type { MatterDto, OverviewDto } from '../../src/admin/dto/overview.dto.js';
 import type * as schedules from '../../src/admin/dto/schedules.dto.js';
 import type * as targets from '../../src/admin/dto/targets.dto.js';
-import type { AdminErrorBody } from '../../src/admin/http/error.dto.js';
-import type { AdminRole } from '../../src/admin/http/role.js';
+import type { AdminErrorBody } from '../../src/admin/http/error_response.dto.js';
+import type { AdminRole } from '../../src/admin/http/role_based_access.js';
 import type { JobLane, JobStatus } from '../../src/jobs/jobs.types.js';
 import type { DeathClass } from '../../src/jobs/policy/dead_job_causes.js';
 import type { Issue as EngineIssue } from '../../src/jobs/policy/alert_rules.js';

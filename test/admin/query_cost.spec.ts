@@ -9,7 +9,7 @@ import { readDeadBatch } from '../../src/admin/store/bulk_actions.store.js';
 import { listWaitingByKey, readKeysAfter } from '../../src/admin/store/blocked_keys.store.js';
 import type { JobDoc } from '../../src/jobs/store/jobs.schema.js';
 import mongoose from 'mongoose';
-import { plansOf, recordCommands, type Command } from '../../scripts/bench/query_plans.js';
+import { plansOf, recordCommands, type Command } from '../../scripts/bench/capture_query_plans.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const LIMIT = 20;

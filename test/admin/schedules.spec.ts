@@ -15,7 +15,7 @@ import {
 import { SchedulesTick } from '../../src/schedules/poll_due_schedules.js';
 import { AdminApp } from '../support/admin_app.js';
 import { TestDatabase } from '../support/test_pod.js';
-import { provideSchedules, schedulePod, SlotRecorder } from '../support/schedule_pod.js';
+import { provideSchedules, schedulePod, SlotRecorder } from '../support/in_process_schedule_pod.js';
 
 const HOUR = 3_600_000;
 const database = new TestDatabase();

@@ -6,7 +6,7 @@ import { AdminTokensGuard, roleOfToken } from '../../src/examples/admin_auth/adm
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import { ADMIN_PATH, AdminApp, type AdminAppOptions } from '../support/admin_app.js';
 import { TestDatabase } from '../support/test_pod.js';
-import { provideSchedules, SlotRecorder } from '../support/schedule_pod.js';
+import { provideSchedules, SlotRecorder } from '../support/in_process_schedule_pod.js';
 
 const ADA = 'token-of-ada-0001';
 const EVE = 'token-of-eve-0001';

@@ -7,7 +7,7 @@ import type { Job } from '../../src/jobs/jobs.types.js';
 import { legacyPartitionOf, legacyJobIds, createLegacyDatabase } from '../support/legacy_database.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
-import { schedulePod, SlotRecorder } from '../support/schedule_pod.js';
+import { schedulePod, SlotRecorder } from '../support/in_process_schedule_pod.js';
 
 const MINUTE = 60_000;
 let db: TestDatabase;

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';
 import { runCli } from '../../src/cli/run_cli.js';
-import type { Finding } from '../../src/cli/doctor/findings.js';
+import type { Finding } from '../../src/cli/doctor/diagnose_problems.js';
 import { createIndexes } from '../../src/common/mongo/indexes.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';

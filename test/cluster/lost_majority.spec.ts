@@ -7,7 +7,7 @@ import { prepareDatabase } from '../../src/jobs/prepare_database.js';
 import { JobsEvents } from '../../src/jobs/jobs.events.js';
 import { resolveJobsOptions } from '../../src/jobs/jobs.options.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
-import { EngineHealth } from '../../src/jobs/observability/engine_health.js';
+import { EngineHealth } from '../../src/jobs/observability/health_monitor.js';
 import { createConnection } from 'mongoose';
 import { doctorFindings } from '../support/run_cli.js';
 import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set.js';

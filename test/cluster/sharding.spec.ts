@@ -5,7 +5,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { createConnection } from 'mongoose';
 import { runApplication } from '../../scripts/query_plans/run_every_query.js';
-import type { Command } from '../../scripts/bench/query_plans.js';
+import type { Command } from '../../scripts/bench/capture_query_plans.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
 import { cli, doctorFindings } from '../support/run_cli.js';

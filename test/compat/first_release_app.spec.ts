@@ -4,10 +4,10 @@
  */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { testDatabase } from '../../src/testing/test_database.js';
-import { startNode } from '../support/child_process.js';
+import { startNode } from '../support/start_child_process.js';
 import { waitFor } from '../support/wait_for.js';
 import type { Json } from './support/untyped_json.js';
-import { createApp, removeApps, tsc } from './support/releases.js';
+import { createApp, removeApps, tsc } from './support/create_app_with_release.js';
 
 const RELEASES = ['3b865df', 'current'] as const;
 const folders = { '3b865df': '', current: '' };

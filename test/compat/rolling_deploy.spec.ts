@@ -3,9 +3,9 @@ import { afterAll, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
 import { testDatabase } from '../../src/testing/test_database.js';
-import { startNode, type Child } from '../support/child_process.js';
+import { startNode, type Child } from '../support/start_child_process.js';
 import { waitFor } from '../support/wait_for.js';
-import { createApp, removeApps } from './support/releases.js';
+import { createApp, removeApps } from './support/create_app_with_release.js';
 
 const TARGETS = ['fast:at_most_once', 'fast:at_least_once', 'long:at_most_once', 'long:at_least_once'];
 const database = testDatabase();

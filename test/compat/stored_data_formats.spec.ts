@@ -10,8 +10,8 @@ import { inTransaction, JobControl, type Job } from '../../src/index.js';
 import { DATA_FORMAT } from '../../src/jobs/store/jobs.schema.js';
 import { testDatabase } from '../../src/testing/test_database.js';
 import { waitFor } from '../support/wait_for.js';
-import { startDumpApp, type DumpApp } from './support/database_dump_app.js';
-import { HOUR, restoreDump } from './support/database_dumps.js';
+import { startDumpApp, type DumpApp } from './support/app_for_dump_tests.js';
+import { HOUR, restoreDump } from './support/read_and_restore_dumps.js';
 import type { Json } from './support/untyped_json.js';
 
 const FORMATS = Array.from({ length: DATA_FORMAT }, (_, index) => index + 1);

@@ -9,8 +9,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import type { Overview } from '../../src/admin/contract/index.js';
-import { startNode, type Child } from '../support/child_process.js';
-import { startBrowser } from './support/browser.js';
+import { startNode, type Child } from '../support/start_child_process.js';
+import { startBrowser } from './support/start_browser.js';
 import { waitForHeadline, findAccessibilityIssues, takePageErrors, visit } from './support/page_helpers.js';
 
 const DATABASE = `console_${randomUUID().slice(0, 8)}`;

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { parseDemoArguments } from '../../scripts/demo/arguments.js';
-import { AT_LEAST_ONCE_TOPIC, AT_MOST_ONCE_TOPIC } from '../../scripts/demo/event_receiver.js';
+import { AT_LEAST_ONCE_TOPIC, AT_MOST_ONCE_TOPIC } from '../../scripts/demo/receiver_interface.js';
 import { countEvents, violations, type DemoJob } from '../../scripts/demo/delivery_checks.js';
 import type { DeathClass } from '../../src/jobs/policy/dead_job_causes.js';
 

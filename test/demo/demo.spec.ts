@@ -1,8 +1,8 @@
 /** Runs a small version of the README's demo. CI also runs the demo with Kafka (`npm run test:demos`). */
 import { afterAll, expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { createMinimalEnv } from '../support/minimal_env.js';
-import { startNode, type Child } from '../support/child_process.js';
+import { createMinimalEnv } from '../support/mongo_only_env.js';
+import { startNode, type Child } from '../support/start_child_process.js';
 
 const env = createMinimalEnv();
 let demo: Child | undefined;

@@ -1,7 +1,7 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { testDatabase } from '../../src/testing/test_database.js';
-import { createMinimalEnv } from '../support/minimal_env.js';
-import { startNode, type Child } from '../support/child_process.js';
+import { createMinimalEnv } from '../support/mongo_only_env.js';
+import { startNode, type Child } from '../support/start_child_process.js';
 
 const database = testDatabase();
 const env = { ...createMinimalEnv(), DEV_DATABASE: database.name, DEV_PORTS: '0', DEV_SOURCES: '' };

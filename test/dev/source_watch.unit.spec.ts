@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { nextChange } from '../../scripts/dev/source.watch.js';
+import { nextChange } from '../../scripts/dev/watch_source_files.js';
 
 let root: string;
 let file: string;

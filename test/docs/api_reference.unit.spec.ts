@@ -4,7 +4,7 @@ import { RequestMethod, type Type } from '@nestjs/common';
 import { readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { JobsAdminModule } from '../../src/admin/jobs_admin.module.js';
-import { COMMANDS } from '../../src/cli/api/commands.js';
+import { COMMANDS } from '../../src/cli/api/command_definitions.js';
 import { USAGE } from '../../src/cli/arguments.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 
@@ -46,7 +46,8 @@ function routesOf(controller: Type): string[] {
 describe('docs/api.md', () => {
   const page = read('docs/api.md');
   const namesInUpgrading = identifiers(read('docs/upgrading.md'));
-  // The API report includes type-only exports. test/compat/api_report.spec.ts checks that it is up to date.
+  // The API report includes type-only exports. test/compat/public_signatures_unchanged.spec.ts checks that it is up to
+  // date.
   const report = read('test/compat/api-report.md');
 
   it('lists every export of every entry point', () => {

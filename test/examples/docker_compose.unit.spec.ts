@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { KAFKA_VERSION } from '../../scripts/local_servers/kafka/kafka_jars.maven.js';
+import { KAFKA_VERSION } from '../../scripts/local_servers/kafka/download_kafka_jars.js';
 import { AdminTokensGuard } from '../../src/examples/admin_auth/admin_tokens.guard.js';
 import { JOBS_DEFAULTS } from '../../src/index.js';
 

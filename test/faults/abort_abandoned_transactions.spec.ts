@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { abortIdleTransactions } from '../support/abort_idle_transactions.js';
 import { waitFor } from '../support/wait_for.js';
 import { TransactionLimit, type Locks } from './harness/abort_abandoned_transactions.js';
-import { MongoProxy } from './harness/mongo_proxy.js';
+import { MongoProxy } from './harness/mongo_fault_proxy.js';
 
 describe('a transaction that a pod leaves open', () => {
   const uri = process.env['MONGO_URI']!;

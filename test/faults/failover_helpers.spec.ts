@@ -7,14 +7,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CRASH_POINTS } from '../../src/common/ports/crash_points.js';
-import { compiledPathOf } from '../support/compile_cache.js';
+import { compiledPathOf } from '../support/compile_for_child_processes.js';
 import { Breakpoint, pauseIfArmed } from './harness/pause_at_crash_point.js';
 import { findUnsentDeadJobs } from './harness/find_undelivered_dead_jobs.js';
 import { kindOf, KINDS } from './harness/check_all_job_kinds_ran.js';
 import type { RunResult, LogLine } from './harness/event_log.js';
 import { SeededRandom } from './harness/seeded_random.js';
-import { isHit } from './failover/injection_points.js';
-import { mixed } from './scenarios/failovers.scenario.js';
+import { isHit } from './failover/plan_when_to_inject.js';
+import { mixed } from './scenarios/mongo_failovers.scenario.js';
 
 describe('a plan of 100 failovers at crash points', () => {
   const plan = (seed: string) =>

@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArguments } from '../../scripts/faults/arguments.js';
 import { command, type CommandDeps } from '../../scripts/faults/run_fault_scenarios.js';
-import { formatTable, formatReport } from '../../scripts/faults/report.js';
-import { ReportFile } from '../../scripts/faults/report_file.js';
-import { hashSources } from '../support/compile_cache.js';
+import { formatTable, formatReport } from '../../scripts/faults/format_report.js';
+import { ReportFile } from '../../scripts/faults/saved_reports.js';
+import { hashSources } from '../support/compile_for_child_processes.js';
 import type { RoundReport, Scenario } from './harness/scenario.types.js';
 
 const report = (change: Partial<RoundReport> = {}): RoundReport => ({

@@ -4,8 +4,8 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { testDatabase, type TestDatabase } from '../../src/testing/test_database.js';
-import { startNode } from '../support/child_process.js';
-import { CHECKOUT } from '../support/compile_cache.js';
+import { startNode } from '../support/start_child_process.js';
+import { CHECKOUT } from '../support/compile_for_child_processes.js';
 import { npm } from './run_npm.js';
 
 /** Arguments for npm: fail on a peer dependency conflict, and prefer cached packages. */

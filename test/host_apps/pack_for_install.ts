@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { CHECKOUT } from '../support/compile_cache.js';
+import { CHECKOUT } from '../support/compile_for_child_processes.js';
 import { npm } from './run_npm.js';
 
 const SOURCES = ['.gitignore', 'package.json', 'package-lock.json', 'tsconfig.json', 'src', 'scripts', 'docs'];

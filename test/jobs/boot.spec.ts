@@ -24,7 +24,7 @@ import { unregisterEngine, openClient, prepareDatabase } from '../../src/jobs/pr
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';
 import { JOB_INDEXES } from '../../src/jobs/store/jobs.schema.js';
 import { testJobs } from '../../src/testing/index.js';
-import { AppProcess } from '../support/app_process/app_process.js';
+import { AppProcess } from '../support/app_process/spawn_shutdown_test_app.js';
 import { realClock } from '../support/real_clock.js';
 import { TcpProxy } from '../support/tcp_proxy.js';
 import { waitFor } from '../support/wait_for.js';

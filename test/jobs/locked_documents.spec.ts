@@ -14,7 +14,7 @@ import type { JobTargetOptions } from '../../src/jobs/targets/target_options.js'
 import { FakeClock } from '../support/fake_clock.js';
 import { holdCommit } from '../support/delay_commit.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
-import { schedulePod, SlotRecorder } from '../support/schedule_pod.js';
+import { schedulePod, SlotRecorder } from '../support/in_process_schedule_pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
 import { waitFor } from '../support/wait_for.js';
 

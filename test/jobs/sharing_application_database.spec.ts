@@ -18,7 +18,7 @@ import { SchedulesModule } from '../../src/entries/schedules.js';
 import { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.js';
 import { PartitionLeaseService } from '../../src/jobs/fast_lane/partition_lease.service.js';
 import { SchedulesService } from '../../src/schedules/schedules.service.js';
-import { provideSchedules } from '../support/schedule_pod.js';
+import { provideSchedules } from '../support/in_process_schedule_pod.js';
 
 const uri = process.env['MONGO_URI']!;
 let admin: Connection;

@@ -3,7 +3,7 @@ import type { Admin, KafkaMessage } from 'kafkajs';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
-import { startKafka } from '../../scripts/local_servers/kafka/dedicated_broker.js';
+import { startKafka } from '../../scripts/local_servers/kafka/start_dedicated_broker.js';
 import type { KafkaHandle } from '../../scripts/local_servers/kafka/kafka.types.js';
 import { machineTimers } from '../../src/common/ports/clock.js';
 import { JOBS_DEFAULTS } from '../../src/jobs/jobs.options.js';

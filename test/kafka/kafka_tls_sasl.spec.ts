@@ -6,7 +6,7 @@ import { KafkaModule } from '../../src/kafka/kafka.module.js';
 import type { KafkaModuleOptions, KafkaSettings } from '../../src/kafka/kafka.options.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
-import { PASSWORD, startSecuredBroker, USER, type SecuredBroker } from './secured_broker.js';
+import { PASSWORD, startSecuredBroker, USER, type SecuredBroker } from './tls_sasl_broker.js';
 import { createTopics, sizeOfTopic } from '../../scripts/local_servers/kafka/kafka_topics.js';
 
 const PROBE_MS = 30_000;

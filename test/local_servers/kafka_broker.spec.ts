@@ -3,12 +3,12 @@ import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import type { Producer } from 'kafkajs';
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { ensureProgram } from '../../scripts/local_servers/debian.packages.js';
-import { startKafka, startKafkaMock } from '../../scripts/local_servers/kafka/dedicated_broker.js';
+import { ensureProgram } from '../../scripts/local_servers/install_with_apt.js';
+import { startKafka, startKafkaMock } from '../../scripts/local_servers/kafka/start_dedicated_broker.js';
 import { createTopics } from '../../scripts/local_servers/kafka/kafka_topics.js';
 import type { KafkaHandle } from '../../scripts/local_servers/kafka/kafka.types.js';
-import { isPortOpen, portOf } from '../../scripts/local_servers/loopback.port.js';
-import { processStartTime } from '../../scripts/local_servers/process_identity.js';
+import { isPortOpen, portOf } from '../../scripts/local_servers/find_free_port.js';
+import { processStartTime } from '../../scripts/local_servers/identify_and_signal_process.js';
 
 const client = (brokers: string, requestTimeout = 5_000): Kafka =>
   new Kafka({ brokers: [brokers], logLevel: logLevel.NOTHING, requestTimeout, enforceRequestTimeout: true });

@@ -4,8 +4,8 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { LOOPBACK, portOf } from '../../scripts/local_servers/loopback.port.js';
-import { terminateProcess, identifyProcess } from '../../scripts/local_servers/process_identity.js';
+import { LOOPBACK, portOf } from '../../scripts/local_servers/find_free_port.js';
+import { terminateProcess, identifyProcess } from '../../scripts/local_servers/identify_and_signal_process.js';
 import { redisServer } from '../../scripts/local_servers/redis/start_shared_redis.js';
 
 async function sendCommand(port: number, command: string): Promise<string> {

@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { isAlive, identifyProcess } from '../../scripts/local_servers/process_identity.js';
+import { isAlive, identifyProcess } from '../../scripts/local_servers/identify_and_signal_process.js';
 import type { Provider, Service, ServiceName } from '../../scripts/local_servers/servers.types.js';
 import { down, ServiceMissingError, status, up } from '../../scripts/local_servers/start_and_stop_servers.js';
 import { readRecord, writeRecord } from '../../scripts/local_servers/running_servers.store.js';

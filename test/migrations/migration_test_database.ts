@@ -7,7 +7,7 @@ import { openHostCollections } from '../../src/jobs/store/collections.js';
 import { openMigrationDatabase } from '../../src/migrations/data_format_version.store.js';
 import type { MigrationCatalog, MigrationDatabase } from '../../src/migrations/migration.types.js';
 import { Migrator, type MigrateOptions } from '../../src/migrations/migrator.js';
-import { readCollections, restoreDump } from '../compat/support/database_dumps.js';
+import { readCollections, restoreDump } from '../compat/support/read_and_restore_dumps.js';
 import { TestDatabase } from '../support/test_pod.js';
 
 /** Gives each test of a file an empty database. */

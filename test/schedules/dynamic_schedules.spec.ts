@@ -1,7 +1,7 @@
 /** Tests dynamic schedules. The fake clock starts on Tuesday, 2030-01-01, at 00:00 UTC. */
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { z } from 'zod';
-import { plansOf } from '../../scripts/bench/query_plans.js';
+import { plansOf } from '../../scripts/bench/capture_query_plans.js';
 import { systemTime } from '../../src/common/ports/clock.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job } from '../../src/jobs/jobs.types.js';
@@ -11,7 +11,7 @@ import { DueSlots } from '../../src/schedules/enqueue_due_schedules.js';
 import { findSchedulesDueBy } from '../../src/schedules/schedules.store.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase } from '../support/test_pod.js';
-import { schedulePod, type SchedulePod } from '../support/schedule_pod.js';
+import { schedulePod, type SchedulePod } from '../support/in_process_schedule_pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
 
 const MINUTE = 60_000;

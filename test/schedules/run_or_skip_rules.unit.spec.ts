@@ -2,7 +2,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { parseCron } from '../../src/schedules/cron.js';
 import { nextSlot, slotsOf } from '../../src/schedules/next_run_time.js';
-import { checkDeclaration } from '../../src/schedules/schedule_declaration.js';
+import { checkDeclaration } from '../../src/schedules/validate_declared_schedule.js';
 import {
   defaultPolicy,
   isLate,

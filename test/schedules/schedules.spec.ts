@@ -19,7 +19,7 @@ import {
 } from '../../src/jobs/targets/target_errors.js';
 import { DueSlots } from '../../src/schedules/enqueue_due_schedules.js';
 import { Schedule } from '../../src/schedules/schedule.decorator.js';
-import type { SlotRun } from '../../src/schedules/schedule_declaration.js';
+import type { SlotRun } from '../../src/schedules/validate_declared_schedule.js';
 import { SchedulesModule } from '../../src/schedules/schedules.module.js';
 import {
   advance,
@@ -33,7 +33,7 @@ import { systemTime } from '../../src/common/ports/clock.js';
 import { inTransaction } from '../../src/common/transactions/transaction.js';
 import { FakeClock } from '../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
-import { schedulePod, SlotRecorder, type SchedulePod } from '../support/schedule_pod.js';
+import { schedulePod, SlotRecorder, type SchedulePod } from '../support/in_process_schedule_pod.js';
 import { StuckTransactions } from '../support/stuck_transaction.js';
 
 const SECOND = 1_000;

@@ -10,7 +10,7 @@ import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import type { ChildConfig, FromChild, LedgerEntry, ToChild } from '../support/schedule_pod_process.js';
 import { TestDatabase } from '../support/test_pod.js';
-import { CHECKOUT, compiledPathOf } from '../support/compile_cache.js';
+import { CHECKOUT, compiledPathOf } from '../support/compile_for_child_processes.js';
 import { sized } from '../support/choose_test_size.js';
 
 const CODES = 50;

@@ -7,8 +7,8 @@ import { createServer, type Server, type Socket } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort, LOOPBACK } from '../../scripts/local_servers/loopback.port.js';
-import { terminateProcess, identifyProcess } from '../../scripts/local_servers/process_identity.js';
+import { freePort, LOOPBACK } from '../../scripts/local_servers/find_free_port.js';
+import { terminateProcess, identifyProcess } from '../../scripts/local_servers/identify_and_signal_process.js';
 import { launch } from '../../scripts/local_servers/launch_process.js';
 
 export class TestRedis {

@@ -2,7 +2,7 @@
 // These files are small, so they would run last, while the other Jest worker is idle.
 import Sequencer from '@jest/test-sequencer';
 
-const SLOW = /\/(host_apps\/\w+|demo\/demo|console\/views|long_running_transactions)\.spec\.ts$/;
+const SLOW = /\/(host_apps\/\w+|demo\/demo|console\/layout_and_accessibility|long_running_transactions)\.spec\.ts$/;
 
 export default class LongestFirst extends Sequencer {
   sort(tests) {

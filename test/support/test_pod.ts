@@ -12,7 +12,7 @@ import { JobsEvents, type JobsEvent } from '../../src/jobs/jobs.events.js';
 import { ENGINE_CLIENT, JobsModule } from '../../src/jobs/jobs.module.js';
 import type { JobsModuleOptions } from '../../src/jobs/jobs.options.js';
 import { ClaimRenewal } from '../../src/jobs/long_lane/claim_renewal.js';
-import { ExpiredClaims } from '../../src/jobs/long_lane/expired_claims.js';
+import { ExpiredClaims } from '../../src/jobs/long_lane/recover_expired_claims.js';
 import { LongLaneWorker } from '../../src/jobs/long_lane/long_lane.worker.js';
 import { FastLaneWorker } from '../../src/jobs/fast_lane/fast_lane.worker.js';
 import { History } from '../../src/jobs/observability/job_statistics_recorder.js';

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { createMinimalEnv } from '../support/minimal_env.js';
-import { startNode } from '../support/child_process.js';
+import { createMinimalEnv } from '../support/mongo_only_env.js';
+import { startNode } from '../support/start_child_process.js';
 
 const env = createMinimalEnv();
 

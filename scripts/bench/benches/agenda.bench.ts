@@ -4,7 +4,7 @@ import type { Connection } from 'mongoose';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { CommandCount } from '../mongo_command_count.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../temporary_database.js';
-import { EnginePod } from '../benchmark_app.js';
+import { EnginePod } from '../benchmark_pod.js';
 import { fastLaneVariant } from '../measure_fast_lane.js';
 import { longLaneVariant } from '../measure_long_lane.js';
 import { casesOf, interleave, ratioOf, type Measured, type Variant } from '../compare_variants.js';

@@ -5,7 +5,7 @@
 import { kafkaTargetName } from '../../../src/kafka/kafka.target.js';
 import type { Bench } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../temporary_database.js';
-import { EnginePod } from '../benchmark_app.js';
+import { EnginePod } from '../benchmark_pod.js';
 import { baselineVariant, fastLaneVariant } from '../measure_fast_lane.js';
 import { BenchTopic } from '../temporary_kafka_topic.js';
 import { casesOf, interleave, ratioOf } from '../compare_variants.js';

@@ -4,7 +4,7 @@
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
 import type { Bench } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../temporary_database.js';
-import { EnginePod } from '../benchmark_app.js';
+import { EnginePod } from '../benchmark_pod.js';
 import { fastLaneVariant } from '../measure_fast_lane.js';
 import { casesOf, interleave, ratioOf, type Variant } from '../compare_variants.js';
 import { loadPeers } from '../other_queues/install_queue_libraries.js';

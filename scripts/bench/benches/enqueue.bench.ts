@@ -5,7 +5,7 @@ import { mongo, type Connection } from 'mongoose';
 import { inTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import type { Bench, BenchContext } from '../bench.types.js';
 import { databaseName, dropDatabase } from '../temporary_database.js';
-import { EnginePod } from '../benchmark_app.js';
+import { EnginePod } from '../benchmark_pod.js';
 import { casesOf, interleave, ratioOf, type Case, type Ratio, type Variant } from '../compare_variants.js';
 import { runConcurrently, seconds, workItem } from '../workload.js';
 

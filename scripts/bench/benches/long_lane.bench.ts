@@ -3,7 +3,7 @@
 // in batches, and the other deletes them one at a time.
 import type { Bench, BenchContext } from '../bench.types.js';
 import { connect, databaseName, dropAndClose, dropDatabase } from '../temporary_database.js';
-import { EnginePod } from '../benchmark_app.js';
+import { EnginePod } from '../benchmark_pod.js';
 import { longBaselineVariant, longLaneVariant } from '../measure_long_lane.js';
 import { boundOf, casesOf, interleave, ratioOf } from '../compare_variants.js';
 

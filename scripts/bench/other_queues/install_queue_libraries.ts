@@ -20,6 +20,6 @@ export async function loadPeers(log: (line: string) => void) {
   return {
     ...(await import('./agenda.adapter.js')),
     ...(await import('./bullmq.adapter.js')),
-    ...(await import('./mongodb_queue.adapter.js')),
+    ...(await import('./openwar_mongodb_queue.adapter.js')),
   };
 }

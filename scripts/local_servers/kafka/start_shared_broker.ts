@@ -2,11 +2,11 @@
 // data, which avoids crash recovery.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { ensureProgram, programUnavailable } from '../debian.packages.js';
+import { ensureProgram, programUnavailable } from '../install_with_apt.js';
 import type { Provider } from '../servers.types.js';
-import { javaUnavailable } from './java.runtime.js';
-import { createBrokerConfig, prepareKafka, runBroker } from './kafka.broker.js';
-import { runMockBroker } from './kafka_mock.broker.js';
+import { javaUnavailable } from './find_java_and_maven.js';
+import { createBrokerConfig, prepareKafka, runBroker } from './run_apache_kafka.js';
+import { runMockBroker } from './run_mock_kafka.js';
 
 const DEFAULT_PORT = 9092;
 

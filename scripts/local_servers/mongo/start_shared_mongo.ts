@@ -2,10 +2,10 @@
 // crash recovery.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../loopback.port.js';
+import { freePort } from '../find_free_port.js';
 import type { Provider } from '../servers.types.js';
-import { findMongod, mongodUnavailable } from './mongod.binary.js';
-import { runMongod, uriOf } from './mongod.server.js';
+import { findMongod, mongodUnavailable } from './find_mongod_binary.js';
+import { runMongod, uriOf } from './run_mongod.js';
 
 const DEFAULT_PORT = 27017;
 

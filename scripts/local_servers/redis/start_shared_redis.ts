@@ -1,7 +1,7 @@
 // Starts the development Redis server on loopback, without persistence.
 import { join } from 'node:path';
-import { ensureProgram, programUnavailable } from '../debian.packages.js';
-import { freePort, LOOPBACK } from '../loopback.port.js';
+import { ensureProgram, programUnavailable } from '../install_with_apt.js';
+import { freePort, LOOPBACK } from '../find_free_port.js';
 import { launch } from '../launch_process.js';
 import type { Provider } from '../servers.types.js';
 

@@ -5,7 +5,7 @@
  * The type parameters `Time` and `Id` default to `string`, as in JSON: clients use `Job`, and services return
  * `Job<Date, Types.ObjectId>`. The classes in `admin/dto` implement these types and describe each field for OpenAPI.
  */
-export type * from './actions.js';
+export type * from './job_actions_and_audit.js';
 export type * from './cluster.js';
 export * from './common.js';
 export * from './jobs.js';

@@ -6,7 +6,7 @@ import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/request_actor.js';
 import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.js';
 import { AdminBody, AdminParam, AdminQuery } from '../http/request_validation.js';
-import { RequiresRole } from '../http/role.js';
+import { RequiresRole } from '../http/role_based_access.js';
 import { ReasonDto } from '../http/audit_reason.dto.js';
 import {
   CancelledDto,
@@ -19,8 +19,8 @@ import {
   JobsQueryDto,
   SkippedDto,
 } from '../dto/jobs.dto.js';
-import { JobsAdminService } from '../services/jobs/jobs_admin.service.js';
-import { JobsReader } from '../services/jobs/jobs_reader.service.js';
+import { JobsAdminService } from '../services/jobs/single_job_actions.service.js';
+import { JobsReader } from '../services/jobs/job_list_and_detail.service.js';
 import { Cached } from './response_cache.js';
 import { WaitReasons } from '../services/jobs/wait_reasons.service.js';
 

@@ -8,10 +8,10 @@ import type * as Api from '../contract/index.js';
 import { AdminActor } from '../http/request_actor.js';
 import { AdminApi } from '../http/admin_api.decorator.js';
 import { AdminBody } from '../http/request_validation.js';
-import { RequiresRole } from '../http/role.js';
+import { RequiresRole } from '../http/role_based_access.js';
 import { BulkAnswerDto, BulkCancelAnswerDto, BulkCancelDto, BulkDto, BulkRetryDto } from '../dto/jobs_bulk.dto.js';
-import { JobsBulkCancel } from '../services/jobs/jobs_bulk_cancel.service.js';
-import { JobsBulkService } from '../services/jobs/jobs_bulk.service.js';
+import { JobsBulkCancel } from '../services/jobs/bulk_cancel.service.js';
+import { JobsBulkService } from '../services/jobs/bulk_retry_or_skip.service.js';
 
 const EXAMPLE = { changed: 500, remaining: 1200, remaining_at_least: false, dry_run: false };
 const RETRY_EXAMPLE = { ...EXAMPLE, left_out: { count: 12, at_least: false } };

@@ -7,11 +7,11 @@ import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.
 import { AdminBody, AdminParam } from '../http/request_validation.js';
 import { ListOf, singlePage } from '../http/list_response.dto.js';
 import { RequiredReasonDto } from '../http/audit_reason.dto.js';
-import { RequiresRole } from '../http/role.js';
+import { RequiresRole } from '../http/role_based_access.js';
 import { Cached } from './response_cache.js';
 import { ResumeBody, TARGET_DETAIL_EXAMPLE, TARGET_EXAMPLE, TargetDetailDto, TargetDto } from '../dto/targets.dto.js';
 import { TargetDetails } from '../services/status/target_detail.service.js';
-import { TargetStates } from '../services/status/target_states.service.js';
+import { TargetStates } from '../services/status/list_and_pause_targets.service.js';
 
 const NO_SUCH_TARGET = 'No target has this name';
 const Name = (): ParameterDecorator => AdminParam('name', { example: TARGET_EXAMPLE.name });

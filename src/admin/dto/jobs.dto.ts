@@ -5,7 +5,7 @@ import type * as Api from '../contract/index.js';
 import { WAIT_REASONS } from '../contract/index.js';
 import { IsPlainText, IsTime, IsWholeNumber } from '../http/field_validators.js';
 import { ListOf } from '../http/list_response.dto.js';
-import { PagingDto } from '../http/paging.dto.js';
+import { PagingDto } from '../http/pagination_params.dto.js';
 import { ReasonDto } from '../http/audit_reason.dto.js';
 import { JobLane, JobStatus } from '../../jobs/jobs.types.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/dead_job_causes.js';

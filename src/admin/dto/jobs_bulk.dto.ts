@@ -5,7 +5,7 @@ import { ArrayMaxSize, ArrayNotEmpty, IsArray, IsBoolean, IsIn, IsInt, IsObject 
 import { IsOptional, Matches, Max, Min, ValidateNested } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
-import { MAX_CURSOR_CHARS } from '../http/paging.dto.js';
+import { MAX_CURSOR_CHARS } from '../http/pagination_params.dto.js';
 import { ReasonDto } from '../http/audit_reason.dto.js';
 import { DEATH_CLASSES, type DeathClass } from '../../jobs/policy/dead_job_causes.js';
 import { LAST_ERROR_CHARS } from '../../jobs/policy/stored_error_text.js';

@@ -3,7 +3,7 @@ import { ApiProperty, ApiPropertyOptional } from '@nestjs/swagger';
 import { IsBoolean, IsOptional } from 'class-validator';
 import type * as Api from '../contract/index.js';
 import { IsPlainText, IsTime } from '../http/field_validators.js';
-import { PagingDto } from '../http/paging.dto.js';
+import { PagingDto } from '../http/pagination_params.dto.js';
 import { ReasonDto } from '../http/audit_reason.dto.js';
 import { JobStatus } from '../../jobs/jobs.types.js';
 import { JOB_ID } from './jobs.dto.js';

@@ -12,9 +12,9 @@ import {
   ApiUnauthorizedResponse,
   ApiUnsupportedMediaTypeResponse,
 } from '@nestjs/swagger';
-import { AdminErrorBody } from './error.dto.js';
+import { AdminErrorBody } from './error_response.dto.js';
 import { AdminErrorFilter } from './error.filter.js';
-import { AdminGuard } from './admin.guard.js';
+import { AdminGuard } from './authorization.guard.js';
 import { DatabaseTimeoutInterceptor } from './database_timeout.js';
 import { AdminRequestGuard } from './csrf.guard.js';
 

@@ -15,7 +15,7 @@ import {
 import { safeLog } from '../../common/non_throwing_logger.js';
 import { isDatabaseUnavailable } from '../../common/mongo/database_unavailable.js';
 import { AdminError } from './admin_error.js';
-import type { AdminErrorBody } from './error.dto.js';
+import type { AdminErrorBody } from './error_response.dto.js';
 
 /**
  * The maximum number of messages in an error response. Validation returns a message for each invalid field, and a

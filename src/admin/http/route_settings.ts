@@ -1,7 +1,7 @@
 /** The HTTP and authorization settings that all admin routes share. */
 import type { CanActivate, Type } from '@nestjs/common';
 import type { ContextStore } from '../../common/request_context.js';
-import type { AdminRole } from './role.js';
+import type { AdminRole } from './role_based_access.js';
 
 export interface RoleChoice {
   /**

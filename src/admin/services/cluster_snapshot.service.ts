@@ -7,7 +7,7 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../jobs/jobs.options.js';
 import type { JobLane } from '../../jobs/jobs.types.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collections.js';
-import { listPartitions, listWorkers } from '../../jobs/store/pods_and_partitions.store.js';
+import { listPartitions, listWorkers } from '../../jobs/store/admin_pod_queries.store.js';
 import { targetsOf } from '../../jobs/store/health.store.js';
 import type { PartitionDoc, TargetDoc, WorkerDoc } from '../../jobs/store/jobs.schema.js';
 import { listTargets } from '../../jobs/store/target_pause.store.js';

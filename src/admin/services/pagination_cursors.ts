@@ -4,12 +4,12 @@
  */
 import mongoose from 'mongoose';
 import { isPlainText, MAX_TEXT_CHARS } from '../http/field_validators.js';
-import { invalidCursor } from '../http/paging.dto.js';
+import { invalidCursor } from '../http/pagination_params.dto.js';
 import type { KeyPosition, JobPosition } from '../store/blocked_keys.store.js';
 import { JobLane } from '../../jobs/jobs.types.js';
 import type { LanePosition } from '../../jobs/store/job_control.store.js';
-import { parseLanePosition, formatLanePosition } from '../../jobs/store/list_cursor.js';
-import type { ScanPosition } from '../store/bounded_scan.store.js';
+import { parseLanePosition, formatLanePosition } from '../../jobs/store/pagination_cursor.js';
+import type { ScanPosition } from '../store/limited_job_scan.store.js';
 
 /**
  * The length of a cursor that contains only an `_id`. The cursors from `encodeJobCursor` are always longer, so the

@@ -12,7 +12,7 @@ import { adminError, notFound, type AdminError } from '../http/admin_error.js';
 import type { Clock } from '../../common/ports/clock.js';
 import type { Tx } from '../../common/transactions/transaction.js';
 import type { JobsConfig } from '../../jobs/jobs.options.js';
-import type { AdminAudit } from './audit.service.js';
+import type { AdminAudit } from './audit_writer.service.js';
 import type { OwnershipCheck } from '../../jobs/observability/jobs_without_worker.js';
 import { expressionOf, nextAfterChange, nextSlot, slotsOf } from '../../schedules/next_run_time.js';
 import type { ScheduleDoc, SlotRunDoc } from '../../schedules/schedules.schema.js';

@@ -3,7 +3,7 @@ import type { mongo, Types } from 'mongoose';
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
 import { LISTED, type ListedJob } from '../../jobs/store/projections.js';
-import { scanJobs, type ScanResult } from './bounded_scan.store.js';
+import { scanJobs, type ScanResult } from './limited_job_scan.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';
 

@@ -7,7 +7,7 @@ import { partitionOf } from '../../jobs/enqueue/build_job.js';
 import { deathOf, type DeathClass } from '../../jobs/policy/dead_job_causes.js';
 import { toJsonValue } from '../../jobs/policy/payload_to_json.js';
 import type { InflightMarker, JobDoc, PartitionDoc } from '../../jobs/store/jobs.schema.js';
-import { targetOf } from '../../schedules/schedule_declaration.js';
+import { targetOf } from '../../schedules/validate_declared_schedule.js';
 import type { ScheduleDoc } from '../../schedules/schedules.schema.js';
 
 /** The legacy engine has a fixed partition count. */

@@ -2,8 +2,8 @@
 import { parseArgs } from 'node:util';
 import type * as Api from '../../admin/contract/index.js';
 import { errorText } from '../../common/errors.js';
-import type { Terminal } from '../terminal.js';
-import { resolveCommand, COMMANDS, formatHelp, type Options, type Request } from './commands.js';
+import type { Terminal } from '../terminal.types.js';
+import { resolveCommand, COMMANDS, formatHelp, type Options, type Request } from './command_definitions.js';
 
 const REQUEST_TIMEOUT_MS = 60_000;
 

@@ -5,9 +5,9 @@ import { findForeignDocuments, type ForeignDocuments } from '../../common/mongo/
 import { systemTime } from '../../common/ports/clock.js';
 import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { JobStatus, type JobLane } from '../../jobs/jobs.types.js';
-import { namedTargets, unknownTargets } from '../../jobs/policy/unknown_targets.js';
+import { namedTargets, unknownTargets } from '../../jobs/policy/targets_without_worker.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
-import { listPartitions, listWorkers } from '../../jobs/store/pods_and_partitions.store.js';
+import { listPartitions, listWorkers } from '../../jobs/store/admin_pod_queries.store.js';
 import { countStates, knownTargets, oldestDue, findUnownedWithDueJobs } from '../../jobs/store/health.store.js';
 import {
   PARTITION_INDEXES,
@@ -18,7 +18,7 @@ import {
   type WorkerDoc,
 } from '../../jobs/store/jobs.schema.js';
 import { findWaitingTargetNames } from '../../jobs/store/target_names.store.js';
-import { jobIndexesFor } from '../../jobs/store/sharding.store.js';
+import { jobIndexesFor } from '../../jobs/store/sharding_check.store.js';
 import { listTargets } from '../../jobs/store/target_pause.store.js';
 import { openMigrationDatabase } from '../../migrations/data_format_version.store.js';
 import { Migrator, type MigrationStatus } from '../../migrations/migrator.js';

@@ -7,7 +7,7 @@ import { JOBS_DEFAULTS } from '../../jobs/jobs.options.js';
 import { openHostCollections, ownCollections, type HostCollections } from '../../jobs/store/collections.js';
 import { readLivePods } from '../../jobs/store/health.store.js';
 import { JOB_INDEXES, SHARD_KEY, SHARDED_JOB_INDEXES } from '../../jobs/store/jobs.schema.js';
-import { isJobsSharded } from '../../jobs/store/sharding.store.js';
+import { isJobsSharded } from '../../jobs/store/sharding_check.store.js';
 import { openMigrationDatabase, readMeta } from '../../migrations/data_format_version.store.js';
 import type { MigrationDatabase } from '../../migrations/migration.types.js';
 import { Migrator } from '../../migrations/migrator.js';

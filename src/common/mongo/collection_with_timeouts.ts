@@ -1,10 +1,10 @@
 /**
- * Wraps a driver collection so that every command has a timeout (command_runner.ts) and is causally consistent
+ * Wraps a driver collection so that every command has a timeout (command_timeout.ts) and is causally consistent
  * (causal_consistency.ts). Read a cursor with `toArray` or `next`: iterating over it has no timeout.
  */
 import type { ClientSession, mongo } from 'mongoose';
 import type { CausalClock } from './causal_consistency.js';
-import type { Command, CommandRunner } from './command_runner.js';
+import type { Command, CommandRunner } from './command_timeout.js';
 import { retryRead } from './read_retry.js';
 import { isDuplicateKey } from './driver_errors.js';
 

@@ -9,14 +9,14 @@
  */
 import type { Connection, mongo } from 'mongoose';
 import { CausalClock } from './causal_consistency.js';
-import { CommandRunner } from './command_runner.js';
+import { CommandRunner } from './command_timeout.js';
 import { engineCollection } from './collection_with_timeouts.js';
 import { engineTransaction, type EngineTransaction } from './engine_transaction.js';
-import { MajorityCheck } from './majority_replication_check.store.js';
+import { MajorityCheck } from './replication_lag_check.store.js';
 import { PrimaryWatch } from './primary_change_detector.js';
 import { StoreWriter } from './write_with_lock_timeout.js';
 import { joinTransaction, type ForeignTx, type Tx } from '../transactions/transaction.js';
-import { findWeakCommits } from './write_concern_check.js';
+import { findWeakCommits } from './detect_weak_write_concern.js';
 
 const MAJORITY: mongo.CollectionOptions = {
   writeConcern: { w: 'majority' },

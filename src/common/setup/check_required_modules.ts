@@ -6,7 +6,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { BootError } from '../errors.js';
-import { decoratedMethods } from './decorated_methods.js';
+import { decoratedMethods } from './find_decorated_methods.js';
 
 interface ModuleRequirement {
   /** The metadata key that the decorator sets on a method. */

@@ -14,7 +14,7 @@ import { systemTime } from '../ports/clock.js';
 import { crashPoint } from '../ports/crash_points.js';
 import { addSessionHook, attemptOf, isSessionHookPending, type CommitHook } from './after_commit_hooks.js';
 import { COMMIT_TIMEOUT_MS, CommitTimeout } from './commit_timeout.js';
-import { translateLimitError } from './transaction_limits.js';
+import { translateLimitError } from './transaction_limit_errors.js';
 import { isTransient } from '../mongo/driver_errors.js';
 
 /**

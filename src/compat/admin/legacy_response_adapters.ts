@@ -5,7 +5,7 @@ import type * as Api from '../../admin/contract/index.js';
 import { redactHeaders } from '../../admin/policy/redact.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../jobs/store/collections.js';
 import { JobTargetsRegistry } from '../../jobs/targets/job_targets.registry.js';
-import type { ResponseAdapter } from './derive_legacy_controller.js';
+import type { ResponseAdapter } from './build_legacy_controller.js';
 import { readHeaders } from './job_headers.store.js';
 import * as dto from './legacy_responses.dto.js';
 

@@ -13,7 +13,7 @@ import {
 import { PartitionDto } from '../../admin/dto/pods_partitions_audit.dto.js';
 import { JobsController } from '../../admin/controllers/jobs.controller.js';
 import { JobsBulkController } from '../../admin/controllers/jobs_bulk.controller.js';
-import { JobsOverviewController } from '../../admin/controllers/job_queries.controller.js';
+import { JobsOverviewController } from '../../admin/controllers/job_summaries_and_search.controller.js';
 import { TargetsController } from '../../admin/controllers/targets.controller.js';
 import { JOBS_OPTIONS } from '../../jobs/jobs.module.js';
 import { JOBS_CONFIG, type JobsConfig, type JobsModuleOptions } from '../../jobs/jobs.options.js';
@@ -22,7 +22,7 @@ import { resolveAdminOptions } from '../../admin/jobs_admin.options.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../../jobs/store/collections.js';
 import { SchedulesController } from '../../admin/controllers/schedules.controller.js';
 import { SchedulesAdmin } from '../../admin/services/schedules_admin.service.js';
-import { adaptController, arrayOf } from './derive_legacy_controller.js';
+import { adaptController, arrayOf } from './build_legacy_controller.js';
 import { JOB, JOB_DETAIL, JOB_PAGE, SCHEDULE, TARGET, WORKER } from './legacy_response_adapters.js';
 
 const LegacySchedulesController = adaptController(SchedulesController, {

@@ -1,7 +1,7 @@
 /** Root component: the header, the view for the current route, and the open dialog. */
 import { Suspense, useDeferredValue, type ReactNode } from 'react';
 import { useConnectionError, useSession } from './api/session.js';
-import { ActiveDialog } from './dialogs/active_dialog.js';
+import { ActiveDialog } from './dialogs/render_active_dialog.js';
 import { Banner, Header } from './header.js';
 import { ErrorBoundary } from './components/error_boundary.js';
 import { Loading, EmptyState } from './components/basic_components.js';
@@ -9,13 +9,13 @@ import { ActionProgressBar } from './components/action_progress_bar.js';
 import { VisibleRouteContext, useRouteTransition, useRequestedRoute } from './state/router.js';
 import { Audit } from './views/audit.js';
 import { Forbidden, SignIn } from './views/sign_in.js';
-import { JobView } from './views/job_detail/job.js';
-import { Jobs } from './views/jobs/jobs.js';
+import { JobView } from './views/job_detail/job_detail_page.js';
+import { Jobs } from './views/jobs/jobs_page.js';
 import { Overview } from './views/overview/overview.js';
-import { ScheduleView } from './views/schedules/schedule.js';
-import { Schedules } from './views/schedules/schedules.js';
-import { TargetView } from './views/targets/target.js';
-import { Targets } from './views/targets/targets.js';
+import { ScheduleView } from './views/schedules/schedule_detail_page.js';
+import { Schedules } from './views/schedules/schedule_list_page.js';
+import { TargetView } from './views/targets/target_detail_page.js';
+import { Targets } from './views/targets/target_list_page.js';
 
 function viewOf([name, id]: readonly string[]): ReactNode {
   switch (name) {

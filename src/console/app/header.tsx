@@ -1,16 +1,16 @@
 /** The header and status banner shown on every view: navigation, search, display settings and connection errors. */
 import type { ReactNode } from 'react';
-import { useQuery, useStale } from './api/query_cache.js';
+import { useQuery, useStale } from './api/response_cache.js';
 import type { Overview } from '../../admin/contract/index.js';
 import { reconnect, useConnectionError, useHasRole, useSession } from './api/session.js';
 import { Icon, type IconName } from './components/icon.js';
 import { settings } from './settings_from_server.js';
 import { useRequestedRoute } from './state/router.js';
-import { useTimes } from './state/time_formatter.js';
+import { useTimes } from './state/use_time_formatter.js';
 import { switchLive, switchTheme, switchZone, useLive } from './state/preferences.js';
-import { openDialog } from './state/dialog.js';
+import { openDialog } from './state/active_dialog.js';
 import { countText, sumOf } from './ui_text/numbers.js';
-import { zoneText } from './ui_text/times.js';
+import { zoneText } from './ui_text/dates_and_durations.js';
 
 const VIEWS: readonly { path: string; name: string; icon: IconName }[] = [
   { path: '', name: 'Overview', icon: 'home' },

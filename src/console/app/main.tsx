@@ -1,5 +1,5 @@
 /** Entry point. Starts the first API requests while the rest of the JavaScript is still loading. */
-import { prefetch } from './api/query_cache.js';
+import { prefetch } from './api/response_cache.js';
 import { signIn } from './api/session.js';
 import './styles/theme_and_base.css';
 import './styles/header.css';
@@ -12,4 +12,4 @@ import './styles/narrow_screens.css';
 
 void signIn();
 prefetch('overview');
-void import('./render_app.js').then(({ renderApp: showPage }) => showPage());
+void import('./mount_react_root.js').then(({ renderApp }) => renderApp());

@@ -5,7 +5,7 @@ import { ApiProperty } from '@nestjs/swagger';
 import { Type } from 'class-transformer';
 import { ArrayMaxSize, ArrayNotEmpty, IsArray, IsEnum, IsInt, IsObject, IsString, Length } from 'class-validator';
 import { Matches, Max, Min, ValidateNested } from 'class-validator';
-import { Channel, DeliveryStatus } from './delivery_order.policy.js';
+import { Channel, DeliveryStatus } from './status_transitions.policy.js';
 
 export class DeliveryItemDto {
   @ApiProperty({ type: String, minLength: 1, maxLength: 64, example: 'TEA-250G' })

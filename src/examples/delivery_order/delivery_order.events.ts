@@ -4,7 +4,7 @@
  * deduplicate by `event_id`.
  */
 import { DeliveryMode, type EnqueueItem } from '../../index.js';
-import { Channel, type DeliveryStatus } from './delivery_order.policy.js';
+import { Channel, type DeliveryStatus } from './status_transitions.policy.js';
 
 export interface DeliveryOrderChange {
   event_id: string;

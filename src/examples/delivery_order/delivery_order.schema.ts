@@ -1,6 +1,6 @@
 /** Collections of the example application. The services rely on the unique indexes and wait for them at startup. */
 import { Prop, Schema, SchemaFactory } from '@nestjs/mongoose';
-import { Channel, DeliveryStatus } from './delivery_order.policy.js';
+import { Channel, DeliveryStatus } from './status_transitions.policy.js';
 
 const TIMESTAMPS = { createdAt: 'created_at', updatedAt: 'updated_at' } as const;
 

@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { CLOCK, inTransaction, SideEffectService, type Clock, type Tx } from '../../index.js';
 import type { CreateDeliveryOrderDto } from './delivery_order.dto.js';
 import { changedEvent, type DeliveryOrderChange } from './delivery_order.events.js';
-import { DeliveryStatus, canTransition } from './delivery_order.policy.js';
+import { DeliveryStatus, canTransition } from './status_transitions.policy.js';
 import { DeliveryActivityLog, DeliveryOrder } from './delivery_order.schema.js';
 
 const DUPLICATE_KEY = 11000;

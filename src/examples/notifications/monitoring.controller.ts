@@ -5,7 +5,7 @@ import { HealthCheck, HealthCheckService, MongooseHealthIndicator, type HealthCh
 import type { Request, Response } from 'express';
 import { Gauge, Registry } from 'prom-client';
 import { JobControl, JobsHealthIndicator } from '../../index.js';
-import { DELIVERY_TARGETS } from './deliveries.service.js';
+import { DELIVERY_TARGETS } from './notification_sender.service.js';
 import { NotificationsStore } from './notifications.store.js';
 
 const PING_TIMEOUT_MS = 1_500;

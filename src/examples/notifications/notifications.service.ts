@@ -4,7 +4,7 @@ import { InjectConnection } from '@nestjs/mongoose';
 import type { Connection } from 'mongoose';
 import { randomUUID } from 'node:crypto';
 import { CLOCK, inTransaction, InvalidInputError, JobControl, type Clock, type FoundJob } from '../../index.js';
-import { DELIVERY_TARGETS, DeliveriesService, targetOf } from './deliveries.service.js';
+import { DELIVERY_TARGETS, DeliveriesService, targetOf } from './notification_sender.service.js';
 import { fingerprintOf, REACHED_FROM, resolveSendTimes } from './notification.policy.js';
 import type { BulkRedriveDto, ListDto, NotificationDto, ScheduleDto } from './notifications.dto.js';
 import type { Notification } from './notifications.schema.js';

@@ -10,12 +10,12 @@
  *    pod then makes the later jobs of the ordering key due again, and removes the record of step 2.
  *
  * If this pod crashes or the transaction aborts, the partition's owner performs step 4 (see
- * fast_lane/uncommitted_job_updates.ts).
+ * fast_lane/wait_for_job_updates.ts).
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/id_generator.js';
 import { afterCommit, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
@@ -29,7 +29,7 @@ import { nextBlockedKeyCheck } from '../policy/per_key_ordering.js';
 import { knownTargets } from '../store/health.store.js';
 import type { InflightMarker, JobDoc } from '../store/jobs.schema.js';
 import { moveJobsToFastLane } from '../store/move_jobs_between_lanes.store.js';
-import * as store from '../store/uncommitted_job_updates.store.js';
+import * as store from '../store/block_jobs_being_updated.store.js';
 
 type ChangedJob = Pick<JobDoc, '_id' | 'lane' | 'status' | 'target' | 'partition' | 'order_key' | 'version'> &
   Partial<Pick<JobDoc, 'next_run_at' | 'holds_key'>>;

@@ -17,7 +17,7 @@ import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
-import { EngineLoops } from '../pod/background_loops.js';
+import { EngineLoops } from '../pod/background_loop_registry.js';
 import { Presence } from '../pod/pod_registration.js';
 import {
   HOST_COLLECTIONS,
@@ -28,7 +28,7 @@ import {
 import { knownTargets } from '../store/health.store.js';
 import type { CellId } from '../store/fast_lane.store.js';
 import * as store from '../store/move_jobs_between_lanes.store.js';
-import { readMarkers } from '../store/uncommitted_job_updates.store.js';
+import { readMarkers } from '../store/block_jobs_being_updated.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { JobChangeCoordinator } from './block_jobs_being_updated.js';
 import { TargetPause } from './target_pause.js';

@@ -17,7 +17,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { Types } from 'mongoose';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/id_generator.js';
 import { fieldOf } from '../../common/errors.js';
 import { Signal } from '../../common/async/in_process_notification.js';
 import { JobsEvents } from '../jobs.events.js';
@@ -33,11 +33,11 @@ import * as store from '../store/target_pause.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { FailureAttribution } from './target_outage_detection.js';
-import { pauseFromDoc, PauseCache, isSamePause, type Probe } from './pause_cache.js';
+import { pauseFromDoc, PauseCache, isSamePause, type Probe } from './target_pause_cache.js';
 import { POD, type Pod } from '../pod/pod_identity.js';
 
 export type Gate = rules.Gate;
-export type { Probe } from './pause_cache.js';
+export type { Probe } from './target_pause_cache.js';
 
 /**
  * Why the circuit breaker let a run start: either the run is a probe of a paused target, or the target was not paused

@@ -20,7 +20,7 @@ import type { JobTargetRef } from '../targets/define_target.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
 import { findByDedupeKey } from './find_by_dedupe_key.js';
-import { JobLists, toFoundJob, type FoundJob, type JobCount, type JobPage } from './job_lists.service.js';
+import { JobLists, toFoundJob, type FoundJob, type JobCount, type JobPage } from './list_and_count_jobs.service.js';
 
 type Target = string | JobTargetRef;
 type Targets = Target | readonly Target[];

@@ -12,7 +12,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/id_generator.js';
 import { TargetPause, type Probe } from '../admission/target_pause.js';
 import {
   RateLimiter,

@@ -9,14 +9,14 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
-import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/id_generator.js';
 import { RowLockedError } from '../../common/errors.js';
 import { GroupCommit } from '../../common/async/group_commit.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { markInflight, type MarkerWriteResult, type MarkerRequest } from '../store/fast_lane.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell } from './partition_state.js';
-import { PendingJobChanges } from './uncommitted_job_updates.js';
+import { PendingJobChanges } from './wait_for_job_updates.js';
 import { PartitionLeaseService } from './partition_lease.service.js';
 
 const MAX_MARKERS_PER_WRITE = 64;

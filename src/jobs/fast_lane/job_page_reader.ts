@@ -14,7 +14,7 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { nextBlockedKeyCheck, planPage, insertBlockers, type HeldKey } from '../policy/per_key_ordering.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { findDeadHeads, findDueKeys, readOrdered, type ReadRange } from '../store/fast_lane.store.js';
-import { deferBehind } from '../store/blocked_jobs.store.js';
+import { deferBehind } from '../store/ordering_key_blocking.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import type { Cell } from './partition_state.js';
 

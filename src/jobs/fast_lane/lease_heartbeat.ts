@@ -6,7 +6,7 @@ import { settlesWithin } from '../../common/async/timeout.js';
 import { TargetPause } from '../admission/target_pause.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { EngineLoops } from '../pod/background_loops.js';
+import { EngineLoops } from '../pod/background_loop_registry.js';
 import { FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
 import { OrphanedLeases } from './orphaned_lease_warning.js';
 import { PartitionLeaseService } from './partition_lease.service.js';

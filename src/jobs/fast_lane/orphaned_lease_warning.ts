@@ -8,7 +8,7 @@ import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { hasPodExited, POD, type Pod } from '../pod/pod_identity.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { listPartitions } from '../store/pods_and_partitions.store.js';
+import { listPartitions } from '../store/admin_pod_queries.store.js';
 
 @Injectable()
 export class OrphanedLeases {

@@ -16,7 +16,7 @@
  */
 import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/id_generator.js';
 import { RANDOM, type Random } from '../../common/ports/random.js';
 import { isDatabaseUnavailable } from '../../common/mongo/database_unavailable.js';
 import { Signal } from '../../common/async/in_process_notification.js';
@@ -31,7 +31,7 @@ import * as store from '../store/partition_lease.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { LivePods } from '../pod/live_pods.js';
 import { OwnedPartition } from './partition_state.js';
-import { PendingJobChanges } from './uncommitted_job_updates.js';
+import { PendingJobChanges } from './wait_for_job_updates.js';
 import { OutageGrace } from '../pod/outage_grace_period.js';
 import { POD, type Pod } from '../pod/pod_identity.js';
 import { Presence } from '../pod/pod_registration.js';

@@ -190,8 +190,8 @@ export class Cell {
   }
 
   /**
-   * Call this after a batch has been marked as in flight. Forgets the ids of earlier batches, because a delayed write
-   * can no longer store their markers. The exceptions are listed in `retained`: those batches have locked jobs, so
+   * Call this after the in-flight marker with `token` has been stored. That write replaced the markers of earlier
+   * batches, so this method forgets their tokens. It keeps the tokens in `retained`: those batches have locked jobs, so
    * their markers stay in the database.
    */
   confirmMarker(token: string, retained: readonly string[] = []): void {

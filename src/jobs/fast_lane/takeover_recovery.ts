@@ -23,7 +23,7 @@ import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { decideAfterTakeover } from '../policy/crash_recovery.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { findUnsettled, removeMarkers } from '../store/fast_lane.store.js';
-import { releaseFollowers } from '../store/blocked_jobs.store.js';
+import { releaseFollowers } from '../store/ordering_key_blocking.store.js';
 import type { InflightMarker, JobDoc } from '../store/jobs.schema.js';
 import { writeOutcomes } from '../store/outcome.store.js';
 import { requeueOperations, takeoverOperation } from '../store/outcome_update.js';

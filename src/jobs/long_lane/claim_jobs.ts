@@ -6,7 +6,7 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { crashPoint } from '../../common/ports/crash_points.js';
 import { Signal } from '../../common/async/in_process_notification.js';
 import { settlesWithin } from '../../common/async/timeout.js';
-import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/id_generator.js';
 import { JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { byUrgency, listFreeSlots, groupOf, groupOfSlot, planClaims } from '../policy/choose_jobs_to_claim.js';
@@ -15,11 +15,11 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import * as store from '../store/long_lane.store.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import { POD, type Pod } from '../pod/pod_identity.js';
-import { DueJobs, type OpenTarget } from './due_jobs.js';
+import { DueJobs, type OpenTarget } from './read_due_jobs.js';
 import { RunningJob } from './long_job_runner.js';
 import { RateLimiter } from '../admission/rate_limiter.js';
 import { TargetPause, type Probe } from '../admission/target_pause.js';
-import { ShardedConcurrencyGuard } from './sharded_concurrency_guard.js';
+import { ShardedConcurrencyGuard } from './sharded_max_running_check.js';
 import { CLAIM_CHECK_MS, UnconfirmedClaims, type OpenClaim } from './unconfirmed_claims.js';
 
 /** Maximum number of extra jobs that the pod claims only to postpone them if they exceed their rate limit. */

@@ -18,7 +18,7 @@ import type { RunLoop } from '../../common/async/run_loop.js';
 import { settlesWithin } from '../../common/async/timeout.js';
 import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { EngineLoops } from '../pod/background_loops.js';
+import { EngineLoops } from '../pod/background_loop_registry.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { claimId, findCancelRequests, findOwned, renewClaims, writeProgress } from '../store/long_lane.store.js';
 import type { RunningJob } from './long_job_runner.js';

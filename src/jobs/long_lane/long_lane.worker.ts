@@ -1,7 +1,7 @@
 /**
  * Claims as many due jobs as this pod has free concurrency slots, and runs them in the background.
- * policy/choose_jobs_to_claim.ts chooses the jobs, claim_renewal.ts renews their claims, and expired_claims.ts recovers
- * the jobs of crashed pods.
+ * policy/choose_jobs_to_claim.ts chooses the jobs, claim_renewal.ts renews their claims, and recover_expired_claims.ts
+ * recovers the jobs of crashed pods.
  *
  * A claim takes two commands. An update writes a new token to the chosen jobs that are still unclaimed. A query then
  * reads the jobs that have this token.
@@ -23,13 +23,13 @@ import { SUSPECT_CRASHES } from '../policy/crash_recovery.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { ClaimRenewal } from './claim_renewal.js';
-import { ExpiredClaims } from './expired_claims.js';
-import { DueJobs, type OpenTarget } from './due_jobs.js';
+import { ExpiredClaims } from './recover_expired_claims.js';
+import { DueJobs, type OpenTarget } from './read_due_jobs.js';
 import { Claims } from './claim_jobs.js';
 import { RateLimiter } from '../admission/rate_limiter.js';
 import { LongJobRunner, type RunningJob } from './long_job_runner.js';
 import { WakeUp } from '../wake_up/wake_up.service.js';
-import { EngineLoops } from '../pod/background_loops.js';
+import { EngineLoops } from '../pod/background_loop_registry.js';
 import { LivePods } from '../pod/live_pods.js';
 import { ABORT_TIMEOUT_MS, FINAL_COMMAND_TIMEOUT_MS } from '../pod/shutdown_timeouts.js';
 import { TargetPause, type GatePass } from '../admission/target_pause.js';

@@ -2,12 +2,12 @@
 import { BullModule, type BullModuleOptions } from '@nestjs/bull';
 import { Inject, Module } from '@nestjs/common';
 import { RedisOomHandler } from './redis_out_of_memory.js';
-import { LossyConnections } from './lossy_connections.js';
+import { LossyConnections } from './bull_redis_connections.js';
 import { LossyDrops } from './dropped_job_counter.js';
 import { LossyLane } from './lossy_lane.js';
-import { LOSSY_QUEUE } from './lossy_job.js';
+import { LOSSY_QUEUE } from './redis_job_format.js';
 import { LossyProcessor } from './lossy.processor.js';
-import { LossyQueue } from './lossy.queue.js';
+import { LossyQueue } from './lossy.producer.js';
 
 /** Sets every option explicitly, because Nest would merge in the values of the application's `BullModule.forRoot()`. */
 function bullOptions(connections: LossyConnections): BullModuleOptions {

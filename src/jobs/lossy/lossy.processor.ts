@@ -18,8 +18,8 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import { RedisOomHandler } from './redis_out_of_memory.js';
-import { LOSSY_QUEUE, targetOf, fromLossyData } from './lossy_job.js';
-import { LossyConnections } from './lossy_connections.js';
+import { LOSSY_QUEUE, targetOf, fromLossyData } from './redis_job_format.js';
+import { LossyConnections } from './bull_redis_connections.js';
 import { LossyDrops } from './dropped_job_counter.js';
 
 @Injectable()

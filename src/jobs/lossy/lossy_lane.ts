@@ -5,7 +5,7 @@
 import { Inject, Injectable, type OnApplicationBootstrap } from '@nestjs/common';
 import { BootError } from '../../common/errors.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import type { LossyJob } from './lossy_job.js';
+import type { LossyJob } from './redis_job_format.js';
 
 interface LossyBackend {
   readonly queue: { handOver(jobs: readonly LossyJob[]): Promise<void> };

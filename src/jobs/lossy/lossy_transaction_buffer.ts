@@ -5,7 +5,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { ClientSession } from 'mongoose';
 import { afterCommit, isHookPending, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
-import type { LossyJob } from './lossy_job.js';
+import type { LossyJob } from './redis_job_format.js';
 import { LossyLane } from './lossy_lane.js';
 
 interface Commit {

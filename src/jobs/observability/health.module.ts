@@ -1,6 +1,6 @@
 /** A health endpoint for applications that do not use Terminus. */
 import { Controller, Get, Inject, Module, VERSION_NEUTRAL } from '@nestjs/common';
-import { EngineHealth, type HealthReport } from './engine_health.js';
+import { EngineHealth, type HealthReport } from './health_monitor.js';
 
 @Controller({ path: 'health', version: VERSION_NEUTRAL })
 class JobsHealthController {

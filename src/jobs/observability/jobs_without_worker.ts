@@ -10,7 +10,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import { LaneChange } from '../admission/move_jobs_between_lanes.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
-import { namedTargets, unknownTargets, type NamedTarget } from '../policy/unknown_targets.js';
+import { namedTargets, unknownTargets, type NamedTarget } from '../policy/targets_without_worker.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import * as store from '../store/health.store.js';
 import { findWaitingTargetNames } from '../store/target_names.store.js';

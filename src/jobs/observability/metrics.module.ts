@@ -1,8 +1,8 @@
 /** The optional Nest module for Prometheus metrics. */
 import { Controller, Get, Header, Inject, Module, VERSION_NEUTRAL, type DynamicModule } from '@nestjs/common';
 import { BacklogReader } from './backlog_reader.js';
-import { JobsMetrics, METRICS_REGISTRY } from './jobs.metrics.js';
-import { promClient, type Registry } from './prom_client.js';
+import { JobsMetrics, METRICS_REGISTRY } from './metrics_collector.js';
+import { promClient, type Registry } from './prom_client_loader.js';
 
 /** Options for `MetricsModule.forRoot()`. */
 export interface MetricsModuleOptions {

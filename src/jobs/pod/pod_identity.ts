@@ -3,7 +3,7 @@
  * get the same hostname and pid.
  */
 import { hostname } from 'node:os';
-import type { IdSource } from '../../common/ports/ids.js';
+import type { IdSource } from '../../common/ports/id_generator.js';
 
 export interface Pod {
   readonly id: string;

@@ -11,7 +11,7 @@ import { JobsEvents } from '../jobs.events.js';
 import type { JobKey } from '../store/writes_by_shard_key.store.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { deleteExpired, findExpired, trimDead } from '../store/retention.store.js';
-import { EngineLoops } from './background_loops.js';
+import { EngineLoops } from './background_loop_registry.js';
 
 /** Maximum number of jobs per delete command. */
 export const RETENTION_BATCH_SIZE = 500;

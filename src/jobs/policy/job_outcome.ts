@@ -5,7 +5,7 @@
 import { isDatabaseFailure } from '../../common/mark_database_errors.js';
 import { fieldOf } from '../../common/errors.js';
 import { DeliveryMode } from '../jobs.types.js';
-import { isDelay, retryAfter, retryDelayMs, type RetryPolicy } from './retry.js';
+import { isDelay, retryAfter, retryDelayMs, type RetryPolicy } from './retry_backoff.js';
 
 export type RunResult =
   | { readonly kind: 'success' }

@@ -13,7 +13,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { isLocked } from '../../common/errors.js';
 import { CLOCK, type Clock } from '../../common/ports/clock.js';
-import { ID_SOURCE, type IdSource } from '../../common/ports/ids.js';
+import { ID_SOURCE, type IdSource } from '../../common/ports/id_generator.js';
 import type { ForeignTx, Tx } from '../../common/transactions/transaction.js';
 import { JobsEvents, toJobRef } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
@@ -30,7 +30,7 @@ import type { JobDoc } from '../store/jobs.schema.js';
 import { readFullJobs, writeOneOutcome, writeOutcomeIn, writeOutcomes } from '../store/outcome.store.js';
 import { onEndTryOperation, undoOnEndTryOperation, type DeleteOne, type UpdateOne } from '../store/outcome_update.js';
 import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
-import { EndHooks } from './on_end_hooks.js';
+import { EndHooks } from './on_end_hook_caller.js';
 import { toJob } from './job_runner.js';
 
 /** A job of a crashed pod, and what recovery decided to do with it. */

@@ -19,7 +19,7 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane, JobStatus } from '../jobs.types.js';
 import { decideOutcome, rulesFor, type JobDecision, type RunResult } from '../policy/job_outcome.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { releaseFollowers, type KeyRef } from '../store/blocked_jobs.store.js';
+import { releaseFollowers, type KeyRef } from '../store/ordering_key_blocking.store.js';
 import type { JobDoc } from '../store/jobs.schema.js';
 import { claimId, findCancelRequests } from '../store/long_lane.store.js';
 import { deleteFinished, readFinalStates, writeOutcomes } from '../store/outcome.store.js';

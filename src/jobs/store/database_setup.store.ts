@@ -21,7 +21,7 @@ import {
   RATE_LIMIT_INDEXES,
   WORKER_INDEXES,
 } from './jobs.schema.js';
-import { jobIndexesFor } from './sharding.store.js';
+import { jobIndexesFor } from './sharding_check.store.js';
 
 const INITIATE = "mongosh --eval \"rs.initiate({ _id: 'rs0', members: [{ _id: 0, host: 'localhost:27017' }] })\"";
 

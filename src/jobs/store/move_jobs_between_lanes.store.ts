@@ -10,7 +10,7 @@ import { filtersByTarget, updateJobs, type JobKey } from './writes_by_shard_key.
 import type { HostCollections, JobsCollections } from './collections.js';
 import type { CellId } from './fast_lane.store.js';
 import type { JobDoc } from './jobs.schema.js';
-import { findLockedAmong, type PartitionedJobChange } from './uncommitted_job_updates.store.js';
+import { findLockedAmong, type PartitionedJobChange } from './block_jobs_being_updated.store.js';
 
 const PENDING_FAST = { status: 'PENDING', lane: 'fast' } as const;
 const PENDING_LONG = { status: 'PENDING', lane: 'long' } as const;

@@ -1,4 +1,4 @@
-import { setMethodMetadata, getMethodMetadata } from '../../common/setup/decorated_methods.js';
+import { setMethodMetadata, getMethodMetadata } from '../../common/setup/find_decorated_methods.js';
 import { alsoOnClass } from '../../compat/job_target_class_decorator.js';
 import type { BatchJobHandler, JobHandler, JsonValue } from '../jobs.types.js';
 import type { DefinedTarget } from './define_target.js';

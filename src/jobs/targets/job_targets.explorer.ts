@@ -1,7 +1,7 @@
 /** Registers the methods decorated with `@JobTarget` or `@BatchTarget`, before the workers start. */
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
-import { declareMethods } from '../../common/setup/decorated_methods.js';
+import { declareMethods } from '../../common/setup/find_decorated_methods.js';
 import type { BatchJobHandler, JobHandler } from '../jobs.types.js';
 import { TARGET_METADATA, type HandledTarget } from './job_target.decorator.js';
 import { JobTargetsRegistry } from './job_targets.registry.js';

@@ -3,7 +3,7 @@
  * error has a `retry_after_ms` field, that delay (at most one day) replaces the target's backoff.
  */
 import { errorText, InvalidInputError } from '../../common/errors.js';
-import { isDelay } from '../policy/retry.js';
+import { isDelay } from '../policy/retry_backoff.js';
 
 /**
  * Throw this if the handler's request never reached the external system. The run does not count as an attempt, and the

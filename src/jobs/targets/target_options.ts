@@ -1,7 +1,7 @@
 import type { Tx } from '../../common/transactions/transaction.js';
 import type { BatchJobHandler, DeliveryMode, Job, JobEnd, JobHandler, JobLane, JsonValue } from '../jobs.types.js';
 import type { RateLimit } from '../policy/rate_limit.js';
-import type { RetryPolicy } from '../policy/retry.js';
+import type { RetryPolicy } from '../policy/retry_backoff.js';
 import type { CodeRules } from '../policy/job_outcome.js';
 import type { PayloadSchema } from './payload_schema.js';
 

@@ -5,7 +5,7 @@ import { withOnDead } from '../../compat/on_dead_hook.js';
 import type { JobsConfig } from '../jobs.options.js';
 import { DeliveryMode, JobLane } from '../jobs.types.js';
 import { validateRateLimit } from '../policy/rate_limit.js';
-import { validateRetryPolicy } from '../policy/retry.js';
+import { validateRetryPolicy } from '../policy/retry_backoff.js';
 import type { CodeRules } from '../policy/job_outcome.js';
 import { findPayloadSchemaError } from './payload_schema.js';
 import type { JobTargetOptions, RegisteredTarget } from './target_options.js';

@@ -13,7 +13,7 @@ import {
 import { actorName } from '../../../src/admin/http/request_actor.js';
 import { adminError } from '../../../src/admin/http/admin_error.js';
 import { adminErrorBody } from '../../../src/admin/http/error.filter.js';
-import { MAX_CURSOR_CHARS } from '../../../src/admin/http/paging.dto.js';
+import { MAX_CURSOR_CHARS } from '../../../src/admin/http/pagination_params.dto.js';
 import * as cursors from '../../../src/admin/services/pagination_cursors.js';
 
 const {

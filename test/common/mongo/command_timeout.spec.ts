@@ -7,7 +7,7 @@ import mongoose, { type Connection, type mongo } from 'mongoose';
 import { engineDatabase } from '../../../src/common/mongo/engine_database.js';
 import { CommitUnknownError, inTransaction, NoAnswerError } from '../../../src/index.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
-import { LostCommands } from '../../support/drop_mongo_commands.js';
+import { LostCommands } from '../../support/simulate_lost_commands.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 
 const T = 'test:work';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { jobIdGenerator, sortableIds } from '../../../src/common/ports/ids.js';
+import { jobIdGenerator, sortableIds } from '../../../src/common/ports/id_generator.js';
 
 const V7 = /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
 

@@ -9,7 +9,7 @@ import { CommitUnknownError, InvalidInputError, TransactionEndedError } from '..
 import { inTransaction, queueInTransaction, type Tx } from '../../../src/common/transactions/transaction.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 import { abortIdleTransactions } from '../../support/abort_idle_transactions.js';
-import { LostCommands } from '../../support/drop_mongo_commands.js';
+import { LostCommands } from '../../support/simulate_lost_commands.js';
 
 const dbName = testDatabase().name;
 /** A long commit timeout, for tests in which the commit must not time out, even on a busy machine. */

@@ -13,7 +13,7 @@ import {
   type EnqueueOptions,
 } from '../../../src/index.js';
 import { waitFor } from '../../support/wait_for.js';
-import { DAY, startDumpApp } from './database_dump_app.js';
+import { DAY, startDumpApp } from './app_for_dump_tests.js';
 
 const MINUTE = 60_000;
 const seen = new Set();

@@ -10,7 +10,7 @@ import { hostname } from 'node:os';
 import { up } from '../../../scripts/local_servers/start_and_stop_servers.js';
 import { DATA_FORMAT } from '../../../src/jobs/store/jobs.schema.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
-import { readCollections } from './database_dumps.js';
+import { readCollections } from './read_and_restore_dumps.js';
 
 const { EJSON } = mongoose.mongo.BSON;
 const file = `test/compat/fixtures/stored-format-${DATA_FORMAT}.ejson`;

@@ -1,7 +1,7 @@
 /** Starts one browser per test file and a new fake API per test. Any error on the page fails the test. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, jest } from '@jest/globals';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
-import { startBrowser } from './browser.js';
+import { startBrowser } from './start_browser.js';
 import { ensureConsoleBuilt } from './build_console.js';
 import { FakeApi } from './fake_api.js';
 import { waitForHeadline, takePageErrors, visit } from './page_helpers.js';

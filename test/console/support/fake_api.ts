@@ -6,7 +6,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from 'node:net';
 import type * as Api from '../../../src/admin/contract/index.js';
 import { CONSOLE_DEFAULTS } from '../../../src/console/console.options.js';
-import { ConsoleServer } from '../../../src/console/console.server.js';
+import { ConsoleServer } from '../../../src/console/console.middleware.js';
 import { list, createFixtures, type ConsoleFixtures } from './api_fixtures.js';
 
 const BASE = '/api/v1/sidelane/';

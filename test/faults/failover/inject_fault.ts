@@ -4,9 +4,9 @@ import type { Server } from '../../support/cluster/mongo_process.js';
 import { Breakpoint } from '../harness/pause_at_crash_point.js';
 import { monotonicMs, readEventLogs } from '../harness/event_log.js';
 import type { World } from '../harness/scenario_environment.js';
-import { isHit, stepOf, type InjectionPoint } from './injection_points.js';
+import { isHit, stepOf, type InjectionPoint } from './plan_when_to_inject.js';
 import { reachPoint } from './reach_crash_point.js';
-import { quiesce, startTraffic } from './job_load.js';
+import { quiesce, startTraffic } from './generate_job_traffic.js';
 
 export interface FaultContext {
   readonly world: World;

@@ -1,11 +1,11 @@
 /** Makes a pod reach a chosen place in the engine's code (a crash point) while only the jobs of one target are due. */
 import type { Breakpoint } from '../harness/pause_at_crash_point.js';
-import type { PodProcess } from '../harness/pod_process.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import { LEASE_MS, PARTITIONS } from '../harness/pod_settings.js';
-import { waitForLeases, until } from '../harness/lease_assertions.js';
+import { waitForLeases, until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
-import { stepOf, type InjectionPoint } from './injection_points.js';
-import { enqueue, jobsOf, resumeSchedule } from './job_load.js';
+import { stepOf, type InjectionPoint } from './plan_when_to_inject.js';
+import { enqueue, jobsOf, resumeSchedule } from './generate_job_traffic.js';
 
 const TIMEOUT_MS = 30_000;
 const BURST_INTERVAL_MS = 500;

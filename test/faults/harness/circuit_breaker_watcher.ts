@@ -1,5 +1,5 @@
 /** Polls the database for targets that the engine has paused automatically (circuit breaker open). */
-import { until } from './lease_assertions.js';
+import { until } from './lease_wait_helpers.js';
 import type { World } from './scenario_environment.js';
 
 export class CircuitBreakerWatcher {

@@ -1,8 +1,8 @@
 /** Collects the input of the invariant checks: event logs, collections, database samples and how each pod exited. */
-import type { Evidence, PodExit, ProducedJob, SlotJob } from './invariants.js';
+import type { Evidence, PodExit, ProducedJob, SlotJob } from './check_all_invariants.js';
 import { readEventLogs, type LogLine } from './event_log.js';
-import type { PodEnd } from './pod_process.js';
-import type { Sampler } from './database_state_monitor.js';
+import type { PodEnd } from './pod_remote_control.js';
+import type { Sampler } from './invalid_state_detector.js';
 import type { Scenario } from './scenario.types.js';
 import type { World } from './scenario_environment.js';
 

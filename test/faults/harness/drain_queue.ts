@@ -3,7 +3,7 @@
  * Scheduled runs do not count as progress, because they continue even if other jobs are stuck.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LOCKED_MS } from '../../../src/jobs/long_lane/due_jobs.js';
+import { LOCKED_MS } from '../../../src/jobs/long_lane/read_due_jobs.js';
 import { SUSPECT_CRASHES } from '../../../src/jobs/policy/crash_recovery.js';
 import { openTransactions } from '../../support/abort_idle_transactions.js';
 import { eventLogBytes, monotonicMs, readSlots, type LogLine } from './event_log.js';

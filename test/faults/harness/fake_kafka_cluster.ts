@@ -7,7 +7,7 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as wire from './kafka_protocol.js';
 import { EventLog } from './event_log.js';
-import { TcpProxy, type Network } from './tcp_proxy.js';
+import { TcpProxy, type Network } from './tcp_fault_proxy.js';
 
 /**
  * How a broker handles a produce request:

@@ -1,6 +1,6 @@
 /** Stricter invariants for scenarios that inject no process faults and cut no database connections. */
 import { groupBy, retriesOf, type Evidence, type Run, type Violation } from './scenario_run_data.js';
-import { repeatsOf } from './job_invariants.js';
+import { repeatsOf } from './delivery_invariants.js';
 import { isAtMostOnce } from './pod_settings.js';
 
 export function checkHealthyPods(evidence: Evidence, runs: readonly Run[]): Violation[] {
@@ -30,8 +30,8 @@ function findTimedOutCompletions({ produced }: Evidence, runs: readonly Run[]): 
 }
 
 /**
- * An at-least-once job must not run again after a success, or twice concurrently. job_invariants.ts covers at-most-once
- * jobs.
+ * An at-least-once job must not run again after a success, or twice concurrently. delivery_invariants.ts covers
+ * at-most-once jobs.
  */
 function findRepeatedRuns(evidence: Evidence, runs: readonly Run[]): Violation[] {
   const retries = retriesOf(evidence);

@@ -1,6 +1,6 @@
 /**
- * Entry point of a test pod's process; the application is in pod_app.ts. `Date` is patched before the engine and the
- * driver are loaded, so that no code in the process sees the real time.
+ * Entry point of a test pod's process; the application is in pod_nest_app.ts. `Date` is patched before the engine and
+ * the driver are loaded, so that no code in the process sees the real time.
  */
 import type { PodSettings, ToPod } from './pod_settings.js';
 
@@ -27,7 +27,7 @@ process.on('message', (message: ToPod) => {
 });
 
 try {
-  const { runPod } = await import('./pod_app.js');
+  const { runPod } = await import('./pod_nest_app.js');
   await runPod(settings);
 } catch (error) {
   // Exit explicitly. The open IPC channel would keep the process alive, and the test would keep waiting for it.

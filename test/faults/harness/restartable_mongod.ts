@@ -5,10 +5,10 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort } from '../../../scripts/local_servers/loopback.port.js';
-import { findMongod } from '../../../scripts/local_servers/mongo/mongod.binary.js';
-import { runMongod, uriOf } from '../../../scripts/local_servers/mongo/mongod.server.js';
-import { terminateProcess, identifyProcess } from '../../../scripts/local_servers/process_identity.js';
+import { freePort } from '../../../scripts/local_servers/find_free_port.js';
+import { findMongod } from '../../../scripts/local_servers/mongo/find_mongod_binary.js';
+import { runMongod, uriOf } from '../../../scripts/local_servers/mongo/run_mongod.js';
+import { terminateProcess, identifyProcess } from '../../../scripts/local_servers/identify_and_signal_process.js';
 import type { ProcessRecord } from '../../../scripts/local_servers/servers.types.js';
 
 export class RestartableMongod {

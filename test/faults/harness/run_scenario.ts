@@ -8,18 +8,18 @@
  * If a step throws, the round fails. It still continues, so that the logs and data of a rare failure are saved.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startCluster, type Cluster } from './mongo_cluster.js';
+import { startCluster, type Cluster } from './start_mongo_cluster.js';
 import { findUnsentDeadJobs } from './find_undelivered_dead_jobs.js';
 import { drain, waitForPartitionOwners, type Drained } from './drain_queue.js';
 import { RestartableMongod } from './restartable_mongod.js';
 import { collectEvidence, collectPartialEvidence } from './collect_scenario_run_data.js';
-import { checkInvariants, runsOf, type Evidence, type Violation } from './invariants.js';
+import { checkInvariants, runsOf, type Evidence, type Violation } from './check_all_invariants.js';
 import { kindsWithout, missingKinds } from './check_all_job_kinds_ran.js';
 import { monotonicMs } from './event_log.js';
-import { hashCodeUnderTest } from '../../support/compile_cache.js';
-import { Sampler } from './database_state_monitor.js';
+import { hashCodeUnderTest } from '../../support/compile_for_child_processes.js';
+import { Sampler } from './invalid_state_detector.js';
 import type { RoundReport, Scenario } from './scenario.types.js';
-import { until } from './lease_assertions.js';
+import { until } from './lease_wait_helpers.js';
 import { topologiesOf, type Topology } from './mongo_topologies.js';
 import { World } from './scenario_environment.js';
 

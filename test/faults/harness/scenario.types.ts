@@ -1,4 +1,4 @@
-import type { Violation } from './invariants.js';
+import type { Violation } from './check_all_invariants.js';
 import type { Kind } from './check_all_job_kinds_ran.js';
 import type { LogLine } from './event_log.js';
 import type { Topology } from './mongo_topologies.js';

@@ -8,19 +8,19 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { portOf } from '../../../scripts/local_servers/loopback.port.js';
+import { portOf } from '../../../scripts/local_servers/find_free_port.js';
 import type { CrashPoint } from '../../../src/common/ports/crash_points.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { abortIdleTransactions } from '../../support/abort_idle_transactions.js';
-import type { Cluster } from './mongo_cluster.js';
+import type { Cluster } from './start_mongo_cluster.js';
 import type { RestartableMongod } from './restartable_mongod.js';
 import { TransactionLimit, type Locks } from './abort_abandoned_transactions.js';
-import { MongoProxy } from './mongo_proxy.js';
-import { PodProcess } from './pod_process.js';
+import { MongoProxy } from './mongo_fault_proxy.js';
+import { PodProcess } from './pod_remote_control.js';
 import { LEASE_MS, type PodSettings } from './pod_settings.js';
 import { SeededRandom } from './seeded_random.js';
-import type { ProducedJob, Violation } from './invariants.js';
-import { until } from './lease_assertions.js';
+import type { ProducedJob, Violation } from './check_all_invariants.js';
+import { until } from './lease_wait_helpers.js';
 
 export type PodOverrides = Partial<Omit<PodSettings, 'name' | 'uri' | 'db' | 'folder'>> & {
   crash?: { point: CrashPoint; nth: number };

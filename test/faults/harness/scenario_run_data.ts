@@ -1,6 +1,6 @@
 /**
- * The data that is collected after a scenario run for the invariant checks (invariants.ts), and helpers that the checks
- * share. Throughout the suite, `n` is the unique name that the test gave a job.
+ * The data that is collected after a scenario run for the invariant checks (check_all_invariants.ts), and helpers that
+ * the checks share. Throughout the suite, `n` is the unique name that the test gave a job.
  */
 import type { RunResult, LogLine, RunStart } from './event_log.js';
 

@@ -1,10 +1,10 @@
 import { partitionOf } from '../../../src/jobs/enqueue/build_job.js';
 import { StuckTransactions } from '../../support/stuck_transaction.js';
 import { monotonicMs, type LogLine } from '../harness/event_log.js';
-import { MongoProxy } from '../harness/mongo_proxy.js';
+import { MongoProxy } from '../harness/mongo_fault_proxy.js';
 import { FAST_TARGETS, isExclusive, LONG_TARGETS, PARTITIONS, type PlannedJob } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { waitForBalancedLeases, until } from '../harness/lease_assertions.js';
+import { waitForBalancedLeases, until } from '../harness/lease_wait_helpers.js';
 import { quantile, startLatencies } from '../harness/job_latency.js';
 import type { World } from '../harness/scenario_environment.js';
 

@@ -1,9 +1,9 @@
 import { CHUNK_TARGETS } from '../harness/move_shard_chunks.js';
 import { PAIR_TARGET, type PlannedJob } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_assertions.js';
+import { until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
-import { enqueue, jobsOf } from '../failover/job_load.js';
+import { enqueue, jobsOf } from '../failover/generate_job_traffic.js';
 import { verifyMaxRunning } from './timeouts_and_limits.scenario.js';
 
 const DAY_MS = 86_400_000;

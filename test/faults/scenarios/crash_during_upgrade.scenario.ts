@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { runsOf } from '../harness/invariants.js';
+import { runsOf } from '../harness/check_all_invariants.js';
 import type { PartitionDoc } from '../../../src/jobs/store/jobs.schema.js';
 import { monotonicMs, readEventLogs } from '../harness/event_log.js';
-import type { PodProcess } from '../harness/pod_process.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import { isNew, LEASE_MS, NEW_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { expectTakeover, ownerPattern, waitForLeases, until } from '../harness/lease_assertions.js';
+import { expectTakeover, ownerPattern, waitForLeases, until } from '../harness/lease_wait_helpers.js';
 import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
 const FAST_MS = 700;

@@ -1,10 +1,10 @@
 import { CRASH_POINTS, type CrashPoint } from '../../../src/common/ports/crash_points.js';
-import { runsOf } from '../harness/invariants.js';
+import { runsOf } from '../harness/check_all_invariants.js';
 import { readEventLogs } from '../harness/event_log.js';
-import type { PodProcess } from '../harness/pod_process.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import { FAST_TARGETS, LEASE_MS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { waitForLeases, until } from '../harness/lease_assertions.js';
+import { waitForLeases, until } from '../harness/lease_wait_helpers.js';
 import type { PodOverrides, World } from '../harness/scenario_environment.js';
 
 /** The scenario starts pods that kill themselves. This is the maximum number of such pods at one time. */

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readEventLogs, type LogLine } from '../harness/event_log.js';
-import { PodProcess } from '../harness/pod_process.js';
+import { PodProcess } from '../harness/pod_remote_control.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_assertions.js';
+import { until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 import { findDstTransitions, type DstTransition } from '../harness/dst_transitions.js';
 

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { runsOf } from '../harness/invariants.js';
+import { runsOf } from '../harness/check_all_invariants.js';
 import { monotonicMs, readEventLogs } from '../harness/event_log.js';
-import type { PodProcess } from '../harness/pod_process.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import { FAST_TARGETS, LONG_TARGETS, NEW_TARGETS } from '../harness/pod_settings.js';
 import { SeededRandom } from '../harness/seeded_random.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { ownerPattern } from '../harness/lease_assertions.js';
+import { ownerPattern } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 /**

@@ -1,8 +1,8 @@
 import { monotonicMs, readEventLogs, type LogLine } from '../harness/event_log.js';
-import type { PodProcess } from '../harness/pod_process.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import { LEASE_MS, LOCKED } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { expectLeasesKept, waitForBalancedLeases, until } from '../harness/lease_assertions.js';
+import { expectLeasesKept, waitForBalancedLeases, until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 /** The lease time in this scenario. A pod keeps its leases even if a busy machine stalls for a few seconds. */

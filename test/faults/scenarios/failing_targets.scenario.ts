@@ -12,7 +12,7 @@ import {
 } from '../harness/pod_settings.js';
 import { monotonicMs, readEventLogs } from '../harness/event_log.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_assertions.js';
+import { until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 const DOWN_MS = 5_000;

@@ -2,7 +2,7 @@ import { BROKERS, FakeKafkaCluster } from '../harness/fake_kafka_cluster.js';
 import { ErrorCode } from '../harness/kafka_protocol.js';
 import { FAST_TARGETS, KAFKA_TARGETS, LONG_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_assertions.js';
+import { until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 /** The error code that a metadata request returns for each bad topic. */

@@ -10,7 +10,7 @@ import {
 import { SeededRandom } from '../harness/seeded_random.js';
 import { CircuitBreakerWatcher } from '../harness/circuit_breaker_watcher.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_assertions.js';
+import { until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 const REQUEST_MS = 400;

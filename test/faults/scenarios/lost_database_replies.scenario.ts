@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Command, CommandMatcher } from '../harness/mongo_proxy.js';
+import type { Command, CommandMatcher } from '../harness/mongo_fault_proxy.js';
 import { FAST_TARGETS, LEASE_MS, LONG_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { ownerPattern, waitForLeases, until } from '../harness/lease_assertions.js';
+import { ownerPattern, waitForLeases, until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 const isCommand = (command: Command, name: string, collection: string): boolean =>

@@ -1,7 +1,7 @@
-import type { MongoNetwork } from '../harness/mongo_proxy.js';
+import type { MongoNetwork } from '../harness/mongo_fault_proxy.js';
 import { LEASE_MS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { expectTakeover, waitForLeases } from '../harness/lease_assertions.js';
+import { expectTakeover, waitForLeases } from '../harness/lease_wait_helpers.js';
 
 const OUTAGE_MODES: readonly MongoNetwork[] = ['refuse', 'stall', 'hole'];
 /** The minimum number of jobs to commit between two database outages. */

@@ -1,14 +1,14 @@
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TestRedis } from '../../support/redis_server.js';
-import { findAddedJobId } from '../harness/bull_protocol.js';
+import { findAddedJobId } from '../harness/parse_bull_job_id.js';
 import { monotonicMs, readEventLogs, type LogLine } from '../harness/event_log.js';
 import { findRetriedLossyJobs, findUnreportedDrops } from '../harness/lossy_invariants.js';
-import type { ProducedJob } from '../harness/invariants.js';
+import type { ProducedJob } from '../harness/check_all_invariants.js';
 import { isLossy, LEASE_MS } from '../harness/pod_settings.js';
-import type { PodProcess } from '../harness/pod_process.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { TcpProxy, type Network } from '../harness/tcp_proxy.js';
+import { TcpProxy, type Network } from '../harness/tcp_fault_proxy.js';
 import { quantile, startLatencies } from '../harness/job_latency.js';
 import type { World } from '../harness/scenario_environment.js';
 

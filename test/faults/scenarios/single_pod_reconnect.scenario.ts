@@ -1,11 +1,11 @@
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
-import { runsOf } from '../harness/invariants.js';
+import { runsOf } from '../harness/check_all_invariants.js';
 import { readEventLogs } from '../harness/event_log.js';
-import type { MongoNetwork } from '../harness/mongo_proxy.js';
-import type { PodProcess } from '../harness/pod_process.js';
+import type { MongoNetwork } from '../harness/mongo_fault_proxy.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import { FAST_TARGETS, isAtMostOnce, LEASE_MS, LONG_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { waitForLeases, until } from '../harness/lease_assertions.js';
+import { waitForLeases, until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 const AT_MOST_ONCE = FAST_TARGETS.filter(isAtMostOnce);

@@ -1,7 +1,7 @@
-import type { PodProcess } from '../harness/pod_process.js';
+import type { PodProcess } from '../harness/pod_remote_control.js';
 import { FAST_TARGETS, LEASE_MS, LONG_TARGETS } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { expectTakeover, ownerPattern, waitForLeases, until } from '../harness/lease_assertions.js';
+import { expectTakeover, ownerPattern, waitForLeases, until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 /** Whether the pod is running a long-lane job, which another pod must reclaim if this one freezes. */

@@ -1,5 +1,5 @@
 import { monotonicMs, type LogLine } from '../harness/event_log.js';
-import type { ProducedJob } from '../harness/invariants.js';
+import type { ProducedJob } from '../harness/check_all_invariants.js';
 import { FAST_TARGETS, LEASE_MS, LONG_TARGETS, PROBE_MS, type PlannedJob } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
 import { quantile, startLatencies } from '../harness/job_latency.js';

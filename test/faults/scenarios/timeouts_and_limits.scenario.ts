@@ -1,4 +1,4 @@
-import { runsOf } from '../harness/invariants.js';
+import { runsOf } from '../harness/check_all_invariants.js';
 import type { LogLine } from '../harness/event_log.js';
 import {
   isAtMostOnce,
@@ -11,7 +11,7 @@ import {
   type PlannedJob,
 } from '../harness/pod_settings.js';
 import type { Scenario } from '../harness/scenario.types.js';
-import { until } from '../harness/lease_assertions.js';
+import { until } from '../harness/lease_wait_helpers.js';
 import type { World } from '../harness/scenario_environment.js';
 
 type Run = ReturnType<typeof runsOf>[number];

@@ -4,7 +4,7 @@
  */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
-import { ID_SOURCE } from '../../../src/common/ports/ids.js';
+import { ID_SOURCE } from '../../../src/common/ports/id_generator.js';
 import { JobsEvents } from '../../../src/jobs/jobs.events.js';
 import { JOBS_CONFIG } from '../../../src/jobs/jobs.options.js';
 import type { Job } from '../../../src/jobs/jobs.types.js';

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import type { mongo } from 'mongoose';
 import type { EnqueueOptions } from '../../../src/jobs/enqueue/build_job.js';
 import { JobControl } from '../../../src/jobs/control/job_control.service.js';
-import { startChild, type Child } from '../../support/child_process.js';
+import { startChild, type Child } from '../../support/start_child_process.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import * as race from '../../support/race_test_targets.js';
 import { realClock } from '../../support/real_clock.js';

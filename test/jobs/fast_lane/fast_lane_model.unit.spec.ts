@@ -6,7 +6,7 @@
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import type { CellRules, Guard } from './model/simulated_pod.js';
-import { runModelScenario, type Step } from './model/scenario.js';
+import { runModelScenario, type Step } from './model/run_model_scenario.js';
 
 const pod = fc.constantFrom(0, 1);
 /** The durations that a step can use. 31 s is long enough for a partition lease to expire. */

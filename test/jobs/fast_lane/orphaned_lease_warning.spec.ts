@@ -2,7 +2,7 @@
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { hostname } from 'node:os';
-import { toLogLines } from '../../../src/jobs/observability/jobs.log.js';
+import { toLogLines } from '../../../src/jobs/observability/event_logger.js';
 import { OrphanedLeases } from '../../../src/jobs/fast_lane/orphaned_lease_warning.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase } from '../../support/test_pod.js';

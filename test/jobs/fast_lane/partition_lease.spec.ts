@@ -4,7 +4,7 @@ import { DatabaseClock } from '../../../src/common/ports/clock.js';
 import { Heartbeat } from '../../../src/jobs/fast_lane/lease_heartbeat.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
-import { LostCommands } from '../../support/drop_mongo_commands.js';
+import { LostCommands } from '../../support/simulate_lost_commands.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { CommandTracker } from '../../support/mongo_command_tracker.js';
 import { waitFor } from '../../support/wait_for.js';

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as wait } from 'node:timers/promises';
-import { startChild, type Child } from '../../support/child_process.js';
+import { startChild, type Child } from '../../support/start_child_process.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase } from '../../support/test_pod.js';
 import { sized } from '../../support/choose_test_size.js';

@@ -1,6 +1,6 @@
 /** Tests `running_per: 'key'`: concurrency is limited per key, and one tenant's backlog does not starve the others. */
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { plansOf } from '../../../scripts/bench/query_plans.js';
+import { plansOf } from '../../../scripts/bench/capture_query_plans.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { FakeClock } from '../../support/fake_clock.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { JobsEvent, RowRef } from '../../../src/jobs/jobs.events.js';
-import { toLogLines } from '../../../src/jobs/observability/jobs.log.js';
+import { toLogLines } from '../../../src/jobs/observability/event_logger.js';
 import { logText } from '../../../src/jobs/policy/logged_error_text.js';
 
 const JOB: RowRef = { id: 'a1', target: 'kafka:orders', code: 'order_updated', dedupe_key: 'order:7:3', attempts: 2 };

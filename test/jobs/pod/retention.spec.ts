@@ -3,7 +3,7 @@ import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import { mongo } from 'mongoose';
 import { DatabaseClock } from '../../../src/common/ports/clock.js';
 import { JobsEvents } from '../../../src/jobs/jobs.events.js';
-import { EngineLoops } from '../../../src/jobs/pod/background_loops.js';
+import { EngineLoops } from '../../../src/jobs/pod/background_loop_registry.js';
 import { RETENTION_BATCH_SIZE, RetentionWorker } from '../../../src/jobs/pod/retention.worker.js';
 import type { JobDoc } from '../../../src/jobs/store/jobs.schema.js';
 import * as store from '../../../src/jobs/store/retention.store.js';

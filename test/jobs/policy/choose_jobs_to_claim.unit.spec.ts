@@ -15,7 +15,7 @@ import {
   type ClaimLimits,
 } from '../../../src/jobs/policy/choose_jobs_to_claim.js';
 import { decideAfterExpiry } from '../../../src/jobs/policy/crash_recovery.js';
-import { retryDelayMs, validateRetryPolicy } from '../../../src/jobs/policy/retry.js';
+import { retryDelayMs, validateRetryPolicy } from '../../../src/jobs/policy/retry_backoff.js';
 
 const candidates = fc
   .array(

@@ -13,7 +13,7 @@ import type { JobLane } from '../../../src/jobs/jobs.types.js';
 import type { JobTargetOptions } from '../../../src/jobs/targets/target_options.js';
 import { JobRejected } from '../../../src/jobs/targets/target_errors.js';
 import type { FakeClock } from '../../support/fake_clock.js';
-import { LostCommands } from '../../support/drop_mongo_commands.js';
+import { LostCommands } from '../../support/simulate_lost_commands.js';
 import { TestDatabase, type TestPod } from '../../support/test_pod.js';
 import { waitFor } from '../../support/wait_for.js';
 

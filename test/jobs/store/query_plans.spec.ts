@@ -8,7 +8,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { connect, dropAndClose } from '../../../scripts/bench/temporary_database.js';
-import { findBudgetMismatches } from '../../../scripts/query_plans/query_budgets.js';
+import { findBudgetMismatches } from '../../../scripts/query_plans/query_cost_limits.js';
 import { explainEngine, checkQueryPlan, type PlanCheck } from '../../../scripts/query_plans/check_query_plans.js';
 import { TestDatabase } from '../../support/test_pod.js';
 
@@ -52,10 +52,10 @@ describe('the query plan check reports', () => {
 
 it('reports a query without a budget, and a budget without a query', () => {
   const [first, ...others] = findBudgetMismatches([{ find: 'jobs', filter: { bytes: 7 } }]);
-  expect(first).toEqual({ query: 'find jobs bytes', problems: ['has no entry in query_budgets.ts'] });
+  expect(first).toEqual({ query: 'find jobs bytes', problems: ['has no entry in query_cost_limits.ts'] });
   expect(others).toContainEqual({
     query: 'find schedules target',
-    problems: ['is listed in query_budgets.ts but never sent'],
+    problems: ['is listed in query_cost_limits.ts but never sent'],
   });
 });
 

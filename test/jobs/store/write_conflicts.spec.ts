@@ -6,9 +6,9 @@
 import { afterAll, afterEach, expect, it } from '@jest/globals';
 import type { ClientSession } from 'mongoose';
 import { inTransaction } from '../../../src/common/transactions/transaction.js';
-import { lockWaiting } from '../../../src/jobs/store/uncommitted_job_updates.store.js';
+import { lockWaiting } from '../../../src/jobs/store/block_jobs_being_updated.store.js';
 import { bumpCounter } from '../../../src/jobs/store/enqueue.store.js';
-import { deferBehind } from '../../../src/jobs/store/blocked_jobs.store.js';
+import { deferBehind } from '../../../src/jobs/store/ordering_key_blocking.store.js';
 import type { HostCollections } from '../../../src/jobs/store/collections.js';
 import { TestDatabase } from '../../support/test_pod.js';
 

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LOOPBACK } from '../../../scripts/local_servers/loopback.port.js';
+import { LOOPBACK } from '../../../scripts/local_servers/find_free_port.js';
 
 /**
  * Returns true if a connection comes from another replica set member. mongos also identifies itself as an internal

@@ -1,5 +1,5 @@
 /** A replica set for failover tests. The first member is its first primary. */
-import { poll } from './poll_until.js';
+import { poll } from './retry_until_success.js';
 import { Server } from './mongo_process.js';
 import { closeAll, startAll } from './start_and_close_servers.js';
 

@@ -2,7 +2,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
 import { pageOf } from '../../http/list_response.dto.js';
-import { invalidCursor } from '../../http/paging.dto.js';
+import { invalidCursor } from '../../http/pagination_params.dto.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { deathGroupPrefix } from '../../../jobs/policy/dead_job_causes.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';

@@ -8,7 +8,7 @@ import type * as Api from '../../contract/index.js';
 import { JobLane } from '../../../jobs/jobs.types.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { listPartitions, readRunning, findUnsettledByMarker } from '../../../jobs/store/pods_and_partitions.store.js';
+import { listPartitions, readRunning, findUnsettledByMarker } from '../../../jobs/store/admin_pod_queries.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 
 /**

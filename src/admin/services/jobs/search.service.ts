@@ -11,10 +11,10 @@ import type * as Api from '../../contract/index.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { JobStatus } from '../../../jobs/jobs.types.js';
 import type { ListedJob } from '../../../jobs/store/projections.js';
-import type { ScanResult } from '../../store/bounded_scan.store.js';
+import type { ScanResult } from '../../store/limited_job_scan.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import * as store from '../../store/search.store.js';
-import { JobsReader } from './jobs_reader.service.js';
+import { JobsReader } from './job_list_and_detail.service.js';
 import { WaitReasons } from './wait_reasons.service.js';
 
 /** The maximum number of results from each query of a search. */

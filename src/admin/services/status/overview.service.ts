@@ -5,7 +5,7 @@ import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
 import { triageIssues } from '../../../jobs/policy/alert_rules.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { readRunning } from '../../../jobs/store/pods_and_partitions.store.js';
+import { readRunning } from '../../../jobs/store/admin_pod_queries.store.js';
 import { findUnownedWithDueJobs } from '../../../jobs/store/health.store.js';
 import { countWaitingByTarget } from '../../store/wait_reasons.store.js';
 import { DeadGroups, type DeadGroupSample } from '../jobs/dead_job_groups.service.js';
@@ -13,7 +13,7 @@ import { EngineState } from './pods_partitions_audit.service.js';
 import { findIssues, sumCounts, type TargetWithCounts, type ScheduleHealth } from './health_issues.js';
 import { HistoryReader } from './job_statistics.service.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';
-import { TargetStates } from './target_states.service.js';
+import { TargetStates } from './list_and_pause_targets.service.js';
 import { WaitReasons } from '../jobs/wait_reasons.service.js';
 
 /** The overview stops counting jobs at this number. The limit is low, because the console polls every few seconds. */

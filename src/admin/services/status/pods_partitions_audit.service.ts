@@ -7,9 +7,9 @@ import { pageOf } from '../../http/list_response.dto.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { findAudit, listAudit, type AuditFilter } from '../../../jobs/store/audit.store.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
-import { setQuiet, findUnsettledByMarker } from '../../../jobs/store/pods_and_partitions.store.js';
+import { setQuiet, findUnsettledByMarker } from '../../../jobs/store/admin_pod_queries.store.js';
 import type { WorkerDoc } from '../../../jobs/store/jobs.schema.js';
-import { AdminAudit } from '../audit.service.js';
+import { AdminAudit } from '../audit_writer.service.js';
 import { encodeScanCursor, decodeScanCursor } from '../pagination_cursors.js';
 import { ClusterSnapshotReader } from '../cluster_snapshot.service.js';
 

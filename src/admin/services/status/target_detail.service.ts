@@ -3,12 +3,12 @@ import { Inject, Injectable } from '@nestjs/common';
 import type * as Api from '../../contract/index.js';
 import { CLOCK, type Clock } from '../../../common/ports/clock.js';
 import { JOBS_CONFIG, type JobsConfig } from '../../../jobs/jobs.options.js';
-import { retryDelayMs } from '../../../jobs/policy/retry.js';
+import { retryDelayMs } from '../../../jobs/policy/retry_backoff.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../../../jobs/store/collections.js';
 import { readLivePods } from '../../../jobs/store/health.store.js';
 import { JobTargetsRegistry } from '../../../jobs/targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../../../jobs/targets/target_options.js';
-import { TargetStates } from './target_states.service.js';
+import { TargetStates } from './list_and_pause_targets.service.js';
 import { WaitReasons } from '../jobs/wait_reasons.service.js';
 
 @Injectable()

@@ -11,7 +11,7 @@ import { ApiError, sendAction, withQuery, getJson } from './client.js';
 import type { BulkResult, BulkFilter, Count, Job, List, Status } from '../../../admin/contract/index.js';
 import { unselect, type SelectionItem } from '../state/selected_jobs.js';
 import { exactly, sumOf } from '../ui_text/numbers.js';
-import { msOf, SECOND } from '../ui_text/times.js';
+import { msOf, SECOND } from '../ui_text/dates_and_durations.js';
 
 export interface BulkActionResult {
   count: number;

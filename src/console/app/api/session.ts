@@ -1,7 +1,7 @@
 /** Tracks the signed-in user, the user's role, and whether the API is reachable. */
 import { onClockJump, setClock } from '../state/database_clock.js';
 import { token } from '../state/preferences.js';
-import { store, useStore } from '../state/store.js';
+import { store, useStore } from '../state/observable_value.js';
 import { ApiError, getJson, SIGN_IN_PAGE } from './client.js';
 import { ROLES, type Me, type Role } from '../../../admin/contract/index.js';
 

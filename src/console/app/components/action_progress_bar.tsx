@@ -1,11 +1,11 @@
 /** Shows the progress and result of the user's last action until the user closes the bar. */
 import type { ReactNode } from 'react';
-import { openDialog } from '../state/dialog.js';
+import { openDialog } from '../state/active_dialog.js';
 import { totalOf } from '../state/selected_jobs.js';
 import { stopTracking, useTrackedAction, type Notice, type TrackedAction } from '../state/action_progress.js';
 import { countText } from '../ui_text/numbers.js';
-import { cancelResultMessage } from '../ui_text/cancel.js';
-import { totalJobs, retryProgressMessage } from '../ui_text/retry.js';
+import { cancelResultMessage } from '../ui_text/cancel_jobs.js';
+import { totalJobs, retryProgressMessage } from '../ui_text/retry_jobs.js';
 import { Icon } from './icon.js';
 
 export function ActionProgressBar(): ReactNode {

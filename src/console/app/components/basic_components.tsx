@@ -3,8 +3,8 @@ import { useEffect, useState, type ButtonHTMLAttributes, type ReactNode } from '
 import { useConnectionError, useHasRole } from '../api/session.js';
 import type { Role } from '../../../admin/contract/index.js';
 import { settings } from '../settings_from_server.js';
-import { useTimes } from '../state/time_formatter.js';
-import { msOf } from '../ui_text/times.js';
+import { useTimes } from '../state/use_time_formatter.js';
+import { msOf } from '../ui_text/dates_and_durations.js';
 import { Icon, type IconName } from './icon.js';
 
 /** Shows an absolute time and, unless `short` is set, the relative time. */

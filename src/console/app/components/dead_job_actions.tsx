@@ -1,6 +1,6 @@
 /** The Retry and Skip buttons for dead jobs. */
 import type { ReactNode } from 'react';
-import { openDialog } from '../state/dialog.js';
+import { openDialog } from '../state/active_dialog.js';
 import type { SelectionItem } from '../state/selected_jobs.js';
 import { ActionButton } from './basic_components.js';
 

@@ -6,9 +6,9 @@
  * the notice applies the update. All other updates appear immediately.
  */
 import { useRef, useState, type ReactNode, type RefObject } from 'react';
-import type { QueryResult } from '../api/query_cache.js';
+import type { QueryResult } from '../api/response_cache.js';
 import type { Count } from '../../../admin/contract/index.js';
-import { useTimes } from '../state/time_formatter.js';
+import { useTimes } from '../state/use_time_formatter.js';
 import { pendingUpdateText } from '../ui_text/job_lists.js';
 
 export interface StableList<T> extends QueryResult<T> {

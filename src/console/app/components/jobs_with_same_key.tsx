@@ -1,8 +1,8 @@
 /** Lists the jobs with one ordering key, such as an order number, across all targets. */
 import type { ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
-import { useTimes } from '../state/time_formatter.js';
-import { jobLink } from '../state/links.js';
+import { useTimes } from '../state/use_time_formatter.js';
+import { jobLink } from '../state/view_urls.js';
 import { sortBySeverity } from '../ui_text/search.js';
 import { stateText } from '../ui_text/job_detail.js';
 import { Icon } from './icon.js';

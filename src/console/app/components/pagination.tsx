@@ -3,7 +3,7 @@
  * defers updates to the first page while later pages are shown.
  */
 import type { ReactNode } from 'react';
-import { useQuery } from '../api/query_cache.js';
+import { useQuery } from '../api/response_cache.js';
 import { withQuery } from '../api/client.js';
 import type { List } from '../../../admin/contract/index.js';
 import { useExpandedState } from '../state/expanded_sections.js';

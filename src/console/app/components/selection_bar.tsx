@@ -1,7 +1,7 @@
 /** Bar that shows the number of selected jobs and the actions available for them. */
 import type { ReactNode } from 'react';
 import type { Status } from '../../../admin/contract/index.js';
-import { openDialog } from '../state/dialog.js';
+import { openDialog } from '../state/active_dialog.js';
 import { clearSelection, totalOf, useSelection } from '../state/selected_jobs.js';
 import { countText } from '../ui_text/numbers.js';
 import { DeadJobActions } from './dead_job_actions.js';

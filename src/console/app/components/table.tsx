@@ -2,7 +2,7 @@
 import type { MouseEvent, ReactNode } from 'react';
 import type { Job } from '../../../admin/contract/index.js';
 import { navigate } from '../state/router.js';
-import { jobLink } from '../state/links.js';
+import { jobLink } from '../state/view_urls.js';
 
 export function Table({ name, heads, children }: { name: string; heads: ReactNode[]; children: ReactNode }): ReactNode {
   return (

@@ -3,17 +3,17 @@
  * counts how many are still waiting.
  */
 import type { ReactNode } from 'react';
-import { useQuery } from '../api/query_cache.js';
+import { useQuery } from '../api/response_cache.js';
 import type { Target } from '../../../admin/contract/index.js';
-import { useTimes } from '../state/time_formatter.js';
+import { useTimes } from '../state/use_time_formatter.js';
 import { clearSelection, totalOf, type SelectionItem } from '../state/selected_jobs.js';
 import { trackCancel } from '../state/action_progress.js';
-import { cancelChecks } from '../ui_text/cancel.js';
+import { cancelChecks } from '../ui_text/cancel_jobs.js';
 import { selectedText } from '../ui_text/job_lists.js';
 import { countText, numberOf, plural, singularOrPlural } from '../ui_text/numbers.js';
 import { cancelWaiting, countWaiting } from '../api/bulk_actions.js';
-import { Checks } from './confirmation_checklist.js';
-import { Confirm, type ReportProgress } from './confirm.js';
+import { Checks } from './consequences_checklist.js';
+import { Confirm, type ReportProgress } from './generic_confirmation.js';
 import { useFetchOnce } from './use_fetch_once.js';
 import { DownloadJobs, useCountConfirmation } from './skip_dead_jobs.js';
 

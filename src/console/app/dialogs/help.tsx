@@ -2,8 +2,8 @@
 import type { ReactNode } from 'react';
 import { clearToken, useSession } from '../api/session.js';
 import { token } from '../state/preferences.js';
-import { closeDialog } from '../state/dialog.js';
-import { Dialog } from './dialog.js';
+import { closeDialog } from '../state/active_dialog.js';
+import { Dialog } from './base_dialog.js';
 
 const SHORTCUTS: readonly (readonly [keys: string, description: string])[] = [
   ['/', 'Search'],

@@ -9,19 +9,19 @@ import {
   type KeyboardEvent,
   type ReactNode,
 } from 'react';
-import { useQuery, useSuspenseQuery } from '../api/query_cache.js';
+import { useQuery, useSuspenseQuery } from '../api/response_cache.js';
 import { withQuery } from '../api/client.js';
 import type { SearchResult, List, Overview, Schedule } from '../../../admin/contract/index.js';
 import { Icon } from '../components/icon.js';
 import { KeyHistory } from '../components/jobs_with_same_key.js';
 import { settings } from '../settings_from_server.js';
-import { useTimes } from '../state/time_formatter.js';
-import { jobLink, jobsLink, scheduleLink, targetLink } from '../state/links.js';
-import { closeDialog } from '../state/dialog.js';
+import { useTimes } from '../state/use_time_formatter.js';
+import { jobLink, jobsLink, scheduleLink, targetLink } from '../state/view_urls.js';
+import { closeDialog } from '../state/active_dialog.js';
 import { searchVariants, noResultsText, commonKey, keySummary } from '../ui_text/search.js';
 import { jobName, stateText } from '../ui_text/job_detail.js';
 import { countText } from '../ui_text/numbers.js';
-import { Dialog } from './dialog.js';
+import { Dialog } from './base_dialog.js';
 
 const DEBOUNCE_MS = 200;
 const MAX_LINKS = 6;

@@ -2,14 +2,14 @@
 import { useState, type ReactNode } from 'react';
 import { ApiError, getJson } from '../api/client.js';
 import type { Count, Status } from '../../../admin/contract/index.js';
-import { useTimes } from '../state/time_formatter.js';
+import { useTimes } from '../state/use_time_formatter.js';
 import { clearSelection, totalOf, type SelectionItem } from '../state/selected_jobs.js';
 import { showNotice } from '../state/action_progress.js';
 import { selectedText } from '../ui_text/job_lists.js';
 import { countText, plural } from '../ui_text/numbers.js';
-import { skipResultMessage } from '../ui_text/retry.js';
+import { skipResultMessage } from '../ui_text/retry_jobs.js';
 import { changeSelected, fetchNewestJobs } from '../api/bulk_actions.js';
-import { Confirm, type ReportProgress } from './confirm.js';
+import { Confirm, type ReportProgress } from './generic_confirmation.js';
 
 export function SkipDialog({ selection }: { selection: readonly SelectionItem[] }): ReactNode {
   const times = useTimes();

@@ -3,10 +3,10 @@ import { ApiError, withQuery, getJson } from '../api/client.js';
 import type { AuditEntry, Count, Job, List } from '../../../admin/contract/index.js';
 import { countWaiting, type BulkCancelResult } from '../api/bulk_actions.js';
 import { exactly, numberOf } from '../ui_text/numbers.js';
-import type { ExcludedJobs, Outcome } from '../ui_text/retry.js';
+import type { ExcludedJobs, Outcome } from '../ui_text/retry_jobs.js';
 import { now } from './database_clock.js';
 import type { SelectionItem } from './selected_jobs.js';
-import { store, useStore } from './store.js';
+import { store, useStore } from './observable_value.js';
 
 export interface TrackedAction {
   change: 'retry' | 'cancel';

@@ -4,7 +4,7 @@
  * The offset is unknown at startup, and it changes if the browser's clock is adjusted. So the age of loaded data is
  * measured without the offset.
  */
-import { store } from './store.js';
+import { store } from './observable_value.js';
 
 const TICK_MS = 5_000;
 

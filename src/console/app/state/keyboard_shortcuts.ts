@@ -1,7 +1,7 @@
 /** Keyboard shortcuts. Destructive actions deliberately have no shortcut. */
 import { navigate } from './router.js';
 import { switchLive, switchTheme, switchZone } from './preferences.js';
-import { openDialog, isDialogOpen } from './dialog.js';
+import { openDialog, isDialogOpen } from './active_dialog.js';
 import { clearSelection } from './selected_jobs.js';
 
 const VIEWS: Readonly<Record<string, string>> = {

@@ -1,5 +1,5 @@
 /** Per-browser user state: theme, time zone, access token and live updates. */
-import { store, useStore, type Store } from './store.js';
+import { store, useStore, type Store } from './observable_value.js';
 
 /** A store backed by browser storage. Falls back to memory if storage is disabled. */
 export function persistedStore(storage: 'localStorage' | 'sessionStorage', name: string): Store<string> {

@@ -1,7 +1,7 @@
 /** Hash router. The view and its filters are stored in the URL fragment, so a shared link opens the same view. */
 import { createContext, useContext, useDeferredValue, useLayoutEffect, useRef } from 'react';
 import { clearSelection } from './selected_jobs.js';
-import { store, useStore } from './store.js';
+import { store, useStore } from './observable_value.js';
 
 export interface Route {
   /** Path segments, for example `['jobs', '65f0…']`. */

@@ -5,7 +5,7 @@
  */
 import type { BulkFilter, Count, DeathClass, Job } from '../../../admin/contract/index.js';
 import { exactly, sumOf } from '../ui_text/numbers.js';
-import { store, useStore } from './store.js';
+import { store, useStore } from './observable_value.js';
 
 export interface SelectionItem extends Count {
   id: string;

@@ -1,9 +1,9 @@
 /** The texts that the audit log page shows. */
 import type { AuditEntry } from '../../../admin/contract/index.js';
-import { cronText } from './cron.js';
+import { cronText } from './describe_cron.js';
 import { countText, plural } from './numbers.js';
 import { withPreposition } from './health_issues.js';
-import type { TimeFormatter } from './times.js';
+import type { TimeFormatter } from './dates_and_durations.js';
 
 /** A fragment of a sentence: plain text, a name in bold, or an id or key in monospace. */
 export type TextPart = string | { strong: string } | { code: string };

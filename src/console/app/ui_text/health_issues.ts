@@ -3,10 +3,10 @@
  * handles automatically is shown as one line.
  */
 import type { Issue } from '../../../admin/contract/index.js';
-import { jobsLink, scheduleLink } from '../state/links.js';
+import { jobsLink, scheduleLink } from '../state/view_urls.js';
 import { podName } from './pods.js';
 import { countText, exactly, isOne, numberOf, plural, singularOrPlural } from './numbers.js';
-import type { TimeFormatter } from './times.js';
+import type { TimeFormatter } from './dates_and_durations.js';
 
 export interface IssueMessage {
   icon: 'dead' | 'late' | 'paused' | 'pod' | 'retry' | 'limit';

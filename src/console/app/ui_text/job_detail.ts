@@ -4,7 +4,7 @@ import { explainFailure, isOutcomeUnknown, explainWait } from './job_lists.js';
 import { withPreposition } from './health_issues.js';
 import { capitalize, exactly, plural } from './numbers.js';
 import { podName } from './pods.js';
-import { msOf, formatDuration, type TimeFormatter } from './times.js';
+import { msOf, formatDuration, type TimeFormatter } from './dates_and_durations.js';
 
 /**
  * Counts a dead job's runs. `attempts` counts only the runs that definitely failed, so add one if the outcome of the

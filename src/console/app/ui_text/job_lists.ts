@@ -2,7 +2,7 @@
 import type { Count, DeadGroup, DeathClass, Job, WaitReason } from '../../../admin/contract/index.js';
 import { capitalize, countText, numberOf, plural, sumOf, singularOrPlural } from './numbers.js';
 import { withPreposition } from './health_issues.js';
-import { msOf, type TimeFormatter } from './times.js';
+import { msOf, type TimeFormatter } from './dates_and_durations.js';
 
 interface ListFilter {
   readonly target?: string;

@@ -3,7 +3,7 @@ import type { JobDetail, Run } from '../../../admin/contract/index.js';
 import { countRuns } from './job_detail.js';
 import { podName } from './pods.js';
 import { plural } from './numbers.js';
-import { msOf, SECOND, formatDuration, type TimeFormatter } from './times.js';
+import { msOf, SECOND, formatDuration, type TimeFormatter } from './dates_and_durations.js';
 
 export interface TimelineEvent {
   kind: 'start' | 'run' | 'gap' | 'retry' | 'end' | 'dead' | 'now';

@@ -2,7 +2,7 @@
 import type { Overview } from '../../../admin/contract/index.js';
 import { describeIssue } from './health_issues.js';
 import { capitalize, countText, numberWord, plural } from './numbers.js';
-import { MINUTE, msOf, formatDuration, type TimeFormatter } from './times.js';
+import { MINUTE, msOf, formatDuration, type TimeFormatter } from './dates_and_durations.js';
 
 export function overviewTitle(needs: number): string {
   if (needs === 0) return 'Nothing needs attention.';

@@ -1,9 +1,9 @@
 /** The texts that the schedule list and the schedule detail page show. */
 import type { Schedule, SkipReason, SlotRun } from '../../../admin/contract/index.js';
-import { cronText } from './cron.js';
+import { cronText } from './describe_cron.js';
 import { withPreposition } from './health_issues.js';
 import { capitalize, joinWithAnd, numberWord, plural } from './numbers.js';
-import { DAY, HOUR, msOf, formatDuration, type TimeFormatter } from './times.js';
+import { DAY, HOUR, msOf, formatDuration, type TimeFormatter } from './dates_and_durations.js';
 
 /**
  * Returns the run that determines the schedule's status. This is normally the latest run. If a failed run is followed

@@ -2,7 +2,7 @@
 import type { SearchResult, Job } from '../../../admin/contract/index.js';
 import { stateText } from './job_detail.js';
 import { capitalize, countText, joinWithAnd, numberWord } from './numbers.js';
-import type { TimeFormatter } from './times.js';
+import type { TimeFormatter } from './dates_and_durations.js';
 
 /** Variants of pasted text to search for: unchanged, without surrounding punctuation, and in upper case. */
 export function searchVariants(text: string): string[] {
@@ -25,9 +25,7 @@ export const noResultsText = (text: string, { only_newest }: Pick<SearchResult, 
     ? `No waiting, running or dead jobs match “${text}”.`
     : `No match for “${text}” in running jobs, dead jobs or the newest ${countText(only_newest)} waiting jobs.`;
 
-/**
- * How many unfinished jobs `keySummary` names if there are many. The search results below the summary list all jobs.
- */
+/** A shortened summary describes this many unfinished jobs. The search results below the summary list all jobs. */
 const SUMMARY_JOBS = 3;
 
 /**

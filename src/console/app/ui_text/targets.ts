@@ -1,8 +1,8 @@
 /** The texts that the target list and the target detail page show. */
 import type { BlockedKey, Target, TargetDetail } from '../../../admin/contract/index.js';
 import { capitalize, countText, joinWithAnd, numberWord, plural, singularOrPlural } from './numbers.js';
-import type { RunbookTopic } from './runbook.js';
-import { HOUR, MINUTE, SECOND, formatDuration, type TimeFormatter } from './times.js';
+import type { RunbookTopic } from './runbook_urls.js';
+import { HOUR, MINUTE, SECOND, formatDuration, type TimeFormatter } from './dates_and_durations.js';
 
 /** Returns the state to display. It is `unknown` if the target is not paused and no live pod has registered it. */
 export const stateOf = ({ state, known }: Pick<Target, 'state' | 'known'>): 'open' | 'paused' | 'unknown' =>

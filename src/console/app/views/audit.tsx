@@ -1,17 +1,17 @@
 /** The audit log page: who changed what, why, and with what result. */
 import type { ReactNode } from 'react';
-import { useQuery, useSuspenseQuery } from '../api/query_cache.js';
+import { useQuery, useSuspenseQuery } from '../api/response_cache.js';
 import { withQuery } from '../api/client.js';
 import type { AuditEntry, List } from '../../../admin/contract/index.js';
-import { Filters } from '../components/filters.js';
+import { Filters } from '../components/filter_bar.js';
 import { useStableList } from '../components/deferred_list_updates.js';
 import { ShowMore } from '../components/pagination.js';
 import { LoadingOrError, EmptyState, PageHead } from '../components/basic_components.js';
 import { navigate, requestedRoute, useVisibleRoute, useFilters } from '../state/router.js';
-import { useTimes } from '../state/time_formatter.js';
-import { linkTo } from '../state/links.js';
+import { useTimes } from '../state/use_time_formatter.js';
+import { linkTo } from '../state/view_urls.js';
 import { auditParts, auditTitle, dayTitle } from '../ui_text/audit.js';
-import { outcomeText, type Outcome as ActionOutcome } from '../ui_text/retry.js';
+import { outcomeText, type Outcome as ActionOutcome } from '../ui_text/retry_jobs.js';
 
 export function Audit(): ReactNode {
   const times = useTimes();

@@ -14,7 +14,7 @@ import type { Connection } from 'mongoose';
 import { once } from 'node:events';
 import { CLOCK, type Clock } from '../../../index.js';
 import { ProviderError, type Message, type Provider } from '../delivery_provider.types.js';
-import { recordCall, recordDelivery, isChannelDown } from './mocks.store.js';
+import { recordCall, recordDelivery, isChannelDown } from './received_messages.store.js';
 
 @Injectable()
 export class MockProvider implements Provider {

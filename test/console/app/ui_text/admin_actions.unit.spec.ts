@@ -2,7 +2,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { AuditEntry, Target } from '../../../../src/admin/contract/index.js';
 import { auditParts, auditTitle, dayTitle } from '../../../../src/console/app/ui_text/audit.js';
-import { cancelChecks, cancelResultMessage } from '../../../../src/console/app/ui_text/cancel.js';
+import { cancelChecks, cancelResultMessage } from '../../../../src/console/app/ui_text/cancel_jobs.js';
 import { selectedText, waitingName } from '../../../../src/console/app/ui_text/job_lists.js';
 import { describeActionError } from '../../../../src/console/app/ui_text/action_errors.js';
 import {
@@ -11,8 +11,8 @@ import {
   skipResultMessage,
   retryChecks,
   retryProgressMessage,
-} from '../../../../src/console/app/ui_text/retry.js';
-import { DAY, HOUR, createTimeFormatter } from '../../../../src/console/app/ui_text/times.js';
+} from '../../../../src/console/app/ui_text/retry_jobs.js';
+import { DAY, HOUR, createTimeFormatter } from '../../../../src/console/app/ui_text/dates_and_durations.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const at = createTimeFormatter(NOW, '+07:00');

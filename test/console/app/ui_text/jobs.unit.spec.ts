@@ -20,7 +20,7 @@ import {
   explainWait,
 } from '../../../../src/console/app/ui_text/job_lists.js';
 import { buildTimeline } from '../../../../src/console/app/ui_text/job_timeline.js';
-import { HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/ui_text/times.js';
+import { HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/ui_text/dates_and_durations.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const at = createTimeFormatter(NOW, '+07:00');

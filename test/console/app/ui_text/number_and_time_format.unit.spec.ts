@@ -16,7 +16,7 @@ import {
   formatDuration,
   createTimeFormatter,
   zoneText,
-} from '../../../../src/console/app/ui_text/times.js';
+} from '../../../../src/console/app/ui_text/dates_and_durations.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const at = createTimeFormatter(NOW, '+07:00');

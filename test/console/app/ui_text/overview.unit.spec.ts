@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import type { Count, Issue, Overview } from '../../../../src/admin/contract/index.js';
 import { describeIssue } from '../../../../src/console/app/ui_text/health_issues.js';
 import { overviewForChat, overviewLead, overviewTitle } from '../../../../src/console/app/ui_text/overview.js';
-import { DAY, HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/ui_text/times.js';
+import { DAY, HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/ui_text/dates_and_durations.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const night = createTimeFormatter(NOW, '+07:00');

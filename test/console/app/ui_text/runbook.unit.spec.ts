@@ -2,7 +2,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import type { Issue } from '../../../../src/admin/contract/index.js';
-import { issueSubject, runbookUrl } from '../../../../src/console/app/ui_text/runbook.js';
+import { issueSubject, runbookUrl } from '../../../../src/console/app/ui_text/runbook_urls.js';
 import { SECTIONS } from '../../../../src/jobs/policy/runbook_links.js';
 import { ANCHOR_ALIASES, anchorOf, runbookHtml } from '../../../../scripts/runbook_html.js';
 

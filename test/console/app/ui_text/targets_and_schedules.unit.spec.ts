@@ -1,8 +1,8 @@
 /** Tests the texts for targets, schedules and cron expressions, and the data of the run chart. */
 import { describe, expect, it } from '@jest/globals';
 import type { Issue, Schedule, SlotRun, Target } from '../../../../src/admin/contract/index.js';
-import { binsOf, chartAnnotations, sumBins } from '../../../../src/console/app/ui_text/run_chart.js';
-import { cronText } from '../../../../src/console/app/ui_text/cron.js';
+import { binsOf, chartAnnotations, sumBins } from '../../../../src/console/app/ui_text/runs_chart_data.js';
+import { cronText } from '../../../../src/console/app/ui_text/describe_cron.js';
 import {
   hasSeconds,
   lastRunSummary,
@@ -22,7 +22,7 @@ import {
   targetsTitle,
   targetTitle,
 } from '../../../../src/console/app/ui_text/targets.js';
-import { DAY, HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/ui_text/times.js';
+import { DAY, HOUR, MINUTE, createTimeFormatter } from '../../../../src/console/app/ui_text/dates_and_durations.js';
 
 const NOW = Date.parse('2026-03-12T03:14:20+07:00');
 const at = createTimeFormatter(NOW, '+07:00');

@@ -1,9 +1,9 @@
 /** A job's timeline. Dashed lines are waits and solid lines are runs. */
 import type { ReactNode } from 'react';
 import type { JobDetail } from '../../../../admin/contract/index.js';
-import { useTimes } from '../../state/time_formatter.js';
+import { useTimes } from '../../state/use_time_formatter.js';
 import { buildTimeline, type TimelineEvent } from '../../ui_text/job_timeline.js';
-import { MINUTE, formatDuration } from '../../ui_text/times.js';
+import { MINUTE, formatDuration } from '../../ui_text/dates_and_durations.js';
 
 /**
  * Height in pixels of the line that represents a wait. It grows with the square root of the duration and is capped, so

@@ -1,6 +1,6 @@
 /** Shows a group of dead jobs that have the same error. Says whether they may have been delivered, and what to do. */
 import { useState, type ReactNode } from 'react';
-import { useQuery } from '../../api/query_cache.js';
+import { useQuery } from '../../api/response_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { DeadGroup, Job, List } from '../../../../admin/contract/index.js';
 import { useHasRole } from '../../api/session.js';
@@ -10,14 +10,14 @@ import { ShowMore } from '../../components/pagination.js';
 import { KeyLink } from '../../components/table.js';
 import { Timestamp } from '../../components/basic_components.js';
 import { RunbookLink } from '../../components/runbook_link.js';
-import { useTimes } from '../../state/time_formatter.js';
-import { jobsLink } from '../../state/links.js';
+import { useTimes } from '../../state/use_time_formatter.js';
+import { jobsLink } from '../../state/view_urls.js';
 import { useExpandedState } from '../../state/expanded_sections.js';
-import { rememberList } from '../../state/job_navigation.js';
+import { rememberList } from '../../state/previous_next_job.js';
 import { useSelection, type SelectionItem } from '../../state/selected_jobs.js';
 import { explainFailure, groupName } from '../../ui_text/job_lists.js';
 import { countText, isOne } from '../../ui_text/numbers.js';
-import { totalOf } from './job_list.js';
+import { totalOf } from './paginated_job_list.js';
 import { SelectionCheckbox, JobCheckbox } from './selection_checkbox.js';
 
 const PAGE_SIZE = 40;

@@ -1,5 +1,5 @@
 import type { ReactNode } from 'react';
-import type { JobsFilter } from '../../state/links.js';
+import type { JobsFilter } from '../../state/view_urls.js';
 
 /** Props that the Jobs page passes to its Dead, Waiting, Running and Done tabs. */
 export interface TabProps {

@@ -1,10 +1,10 @@
 /** Shows how long each target's oldest due job has waited. The scale is logarithmic, from one second to one day. */
 import type { ReactNode } from 'react';
 import type { Overview } from '../../../../admin/contract/index.js';
-import { useTimes } from '../../state/time_formatter.js';
-import { jobsLink } from '../../state/links.js';
+import { useTimes } from '../../state/use_time_formatter.js';
+import { jobsLink } from '../../state/view_urls.js';
 import { countText } from '../../ui_text/numbers.js';
-import { DAY, HOUR, MINUTE, msOf, SECOND, formatDuration } from '../../ui_text/times.js';
+import { DAY, HOUR, MINUTE, msOf, SECOND, formatDuration } from '../../ui_text/dates_and_durations.js';
 
 /** A target is shown as late if its oldest due job has waited this long. The backlog alert uses the same threshold. */
 const LATE_MS = 5 * MINUTE;

@@ -4,10 +4,10 @@ import type { Issue } from '../../../../admin/contract/index.js';
 import { Icon } from '../../components/icon.js';
 import { ActionButton, Timestamp } from '../../components/basic_components.js';
 import { RunbookLink } from '../../components/runbook_link.js';
-import { useTimes } from '../../state/time_formatter.js';
-import { openDialog } from '../../state/dialog.js';
+import { useTimes } from '../../state/use_time_formatter.js';
+import { openDialog } from '../../state/active_dialog.js';
 import { describeIssue } from '../../ui_text/health_issues.js';
-import { issueSubject } from '../../ui_text/runbook.js';
+import { issueSubject } from '../../ui_text/runbook_urls.js';
 
 /** Identifies an issue across refreshes, even if its counts change. */
 export const issueId = (issue: Issue): string =>

@@ -1,18 +1,18 @@
 /** The overview page for the on-call engineer: current issues, throughput, backlog, pods and partitions. */
 import type { ReactNode } from 'react';
-import { useSuspenseQuery } from '../../api/query_cache.js';
+import { useSuspenseQuery } from '../../api/response_cache.js';
 import type { Overview as OverviewData } from '../../../../admin/contract/index.js';
 import { useStableList } from '../../components/deferred_list_updates.js';
 import { CopyButton, LoadingOrError, EmptyState, PageHead } from '../../components/basic_components.js';
 import { settings } from '../../settings_from_server.js';
-import { useTimes } from '../../state/time_formatter.js';
-import { chartAnnotations } from '../../ui_text/run_chart.js';
+import { useTimes } from '../../state/use_time_formatter.js';
+import { chartAnnotations } from '../../ui_text/runs_chart_data.js';
 import { exactly } from '../../ui_text/numbers.js';
 import { overviewForChat, overviewLead, overviewTitle } from '../../ui_text/overview.js';
 import { Backlog } from './backlog.js';
 import { HandledIssues, OpenIssues, issueId } from './health_issues.js';
 import { Partitions, Pods } from './pods.js';
-import { RunChart } from './run_chart.js';
+import { RunChart } from './recent_runs_chart.js';
 
 const POLL_MS = 5_000;
 

@@ -2,11 +2,11 @@
 import { useState, type ReactNode } from 'react';
 import type { Overview, PodSummary } from '../../../../admin/contract/index.js';
 import { ActionButton } from '../../components/basic_components.js';
-import { useTimes } from '../../state/time_formatter.js';
-import { openDialog } from '../../state/dialog.js';
+import { useTimes } from '../../state/use_time_formatter.js';
+import { openDialog } from '../../state/active_dialog.js';
 import { podName } from '../../ui_text/pods.js';
 import { plural } from '../../ui_text/numbers.js';
-import { msOf } from '../../ui_text/times.js';
+import { msOf } from '../../ui_text/dates_and_durations.js';
 
 const SHADES = 5;
 

@@ -3,7 +3,7 @@
  * jobs.
  */
 import type { ReactNode } from 'react';
-import { useQuery } from '../../api/query_cache.js';
+import { useQuery } from '../../api/response_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { BlockedKey, List } from '../../../../admin/contract/index.js';
 import { useStableList } from '../../components/deferred_list_updates.js';
@@ -12,8 +12,8 @@ import { ShowMore } from '../../components/pagination.js';
 import { Row, Table } from '../../components/table.js';
 import { ActionButton, Timestamp } from '../../components/basic_components.js';
 import { RunbookLink } from '../../components/runbook_link.js';
-import { jobLink } from '../../state/links.js';
-import { openDialog } from '../../state/dialog.js';
+import { jobLink } from '../../state/view_urls.js';
+import { openDialog } from '../../state/active_dialog.js';
 import { plural } from '../../ui_text/numbers.js';
 import { explainBlockedKey } from '../../ui_text/targets.js';
 
